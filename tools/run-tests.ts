@@ -12,46 +12,6 @@ import { existsSync, readdirSync, statSync } from "node:fs";
 import { join, relative } from "node:path";
 import { commandLine, refuse, wholeNumber } from "./script.ts";
 
-/** Folders and files that a lower tier leaves out. All others are in every tier. */
-const NOT_SHORT: Readonly<Record<string, Tier>> = {
-  "src/replica/reply-rule.": "ci",
-  "src/verify/cluster/repair.": "ci",
-  "test/assignment/guide.": "ci",
-  "test/assignment/queue-kills.": "ci",
-  "test/assignment/queue-worlds.": "ci",
-  "test/assignment/schedule-worlds.": "ci",
-  "test/attach/": "ci",
-  "test/auth/rpc-matrix.": "ci",
-  "test/cli/": "ci",
-  "test/cli/serving-process.": "long",
-  "test/cluster/": "ci",
-  "test/conformance/mechanisms/granted.": "ci",
-  "test/durability/damage.": "ci",
-  "test/etcd/": "ci",
-  "test/etcd-face/": "ci",
-  "test/examples/": "ci",
-  "test/guide/guard-a-row.": "ci",
-  "test/guide/structures.": "ci",
-  "test/http2/clients.": "ci",
-  "test/inventory/worlds.": "ci",
-  "test/locks/locks.": "ci",
-  "test/peers/forwarding.": "ci",
-  "test/selection/crashes.": "ci",
-  "test/selection/guides.": "ci",
-  "test/postgres/": "ci",
-  "test/server/tls.": "ci",
-  "test/simulator/determinism.": "ci",
-  "test/simulator/election-time.": "ci",
-  "test/simulator/found.": "long",
-  "test/simulator/globals.": "ci",
-  "test/simulator/swarm.": "ci",
-  "test/suppression/once-worlds.": "ci",
-  "test/transactions/": "ci",
-  "test/cluster/storm.": "long",
-  "test/cluster/membership-churn.": "long",
-  "test/package/install.": "ci",
-  "test/programs/": "long",
-};
 const TIERS = ["short", "ci", "long"] as const;
 type Tier = (typeof TIERS)[number];
 
@@ -157,13 +117,10 @@ function runFile(path: string): Promise<Result> {
   });
 }
 
-/** The most particular entry decides. */
+/** A file names its lowest tier: `*.ci.test.ts` or `*.long.test.ts`. Other files are in every tier. */
 function isIn(path: string): boolean {
-  const name = relative(join(root, "dist"), path);
-  const entry = Object.keys(NOT_SHORT)
-    .filter((start) => name.startsWith(start))
-    .sort((a, b) => b.length - a.length)[0];
-  return entry === undefined || TIERS.indexOf(NOT_SHORT[entry] ?? "short") <= TIERS.indexOf(tier);
+  const lowest = TIERS.findIndex((each) => path.endsWith(`.${each}.test.js`));
+  return lowest <= TIERS.indexOf(tier);
 }
 
 async function main(): Promise<void> {
