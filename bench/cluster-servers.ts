@@ -8,8 +8,8 @@ import { once } from "node:events";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
-import { freePorts } from "../test/free-ports.ts";
-import { Links } from "../test/links/links.ts";
+import { freePorts } from "../test/support/free-ports.ts";
+import { Links } from "../test/cluster/fault-proxy/links.ts";
 import type { BenchServer } from "./servers.ts";
 import { CLI, flushesOf, page, scratchDirectory } from "./servers.ts";
 

@@ -3,7 +3,7 @@
  * confirmation. Both sides flush before they reply. The sides take turns; the first round warms them up and is not counted.
  */
 import { connect, define } from "../src/sdk/index.ts";
-import { postgresMissing, startPostgres } from "../test/postgres/postgres-process.ts";
+import { postgresMissing, startPostgres } from "../test/backends/postgres/postgres-process.ts";
 import { refuse } from "../tools/script.ts";
 import { median } from "./drivers.ts";
 import { progress } from "./figures.ts";

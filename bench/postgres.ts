@@ -1,9 +1,9 @@
 /** `postgres`: the PostgreSQL backend beside plain SQL and pg-boss, on one server that flushes. The first round is not counted. */
 import pg from "pg";
-import type { Crowd, Load } from "../test/postgres/crowd.ts";
-import { CALLERS, PROCESSES, startCrowd } from "../test/postgres/crowd.ts";
-import { startPostgres } from "../test/postgres/postgres-process.ts";
-import { until } from "../test/until.ts";
+import type { Crowd, Load } from "../test/backends/postgres/crowd.ts";
+import { CALLERS, PROCESSES, startCrowd } from "../test/backends/postgres/crowd.ts";
+import { startPostgres } from "../test/backends/postgres/postgres-process.ts";
+import { until } from "../test/support/until.ts";
 import { median } from "./drivers.ts";
 import type { BenchOptions } from "./options.ts";
 import { compareQueues, requirePgBoss } from "./queue.ts";

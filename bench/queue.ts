@@ -6,7 +6,7 @@
 import { fork } from "node:child_process";
 import { join } from "node:path";
 import { connect } from "../src/sdk/index.ts";
-import { postgresMissing, startPostgres } from "../test/postgres/postgres-process.ts";
+import { postgresMissing, startPostgres } from "../test/backends/postgres/postgres-process.ts";
 import { refuse } from "../tools/script.ts";
 import type { Command } from "./clients/queue.ts";
 import { median } from "./drivers.ts";

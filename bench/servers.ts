@@ -10,7 +10,7 @@ import { connect } from "node:net";
 import { join, resolve } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
-import { freePort, freePorts } from "../test/free-ports.ts";
+import { freePort, freePorts } from "../test/support/free-ports.ts";
 import type { ProbeRequest } from "./loop-probe.ts";
 
 export const BENCH_DIRECTORY: string = resolve(".bench");

@@ -1,8 +1,8 @@
 /** Users' transactions on PostgreSQL: what adding a job costs them, and what an open one costs everybody else. */
 import pg from "pg";
 import { connect, type Quorate } from "../src/sdk/index.ts";
-import { startPostgres } from "../test/postgres/postgres-process.ts";
-import { until } from "../test/until.ts";
+import { startPostgres } from "../test/backends/postgres/postgres-process.ts";
+import { until } from "../test/support/until.ts";
 import { measureLoop } from "./clients/closed-loop.ts";
 import { median } from "./drivers.ts";
 import type { BenchOptions } from "./options.ts";

@@ -12,9 +12,9 @@ import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
-import { freePorts } from "../test/free-ports.ts";
-import { postgresMissing, startPostgres } from "../test/postgres/postgres-process.ts";
-import { PostgresProxy } from "../test/postgres/proxy.ts";
+import { freePorts } from "../test/support/free-ports.ts";
+import { postgresMissing, startPostgres } from "../test/backends/postgres/postgres-process.ts";
+import { PostgresProxy } from "../test/backends/postgres/proxy.ts";
 import { commandLine, refuse, wholeNumber } from "../tools/script.ts";
 
 /** What an example says of itself: the default export of `examples/NAME/index.ts`. */

@@ -2,7 +2,7 @@
  * Runs the compiled tests with Node's own runner and ends with the totals on one line.
  *
  * There are three tiers. `short`: what every change runs, without any service. `ci`: also what needs etcd, or starts many
- * processes. `long`: also storms, and every random test at its full count (src/effort.ts). Each line says how long its file took.
+ * processes. `long`: also storms, and every random test at its full count (test/support/effort.ts). Each line says how long its file took.
  * Of a file that failed, the tests that failed are told with their errors, and what it printed outside of the report; they
  * are named once more at the end. Those that were never begun because another failed are named only there. Exits with 1 if a
  * test failed or none ran.
@@ -13,7 +13,6 @@ import { join, relative } from "node:path";
 import { commandLine, refuse, wholeNumber } from "./script.ts";
 
 const TIERS = ["short", "ci", "long"] as const;
-type Tier = (typeof TIERS)[number];
 
 const USAGE = `npm test -- [options]
 

@@ -9,9 +9,9 @@ const root = join(import.meta.dirname, "..", "..");
 const CODE_LINES_MAX = 600;
 const FUNCTION_LINES_MAX = 70;
 const FORBIDDEN_NAMES = /^(utils|helpers|common|types|misc)\.ts$/;
-const SYNCHRONOUS = /^src\/(protocols|lab|keyspace|replica)\//;
+const SYNCHRONOUS = /^src\/(lab|store\/(raft|keyspace|replica))\//;
 const PURE =
-  /^src\/(base|ports|contract|keyspace|replica|driver|mechanisms|structures|wire|backends|service|lab|verify|protocols)\//;
+  /^src\/(base|contract|store|mechanisms|structures|wire|backends|lab|server\/(http2|grpc|etcd)|testing\/(checker|simulator))\/(?!call\.ts)/;
 const OUTSIDE =
   /\b(new Date(?!\([^)])|Date\.now|Math\.random|setTimeout|setInterval|setImmediate|console\.|process\.)\b/;
 const NODE_IMPORT = /from "node:/;
@@ -167,7 +167,7 @@ const sources = ["src", "test", "bench", "tools", "examples"].flatMap((folder) =
   files(join(root, folder), /(?<!\.d)\.ts$/),
 );
 const documents = [...files(join(root, "docs"), /\.md$/), join(root, "README.md")];
-let breaches = checkIds(files(join(root, "docs", "spec"), /\.md$/));
+let breaches = checkIds(files(join(root, "docs/internals/spec"), /\.md$/));
 for (const path of sources) breaches += check(path, rules);
 for (const path of documents) breaches += check(path, DOCUMENT_RULES);
 console.log(breaches === 0 ? `tidy: ${sources.length} files` : `${breaches} breaches of the style`);

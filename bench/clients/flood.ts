@@ -11,7 +11,7 @@ import { toArray } from "../../src/base/bytes.ts";
 import type { Bytes } from "../../src/base/bytes.ts";
 import { connect as connectSdk } from "../../src/sdk/index.ts";
 import { METHODS } from "../../src/wire/etcd/messages.ts";
-import { frame } from "../../src/wire/grpc/framing.ts";
+import { frame } from "../../src/server/grpc/framing.ts";
 import { FrameWriter } from "../../src/wire/native/framing.ts";
 import type { ClientMessage } from "../../src/wire/native/messages.ts";
 import { clientCodec, MAGIC, REQUEST_FRAME_BYTES_MAX } from "../../src/wire/native/messages.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
-import { fc } from "../properties.ts";
+import { fc } from "../../test/support/properties.ts";
 import { fromArray, isBytes, printable, text, toArray, utf8 } from "./bytes.ts";
 
 const arrays = fc.uint8Array({ maxLength: 80 });

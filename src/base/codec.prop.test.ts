@@ -1,7 +1,7 @@
 /** Codecs: what was written is read back; what was never written is refused, not believed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fc } from "../properties.ts";
+import { fc } from "../../test/support/properties.ts";
 import type { Bytes } from "./bytes.ts";
 import { fromArray } from "./bytes.ts";
 import type { Codec } from "./codec.ts";

@@ -1,7 +1,7 @@
 /** CRC-32C against its published check value and a bit-by-bit calculation. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fc } from "../properties.ts";
+import { fc } from "../../test/support/properties.ts";
 import type { Bytes } from "./bytes.ts";
 import { fromArray } from "./bytes.ts";
 import { crc32c, crc32cOf } from "./crc32c.ts";

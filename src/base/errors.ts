@@ -3,7 +3,7 @@
  * again, what it concerns and what to do. Answers ("held by another") are values, never errors; bugs are
  * `AssertionFailure`.
  *
- * Invariants: I1 codes are a closed union, each described in `docs/spec/errors.md`. I2 an error of unknown origin is
+ * Invariants: I1 codes are a closed union, each described in `docs/reference/errors.md`. I2 an error of unknown origin is
  * indefinite. I3 the message begins with the code and the outcome.
  * Source: definite and indefinite errors as in Maelstrom's protocol document.
  * Leaves out: the maps to gRPC and HTTP status (module `wire`).

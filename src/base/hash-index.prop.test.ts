@@ -1,7 +1,7 @@
 /** The index against a `Map`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fc } from "../properties.ts";
+import { fc } from "../../test/support/properties.ts";
 import { HashIndex, hashOf } from "./hash-index.ts";
 import { prng } from "./prng.ts";
 

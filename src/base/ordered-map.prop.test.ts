@@ -1,7 +1,7 @@
 /** The B+tree against a sorted array. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fc } from "../properties.ts";
+import { fc } from "../../test/support/properties.ts";
 import { OrderedMap } from "./ordered-map.ts";
 import { prng } from "./prng.ts";
 

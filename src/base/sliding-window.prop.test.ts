@@ -1,7 +1,7 @@
 /** Values by growing numbers, and by numbers used again, against maps. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fc } from "../properties.ts";
+import { fc } from "../../test/support/properties.ts";
 import { prng } from "./prng.ts";
 import { SlidingWindow } from "./sliding-window.ts";
 import { Slots } from "./slots.ts";

@@ -6,8 +6,8 @@
  * flag is never taken for a verb. I3 both shells walk the line in the same way; zsh shows what each thing is for.
  */
 import { ALARM_KINDS } from "../contract/requests.ts";
-import type { CommandSpec, FlagSpec } from "./catalogue.ts";
-import { GROUPS } from "./catalogue.ts";
+import type { CommandSpec, FlagSpec } from "./catalogue/catalogue.ts";
+import { GROUPS } from "./catalogue/catalogue.ts";
 import { GLOBAL_FLAGS } from "./global-flags.ts";
 
 export type ShellName = "bash" | "zsh";

@@ -1,24 +1,24 @@
-/** The page docs/cli.md against the tables in the code, and the small pure parts of the verbs. */
+/** The page docs/reference/cli.md against the tables in the code, and the small pure parts of the verbs. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { fc } from "../properties.ts";
-import { COMMANDS } from "./catalogue.ts";
+import { fc } from "../../test/support/properties.ts";
+import { COMMANDS } from "./catalogue/catalogue.ts";
 import { wanted } from "./commands/explain.ts";
 import { EXIT } from "./exit-codes.ts";
-import { nearest } from "./nearest.ts";
+import { nearest } from "./suggest.ts";
 import { flagOf, SETTINGS, variableOf } from "./settings.ts";
 
-const page = readFileSync(new URL("../../../docs/cli.md", import.meta.url), "utf8");
+const page = readFileSync(new URL("../../../docs/reference/cli.md", import.meta.url), "utf8");
 
-test("[CLI-8] docs/cli.md names every verb with its summary (no server)", () => {
+test("[CLI-8] docs/reference/cli.md names every verb with its summary (no server)", () => {
   for (const { path, operands, summary } of COMMANDS) {
     const row = `| \`${`${path} ${operands}`.trim()}\` | ${summary} |`;
     assert.ok(page.includes(row), row);
   }
 });
 
-test("[CLI-1] docs/cli.md names every setting as the table has it (no server)", () => {
+test("[CLI-1] docs/reference/cli.md names every setting as the table has it (no server)", () => {
   for (const { key, operand, usual, meaning } of SETTINGS) {
     const flag = `${flagOf(key)}${operand === undefined ? "" : ` ${operand}`}`;
     const row = `| \`${flag}\` | \`${variableOf(key)}\` | \`${key}\` | ${usual} | ${meaning} |`;
@@ -26,7 +26,7 @@ test("[CLI-1] docs/cli.md names every setting as the table has it (no server)", 
   }
 });
 
-test("[CLI-6] docs/cli.md names every exit code (no server)", () => {
+test("[CLI-6] docs/reference/cli.md names every exit code (no server)", () => {
   for (const code of Object.values(EXIT)) assert.match(page, new RegExp(`^\\| ${code} \\|`, "m"));
 });
 

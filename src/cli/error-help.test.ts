@@ -20,8 +20,11 @@ test("[CLI-5] every code has a cause, an effect and a remedy (no server)", () =>
   }
 });
 
-test("[CLI-5] docs/spec/errors.md is the table (no server)", () => {
-  const written = readFileSync(new URL("../../../docs/spec/errors.md", import.meta.url), "utf8");
+test("[CLI-5] docs/reference/errors.md is the table (no server)", () => {
+  const written = readFileSync(
+    new URL("../../../docs/reference/errors.md", import.meta.url),
+    "utf8",
+  );
   assert.equal(written, errorReference());
 });
 

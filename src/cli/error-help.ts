@@ -1,5 +1,5 @@
 /**
- * What each error code means and what to do about it: `quorate help CODE` and `docs/spec/errors.md`
+ * What each error code means and what to do about it: `quorate help CODE` and `docs/reference/errors.md`
  * read this table.
  *
  * Invariants: I1 every code of `base/errors.ts` has exactly one row (the type says so). I2 outcome
@@ -292,7 +292,7 @@ export function errorHelp(code: ErrorCode): string {
   ].join("\n");
 }
 
-/** The text of `docs/spec/errors.md`. */
+/** The text of `docs/reference/errors.md`. */
 export function errorReference(): string {
   const codes = Object.keys(ERROR_HELP) as ErrorCode[];
   const sections = codes.map((code) => {

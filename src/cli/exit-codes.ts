@@ -7,7 +7,7 @@
  */
 import type { Failure } from "../base/errors.ts";
 
-/** What each code means; `docs/cli.md` and the help print this table. */
+/** What each code means; `docs/reference/cli.md` and the help print this table. */
 export const EXIT = {
   ok: 0,
   no: 1,

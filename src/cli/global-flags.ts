@@ -1,5 +1,5 @@
 /** The flags that every command takes: address, user and output format. */
-import type { FlagSpec } from "./catalogue.ts";
+import type { FlagSpec } from "./catalogue/catalogue.ts";
 
 export interface GlobalFlag extends FlagSpec {
   /** What gives the default. */

@@ -6,7 +6,7 @@
  */
 import { toArray } from "../base/bytes.ts";
 import { Malformed } from "../base/codec.ts";
-import type { Address, ByteStream, Network, StreamHandler } from "../ports/network.ts";
+import type { Address, ByteStream, Network, StreamHandler } from "../base/ports/network.ts";
 import { FrameReader, FrameWriter } from "../wire/native/framing.ts";
 import type { ClientMessage, ServerMessage } from "../wire/native/messages.ts";
 import {

@@ -1,7 +1,7 @@
 /** What is printed reads back as the same bytes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fc } from "../properties.ts";
+import { fc } from "../../test/support/properties.ts";
 import { type Bytes, fromArray, utf8 } from "../base/bytes.ts";
 import { argumentBytes, jsonBytes, shown } from "./output.ts";
 

@@ -7,7 +7,7 @@
 import { Command, CommanderError, Option } from "commander";
 import { fail, type QuorateError } from "../base/errors.ts";
 import { noUrl, shownUrl } from "../sdk/address.ts";
-import { COMMANDS, type CommandSpec, GROUPS } from "./catalogue.ts";
+import { COMMANDS, type CommandSpec, GROUPS } from "./catalogue/catalogue.ts";
 import { type Context, report } from "./context.ts";
 import { EXIT, EXIT_MEANING, type ExitCode } from "./exit-codes.ts";
 import { DELAY_MAX_MS, Flags, integerOf } from "./flags.ts";

@@ -10,7 +10,7 @@
  */
 import { fail, type QuorateError } from "../base/errors.ts";
 import type { InitialMember } from "../server/cluster/membership.ts";
-import { nearest } from "./nearest.ts";
+import { nearest } from "./suggest.ts";
 import { initialCluster, parseDuration, scaled, Unreadable, urls } from "./setting-values.ts";
 
 /** Of `ServeSettings`: how the server is a member of a cluster. */

@@ -7,7 +7,7 @@
 import { toArray } from "../base/bytes.ts";
 import { Malformed } from "../base/codec.ts";
 import { fail, QuorateError } from "../base/errors.ts";
-import type { ByteStream, StreamHandler } from "../ports/network.ts";
+import type { ByteStream, StreamHandler } from "../base/ports/network.ts";
 import type { UserCredentials } from "../sdk/address.ts";
 import { parseServerUrl, shownUrl } from "../sdk/address.ts";
 import type { ConnectOptions } from "../sdk/connect.ts";

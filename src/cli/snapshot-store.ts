@@ -11,13 +11,13 @@ import { existsSync, readdirSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { EMPTY } from "../base/bytes.ts";
 import { fail, QuorateError } from "../base/errors.ts";
-import { openDirectory, takeDirectory } from "../driver/data-directory.ts";
-import { readIdentity } from "../driver/identity.ts";
-import { readSnapshot, snapshotFrames, writeSnapshot } from "../driver/snapshot-files.ts";
+import { openDirectory, takeDirectory } from "../store/driver/data-directory.ts";
+import { readIdentity } from "../store/driver/identity.ts";
+import { readSnapshot, snapshotFrames, writeSnapshot } from "../store/driver/snapshot-files.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostDisk } from "../host/disk.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import type { Base } from "../keyspace/base.ts";
+import type { Base } from "../store/keyspace/base.ts";
 import { type ReceiveOptions, receiveSnapshot } from "./snapshot-receiver.ts";
 
 /**

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fc } from "../properties.ts";
+import { fc } from "../../test/support/properties.ts";
 import { utf8 } from "../base/bytes.ts";
 import { QuorateError } from "../base/errors.ts";
 import { readTxn } from "./txn-text.ts";

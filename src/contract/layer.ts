@@ -3,9 +3,9 @@
  * own time and randomness. `Quorate` carries one; every mechanism's function takes anything that carries one.
  */
 import type { Bytes } from "../base/bytes.ts";
-import type { Clock } from "../ports/clock.ts";
-import type { Sha256 } from "../ports/digest.ts";
-import type { Entropy } from "../ports/entropy.ts";
+import type { Clock } from "../base/ports/clock.ts";
+import type { Sha256 } from "../base/ports/digest.ts";
+import type { Entropy } from "../base/ports/entropy.ts";
 import type { Guarantee } from "./guarantee.ts";
 import type { Keyspace } from "./keyspace.ts";
 

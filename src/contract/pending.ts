@@ -9,8 +9,8 @@ import { wrongCallOption } from "./call-options.ts";
 import type { CallOptions } from "./keyspace.ts";
 import { TIMEOUT_MS } from "./keyspace.ts";
 import type { Reply, Request, ResponseOf } from "./requests.ts";
-import type { Clock } from "../ports/clock.ts";
-import { onAbort } from "../ports/on-abort.ts";
+import type { Clock } from "../base/ports/clock.ts";
+import { onAbort } from "../base/ports/on-abort.ts";
 
 /** What may still be known when a call is given up. */
 export interface CallState {

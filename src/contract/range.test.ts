@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../base/bytes.ts";
 import type { RangeRequest, RangeResponse } from "./requests.ts";
-import { Base } from "../keyspace/base.ts";
-import type { Change } from "../keyspace/effects.ts";
+import { Base } from "../store/keyspace/base.ts";
+import type { Change } from "../store/keyspace/effects.ts";
 
 const DELETED = 10_000;
 

@@ -8,7 +8,7 @@ import type { Failure } from "../base/errors.ts";
 import { fail, QuorateError } from "../base/errors.ts";
 import { requireCallOptions } from "./call-options.ts";
 import type { Watch, WatchBatch } from "./keyspace.ts";
-import { onAbort } from "../ports/on-abort.ts";
+import { onAbort } from "../base/ports/on-abort.ts";
 
 /** Where a watch delivers. It is never called from inside `open()`. */
 export interface WatchSink {

@@ -4,8 +4,8 @@
  * Invariant: functions of time are those that were there when this module was imported, so that the fake timers of a test
  * runner neither stop Quorate nor make its time go back.
  */
-import type { Clock } from "../ports/clock.ts";
-import { idle } from "../ports/clock.ts";
+import type { Clock } from "../base/ports/clock.ts";
+import { idle } from "../base/ports/clock.ts";
 
 /** The longest delay that Node's timers take. */
 const DELAY_MAX_MS = 0x7fff_ffff;

@@ -1,6 +1,6 @@
 /** Node's SHA-256. */
 import { createHash } from "node:crypto";
-import type { Sha256 } from "../ports/digest.ts";
+import type { Sha256 } from "../base/ports/digest.ts";
 
 export const hostSha256: Sha256 = () => {
   const hash = createHash("sha256");

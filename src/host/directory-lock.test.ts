@@ -6,8 +6,8 @@ import { once } from "node:events";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
-import type { DirectoryLock } from "../ports/disk.ts";
-import type { ByteStream, StreamHandler } from "../ports/network.ts";
+import type { DirectoryLock } from "../base/ports/disk.ts";
+import type { ByteStream, StreamHandler } from "../base/ports/network.ts";
 import { claim, lockDirectory, reachHolder } from "./directory-lock.ts";
 
 const MODULE = join(import.meta.dirname, "directory-lock.js");

@@ -18,12 +18,12 @@ import type { Server, Socket } from "node:net";
 import { connect, createServer } from "node:net";
 import { join, relative } from "node:path";
 import { fail } from "../base/errors.ts";
-import type { DirectoryHolder, DirectoryLock } from "../ports/disk.ts";
-import type { ByteStream, StreamHandler } from "../ports/network.ts";
+import type { DirectoryHolder, DirectoryLock } from "../base/ports/disk.ts";
+import type { ByteStream, StreamHandler } from "../base/ports/network.ts";
 import { hostEntropy } from "./entropy.ts";
 import { makeDirectory } from "./make-directory.ts";
 import { streamOf } from "./network.ts";
-import { OwnName } from "./own-name.ts";
+import { OwnName } from "./same-inode.ts";
 
 const HOLDER = "holder.json";
 const SERVING = /^serving\.(\d{1,15})$/;

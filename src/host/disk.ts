@@ -9,7 +9,7 @@ import { constants } from "node:fs";
 import type { FileHandle } from "node:fs/promises";
 import { open, readdir, rename, rm } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import type { Disk, DiskFile, OpenOptions } from "../ports/disk.ts";
+import type { Disk, DiskFile, OpenOptions } from "../base/ports/disk.ts";
 import type { HeldDirectory } from "./directory-lock.ts";
 import { lockDirectory } from "./directory-lock.ts";
 

@@ -1,6 +1,6 @@
 /** Node's randomness, in blocks: a system call per number would be the cost of an id. */
 import { randomFillSync } from "node:crypto";
-import type { Entropy } from "../ports/entropy.ts";
+import type { Entropy } from "../base/ports/entropy.ts";
 
 const BLOCK = 256;
 const block = new Uint32Array(BLOCK);

@@ -6,9 +6,9 @@
 import type * as grpcJs from "@grpc/grpc-js";
 import type { ChannelCredentials, ChannelOptions, Client, ServiceError } from "@grpc/grpc-js";
 import { fail } from "../base/errors.ts";
-import type { GrpcStream, GrpcStreamHandler, GrpcClient } from "../ports/grpc.ts";
-import { GrpcStatus } from "../ports/grpc.ts";
-import { isLoopback } from "../ports/network.ts";
+import type { GrpcStream, GrpcStreamHandler, GrpcClient } from "../base/ports/grpc.ts";
+import { GrpcStatus } from "../base/ports/grpc.ts";
+import { isLoopback } from "../base/ports/network.ts";
 
 /** How etcd is reached over TLS: PEM texts. */
 export interface EtcdTls {

@@ -1,5 +1,5 @@
 /** A registry of measurements, rendered as Prometheus text. */
-import type { Counter, Gauge, Histogram, Meter } from "../ports/meter.ts";
+import type { Counter, Gauge, Histogram, Meter } from "../base/ports/meter.ts";
 
 export interface Registry extends Meter {
   /** Prometheus text exposition, version 0.0.4. */

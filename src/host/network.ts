@@ -2,10 +2,10 @@
 import type { Socket } from "node:net";
 import { connect } from "node:net";
 import { fail } from "../base/errors.ts";
-import type { ByteStream, Network, StreamHandler } from "../ports/network.ts";
-import { addressText } from "../ports/network.ts";
-import { onAbort } from "../ports/on-abort.ts";
-import { farewell } from "./farewell.ts";
+import type { ByteStream, Network, StreamHandler } from "../base/ports/network.ts";
+import { addressText } from "../base/ports/network.ts";
+import { onAbort } from "../base/ports/on-abort.ts";
+import { farewell } from "./graceful-close.ts";
 
 /** Silence after which the system asks the other side for a sign. */
 const KEEPALIVE_MS = 30_000;

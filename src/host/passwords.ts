@@ -4,8 +4,8 @@
  */
 import { randomBytes, scrypt, timingSafeEqual } from "node:crypto";
 import { fail } from "../base/errors.ts";
-import type { Passwords } from "../ports/passwords.ts";
-import { parsePasswordHash } from "../ports/passwords.ts";
+import type { Passwords } from "../base/ports/passwords.ts";
+import { parsePasswordHash } from "../base/ports/passwords.ts";
 
 const LOG_N = 14;
 const SALT_BYTES = 16;

@@ -1,6 +1,6 @@
 /** Connections to PostgreSQL by `pg`, an optional peer. It is loaded only for a url. Its types are described here, not imported. */
 import { fail } from "../base/errors.ts";
-import type { SqlConnect, SqlEvents, SqlRow, SqlSession } from "../ports/sql.ts";
+import type { SqlConnect, SqlEvents, SqlRow, SqlSession } from "../base/ports/sql.ts";
 
 /** What is used of a `pg.Pool`. */
 export interface PgPool {

@@ -9,8 +9,8 @@ import { isIP } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { connect } from "node:tls";
 import { fail, QuorateError } from "../base/errors.ts";
-import type { Address, ByteStream, Network, StreamHandler } from "../ports/network.ts";
-import { addressText } from "../ports/network.ts";
+import type { Address, ByteStream, Network, StreamHandler } from "../base/ports/network.ts";
+import { addressText } from "../base/ports/network.ts";
 import { opened } from "./network.ts";
 
 const PEM = "-----BEGIN ";

@@ -15,7 +15,7 @@ import type { Descriptor } from "./kit/descriptor.ts";
 import type { Name } from "./kit/name.ts";
 import { prefixEnd } from "./kit/name.ts";
 import { objectOf } from "./kit/object.ts";
-import type { MeetingExplanation } from "./selection/barrier/meeting.ts";
+import type { MeetingExplanation } from "./selection/barrier/arrival.ts";
 import type { Explanation } from "./selection/contention/explain.ts";
 import type { DispatchExplanation } from "./selection/dispatch/dispatch.ts";
 import type { GuardExplanation } from "./selection/guard/stored-guard.ts";

@@ -1,7 +1,7 @@
 /** Urls of servers: where they are and who comes. A password in a url is for the server alone: no message repeats it. */
 import type { QuorateError } from "../base/errors.ts";
 import { fail } from "../base/errors.ts";
-import type { Address } from "../ports/network.ts";
+import type { Address } from "../base/ports/network.ts";
 
 const DEFAULT_PORT = 2379;
 

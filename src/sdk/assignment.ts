@@ -27,9 +27,9 @@ export type {
   QueueSummary,
   Retried,
 } from "../mechanisms/assignment/queue/queue.ts";
-export type { ChildJob } from "../mechanisms/assignment/queue/adding.ts";
+export type { ChildJob } from "../mechanisms/assignment/queue/producer.ts";
 export type { ChildPolicy, JobState } from "../mechanisms/assignment/queue/layout.ts";
-export type { ChildInfo, JobInfo } from "../mechanisms/assignment/queue/reading.ts";
+export type { ChildInfo, JobInfo } from "../mechanisms/assignment/queue/job-info.ts";
 export { JobError } from "../mechanisms/assignment/queue/worker.ts";
 export type { BatchHandler, BatchOptions } from "../mechanisms/assignment/queue/batches.ts";
 export type { QueueDefinition, QueueOptions } from "../mechanisms/assignment/queue/definition.ts";

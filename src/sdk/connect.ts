@@ -13,7 +13,7 @@ import { hostEntropy } from "../host/entropy.ts";
 import type { Evaluate } from "../backends/optimistic/pump.ts";
 import type { RemoteOptions } from "../backends/remote/remote.ts";
 import type { TlsConnectOptions } from "../host/tls-network.ts";
-import type { Network } from "../ports/network.ts";
+import type { Network } from "../base/ports/network.ts";
 import type { OwnOptions } from "./embedded.ts";
 // At once, though only memory: and file: need it: loaded at the first connection it would cost those 15 ms more, and
 // the import stays within its budget. What needs sockets waits until it is asked for.
@@ -103,7 +103,7 @@ async function openChecked(backend: Backend, options: ConnectOptions): Promise<K
   const keyspace = await backend.open(options.signal, options.logger);
   try {
     demand(keyspace, options.atLeast ?? {});
-    if (backend.foreign) await (await import("./foreign-reactor.ts")).actOnDeadlines(keyspace);
+    if (backend.foreign) await (await import("./deadline-poller.ts")).actOnDeadlines(keyspace);
   } catch (error) {
     await keyspace.close();
     throw error;

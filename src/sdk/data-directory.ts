@@ -37,7 +37,7 @@ async function serveOrAttach(
     return await serveDirectory(directory, options);
   } catch (error) {
     if (!QuorateError.is(error, "DATA_DIR_IN_USE")) throw error;
-    const { attach } = await import("./succession.ts");
+    const { attach } = await import("./takeover.ts");
     return await attach(directory, options, signal, error);
   }
 }

@@ -4,8 +4,8 @@ import { prng } from "../base/prng.ts";
 import { DUE_PREFIX, dueKey, fireDue, prefixed } from "../contract/due.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { procedureSet } from "../contract/procedure.ts";
-import { openDriver } from "../driver/driver.ts";
-import type { Driver } from "../driver/face.ts";
+import { openDriver } from "../store/driver/driver.ts";
+import type { Driver } from "../store/driver/api.ts";
 import {
   embeddedKeyspace,
   FILE_GUARANTEE,
@@ -16,9 +16,9 @@ import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import { hostHeapBytes } from "../host/heap.ts";
 import { allProcedures } from "../mechanisms/procedures.ts";
-import type { Clock } from "../ports/clock.ts";
-import type { Disk } from "../ports/disk.ts";
-import type { Entropy } from "../ports/entropy.ts";
+import type { Clock } from "../base/ports/clock.ts";
+import type { Disk } from "../base/ports/disk.ts";
+import type { Entropy } from "../base/ports/entropy.ts";
 
 /**
  * Log after which a snapshot is written. What comes after the last one is read at a take-over, while sessions wait: in

@@ -1,8 +1,8 @@
 /** Chooses the time and randomness of clocks, ids and policies: virtual, simulated or real. */
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import type { Environment } from "../ports/environment.ts";
-import { SIMULATED } from "../ports/environment.ts";
+import type { Environment } from "../base/ports/environment.ts";
+import { SIMULATED } from "../base/ports/environment.ts";
 import { invalid } from "../structures/arguments.ts";
 import type { ClockOptions, CurrentEnvironment } from "../structures/process-state.ts";
 

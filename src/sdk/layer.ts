@@ -10,11 +10,11 @@ import { because } from "../contract/pending.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostSha256 } from "../host/digest.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import type { Cancel, Clock } from "../ports/clock.ts";
-import { sleep } from "../ports/clock.ts";
-import type { Entropy } from "../ports/entropy.ts";
-import { onAbort } from "../ports/on-abort.ts";
-import { briefly } from "../mechanisms/selection/contention/tell.ts";
+import type { Cancel, Clock } from "../base/ports/clock.ts";
+import { sleep } from "../base/ports/clock.ts";
+import type { Entropy } from "../base/ports/entropy.ts";
+import { onAbort } from "../base/ports/on-abort.ts";
+import { briefly } from "../mechanisms/selection/contention/retry-release.ts";
 import type { OwnedSession } from "../mechanisms/membership/session/session.ts";
 import { openSession } from "../mechanisms/membership/session/session.ts";
 

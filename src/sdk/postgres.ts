@@ -3,14 +3,14 @@ import { procedureSet } from "../contract/procedure.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import type { Backend } from "./backend.ts";
-import type { PostgresOptions } from "./postgres-place.ts";
-import { postgresPlace } from "./postgres-place.ts";
+import type { PostgresOptions } from "./postgres-options.ts";
+import { postgresPlace } from "./postgres-options.ts";
 
 export type { PgClient, PgPool } from "../host/postgres.ts";
 export type { Backend } from "./backend.ts";
 export { guardColumnsSql, guardedRow } from "./guarded-row.ts";
 export type { GuardedRow, GuardedRowOptions } from "./guarded-row.ts";
-export type { PostgresOptions } from "./postgres-place.ts";
+export type { PostgresOptions } from "./postgres-options.ts";
 
 /**
  * PostgreSQL 13 or later as a backend for `connect`, which creates one schema if it is missing.

@@ -26,7 +26,7 @@ import type { Kv } from "../mechanisms/kv/kv.ts";
 import { kv } from "../mechanisms/kv/kv.ts";
 import { barrier } from "../mechanisms/selection/barrier/barrier.ts";
 import type { BarrierHandle } from "../mechanisms/selection/barrier/barrier.ts";
-import type { BarrierOptions } from "../mechanisms/selection/barrier/meeting.ts";
+import type { BarrierOptions } from "../mechanisms/selection/barrier/arrival.ts";
 import type { DispatchHandle, DispatchOptions } from "../mechanisms/selection/dispatch/dispatch.ts";
 import { dispatch } from "../mechanisms/selection/dispatch/dispatch.ts";
 import type { DoubleBarrierHandle } from "../mechanisms/selection/double-barrier/double-barrier.ts";

@@ -67,7 +67,7 @@ export type {
   MeetingChange,
   MeetingExplanation,
   NotMet,
-} from "../mechanisms/selection/barrier/meeting.ts";
+} from "../mechanisms/selection/barrier/arrival.ts";
 export { doubleBarrier } from "../mechanisms/selection/double-barrier/double-barrier.ts";
 export type {
   AllLeft,
@@ -111,7 +111,7 @@ export type { Revoked, RevokeOptions } from "../mechanisms/selection/contention/
 export type { FencingToken, Held } from "../mechanisms/selection/contention/held.ts";
 export type { AcquireOptions, WaitOptions } from "../mechanisms/selection/contention/acquire.ts";
 export type { NotHeld } from "../mechanisms/selection/contention/not-held.ts";
-export type { StandOptions } from "../mechanisms/selection/contention/line.ts";
+export type { StandOptions } from "../mechanisms/selection/contention/wait-loop.ts";
 export type { Explanation, Party, Waiter } from "../mechanisms/selection/contention/explain.ts";
 export type { Name } from "../mechanisms/kit/name.ts";
 export type { Acquirable, Ran } from "../mechanisms/selection/contention/run.ts";

@@ -10,9 +10,9 @@ import { SYSTEM } from "../contract/auth.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostDisk } from "../host/disk.ts";
-import { silentMeter } from "../ports/meter.ts";
-import { Acceptor } from "../service/acceptor.ts";
-import { acting } from "../service/auth/acting.ts";
+import { silentMeter } from "../base/ports/meter.ts";
+import { Acceptor } from "../store/service/acceptor.ts";
+import { acting } from "../store/service/auth/as-user.ts";
 import type { OwnOptions } from "./embedded.ts";
 import { openReplica } from "./embedded.ts";
 

@@ -1,6 +1,6 @@
 /** The state of a connection as people think of it: the wire and the session in one sequence. */
 import type { Keyspace } from "../contract/keyspace.ts";
-import { onAbort } from "../ports/on-abort.ts";
+import { onAbort } from "../base/ports/on-abort.ts";
 
 /** `resumed` follows `suspended` when nothing was lost; `lost`: what was held is gone, the next call begins anew. */
 export type ConnectionState = "connected" | "suspended" | "resumed" | "lost";

@@ -6,10 +6,10 @@ import type { QuorateError } from "../base/errors.ts";
 import { fail } from "../base/errors.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import type { Signing } from "../host/signed-tokens.ts";
-import { isAlgorithm, signedTokens } from "../host/signed-tokens.ts";
-import type { Tokens } from "../ports/tokens.ts";
-import { simpleTokens } from "../service/auth/simple-tokens.ts";
+import type { Signing } from "../host/jwt.ts";
+import { isAlgorithm, signedTokens } from "../host/jwt.ts";
+import type { Tokens } from "../base/ports/tokens.ts";
+import { simpleTokens } from "../store/service/auth/simple-tokens.ts";
 
 /** How long a simple token lives after its last use, unless the options say. */
 export const TOKEN_TTL_S = 300;

@@ -5,7 +5,7 @@
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import type { StatusResponse } from "../contract/requests.ts";
 import type { Registry } from "../host/meter.ts";
-import type { Meter } from "../ports/meter.ts";
+import type { Meter } from "../base/ports/meter.ts";
 
 type Value = readonly [name: string, help: string, value: number];
 

@@ -8,14 +8,14 @@
  */
 import { SYSTEM } from "../contract/auth.ts";
 import type { KeyValue } from "../contract/requests.ts";
-import type { Driver } from "../driver/face.ts";
-import type { PeerAddress } from "../driver/peers.ts";
+import type { Driver } from "../store/driver/api.ts";
+import type { PeerAddress } from "../store/driver/peers.ts";
 import { placeOf } from "../mechanisms/explain-all.ts";
 import { decodeRecord, describe } from "../mechanisms/selection/contention/layout.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { text } from "../base/bytes.ts";
-import type { Meter } from "../ports/meter.ts";
-import type { Cluster } from "../service/cluster/cluster.ts";
+import type { Meter } from "../base/ports/meter.ts";
+import type { Cluster } from "../store/service/cluster/cluster.ts";
 
 /** One event. `message` says it to people, `details` to programs. */
 export interface ServerEvent {

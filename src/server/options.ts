@@ -1,8 +1,8 @@
 /** How a server is started, and what that is to its driver. */
 import { procedureSet } from "../contract/procedure.ts";
 import type { Formats } from "../contract/formats.ts";
-import type { DriverOptions } from "../driver/driver.ts";
-import type { ClusterOptions } from "../driver/peers.ts";
+import type { DriverOptions } from "../store/driver/driver.ts";
+import type { ClusterOptions } from "../store/driver/peers.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostDisk } from "../host/disk.ts";
 import { hostEntropy } from "../host/entropy.ts";
@@ -11,7 +11,7 @@ import { allProcedures } from "../mechanisms/procedures.ts";
 import type { MemberOptions } from "./cluster/membership.ts";
 import { dashboardMeter } from "./metrics.ts";
 import type { OperatorLog, ServerEvent } from "./operator-log.ts";
-import type { TlsOptions } from "./tls.ts";
+import type { TlsOptions } from "./net/tls.ts";
 
 /** How a server is started. */
 export interface ServerOptions extends TlsOptions, MemberOptions {

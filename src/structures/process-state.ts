@@ -2,7 +2,7 @@
  * State that belongs to a process. Simulated processes share their modules, so a clock or a policy at module level is one
  * object for all of them. Each still needs its own state, as in production, or a seed would not repeat its run.
  */
-import type { Environment } from "../ports/environment.ts";
+import type { Environment } from "../base/ports/environment.ts";
 
 export interface ClockOptions {
   /** For tests: the `clock` of `virtual()`. Default: real time, or inside `simulate()` the time of the simulated process. */

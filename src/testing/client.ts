@@ -6,9 +6,9 @@ import { keyspaceTime } from "../backends/optimistic/time.ts";
 import type { RemoteOptions } from "../backends/remote/remote.ts";
 import { openRemote, REMOTE_GUARANTEE } from "../backends/remote/remote.ts";
 import { Quorate } from "../sdk/quorate.ts";
-import type { Machine } from "../verify/simulator/machine.ts";
-import type { SimNetwork } from "../verify/simulator/network.ts";
-import { CLIENT_PORT } from "../verify/simulator/network.ts";
+import type { Machine } from "./simulator/machine.ts";
+import type { SimNetwork } from "./simulator/network.ts";
+import { CLIENT_PORT } from "./simulator/network.ts";
 
 /** As `connect` has it. */
 export const SESSION_TTL_MS = 10_000;

@@ -1,8 +1,8 @@
 /** Writes the history of a run to files: lines that `quorate check` takes, and a page to look at. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { check } from "../verify/checker/check.ts";
-import { timeline } from "../verify/timeline/timeline.ts";
+import { check } from "./checker/check.ts";
+import { timeline } from "./checker/timeline/timeline.ts";
 import type { Outcome } from "./run.ts";
 
 /** Returns the path of the lines; the page is beside them. */

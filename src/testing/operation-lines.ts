@@ -2,8 +2,8 @@
 import { text } from "../base/bytes.ts";
 import { QuorateError } from "../base/errors.ts";
 import type { Request } from "../contract/requests.ts";
-import type { Ending, Recorder, Invocation } from "../verify/simulator/recorded.ts";
-import type { Timeline } from "../verify/simulator/timeline.ts";
+import type { Ending, Recorder, Invocation } from "./simulator/recorded.ts";
+import type { Timeline } from "./simulator/timeline.ts";
 
 /** Asked all the time, and telling nothing unless they fail. */
 const QUIET: ReadonlySet<Request["kind"]> = new Set(["leaseKeepAlive", "range", "status"]);

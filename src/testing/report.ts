@@ -1,8 +1,8 @@
 /** What a failed simulation says: what is wrong, how to see it again, and the story that led to it. */
 import { relative } from "node:path";
-import type { Plan, PlanSpace } from "../verify/simulator/plan.ts";
-import { planText } from "../verify/simulator/plan.ts";
-import { seconds, timelineText } from "../verify/simulator/timeline.ts";
+import type { Plan, PlanSpace } from "./simulator/plan.ts";
+import { planText } from "./simulator/plan.ts";
+import { seconds, timelineText } from "./simulator/timeline.ts";
 import type { Outcome } from "./run.ts";
 
 /** Lines of the story that are printed; the last ones. */

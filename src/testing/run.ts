@@ -5,14 +5,14 @@
  * everything must come to rest within `calmMs`, or that is the finding. I3 after that a new client must be served.
  */
 import { fail } from "../base/errors.ts";
-import type { Header } from "../verify/history/history.ts";
-import type { KeptHistory } from "../verify/simulator/kept-history.ts";
-import type { FaultKind, Plan } from "../verify/simulator/plan.ts";
-import { agreed, recover } from "../verify/simulator/recovery.ts";
-import type { Recorder } from "../verify/simulator/recorded.ts";
-import type { Line } from "../verify/simulator/timeline.ts";
-import type { Violation } from "../verify/simulator/violation.ts";
-import { SimWorld } from "../verify/simulator/world.ts";
+import type { Header } from "./checker/history/history.ts";
+import type { KeptHistory } from "./simulator/kept-history.ts";
+import type { FaultKind, Plan } from "./simulator/plan.ts";
+import { agreed, recover } from "./simulator/recovery.ts";
+import type { Recorder } from "./simulator/recorded.ts";
+import type { Line } from "./simulator/timeline.ts";
+import type { Violation } from "./simulator/violation.ts";
+import { SimWorld } from "./simulator/world.ts";
 import { replaceGlobals } from "./globals.ts";
 import { operationLines } from "./operation-lines.ts";
 import { userStage } from "./stage.ts";

@@ -3,14 +3,14 @@
  * told as a story, and comes back with its seed.
  */
 import { fail } from "../base/errors.ts";
-import { minimise } from "../verify/simulator/minimise.ts";
+import { minimise } from "./simulator/minimise.ts";
 import { loadCron } from "../mechanisms/assignment/schedule/times.ts";
 import { explaining } from "../sdk/explaining.ts";
-import type { FaultKind, Plan, PlanSpace } from "../verify/simulator/plan.ts";
-import { FAULT_KINDS, parsePlan, SERVERS_MAX } from "../verify/simulator/plan.ts";
-import type { Recorder } from "../verify/simulator/recorded.ts";
-import type { Violation } from "../verify/simulator/violation.ts";
-import { Trace } from "../verify/simulator/trace.ts";
+import type { FaultKind, Plan, PlanSpace } from "./simulator/plan.ts";
+import { FAULT_KINDS, parsePlan, SERVERS_MAX } from "./simulator/plan.ts";
+import type { Recorder } from "./simulator/recorded.ts";
+import type { Violation } from "./simulator/violation.ts";
+import { Trace } from "./simulator/trace.ts";
 import type { SimulationError } from "./report.ts";
 import { failed } from "./report.ts";
 import type { Outcome, RunOptions, Scenario } from "./run.ts";

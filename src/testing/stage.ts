@@ -6,8 +6,8 @@
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { setImmediate as hostImmediate } from "node:timers";
-import type { MachineLife } from "../verify/simulator/machine.ts";
-import type { Stage } from "../verify/simulator/runner.ts";
+import type { MachineLife } from "./simulator/machine.ts";
+import type { Stage } from "./simulator/runner.ts";
 
 const lives = new AsyncLocalStorage<MachineLife | undefined>();
 

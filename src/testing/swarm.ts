@@ -4,10 +4,10 @@
  * Rule: SIM-SWARM-1 each seed of a swarm does enough, and enough goes wrong in it, to mean anything: 500 operations, ten
  * faults that hit, and one change of leader where there are several servers. One that does not counts as a violation.
  */
-import type { FaultKind, Plan, PlanSpace } from "../verify/simulator/plan.ts";
-import { parsePlan } from "../verify/simulator/plan.ts";
-import { timelineText } from "../verify/simulator/timeline.ts";
-import { Trace } from "../verify/simulator/trace.ts";
+import type { FaultKind, Plan, PlanSpace } from "./simulator/plan.ts";
+import { parsePlan } from "./simulator/plan.ts";
+import { timelineText } from "./simulator/timeline.ts";
+import { Trace } from "./simulator/trace.ts";
 import { writeHistory } from "./history-files.ts";
 import type { Outcome, RunOptions } from "./run.ts";
 import { runPlan } from "./run.ts";

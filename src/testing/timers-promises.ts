@@ -1,5 +1,5 @@
 /** `node:timers/promises` in a simulation. */
-import type { MachineLife } from "../verify/simulator/machine.ts";
+import type { MachineLife } from "./simulator/machine.ts";
 
 interface WaitOptions {
   readonly signal?: AbortSignal | undefined;

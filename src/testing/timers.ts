@@ -1,6 +1,6 @@
 /** Timers of simulated user code, with the shape that Node's have. */
-import type { Cancel } from "../ports/clock.ts";
-import type { MachineLife } from "../verify/simulator/machine.ts";
+import type { Cancel } from "../base/ports/clock.ts";
+import type { MachineLife } from "./simulator/machine.ts";
 
 type Callback = (...args: unknown[]) => unknown;
 

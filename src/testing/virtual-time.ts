@@ -7,10 +7,10 @@
  * other.
  */
 import { fail } from "../base/errors.ts";
-import { SIMULATED } from "../ports/environment.ts";
-import type { Agenda } from "../verify/simulator/agenda.ts";
-import type { Machine } from "../verify/simulator/machine.ts";
-import type { Runner } from "../verify/simulator/runner.ts";
+import { SIMULATED } from "../base/ports/environment.ts";
+import type { Agenda } from "./simulator/event-queue.ts";
+import type { Machine } from "./simulator/machine.ts";
+import type { Runner } from "./simulator/runner.ts";
 import { plainStage } from "./stage.ts";
 
 /** How long `runUntil` lets pass at most, by default, ms: an hour. */

@@ -6,17 +6,17 @@
  * of its own that can be stopped or killed. What they do is as real as time allows: the same code as in production.
  */
 import { prng } from "../base/prng.ts";
-import { Agenda } from "../verify/simulator/agenda.ts";
-import { Machine } from "../verify/simulator/machine.ts";
-import { SimNetwork } from "../verify/simulator/network.ts";
-import { Runner } from "../verify/simulator/runner.ts";
-import { Trace } from "../verify/simulator/trace.ts";
+import { Agenda } from "./simulator/event-queue.ts";
+import { Machine } from "./simulator/machine.ts";
+import { SimNetwork } from "./simulator/network.ts";
+import { Runner } from "./simulator/runner.ts";
+import { Trace } from "./simulator/trace.ts";
 import { loadCron } from "../mechanisms/assignment/schedule/times.ts";
 import { openReplica } from "../sdk/embedded.ts";
 import { explaining } from "../sdk/explaining.ts";
 import { Quorate } from "../sdk/quorate.ts";
-import { silentMeter } from "../ports/meter.ts";
-import { Acceptor } from "../service/acceptor.ts";
+import { silentMeter } from "../base/ports/meter.ts";
+import { Acceptor } from "../store/service/acceptor.ts";
 import { connectTo, evaluateHere, SESSION_TTL_MS } from "./client.ts";
 import { plainStage } from "./stage.ts";
 import { VirtualClock } from "./virtual-time.ts";

@@ -3,7 +3,7 @@
  * for reading and writing, until a deadline, and together. Every owner writes to a resource that belongs to what it owns.
  */
 import type { Quorate } from "../sdk/quorate.ts";
-import type { Resource, Writer } from "../verify/simulator/resource.ts";
+import type { Resource, Writer } from "./simulator/resource.ts";
 import { pause } from "./pause.ts";
 import type { World } from "./world.ts";
 

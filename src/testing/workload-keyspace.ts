@@ -12,7 +12,7 @@ import { QuorateError } from "../base/errors.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import type { Quorate } from "../sdk/quorate.ts";
-import type { Scope } from "../verify/history/history.ts";
+import type { Scope } from "./checker/history/history.ts";
 import { pause } from "./pause.ts";
 import type { Life, Process, World } from "./world.ts";
 

@@ -5,8 +5,8 @@
  * What must be, beside what they find: SIM-RES-1 to SIM-RES-3 at the resources; WL-1 to WL-3 (`workload-keyspace.ts`).
  */
 import { QuorateError } from "../base/errors.ts";
-import type { Header } from "../verify/history/history.ts";
-import type { Resource } from "../verify/simulator/resource.ts";
+import type { Header } from "./checker/history/history.ts";
+import type { Resource } from "./simulator/resource.ts";
 import { owning } from "./ownership.ts";
 import { pause } from "./pause.ts";
 import type { Life, Process, World } from "./world.ts";

@@ -4,18 +4,18 @@
  * Invariant: whatever is asked of it is asked in virtual time and determined by the seed.
  */
 import { fail, QuorateError } from "../base/errors.ts";
-import { sleep } from "../ports/clock.ts";
+import { sleep } from "../base/ports/clock.ts";
 import type { Quorate } from "../sdk/quorate.ts";
-import * as faults from "../verify/simulator/faults.ts";
-import type { KeptHistory } from "../verify/simulator/kept-history.ts";
-import type { Machine } from "../verify/simulator/machine.ts";
-import type { Recorder } from "../verify/simulator/recorded.ts";
-import { recorded } from "../verify/simulator/recorded.ts";
-import type { Resource } from "../verify/simulator/resource.ts";
-import { replaceServer } from "../verify/simulator/replacement.ts";
-import type { SimServer } from "../verify/simulator/server.ts";
-import type { SimProcess } from "../verify/simulator/supervised.ts";
-import type { SimWorld } from "../verify/simulator/world.ts";
+import * as faults from "./simulator/faults.ts";
+import type { KeptHistory } from "./simulator/kept-history.ts";
+import type { Machine } from "./simulator/machine.ts";
+import type { Recorder } from "./simulator/recorded.ts";
+import { recorded } from "./simulator/recorded.ts";
+import type { Resource } from "./simulator/resource.ts";
+import { replaceServer } from "./simulator/replacement.ts";
+import type { SimServer } from "./simulator/server.ts";
+import type { SimProcess } from "./simulator/supervised.ts";
+import type { SimWorld } from "./simulator/world.ts";
 import { connectTo, SESSION_TTL_MS } from "./client.ts";
 import { lifeHere } from "./stage.ts";
 

@@ -1,7 +1,7 @@
 /** The protobuf codec: round trips, skipped fields, and bytes that are no message. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { fc } from "../properties.ts";
+import { fc } from "../../test/support/properties.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { toArray } from "../base/bytes.ts";
 import { Malformed } from "../base/codec.ts";

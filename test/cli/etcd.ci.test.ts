@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
-import { etcdctlMissing } from "../etcd/etcd-process.ts";
+import { etcdctlMissing } from "../backends/etcd/etcd-process.ts";
 import { Authority, noOpenssl } from "../server/authority.ts";
 import { Shell } from "./shell.ts";
 

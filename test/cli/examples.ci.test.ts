@@ -1,9 +1,9 @@
 /** The examples of the help, in the order of the help, against one server: the first of each command, in the long tier all. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { COMMANDS } from "../../src/cli/catalogue.ts";
+import { COMMANDS } from "../../src/cli/catalogue/catalogue.ts";
 import { helpOf } from "../../src/cli/program.ts";
-import { isLong } from "../../src/effort.ts";
+import { isLong } from "../support/effort.ts";
 import { Shell } from "./shell.ts";
 
 /** What a command says that runs until it is interrupted. */
@@ -34,7 +34,7 @@ describe("the examples of the help", () => {
       );
     });
     for (const example of isLong ? examples : examples.slice(0, 1)) {
-      // Those are run in test/postgres.
+      // Those are run in test/backends/postgres.
       if (example.includes("postgres://")) continue;
       test(`[CLI-8] ${example} (one server)`, async () => {
         const url = shell.environment["QUORATE_URL"] ?? "";

@@ -10,10 +10,10 @@ import type { TLSSocket } from "node:tls";
 import { connect } from "node:tls";
 import { getHeapSpaceStatistics } from "node:v8";
 import { openFilesMax, prepareProcess } from "../../src/cli/serving-process.ts";
-import { freePorts } from "../free-ports.ts";
+import { freePorts } from "../support/free-ports.ts";
 import { Authority, noOpenssl } from "../server/authority.ts";
 import { Process, ProcessCluster } from "../cluster/processes.ts";
-import { until } from "../until.ts";
+import { until } from "../support/until.ts";
 
 /** Below this the server leaves the table of descriptors as it is. */
 const MOST = 4_100;

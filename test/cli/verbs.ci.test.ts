@@ -163,7 +163,7 @@ describe("verbs against a server", () => {
       };
       return result.map(({ url }) => url).filter((url) => url.startsWith("file:"));
     });
-    assert.ok(loaded.some((url) => url.endsWith("/cli/catalogue.js")));
+    assert.ok(loaded.some((url) => url.endsWith("/cli/catalogue/catalogue.js")));
     const heavy = /\/(cli\/commands|sdk(?!\/address)|server|driver|backends|wire|keyspace)\//;
     assert.deepEqual(
       loaded.filter((url) => heavy.test(url)),

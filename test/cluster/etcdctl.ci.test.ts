@@ -1,11 +1,11 @@
 /** etcdctl against three members under etcd's flags: members, learners, the transfer of leadership, each one's status. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { etcdctlMissing } from "../etcd/etcd-process.ts";
+import { etcdctlMissing } from "../backends/etcd/etcd-process.ts";
 import { etcdctl, listed } from "./etcdctl.ts";
 import type { Process } from "./processes.ts";
 import { ProcessCluster, statusOf } from "./processes.ts";
-import { until } from "../until.ts";
+import { until } from "../support/until.ts";
 
 describe("etcdctl on a cluster", { skip: etcdctlMissing, timeout: 720_000 }, () => {
   let cluster: ProcessCluster;

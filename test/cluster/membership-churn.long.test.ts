@@ -4,17 +4,17 @@ import { writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { SEED } from "../../src/effort.ts";
+import { SEED } from "../support/effort.ts";
 import { prng } from "../../src/base/prng.ts";
-import { check } from "../../src/verify/checker/check.ts";
-import { readLines } from "../../src/verify/history/lines.ts";
-import { etcdctlMissing } from "../etcd/etcd-process.ts";
-import { Pace } from "../storm/pace.ts";
-import { crowd, leave, recordWindow } from "../storm/window.ts";
+import { check } from "../../src/testing/checker/check.ts";
+import { readLines } from "../../src/testing/checker/history/lines.ts";
+import { etcdctlMissing } from "../backends/etcd/etcd-process.ts";
+import { Pace } from "./chaos/pace.ts";
+import { crowd, leave, recordWindow } from "./chaos/window.ts";
 import { etcdctl, listed } from "./etcdctl.ts";
 import type { Process } from "./processes.ts";
 import { ProcessCluster } from "./processes.ts";
-import { until } from "../until.ts";
+import { until } from "../support/until.ts";
 
 /** Operations that begin in a second: a machine with two cores runs five members besides. */
 const RATE = 300;

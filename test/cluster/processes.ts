@@ -7,9 +7,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { freePorts } from "../free-ports.ts";
-import { Links } from "../links/links.ts";
-import { until } from "../until.ts";
+import { freePorts } from "../support/free-ports.ts";
+import { Links } from "./fault-proxy/links.ts";
+import { until } from "../support/until.ts";
 
 const MAIN = fileURLToPath(new URL("../../src/cli/main.js", import.meta.url));
 const HOST = "127.0.0.1";

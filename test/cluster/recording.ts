@@ -4,8 +4,8 @@ import { QuorateError } from "../../src/base/errors.ts";
 import type { Prng } from "../../src/base/prng.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import type { ResponseOf } from "../../src/contract/requests.ts";
-import type { Answer, Call, KeyspaceCall } from "../../src/verify/history/calls.ts";
-import type { HistoryEvent, Scope } from "../../src/verify/history/history.ts";
+import type { Answer, Call, KeyspaceCall } from "../../src/testing/checker/history/calls.ts";
+import type { HistoryEvent, Scope } from "../../src/testing/checker/history/history.ts";
 
 type Untimed<E> = E extends unknown ? Omit<E, "at"> : never;
 type Reply<C extends KeyspaceCall> = ResponseOf[C["kind"]];

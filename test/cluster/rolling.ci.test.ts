@@ -11,8 +11,8 @@ import { connect } from "../../src/sdk/index.ts";
 import type { RunningServer } from "../../src/server/index.ts";
 import { startServer } from "../../src/server/index.ts";
 import type { VersionedOptions } from "../../src/server/options.ts";
-import { freePorts } from "../free-ports.ts";
-import { until } from "../until.ts";
+import { freePorts } from "../support/free-ports.ts";
+import { until } from "../support/until.ts";
 import { Workload } from "./workload.ts";
 
 const BEFORE: Formats = { oldest: FORMATS.newest - 1, newest: FORMATS.newest - 1 };

@@ -7,8 +7,8 @@ import { afterEach, beforeEach, describe, test } from "node:test";
 import { QuorateError } from "../../src/base/errors.ts";
 import type { RunningServer, ServerOptions } from "../../src/server/index.ts";
 import { startServer } from "../../src/server/index.ts";
-import { freePorts } from "../free-ports.ts";
-import { until } from "../until.ts";
+import { freePorts } from "../support/free-ports.ts";
+import { until } from "../support/until.ts";
 
 describe("starting members", { timeout: 240_000 }, () => {
   let directory = "";

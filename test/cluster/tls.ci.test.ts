@@ -8,8 +8,8 @@ import { connect } from "../../src/sdk/index.ts";
 import type { RunningServer } from "../../src/server/index.ts";
 import { startServer } from "../../src/server/index.ts";
 import { Authority, noOpenssl } from "../server/authority.ts";
-import { freePorts } from "../free-ports.ts";
-import { until } from "../until.ts";
+import { freePorts } from "../support/free-ports.ts";
+import { until } from "../support/until.ts";
 
 test(
   "[CLS-11] members of one authority are a cluster over TLS; one of another is no part of it (3 members and a stranger)",

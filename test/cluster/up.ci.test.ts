@@ -6,7 +6,7 @@ import { after, before, describe, test } from "node:test";
 import { connect } from "../../src/sdk/index.ts";
 import type { Running } from "../cli/shell.ts";
 import { Shell } from "../cli/shell.ts";
-import { until } from "../until.ts";
+import { until } from "../support/until.ts";
 
 interface Shown {
   readonly members: readonly {

@@ -1,10 +1,10 @@
-/** `npm run conformance`: runs the conformance suites on each backend, and writes its row of docs/backends.md. */
+/** `npm run conformance`: runs the conformance suites on each backend, and writes its row of docs/reference/backends.md. */
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { commandLine, refuse } from "../../tools/script.ts";
-import type { Arm } from "./arms.ts";
-import { etcdArm, fileArm, postgresArm, serverArm, strictArm } from "./arms.ts";
+import type { Arm } from "./variants.ts";
+import { etcdArm, fileArm, postgresArm, serverArm, strictArm } from "./variants.ts";
 
 const BACKENDS: Readonly<Record<string, Arm>> = {
   "memory:": strictArm,
@@ -13,11 +13,11 @@ const BACKENDS: Readonly<Record<string, Arm>> = {
   "postgres://": postgresArm,
   "etcd://": etcdArm,
 };
-const PAGE = join(import.meta.dirname, "../../../docs/backends.md");
+const PAGE = join(import.meta.dirname, "../../../docs/reference/backends.md");
 const RUNNER = join(import.meta.dirname, "../../tools/run-tests.js");
 const USAGE = `npm run conformance -- [BACKEND…]
 
-Runs the conformance suites and writes the results into docs/backends.md. Default: ${Object.keys(BACKENDS).join(" ")}`;
+Runs the conformance suites and writes the results into docs/reference/backends.md. Default: ${Object.keys(BACKENDS).join(" ")}`;
 
 const { positionals } = commandLine(USAGE, {}, true);
 for (const name of positionals.length > 0 ? positionals : Object.keys(BACKENDS)) {

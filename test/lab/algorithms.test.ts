@@ -1,7 +1,7 @@
 /** Each algorithm is safe, makes progress, needs its safeguard and costs what its source says. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isLong, SEED } from "../../src/effort.ts";
+import { isLong, SEED } from "../support/effort.ts";
 import type { Algorithm, Run } from "../../src/lab/index.ts";
 import { algorithm, algorithms, check, explore, run } from "../../src/lab/index.ts";
 import { countMessages } from "./message-counts.ts";

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { build } from "esbuild";
-import { isLong } from "../../src/effort.ts";
+import { isLong } from "../support/effort.ts";
 import { algorithms, run, toSvg } from "../../src/lab/index.ts";
 
 const contents = `import { algorithms, run, toSvg } from "quorate/lab";

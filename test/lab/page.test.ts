@@ -1,10 +1,10 @@
-/** Generates `docs/lab.md` and its diagrams: `node dist/tools/run-tests.js --match lab/page --rewrite`. */
+/** Generates `docs/lab/README.md` and its diagrams: `node dist/tools/run-tests.js --match lab/page --rewrite`. */
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { type Algorithm, algorithms, FAULTS, run, toSvg } from "../../src/lab/index.ts";
-import { Recipe } from "../guide/recipe.ts";
+import { Recipe } from "../docs/guide/recipe.ts";
 import { countMessages } from "./message-counts.ts";
 
 const docs = join(import.meta.dirname, "..", "..", "..", "docs");
@@ -35,11 +35,11 @@ function section({
 
 \`quorate lab ${name}\`: ${scenario.safe}
 
-![A run of ${name}](lab/${name}.svg)
+![A run of ${name}](${name}.svg)
 
 \`quorate lab ${name} --unsafe\`: ${scenario.unsafe}
 
-![A run of ${name} without its safeguard](lab/${name}-unsafe.svg)
+![A run of ${name} without its safeguard](${name}-unsafe.svg)
 `;
 }
 
@@ -48,7 +48,7 @@ function page(): string {
 # The lab
 
 Each classic algorithm of coordination is a small program here. You can run it under faults, turn its safeguard off, and see what goes wrong.
-It needs no server. You can also [check a protocol of your own](guide/own-protocol.md).
+It needs no server. You can also [check a protocol of your own](../guide/own-protocol.md).
 
 \`\`\`sh
 quorate lab                                      # list the algorithms
@@ -89,7 +89,7 @@ ${Object.entries(FAULTS)
   .join("\n")}
 
 Without \`--fault\`, each seed picks some of the faults that the algorithm tolerates. The network recovers after 160 ms of virtual time.
-Then the algorithm must finish its work. [The rules](spec/lab.md) say what the lab guarantees.
+Then the algorithm must finish its work. [The rules](../internals/spec/lab.md) say what the lab guarantees.
 
 ${algorithms.map(section).join("\n")}`;
 }
@@ -99,8 +99,8 @@ function assertWritten(name: string, content: string): void {
   assert.equal(readFileSync(join(docs, name), "utf8"), content, `docs/${name} needs --rewrite`);
 }
 
-test("[LAB-1] docs/lab.md and its diagrams show what the algorithms do now", () => {
-  assertWritten("lab.md", page());
+test("[LAB-1] docs/lab/README.md and its diagrams show what the algorithms do now", () => {
+  assertWritten("lab/README.md", page());
   for (const each of algorithms) {
     const { seed } = each.scenario;
     assertWritten(`lab/${each.name}.svg`, toSvg(run(each, { seed })));

@@ -4,10 +4,10 @@
  */
 import { hostClock } from "../../src/host/clock.ts";
 import { registry } from "../../src/host/meter.ts";
-import type { Driver } from "../../src/driver/face.ts";
-import type { ByteStream, Network, StreamHandler } from "../../src/ports/network.ts";
-import type { ServiceContext } from "../../src/service/connection.ts";
-import { ServiceConnection } from "../../src/service/connection.ts";
+import type { Driver } from "../../src/store/driver/api.ts";
+import type { ByteStream, Network, StreamHandler } from "../../src/base/ports/network.ts";
+import type { ServiceContext } from "../../src/store/service/connection.ts";
+import { ServiceConnection } from "../../src/store/service/connection.ts";
 
 /** One side of a pair: what is written arrives at the other side's handler in a later turn. */
 class End implements ByteStream {

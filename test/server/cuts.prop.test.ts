@@ -6,12 +6,12 @@ import type { Bytes } from "../../src/base/bytes.ts";
 import { prng } from "../../src/base/prng.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
-import { openDriver } from "../../src/driver/driver.ts";
+import { openDriver } from "../../src/store/driver/driver.ts";
 import { openRemote, REMOTE_GUARANTEE } from "../../src/backends/remote/remote.ts";
-import { seeds } from "../../src/effort.ts";
+import { seeds } from "../support/effort.ts";
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
-import type { Clock } from "../../src/ports/clock.ts";
+import type { Clock } from "../../src/base/ports/clock.ts";
 import { cutNetwork } from "./cut-network.ts";
 
 const CLIENTS = 2;

@@ -4,11 +4,11 @@ import { test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
 import { failure } from "../../src/base/errors.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
-import { openDriver } from "../../src/driver/driver.ts";
+import { openDriver } from "../../src/store/driver/driver.ts";
 import { openRemote, REMOTE_GUARANTEE } from "../../src/backends/remote/remote.ts";
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
-import type { ServiceConnection } from "../../src/service/connection.ts";
+import type { ServiceConnection } from "../../src/store/service/connection.ts";
 import { arrived, cutNetwork } from "./cut-network.ts";
 
 test("[REM-9] the first command of a connection waits for the next server too (1 server that drains)", async () => {

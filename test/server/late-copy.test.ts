@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
-import { openDriver } from "../../src/driver/driver.ts";
+import { openDriver } from "../../src/store/driver/driver.ts";
 import { openRemote, REMOTE_GUARANTEE } from "../../src/backends/remote/remote.ts";
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
-import type { ByteStream, Network, StreamHandler } from "../../src/ports/network.ts";
+import type { ByteStream, Network, StreamHandler } from "../../src/base/ports/network.ts";
 import { arrived, cutNetwork } from "./cut-network.ts";
 
 /** Connections whose server's side outlives the client's, and a first one that can hold back what was written to it. */

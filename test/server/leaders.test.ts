@@ -8,16 +8,16 @@ import { utf8 } from "../../src/base/bytes.ts";
 import { failure, QuorateError } from "../../src/base/errors.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
-import { openDriver } from "../../src/driver/driver.ts";
-import { altered } from "../../src/driver/altered.ts";
-import type { Driver } from "../../src/driver/face.ts";
+import { openDriver } from "../../src/store/driver/driver.ts";
+import { altered } from "../../src/store/driver/wrap.ts";
+import type { Driver } from "../../src/store/driver/api.ts";
 import { openRemote, REMOTE_GUARANTEE } from "../../src/backends/remote/remote.ts";
 import { hostClock } from "../../src/host/clock.ts";
-import type { Clock } from "../../src/ports/clock.ts";
+import type { Clock } from "../../src/base/ports/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
-import type { ByteStream, Network, StreamHandler } from "../../src/ports/network.ts";
-import { SimClock } from "../../src/verify/sim-clock.ts";
-import { until } from "../until.ts";
+import type { ByteStream, Network, StreamHandler } from "../../src/base/ports/network.ts";
+import { SimClock } from "../support/sim-clock.ts";
+import { until } from "../support/until.ts";
 import { arrived, cutNetwork } from "./cut-network.ts";
 
 /** What a server says of a request: it carries it out, refuses it, carries it out and loses the answer, or has stopped. */

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
-import type { MemberStanding } from "../../src/driver/face.ts";
-import type { PeerAddress } from "../../src/driver/peers.ts";
+import type { MemberStanding } from "../../src/store/driver/api.ts";
+import type { PeerAddress } from "../../src/store/driver/peers.ts";
 import { registry } from "../../src/host/meter.ts";
 import { connect } from "../../src/sdk/index.ts";
 import type { ServerEvent } from "../../src/server/index.ts";

@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
 import { QuorateError } from "../../src/base/errors.ts";
-import { rounds } from "../../src/effort.ts";
+import { rounds } from "../support/effort.ts";
 import { connect } from "../../src/sdk/index.ts";
 import { startServer } from "../../src/server/index.ts";
 import { MAGIC, PROTOCOL, PROTOCOL_AT } from "../../src/wire/native/messages.ts";

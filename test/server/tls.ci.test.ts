@@ -24,7 +24,7 @@ import { connect } from "../../src/sdk/index.ts";
 import type { Quorate } from "../../src/sdk/quorate.ts";
 import type { RunningServer, ServerOptions } from "../../src/server/index.ts";
 import { startServer } from "../../src/server/index.ts";
-import { until } from "../until.ts";
+import { until } from "../support/until.ts";
 import { Authority, noOpenssl } from "./authority.ts";
 
 type Tls = NonNullable<ConnectOptions["tls"]>;

@@ -5,11 +5,11 @@ import { utf8 } from "../../src/base/bytes.ts";
 import { QuorateError } from "../../src/base/errors.ts";
 import type { PutRequest, Request } from "../../src/contract/requests.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
-import { openDriver } from "../../src/driver/driver.ts";
+import { openDriver } from "../../src/store/driver/driver.ts";
 import { openRemote, REMOTE_GUARANTEE } from "../../src/backends/remote/remote.ts";
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
-import type { ByteStream } from "../../src/ports/network.ts";
+import type { ByteStream } from "../../src/base/ports/network.ts";
 import { cutNetwork } from "./cut-network.ts";
 
 test("[REM-8] a request that cannot be written is INVALID and costs the others nothing, after a reconnect too (2 requests)", async () => {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fc } from "../../src/properties.ts";
+import { fc } from "../support/properties.ts";
 import { hashKey, murmur3 } from "../../src/structures/hash.ts";
 import type { Hash } from "../../src/structures/hash.ts";
 import { blockedBloomFilter, bloomFilter } from "../../src/structures/suppression/bloom.ts";

@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { must } from "../../src/base/assert.ts";
 import { prng } from "../../src/base/prng.ts";
 import { hostClock } from "../../src/host/clock.ts";
-import type { Environment } from "../../src/ports/environment.ts";
-import { fc } from "../../src/properties.ts";
+import type { Environment } from "../../src/base/ports/environment.ts";
+import { fc } from "../support/properties.ts";
 import {
   compareVectors,
   dottedVersions,

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { must } from "../../src/base/assert.ts";
-import { fc } from "../../src/properties.ts";
+import { fc } from "../support/properties.ts";
 import { anchorHash } from "../../src/structures/assignment/anchor.ts";
 import { jump, jumpHash } from "../../src/structures/assignment/jump.ts";
 import { maglevHash } from "../../src/structures/assignment/maglev.ts";

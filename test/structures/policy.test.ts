@@ -4,7 +4,7 @@ import { getEventListeners } from "node:events";
 import { after, test } from "node:test";
 import { fail, QuorateError } from "../../src/base/errors.ts";
 import type { ErrorCode } from "../../src/base/errors.ts";
-import { fc } from "../../src/properties.ts";
+import { fc } from "../support/properties.ts";
 import { policy } from "../../src/sdk/resilience.ts";
 import type { Policy, PolicyOptions } from "../../src/sdk/resilience.ts";
 import { virtual } from "../../src/testing/index.ts";

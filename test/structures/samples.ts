@@ -1,8 +1,8 @@
 /** Inputs and assertions that the tests of the structures share. */
 import assert from "node:assert/strict";
 import { prng } from "../../src/base/prng.ts";
-import { seeds } from "../../src/effort.ts";
-import { fc } from "../../src/properties.ts";
+import { seeds } from "../support/effort.ts";
+import { fc } from "../support/properties.ts";
 
 /** Checks a property for about `ms`. A slow machine tries fewer cases, but always some, and finishes each. */
 export async function check<T>(property: fc.IRawProperty<T>, ms = 80): Promise<void> {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "../../src/base/prng.ts";
-import { fc } from "../../src/properties.ts";
+import { fc } from "../support/properties.ts";
 import { countMinSketch } from "../../src/structures/aggregation/count-min.ts";
 import { ddSketch } from "../../src/structures/aggregation/dd-sketch.ts";
 import { hyperLogLog } from "../../src/structures/aggregation/hyper-log-log.ts";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32cOf } from "../../src/base/crc32c.ts";
 import { QuorateError } from "../../src/base/errors.ts";
-import { fc } from "../../src/properties.ts";
+import { fc } from "../support/properties.ts";
 import { countMinSketch, ddSketch, hyperLogLog, topK } from "../../src/sdk/aggregation.ts";
 import {
   anchorHash,

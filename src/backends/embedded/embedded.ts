@@ -17,9 +17,9 @@ import type {
 } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Request, ResponseOf, RunResponse } from "../../contract/requests.ts";
-import type { Driver } from "../../driver/face.ts";
+import type { Driver } from "../../store/driver/api.ts";
 import { argsText, dataOf } from "../../contract/json-data.ts";
-import type { Clock } from "../../ports/clock.ts";
+import type { Clock } from "../../base/ports/clock.ts";
 import { pending } from "../../contract/pending.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 

@@ -13,10 +13,10 @@ import type { CallOptions, Keyspace, Ran, RunOptions, WireState } from "../../co
 import type { Procedure } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
-import type { Clock } from "../../ports/clock.ts";
-import { sleep } from "../../ports/clock.ts";
-import { onAbort } from "../../ports/on-abort.ts";
-import type { Entropy } from "../../ports/entropy.ts";
+import type { Clock } from "../../base/ports/clock.ts";
+import { sleep } from "../../base/ports/clock.ts";
+import { onAbort } from "../../base/ports/on-abort.ts";
+import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Empty, LeaseId, LeaseKeepAliveResponse, Method } from "../../wire/etcd/messages.ts";
 import { METHODS } from "../../wire/etcd/messages.ts";
 import type { Init } from "../../wire/protobuf.ts";
@@ -25,9 +25,9 @@ import { optimistic } from "../optimistic/pump.ts";
 import { abandoned, changesState, pending } from "../../contract/pending.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import * as convert from "./convert.ts";
-import { failureOf, understood } from "./failures.ts";
-import { GrpcStatus } from "../../ports/grpc.ts";
-import type { GrpcClient } from "../../ports/grpc.ts";
+import { failureOf, understood } from "./errors.ts";
+import { GrpcStatus } from "../../base/ports/grpc.ts";
+import type { GrpcClient } from "../../base/ports/grpc.ts";
 import { readTokenBase } from "./token-base.ts";
 import { EtcdWatch } from "./watch.ts";
 

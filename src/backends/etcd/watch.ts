@@ -8,12 +8,12 @@ import { asFailure, failure } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
 import type { WatchRequest } from "../../contract/keyspace.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
-import type { Cancel, Clock } from "../../ports/clock.ts";
+import type { Cancel, Clock } from "../../base/ports/clock.ts";
 import type { WatchResponse } from "../../wire/etcd/messages.ts";
 import { METHODS } from "../../wire/etcd/messages.ts";
 import { batchEvents, revisionOf, watchCreate } from "./convert.ts";
-import { failureOf, understood } from "./failures.ts";
-import type { GrpcStream, GrpcStatus, GrpcClient } from "../../ports/grpc.ts";
+import { failureOf, understood } from "./errors.ts";
+import type { GrpcStream, GrpcStatus, GrpcClient } from "../../base/ports/grpc.ts";
 
 const REOPEN_MS = 50;
 const REOPEN_MAX_MS = 2_000;

@@ -9,7 +9,7 @@ import { procedure } from "../../contract/procedure.ts";
 import type { CommitRevision, Procedure, Tx } from "../../contract/procedure.ts";
 import { procedureSet } from "../../contract/procedure.ts";
 import type { Request } from "../../contract/requests.ts";
-import { openDriver } from "../../driver/driver.ts";
+import { openDriver } from "../../store/driver/driver.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
 import { embeddedKeyspace, MEMORY_GUARANTEE } from "../embedded/embedded.ts";

@@ -1,7 +1,7 @@
 /** Keyspace time as a client reckons it: asked for now and then, carried forward by its own monotonic clock. */
 import type { Keyspace } from "../../contract/keyspace.ts";
 import type { StatusResponse } from "../../contract/requests.ts";
-import type { Clock } from "../../ports/clock.ts";
+import type { Clock } from "../../base/ports/clock.ts";
 import type { PumpOptions } from "./pump.ts";
 
 const ASK_EVERY_MS = 10_000;

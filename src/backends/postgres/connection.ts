@@ -5,9 +5,9 @@
  * I1 statements go out one after another.
  * I2 nothing waits without a limit. A connection that does not answer in time is closed, and the next one gets twice as long.
  */
-import type { Clock } from "../../ports/clock.ts";
-import type { SqlConnect, SqlEvents, SqlRow, SqlSession } from "../../ports/sql.ts";
-import { isTransient } from "./failures.ts";
+import type { Clock } from "../../base/ports/clock.ts";
+import type { SqlConnect, SqlEvents, SqlRow, SqlSession } from "../../base/ports/sql.ts";
+import { isTransient } from "./errors.ts";
 
 const CONNECT_MS = 10_000;
 const ANSWER_MS = 3_000;

@@ -8,11 +8,11 @@
  */
 import type { Failure } from "../../base/errors.ts";
 import type { CallState } from "../../contract/pending.ts";
-import type { Clock } from "../../ports/clock.ts";
-import { sleep } from "../../ports/clock.ts";
+import type { Clock } from "../../base/ports/clock.ts";
+import { sleep } from "../../base/ports/clock.ts";
 import type { Command, Result } from "./commands.ts";
 import type { Connection } from "./connection.ts";
-import { failureOf, isTransient } from "./failures.ts";
+import { failureOf, isTransient } from "./errors.ts";
 
 const COMMANDS_MAX = 256;
 /** A message takes no further command once it has this many bytes of keys and values. */

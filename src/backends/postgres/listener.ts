@@ -7,11 +7,11 @@
  * I2 a connection that does not answer is replaced.
  * I3 it never listens to the channel of the store through a transaction pooler, where other clients would get the notifications.
  */
-import type { Clock } from "../../ports/clock.ts";
-import { idle, sleep } from "../../ports/clock.ts";
-import type { SqlConnect } from "../../ports/sql.ts";
+import type { Clock } from "../../base/ports/clock.ts";
+import { idle, sleep } from "../../base/ports/clock.ts";
+import type { SqlConnect } from "../../base/ports/sql.ts";
 import { Connection } from "./connection.ts";
-import { isTransient } from "./failures.ts";
+import { isTransient } from "./errors.ts";
 
 const CHECK_MS = 1_000;
 const PROBE_MS = 1_000;

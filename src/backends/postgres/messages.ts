@@ -2,7 +2,7 @@
  * Messages: calls of the SQL functions `read` and `commit`. Each is one round trip, and leaves nothing behind in its session.
  * Their replies also tell the time of the server.
  */
-import type { Clock } from "../../ports/clock.ts";
+import type { Clock } from "../../base/ports/clock.ts";
 import type { Command, Result } from "./commands.ts";
 import { KEPT_MS, lockSql } from "./commit-sql.ts";
 import type { Connection } from "./connection.ts";

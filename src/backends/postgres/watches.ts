@@ -13,7 +13,7 @@ import { asFailure } from "../../base/errors.ts";
 import type { WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import { OPEN_END } from "../../contract/requests.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
-import type { Clock } from "../../ports/clock.ts";
+import type { Clock } from "../../base/ports/clock.ts";
 import type { Done } from "./commands.ts";
 import { Command, int64 } from "./commands.ts";
 import type { Row } from "./rows.ts";

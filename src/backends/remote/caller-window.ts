@@ -7,8 +7,8 @@
  */
 import type { Failure } from "../../base/errors.ts";
 import type { CallerStamp } from "../../contract/requests.ts";
-import type { Entropy } from "../../ports/entropy.ts";
-import { id63 } from "../../ports/entropy.ts";
+import type { Entropy } from "../../base/ports/entropy.ts";
+import { id63 } from "../../base/ports/entropy.ts";
 
 /** One identity. */
 export class Caller {

@@ -1,8 +1,8 @@
 /** Where a client goes next, over drawn endpoints. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fc } from "../../properties.ts";
-import type { Address } from "../../ports/network.ts";
+import { fc } from "../../../test/support/properties.ts";
+import type { Address } from "../../base/ports/network.ts";
 import { Endpoints } from "./endpoints.ts";
 
 const addresses = fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { minLength: 1, maxLength: 5 });

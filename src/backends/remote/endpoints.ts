@@ -5,7 +5,7 @@
  * Invariants: I1 a given endpoint is never forgotten: what servers tell may not be reachable from here. I2 every endpoint
  * has its turn. I3 who is said to lead is tried first, once for each time that it is said.
  */
-import type { Address } from "../../ports/network.ts";
+import type { Address } from "../../base/ports/network.ts";
 
 const DEFAULT_PORT = 2379;
 /** Told endpoints that are kept. */

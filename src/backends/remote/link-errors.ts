@@ -1,8 +1,8 @@
 /** Errors of a connection to a server: each names the address, the cause and what to do. */
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
-import type { Address } from "../../ports/network.ts";
-import { addressText } from "../../ports/network.ts";
+import type { Address } from "../../base/ports/network.ts";
+import { addressText } from "../../base/ports/network.ts";
 import { PROTOCOL } from "../../wire/native/messages.ts";
 
 export function anotherProtocol(address: Address, error: unknown): QuorateError {

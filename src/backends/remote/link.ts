@@ -12,9 +12,9 @@ import { QuorateError } from "../../base/errors.ts";
 import type { WireState } from "../../contract/keyspace.ts";
 import type { Failure } from "../../base/errors.ts";
 import type { Reply } from "../../contract/requests.ts";
-import type { Cancel } from "../../ports/clock.ts";
-import type { Address, ByteStream, StreamHandler } from "../../ports/network.ts";
-import { onAbort } from "../../ports/on-abort.ts";
+import type { Cancel } from "../../base/ports/clock.ts";
+import type { Address, ByteStream, StreamHandler } from "../../base/ports/network.ts";
+import { onAbort } from "../../base/ports/on-abort.ts";
 import { FrameReader, FrameWriter } from "../../wire/native/framing.ts";
 import type { ClientMessage, ServerMessage } from "../../wire/native/messages.ts";
 import {

@@ -17,9 +17,9 @@ import type { CallOptions, Keyspace, Ran, RunOptions, WireState } from "../../co
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Reply, Request, ResponseOf, RunResponse } from "../../contract/requests.ts";
 import { argsText, dataOf } from "../../contract/json-data.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Entropy } from "../../ports/entropy.ts";
-import type { Address, Network } from "../../ports/network.ts";
+import type { Clock } from "../../base/ports/clock.ts";
+import type { Entropy } from "../../base/ports/entropy.ts";
+import type { Address, Network } from "../../base/ports/network.ts";
 import { changesState, pending } from "../../contract/pending.ts";
 import type { CallState } from "../../contract/pending.ts";
 import { watchStream } from "../../contract/watch-stream.ts";

@@ -9,17 +9,17 @@ import { writeFile } from "node:fs/promises";
 import { basename } from "node:path";
 import { createInterface } from "node:readline";
 import { fail, type QuorateError } from "../../base/errors.ts";
-import { check, type Report } from "../../verify/checker/check.ts";
-import { CHECKS, type CheckName, type Result } from "../../verify/checker/verdict.ts";
+import { check, type Report } from "../../testing/checker/check.ts";
+import { CHECKS, type CheckName, type Result } from "../../testing/checker/verdict.ts";
 import {
   formatOf,
   FORMATS,
   type HistoryFormat,
   type HistoryReader,
   historyReader,
-} from "../../verify/history/formats.ts";
-import type { History } from "../../verify/history/history.ts";
-import { timeline } from "../../verify/timeline/timeline.ts";
+} from "../../testing/checker/history/formats.ts";
+import type { History } from "../../testing/checker/history/history.ts";
+import { timeline } from "../../testing/checker/timeline/timeline.ts";
 import { type Context, operand } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";

@@ -6,12 +6,12 @@
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { ClusterAnswer, ClusterOrder, MemberShown } from "../../contract/cluster.ts";
 import type { StatusResponse } from "../../contract/requests.ts";
-import { orderAt } from "../../backends/remote/order.ts";
+import { orderAt } from "../../backends/remote/member-command.ts";
 import { hostClock } from "../../host/clock.ts";
 import { parseServerUrl, shownUrl } from "../../sdk/address.ts";
 import { networkOf } from "../../sdk/connect.ts";
 import { connect } from "../../sdk/index.ts";
-import type { Address } from "../../ports/network.ts";
+import type { Address } from "../../base/ports/network.ts";
 import { type Context, operand, type Verb } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";

@@ -5,7 +5,7 @@
  * process at once.
  */
 import { QuorateError } from "../../base/errors.ts";
-import { VERSION } from "../../driver/driver.ts";
+import { VERSION } from "../../store/driver/driver.ts";
 import type { RunningServer, ServerEvent } from "../../server/index.ts";
 import { ETCD_VERSION, startServer } from "../../server/index.ts";
 import type { Context } from "../context.ts";

@@ -1,10 +1,10 @@
 /** `quorate help [TOPIC]`: a command, an error code, or everything. No connection. */
 import { ERROR_CODES, type ErrorCode, fail } from "../../base/errors.ts";
-import { COMMANDS } from "../catalogue.ts";
+import { COMMANDS } from "../catalogue/catalogue.ts";
 import type { Context } from "../context.ts";
 import { ERROR_HELP, errorHelp } from "../error-help.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
-import { nearest } from "../nearest.ts";
+import { nearest } from "../suggest.ts";
 import { helpOf } from "../program.ts";
 
 export async function run(context: Context, operands: readonly string[]): Promise<ExitCode> {

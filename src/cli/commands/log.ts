@@ -8,9 +8,9 @@
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fail } from "../../base/errors.ts";
-import { segmentLength, segmentName, segmentNumbers } from "../../driver/log.ts";
-import { snapshotNames } from "../../driver/snapshot-files.ts";
-import { isZero, type Position, readBatch, SECTOR_BYTES } from "../../replica/log-format.ts";
+import { segmentLength, segmentName, segmentNumbers } from "../../store/driver/log.ts";
+import { snapshotNames } from "../../store/driver/snapshot-files.ts";
+import { isZero, type Position, readBatch, SECTOR_BYTES } from "../../store/replica/log-format.ts";
 import { type Context, operand } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { hex, table } from "../output.ts";

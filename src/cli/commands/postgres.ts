@@ -1,12 +1,12 @@
 /** `quorate postgres init` and `quorate postgres doctor`. */
 import { Connection } from "../../backends/postgres/connection.ts";
-import { failureOf } from "../../backends/postgres/failures.ts";
+import { failureOf } from "../../backends/postgres/errors.ts";
 import { ensureStore, findStore } from "../../backends/postgres/install.ts";
 import { schemaSql } from "../../backends/postgres/schema.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { hostClock } from "../../host/clock.ts";
 import { shownUrl } from "../../sdk/address.ts";
-import { isPostgresUrl, postgresPlace, schemaName } from "../../sdk/postgres-place.ts";
+import { isPostgresUrl, postgresPlace, schemaName } from "../../sdk/postgres-options.ts";
 import type { Context, Verb } from "../context.ts";
 import { printChecks } from "../doctor/check.ts";
 import type { Database } from "../doctor/postgres-checks.ts";

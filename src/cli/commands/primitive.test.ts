@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { QuorateError } from "../../base/errors.ts";
 import { connect, JobError } from "../../sdk/index.ts";
-import { COMMANDS } from "../catalogue.ts";
+import { COMMANDS } from "../catalogue/catalogue.ts";
 import type { Context } from "../context.ts";
 import type { ExitCode } from "../exit-codes.ts";
 import { Flags } from "../flags.ts";

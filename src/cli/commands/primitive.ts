@@ -11,7 +11,7 @@ import { fail } from "../../base/errors.ts";
 import type { Descriptor, Method } from "../../mechanisms/kit/descriptor.ts";
 import type { Schema } from "../../mechanisms/kit/schema.ts";
 import { flag, json } from "../../mechanisms/kit/schema.ts";
-import { asksFirst, flagOf, flagsOf, wordOf } from "../catalogue-primitives.ts";
+import { asksFirst, flagOf, flagsOf, wordOf } from "../catalogue/primitives.ts";
 import { callOptions, connected, type Verb } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { clean, shownValue } from "../explained.ts";

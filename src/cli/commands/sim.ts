@@ -6,7 +6,7 @@ import { closeSync, openSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { fail } from "../../base/errors.ts";
 import type { SeedResult, SwarmOptions } from "../../testing/swarm.ts";
-import { SERVERS_MAX } from "../../verify/simulator/plan.ts";
+import { SERVERS_MAX } from "../../testing/simulator/plan.ts";
 import type { Context } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";

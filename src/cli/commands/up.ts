@@ -7,12 +7,12 @@
 import { resolve } from "node:path";
 import { fail } from "../../base/errors.ts";
 import { lockDirectory } from "../../host/directory-lock.ts";
-import type { DirectoryLock } from "../../ports/disk.ts";
+import type { DirectoryLock } from "../../base/ports/disk.ts";
 import type { Context, Verb } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
-import { CrewMember } from "../up/crew.ts";
-import type { Told } from "../up/looks.ts";
-import { line, looksOf, screen } from "../up/looks.ts";
+import { CrewMember } from "../up/processes.ts";
+import type { Told } from "../up/status.ts";
+import { line, looksOf, screen } from "../up/status.ts";
 import type { Planned } from "../up/plan.ts";
 import { NODES_MAX, planOf, urlOf } from "../up/plan.ts";
 

@@ -1,13 +1,13 @@
 /** Whether a PostgreSQL is fit to be the backend. The checks change nothing. */
 import type { Connection } from "../../backends/postgres/connection.ts";
-import { failureOf } from "../../backends/postgres/failures.ts";
+import { failureOf } from "../../backends/postgres/errors.ts";
 import { findStore } from "../../backends/postgres/install.ts";
 import { Listener } from "../../backends/postgres/listener.ts";
 import { LAYOUT, schemaSql } from "../../backends/postgres/schema.ts";
 import { NOW_MS } from "../../backends/postgres/transactions/sql.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { hostClock } from "../../host/clock.ts";
-import type { SqlConnect } from "../../ports/sql.ts";
+import type { SqlConnect } from "../../base/ports/sql.ts";
 import type { Check, Verdict } from "./check.ts";
 import { good } from "./check.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { test } from "node:test";
-import { fc } from "../../properties.ts";
+import { fc } from "../../../test/support/properties.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { ETCD_FLAGS, variableOf } from "./flags.ts";
 import type { EtcdSources } from "./settings.ts";

@@ -4,10 +4,10 @@
  *
  * A client sends its write to every node, and the leader appends it.
  */
-import type { Durable } from "../../protocols/agreement/raft/core.ts";
-import type { Message } from "../../protocols/agreement/raft/messages.ts";
-import { type Raft, startRaft } from "../../protocols/agreement/raft/raft.ts";
-import { RULES } from "../../protocols/agreement/raft/rules.ts";
+import type { Durable } from "../../store/raft/core.ts";
+import type { Message } from "../../store/raft/messages.ts";
+import { type Raft, startRaft } from "../../store/raft/raft.ts";
+import { RULES } from "../../store/raft/rules.ts";
 import { type Algorithm, divergence, named } from "../algorithm.ts";
 import type { Effects, Self } from "../protocol.ts";
 import { choose, note, send, setTimer } from "../protocol.ts";

@@ -12,7 +12,7 @@ import { asFailure, fail, QuorateError } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
 import type { CallOptions, Keyspace } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
-import { onAbort } from "../../ports/on-abort.ts";
+import { onAbort } from "../../base/ports/on-abort.ts";
 import type { Procedure, Tx } from "../../contract/procedure.ts";
 
 /** Steps that one call carries at most. */

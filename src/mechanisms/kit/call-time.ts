@@ -6,7 +6,7 @@ import type { QuorateError } from "../../base/errors.ts";
 import { fail } from "../../base/errors.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
 import { TIMEOUT_MS } from "../../contract/keyspace.ts";
-import type { Clock } from "../../ports/clock.ts";
+import type { Clock } from "../../base/ports/clock.ts";
 
 export interface TimeOptions {
   readonly waitMs?: number | undefined;

@@ -7,8 +7,8 @@
  * I3 closing the connection aborts the signal. The claim is kept until the work has ended.
  */
 import { fail, QuorateError } from "../../base/errors.ts";
-import type { Cancel } from "../../ports/clock.ts";
-import { onAbort } from "../../ports/on-abort.ts";
+import type { Cancel } from "../../base/ports/clock.ts";
+import { onAbort } from "../../base/ports/on-abort.ts";
 import { liveSignal } from "../membership/session/live-signal.ts";
 import type { PrimitiveObject } from "./object.ts";
 

@@ -12,7 +12,7 @@ import type { CallOptions } from "../../contract/keyspace.ts";
 import { isPassedBy } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import type { KeyValue } from "../../contract/requests.ts";
-import { sleep } from "../../ports/clock.ts";
+import { sleep } from "../../base/ports/clock.ts";
 import { CallTime } from "./call-time.ts";
 import type { PrimitiveObject } from "./object.ts";
 

@@ -13,7 +13,7 @@ import { QuorateError } from "../../base/errors.ts";
 import { seconds } from "../../mechanisms/aggregation/limit/result.ts";
 import { nameText } from "../../mechanisms/kit/name.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
-import { fromBase64, toBase64 } from "../../wire/base64.ts";
+import { fromBase64, toBase64 } from "../../base/base64.ts";
 
 /** Responses with a larger body are sent, but not stored. */
 export const BODY_BYTES_MAX: number = 1 << 20;

@@ -10,18 +10,18 @@ import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { MemberShown } from "../../contract/cluster.ts";
-import type { PeerAddress } from "../../driver/peers.ts";
-import { orderAt } from "../../backends/remote/order.ts";
-import { identityIn } from "../../driver/identity.ts";
+import type { PeerAddress } from "../../store/driver/peers.ts";
+import { orderAt } from "../../backends/remote/member-command.ts";
+import { identityIn } from "../../store/driver/identity.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostDisk } from "../../host/disk.ts";
 import { hostEntropy } from "../../host/entropy.ts";
-import { id63 } from "../../ports/entropy.ts";
+import { id63 } from "../../base/ports/entropy.ts";
 import { networkOf } from "../../sdk/connect.ts";
 import { parseServerUrl, shownUrl } from "../../sdk/address.ts";
 import type { TlsConnectOptions } from "../../host/tls-network.ts";
-import { askMember } from "../../service/peers/enquiry.ts";
-import type { DialPeer } from "../../service/peers/peer-dial.ts";
+import { askMember } from "../../store/service/peers/discovery.ts";
+import type { DialPeer } from "../../store/service/peers/peer-dial.ts";
 import type { PeerTlsOptions } from "./peer-sockets.ts";
 
 /** Joining takes an order of the cluster, which may be electing. */

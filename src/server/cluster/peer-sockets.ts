@@ -9,16 +9,16 @@ import type { Server, Socket } from "node:net";
 import { fail } from "../../base/errors.ts";
 import { hostNetwork, streamOf } from "../../host/network.ts";
 import { tlsNetwork } from "../../host/tls-network.ts";
-import type { StreamHandler } from "../../ports/network.ts";
-import { isLoopback } from "../../ports/network.ts";
-import type { PeerLinks } from "../../service/peers/peer-links.ts";
-import type { DialPeer } from "../../service/peers/peer-dial.ts";
-import type { Turns } from "../../service/turns.ts";
-import type { Address } from "../addresses.ts";
-import { bindAll } from "../addresses.ts";
-import { greet } from "../greeting.ts";
-import type { TlsGate } from "../tls.ts";
-import { peerNameOf, tlsGate } from "../tls.ts";
+import type { StreamHandler } from "../../base/ports/network.ts";
+import { isLoopback } from "../../base/ports/network.ts";
+import type { PeerLinks } from "../../store/service/peers/peer-links.ts";
+import type { DialPeer } from "../../store/service/peers/peer-dial.ts";
+import type { Turns } from "../../store/service/fair-scheduler.ts";
+import type { Address } from "../net/addresses.ts";
+import { bindAll } from "../net/addresses.ts";
+import { greet } from "../net/detect-protocol.ts";
+import type { TlsGate } from "../net/tls.ts";
+import { peerNameOf, tlsGate } from "../net/tls.ts";
 
 /** The certificates that members show to each other. Files in PEM; they mean what etcd's flags of that name mean. */
 export interface PeerTlsOptions {

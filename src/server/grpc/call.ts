@@ -6,14 +6,14 @@
  * has been told.
  * Leaves out: what the methods do (`service`), limits of the connection (`connection.ts`).
  */
-import type { Call, Incoming, Outgoing, UnaryMethod } from "../../service/grpc/method.ts";
-import { statusOf } from "../../wire/etcd/statuses.ts";
-import { ANSWER_HEAD, OK_TRAILERS, statusOnly, statusTrailers } from "../../wire/grpc/answers.ts";
-import { frame, frameHead, MessageReader, writeFrame } from "../../wire/grpc/framing.ts";
-import { GRPC, RpcStatus } from "../../wire/grpc/status.ts";
-import { CODE } from "../../wire/http2/errors.ts";
-import type { Http2Stream, StreamEvents } from "../../wire/http2/stream.ts";
-import { encodedPieces, longList } from "../../wire/parts.ts";
+import type { Call, Incoming, Outgoing, UnaryMethod } from "./method.ts";
+import { statusOf } from "./etcd-statuses.ts";
+import { ANSWER_HEAD, OK_TRAILERS, statusOnly, statusTrailers } from "./response-headers.ts";
+import { frame, frameHead, MessageReader, writeFrame } from "./framing.ts";
+import { GRPC, RpcStatus } from "./status.ts";
+import { CODE } from "../http2/errors.ts";
+import type { Http2Stream, StreamEvents } from "../http2/stream.ts";
+import { encodedPieces, longList } from "./chunks.ts";
 import { ProtoWriter } from "../../wire/protobuf.ts";
 import type { Route } from "./route.ts";
 

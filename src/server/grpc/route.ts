@@ -3,11 +3,11 @@
  *
  * Heads that say the same are often one object, so that what follows from one is found once.
  */
-import type { Methods, StreamMethod, UnaryMethod } from "../../service/grpc/method.ts";
-import { GRPC, RpcStatus, timeoutMs } from "../../wire/grpc/status.ts";
-import type { RequestHead } from "../../wire/http2/request-head.ts";
-import { fieldOf } from "../../wire/http2/request-head.ts";
-import type { CallCounter, RpcMetrics } from "../rpc-metrics.ts";
+import type { Methods, StreamMethod, UnaryMethod } from "./method.ts";
+import { GRPC, RpcStatus, timeoutMs } from "./status.ts";
+import type { RequestHead } from "../http2/request-head.ts";
+import { fieldOf } from "../http2/request-head.ts";
+import type { CallCounter, RpcMetrics } from "./metrics.ts";
 
 export interface Route {
   readonly counter: CallCounter | undefined;

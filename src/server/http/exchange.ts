@@ -7,11 +7,11 @@
  */
 import type { IncomingMessage } from "node:http";
 import { Readable, Writable } from "node:stream";
-import { JSON_BYTES_MAX } from "../../service/etcd/gateway.ts";
-import { CODE } from "../../wire/http2/errors.ts";
-import { encodeBlock } from "../../wire/http2/hpack-encoder.ts";
-import type { RequestHead } from "../../wire/http2/request-head.ts";
-import type { Http2Stream, StreamEvents } from "../../wire/http2/stream.ts";
+import { JSON_BYTES_MAX } from "../etcd/gateway.ts";
+import { CODE } from "../http2/errors.ts";
+import { encodeBlock } from "../http2/hpack-encoder.ts";
+import type { RequestHead } from "../http2/request-head.ts";
+import type { Http2Stream, StreamEvents } from "../http2/stream.ts";
 import { hangUp } from "../grpc/call.ts";
 
 export type HttpRequest = Readable & Pick<IncomingMessage, "headers" | "method" | "url">;

@@ -7,20 +7,14 @@
  */
 import { STATUS_CODES } from "node:http";
 import { REQUEST_BYTES_MAX } from "../../contract/validate.ts";
-import { errorBody, errorLine, httpStatus, JSON_BYTES_MAX } from "../../service/etcd/gateway.ts";
-import type {
-  Call,
-  Incoming,
-  Outgoing,
-  StreamMethod,
-  UnaryMethod,
-} from "../../service/grpc/method.ts";
-import type { Turns } from "../../service/turns.ts";
-import { jsonPieces, parseJson, toJson } from "../../wire/etcd/json.ts";
-import { statusOf } from "../../wire/etcd/statuses.ts";
-import { GRPC, RpcStatus, timeoutMs } from "../../wire/grpc/status.ts";
-import { JsonValues } from "../../wire/json-values.ts";
-import { longList } from "../../wire/parts.ts";
+import { errorBody, errorLine, httpStatus, JSON_BYTES_MAX } from "../etcd/gateway.ts";
+import type { Call, Incoming, Outgoing, StreamMethod, UnaryMethod } from "../grpc/method.ts";
+import type { Turns } from "../../store/service/fair-scheduler.ts";
+import { jsonPieces, parseJson, toJson } from "../etcd/json.ts";
+import { statusOf } from "../grpc/etcd-statuses.ts";
+import { GRPC, RpcStatus, timeoutMs } from "../grpc/status.ts";
+import { JsonValues } from "../etcd/json-values.ts";
+import { longList } from "../grpc/chunks.ts";
 import { DELAY_MAX_MS, REQUEST_BYTES_MAX as MESSAGE_BYTES_MAX } from "../grpc/call.ts";
 import type { HttpRequest, HttpResponse } from "./exchange.ts";
 

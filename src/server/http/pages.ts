@@ -4,7 +4,7 @@
  * Source: etcd `server/etcdserver/api/etcdhttp/health.go` for what the checks are called and how they are shown.
  */
 import type { AlarmKind, StatusResponse } from "../../contract/requests.ts";
-import { VERSION } from "../../driver/driver.ts";
+import { VERSION } from "../../store/driver/driver.ts";
 
 /** What the pages show. */
 export interface PageSource {

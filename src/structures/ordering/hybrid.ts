@@ -11,7 +11,7 @@
  */
 import { fail } from "../../base/errors.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
-import type { Clock } from "../../ports/clock.ts";
+import type { Clock } from "../../base/ports/clock.ts";
 import { invalid, requireNumber } from "../arguments.ts";
 import type { ClockOptions, CurrentEnvironment } from "../process-state.ts";
 import { perProcess } from "../process-state.ts";

@@ -6,7 +6,7 @@
  * Sources: RFC 9562, §5.7 and §6.2 (method 1). The ULID specification.
  * Deviation: that specification adds 1 to the whole id within a millisecond, so that one id reveals the next.
  */
-import type { Environment } from "../../ports/environment.ts";
+import type { Environment } from "../../base/ports/environment.ts";
 import { invalid } from "../arguments.ts";
 import { perProcess } from "../process-state.ts";
 

@@ -10,7 +10,7 @@
  */
 import { fail } from "../../base/errors.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
-import { sleep } from "../../ports/clock.ts";
+import { sleep } from "../../base/ports/clock.ts";
 import { requireDate, requireNumber } from "../arguments.ts";
 import type { ClockOptions, CurrentEnvironment } from "../process-state.ts";
 

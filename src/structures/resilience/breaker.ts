@@ -8,7 +8,7 @@
  *
  * Source: Nygard, "Release It!" (2007), chapter 5.
  */
-import type { Clock } from "../../ports/clock.ts";
+import type { Clock } from "../../base/ports/clock.ts";
 import type { BreakerSettings } from "./options.ts";
 
 export type BreakerState = "closed" | "open" | "half-open";

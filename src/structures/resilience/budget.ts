@@ -4,7 +4,7 @@
  * Invariant: in any period, extra attempts ≤ burst + ratio × calls + seconds.
  * Source: Beyer et al., "Site Reliability Engineering" (2016), chapter 21.
  */
-import type { Clock } from "../../ports/clock.ts";
+import type { Clock } from "../../base/ports/clock.ts";
 import type { BudgetSettings } from "./options.ts";
 
 export class Budget {

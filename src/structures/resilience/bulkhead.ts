@@ -5,7 +5,7 @@
  * - I1 At most `concurrency` slots are taken, and at most `queue` callers wait.
  * - I2 A released slot goes to the caller that has waited longest.
  */
-import type { Cancel } from "../../ports/clock.ts";
+import type { Cancel } from "../../base/ports/clock.ts";
 import type { BulkheadSettings } from "./options.ts";
 
 export class Bulkhead {

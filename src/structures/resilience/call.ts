@@ -10,9 +10,9 @@
  * Sources: Brooker, "Exponential Backoff and Jitter" (2015). Dean and Barroso, "The Tail at Scale" (2013).
  */
 import { fail, QuorateError } from "../../base/errors.ts";
-import type { Cancel } from "../../ports/clock.ts";
-import type { Environment } from "../../ports/environment.ts";
-import { onAbort } from "../../ports/on-abort.ts";
+import type { Cancel } from "../../base/ports/clock.ts";
+import type { Environment } from "../../base/ports/environment.ts";
+import { onAbort } from "../../base/ports/on-abort.ts";
 import type { Breaker, Health } from "./breaker.ts";
 import type { Budget } from "./budget.ts";
 import type { Bulkhead } from "./bulkhead.ts";

@@ -1,7 +1,7 @@
 /** What is written out by hand for speed has the bytes that a struct of the same fields has, and comes back as it was. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fc } from "../../properties.ts";
+import { fc } from "../../../test/support/properties.ts";
 import { fromArray } from "../../base/bytes.ts";
 import type { Codec } from "../../base/codec.ts";
 import {

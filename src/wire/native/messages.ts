@@ -34,8 +34,8 @@ import {
 } from "../../contract/request-codec.ts";
 import type { ClusterOrder } from "../../contract/cluster.ts";
 import type { CallerStamp, Reply, Request } from "../../contract/requests.ts";
-import type { OrderReply } from "./cluster-orders.ts";
-import { orderCodec, orderReplyCodec } from "./cluster-orders.ts";
+import type { OrderReply } from "./member-commands.ts";
+import { orderCodec, orderReplyCodec } from "./member-commands.ts";
 
 /**
  * The version of the protocol, 1 to 35. Raise it whenever a message changes: then both sides name their versions instead of misreading

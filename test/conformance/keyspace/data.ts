@@ -4,8 +4,8 @@ import type { Bytes } from "../../../src/base/bytes.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { Compare, TxnOperation } from "../../../src/contract/requests.ts";
 import { OPEN_END } from "../../../src/contract/requests.ts";
-import type { Case } from "./corner.ts";
-import { failsWith } from "./corner.ts";
+import type { Case } from "./fixture.ts";
+import { failsWith } from "./fixture.ts";
 
 export function dataCases(test: Case): void {
   test("[KS-1] a put sets create, mod and version; a delete resets them (one key)", async ({

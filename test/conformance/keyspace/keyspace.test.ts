@@ -1,6 +1,6 @@
 /** Runs the contract's suite over every backend. */
-import { keyspaceArms } from "../arms.ts";
-import { overKeyspace } from "./corner.ts";
+import { keyspaceArms } from "../variants.ts";
+import { overKeyspace } from "./fixture.ts";
 import { dataCases } from "./data.ts";
 import { watchCases } from "./watches.ts";
 

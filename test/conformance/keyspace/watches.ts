@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { WatchBatch } from "../../../src/contract/keyspace.ts";
-import type { Case } from "./corner.ts";
-import { events, failsWith, shown } from "./corner.ts";
+import type { Case } from "./fixture.ts";
+import { events, failsWith, shown } from "./fixture.ts";
 
 export function watchCases(test: Case): void {
   test("[KS-10] a lease takes its keys with it, in one revision (revoke)", async ({

@@ -1,8 +1,8 @@
-/** What a dispatch promises over every backend. What needs exact time or crashes is in test/selection. */
+/** What a dispatch promises over every backend. What needs exact time or crashes is in test/mechanisms/selection. */
 import assert from "node:assert/strict";
-import { until } from "../../until.ts";
-import { arms } from "../arms.ts";
-import { overArm } from "./over-arm.ts";
+import { until } from "../../support/until.ts";
+import { arms } from "../variants.ts";
+import { overArm } from "./fixture.ts";
 
 /** Starts a search that no deadline disturbs, and does not wait for it. */
 const START = { respondMs: 600_000, waitMs: 0 };

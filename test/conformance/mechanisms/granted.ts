@@ -5,8 +5,8 @@ import { QuorateError } from "../../../src/base/errors.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import type { HeldAlone } from "../../../src/sdk/selection.ts";
 import { lock } from "../../../src/sdk/selection.ts";
-import type { Arm } from "../arms.ts";
-import { REVOKED_TTL_MS, overArm, owned, refused, untilWaiting } from "./over-arm.ts";
+import type { Arm } from "../variants.ts";
+import { REVOKED_TTL_MS, overArm, owned, refused, untilWaiting } from "./fixture.ts";
 
 async function aborted(signal: AbortSignal): Promise<unknown> {
   if (!signal.aborted)

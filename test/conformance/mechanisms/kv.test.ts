@@ -1,7 +1,7 @@
 /** The plain keyspace over every backend. */
 import assert from "node:assert/strict";
-import { arms } from "../arms.ts";
-import { overArm, owned } from "./over-arm.ts";
+import { arms } from "../variants.ts";
+import { overArm, owned } from "./fixture.ts";
 
 for (const arm of arms)
   overArm("kv", arm, (test) => {

@@ -1,9 +1,9 @@
-/** What `once` promises over every backend. Time does not matter here: see test/suppression. */
+/** What `once` promises over every backend. Time does not matter here: see test/mechanisms/suppression. */
 import assert from "node:assert/strict";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { OnceOptions, OnceAttempt } from "../../../src/mechanisms/suppression/once/once.ts";
-import { arms } from "../arms.ts";
-import { overArm } from "./over-arm.ts";
+import { arms } from "../variants.ts";
+import { overArm } from "./fixture.ts";
 
 const DAY_MS = 86_400_000;
 const rerun: OnceOptions = { keepMs: DAY_MS, onUnknown: "rerun" };

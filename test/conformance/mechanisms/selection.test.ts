@@ -1,9 +1,9 @@
 /** Runs the selection suite over every backend. */
-import { arms } from "../arms.ts";
-import { exclusiveCases } from "./exclusive.ts";
-import { overArm } from "./over-arm.ts";
-import { sharingCases } from "./sharing.ts";
-import { verbConformance } from "./verbs.ts";
+import { arms } from "../variants.ts";
+import { exclusiveCases } from "./lock.ts";
+import { overArm } from "./fixture.ts";
+import { sharingCases } from "./rwlock-semaphore-election.ts";
+import { verbConformance } from "./lock-methods.ts";
 
 for (const arm of arms) {
   overArm("selection", arm, (test) => {

@@ -1,8 +1,8 @@
-/** What a waiting room promises over every backend. What needs exact time is in test/selection. */
+/** What a waiting room promises over every backend. What needs exact time is in test/mechanisms/selection. */
 import assert from "node:assert/strict";
-import { until } from "../../until.ts";
-import { arms } from "../arms.ts";
-import { overArm } from "./over-arm.ts";
+import { until } from "../../support/until.ts";
+import { arms } from "../variants.ts";
+import { overArm } from "./fixture.ts";
 
 for (const arm of arms)
   overArm("waiting room", arm, (test) => {

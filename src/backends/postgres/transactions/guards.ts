@@ -11,7 +11,7 @@ import { fail } from "../../../base/errors.ts";
 import type { Admitted } from "../../../contract/joined.ts";
 import { type CallOptions, type GuardTable, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import type { Request } from "../../../contract/requests.ts";
-import { type Clock, sleep } from "../../../ports/clock.ts";
+import { type Clock, sleep } from "../../../base/ports/clock.ts";
 import { Command, type Done, int64 } from "../commands.ts";
 import { KEY_BYTES_MAX } from "../read-sql.ts";
 import { admittedOf, keyText, tooLarge } from "./join.ts";

@@ -9,7 +9,7 @@ import type * as joined from "../../../contract/joined.ts";
 import { argsText } from "../../../contract/json-data.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
 import { REQUEST_BYTES_MAX } from "../../../contract/validate.ts";
-import { type Entropy, randomId } from "../../../ports/entropy.ts";
+import { type Entropy, randomId } from "../../../base/ports/entropy.ts";
 import type { Store } from "../install.ts";
 import { type Execute, executeOn, requireTransaction, sqlStateOf } from "./libraries.ts";
 import type { Mover, SqlKeyspace } from "./mover.ts";

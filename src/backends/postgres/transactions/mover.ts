@@ -15,11 +15,11 @@ import { type CallOptions, type Keyspace, TIMEOUT_MS } from "../../../contract/k
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import { because } from "../../../contract/pending.ts";
 import type { Procedure, ProcedureSet } from "../../../contract/procedure.ts";
-import type { Clock } from "../../../ports/clock.ts";
-import { idle, sleep } from "../../../ports/clock.ts";
-import { onAbort } from "../../../ports/on-abort.ts";
-import type { SqlRow } from "../../../ports/sql.ts";
-import { failureOf, isTransient } from "../failures.ts";
+import type { Clock } from "../../../base/ports/clock.ts";
+import { idle, sleep } from "../../../base/ports/clock.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
+import type { SqlRow } from "../../../base/ports/sql.ts";
+import { failureOf, isTransient } from "../errors.ts";
 import { NOW_MS } from "./sql.ts";
 import { asciiJson, moving, PENDING, PENDING_END, type StagedRow } from "./staged.ts";
 

@@ -9,7 +9,7 @@ import { QuorateError } from "../../../base/errors.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { sleep } from "../../../ports/clock.ts";
+import { sleep } from "../../../base/ports/clock.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
 import { summaries, whyStopped } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";

@@ -6,7 +6,7 @@
  * I2 what is left of a share goes back with the next call.
  */
 import type { CommitmentLayer } from "../../../contract/layer.ts";
-import { remembered } from "../../kit/remembered.ts";
+import { remembered } from "../../kit/lru.ts";
 import type { State } from "./algorithms.ts";
 import type { LimitOptions } from "./policy.ts";
 import type { Ask, Reply, TakeStep } from "./procedures.ts";

@@ -1,5 +1,5 @@
 /** Jobs in batches: one call of the handler for many jobs. Each of them keeps its own claim, retries and result. */
-import type { Clock } from "../../../ports/clock.ts";
+import type { Clock } from "../../../base/ports/clock.ts";
 import type { Handler, RunningJob } from "./worker.ts";
 
 /** Returns nothing, or a list with the result of each job. An Error in it is a failed attempt of that job alone. */

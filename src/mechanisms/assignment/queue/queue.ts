@@ -14,19 +14,19 @@ import {
 import { later } from "../../../contract/joined.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { randomId } from "../../../ports/entropy.ts";
+import { randomId } from "../../../base/ports/entropy.ts";
 import { summaries, until, type WaitOptions } from "../../kit/follow.ts";
-import { afterStaged, includingStaged, join, type TxOptions } from "../../kit/join.ts";
+import { afterStaged, includingStaged, join, type TxOptions } from "../../kit/sql-transaction.ts";
 import { prefixEnd, type Name } from "../../kit/name.ts";
 import { objectOf, told, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { pages } from "../../kit/pages.ts";
-import { lineOf } from "../../kit/thrown.ts";
-import { addFlow, type JobOptions, partOf, prepareJob, prepareParts } from "./adding.ts";
+import { lineOf } from "../../kit/error-text.ts";
+import { addFlow, type JobOptions, partOf, prepareJob, prepareParts } from "./producer.ts";
 import { inBatches, type BatchHandler, type BatchOptions } from "./batches.ts";
 import { definitionOf, policyOf, QUEUE, type QueueDefinition } from "./definition.ts";
 import { jobAt, jobName, jobRecord, type JobState, PLACES, shownName } from "./layout.ts";
 import { type Found, type QueueAnswer, type QueueStep, queueSteps } from "./procedures.ts";
-import { type ChildInfo, childrenOf, infoOf, type JobInfo, PAGING } from "./reading.ts";
+import { type ChildInfo, childrenOf, infoOf, type JobInfo, PAGING } from "./job-info.ts";
 import { startWorker, type Handler, type Work, type WorkOptions } from "./worker.ts";
 
 /**

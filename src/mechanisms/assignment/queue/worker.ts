@@ -12,9 +12,9 @@ import { text } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { jsonCopy } from "../../../contract/json-data.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { sleep } from "../../../ports/clock.ts";
-import { id63 } from "../../../ports/entropy.ts";
-import { onAbort } from "../../../ports/on-abort.ts";
+import { sleep } from "../../../base/ports/clock.ts";
+import { id63 } from "../../../base/ports/entropy.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
 import { liveSignal } from "../../membership/session/live-signal.ts";
 import type { FencingToken } from "../../selection/contention/held.ts";
 import { dateOf } from "../../kit/date-of.ts";
@@ -22,11 +22,11 @@ import { follow } from "../../kit/follow.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { validated } from "../../kit/standard-schema.ts";
-import { lineOf, warn } from "../../kit/thrown.ts";
+import { lineOf, warn } from "../../kit/error-text.ts";
 import { isDuration, policyOf, type QueueDefinition } from "./definition.ts";
 import { LOG_LINES_MAX, shownId } from "./layout.ts";
 import { queueSteps, type Claimed, type Report } from "./procedures.ts";
-import { type ChildInfo, childrenOf } from "./reading.ts";
+import { type ChildInfo, childrenOf } from "./job-info.ts";
 
 /** What a handler is given. */
 export interface RunningJob<T> {

@@ -13,7 +13,7 @@ import { changes } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
-import { prepareJob } from "../queue/adding.ts";
+import { prepareJob } from "../queue/producer.ts";
 import type { QueueDefinition } from "../queue/definition.ts";
 import { definitionOf, QUEUE } from "../queue/definition.ts";
 import type { ScheduleOptions } from "./plan.ts";

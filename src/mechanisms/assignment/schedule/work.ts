@@ -4,15 +4,15 @@
  * Each process that works on a schedule has one. Which of them gets a planned time is decided by the record.
  */
 import { fail, QuorateError } from "../../../base/errors.ts";
-import { sleep } from "../../../ports/clock.ts";
-import { id63 } from "../../../ports/entropy.ts";
-import { onAbort } from "../../../ports/on-abort.ts";
+import { sleep } from "../../../base/ports/clock.ts";
+import { id63 } from "../../../base/ports/entropy.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
 import { whileClaimed } from "../../kit/claim.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { until } from "../../kit/follow.ts";
 import { liveSignal } from "../../membership/session/live-signal.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { lineOf, warn } from "../../kit/thrown.ts";
+import { lineOf, warn } from "../../kit/error-text.ts";
 import { isTransient } from "../../kit/transient.ts";
 import type { FencingToken } from "../../selection/contention/held.ts";
 import type { ScheduleAnswer, ScheduleStep } from "./procedures.ts";

@@ -4,10 +4,10 @@ import { describe, test } from "node:test";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import { procedureSet } from "../../../contract/procedure.ts";
-import { openDriver } from "../../../driver/driver.ts";
+import { openDriver } from "../../../store/driver/driver.ts";
 import { embeddedKeyspace, MEMORY_GUARANTEE } from "../../../backends/embedded/embedded.ts";
 import { hostEntropy } from "../../../host/entropy.ts";
-import type { Cancel, Clock } from "../../../ports/clock.ts";
+import type { Cancel, Clock } from "../../../base/ports/clock.ts";
 import { openSession } from "./session.ts";
 
 /** A clock that moves only when told to. */

@@ -12,7 +12,7 @@ import type { QuorateError } from "../../../base/errors.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
-import type { Cancel, Clock } from "../../../ports/clock.ts";
+import type { Cancel, Clock } from "../../../base/ports/clock.ts";
 import { liveSignal } from "./live-signal.ts";
 
 /** Share of the time to live after which a renewal is sent, and share kept as a margin for clock rates. */

@@ -8,9 +8,9 @@
  */
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Kind } from "../../kit/object.ts";
-import type { StandOptions } from "../contention/line.ts";
-import type { BarrierOptions, MeetingChange, MeetingExplanation, NotMet } from "./meeting.ts";
-import { explainMeeting, meet, meeting, meetingChanges } from "./meeting.ts";
+import type { StandOptions } from "../contention/wait-loop.ts";
+import type { BarrierOptions, MeetingChange, MeetingExplanation, NotMet } from "./arrival.ts";
+import { explainMeeting, meet, meeting, meetingChanges } from "./arrival.ts";
 import type { Name } from "../../kit/name.ts";
 
 export const BARRIER: Kind = { name: "barrier", requires: { consistency: "linearizable" } };

@@ -16,15 +16,15 @@ import type { HeldParts } from "./held.ts";
 import { Held } from "./held.ts";
 import type { ContenderRecord } from "./layout.ts";
 import { contenderKey } from "./layout.ts";
-import type { Line, StandOptions } from "./line.ts";
-import { standInLine, withdraw } from "./line.ts";
+import type { Line, StandOptions } from "./wait-loop.ts";
+import { standInLine, withdraw } from "./wait-loop.ts";
 import type { NotHeld } from "./not-held.ts";
 import { notHeld } from "./not-held.ts";
 import { enter, leave, look, resize } from "./procedures.ts";
-import type { Standing } from "./queue.ts";
+import type { Standing } from "./contenders.ts";
 import { revocation } from "./revocation.ts";
 import { inSessions } from "./sessions.ts";
-import { waitsKey } from "./waits.ts";
+import { waitsKey } from "./wait-graph.ts";
 import { ask } from "../../kit/object.ts";
 
 export interface AcquireOptions extends StandOptions {

@@ -24,7 +24,7 @@ import {
   touch,
 } from "./grant.ts";
 import { changedRecord, decodeRecord, describe, isContender } from "./layout.ts";
-import { CROWD } from "./queue.ts";
+import { CROWD } from "./contenders.ts";
 import { prefixEnd } from "../../kit/name.ts";
 
 /** Those who have waited longest. */

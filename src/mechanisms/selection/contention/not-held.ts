@@ -1,6 +1,6 @@
 /** The answer of who did not get it: who is in the way, for how long, and how many wait. */
 import { describe } from "./layout.ts";
-import type { Holder, Standing } from "./queue.ts";
+import type { Holder, Standing } from "./contenders.ts";
 
 /** Not acquired. Disposable like its counterpart, so that `await using` takes either. */
 export interface NotHeld {

@@ -11,17 +11,24 @@ import { procedure } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import type { ContenderRecord, SeenRecord } from "./layout.ts";
 import { changedRecord, decodeRecord, encodeRecord, isNewer, newerLayout } from "./layout.ts";
-import type { Queue, Standing } from "./queue.ts";
-import { contendersOf, contenders, holderOf, inFront, tokenBase, wholeQueue } from "./queue.ts";
+import type { Queue, Standing } from "./contenders.ts";
+import {
+  contendersOf,
+  contenders,
+  holderOf,
+  inFront,
+  tokenBase,
+  wholeQueue,
+} from "./contenders.ts";
 import type { Ownership } from "./grant.ts";
 import { byRank, needsGrant, ownership } from "./grant.ts";
-import { enterGranted, standingGranted } from "./granted-standing.ts";
-import { refuseCircle } from "./circle.ts";
+import { enterGranted, standingGranted } from "./grant-position.ts";
+import { refuseCircle } from "./deadlock.ts";
 import type { Contender, Rule } from "./rules.ts";
 import { forgetPermits, permitsKey, storedPermits, storePermits } from "./permits.ts";
 import { obstacle, resized } from "./rules.ts";
-import type { Within } from "./waits.ts";
-import { noteWaits } from "./waits.ts";
+import type { Within } from "./wait-graph.ts";
+import { noteWaits } from "./wait-graph.ts";
 
 export interface EnterArgs {
   readonly prefix: string;

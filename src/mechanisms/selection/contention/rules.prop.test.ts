@@ -1,7 +1,7 @@
 /** What the rules of ownership promise, for any queue. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fc } from "../../../properties.ts";
+import { fc } from "../../../../test/support/properties.ts";
 import type { Contender, Rule } from "./rules.ts";
 import { obstacle, resized } from "./rules.ts";
 

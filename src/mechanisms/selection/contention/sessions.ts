@@ -5,7 +5,7 @@
 import type { Session } from "../../../contract/layer.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import type { Contended } from "./contended.ts";
-import type { StandOptions } from "./line.ts";
+import type { StandOptions } from "./wait-loop.ts";
 import { told } from "../../kit/object.ts";
 
 /**

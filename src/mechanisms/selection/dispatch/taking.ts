@@ -1,7 +1,7 @@
 /** The taking side of a dispatch: the offers for one taker, and its responses. */
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { sleep } from "../../../ports/clock.ts";
+import { sleep } from "../../../base/ports/clock.ts";
 import { requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { follow } from "../../kit/follow.ts";

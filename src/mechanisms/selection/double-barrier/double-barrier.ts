@@ -20,12 +20,12 @@ import type {
   MeetingExplanation,
   Met,
   NotMet,
-} from "../barrier/meeting.ts";
-import { explainMeeting, meet, meeting, meetingChanges } from "../barrier/meeting.ts";
+} from "../barrier/arrival.ts";
+import { explainMeeting, meet, meeting, meetingChanges } from "../barrier/arrival.ts";
 import type { Inside } from "../barrier/procedures.ts";
 import { leaveMeeting } from "../barrier/procedures.ts";
-import type { StandOptions } from "../contention/line.ts";
-import { tell } from "../contention/tell.ts";
+import type { StandOptions } from "../contention/wait-loop.ts";
+import { tell } from "../contention/retry-release.ts";
 
 export const DOUBLE_BARRIER: Kind = {
   name: "double-barrier",

@@ -24,12 +24,12 @@ import type { HandedOver, HandOverOptions, HeldAlone } from "../contention/hand-
 import { alone } from "../contention/hand-over.ts";
 import type { FencingToken } from "../contention/held.ts";
 import { Held } from "../contention/held.ts";
-import type { StandOptions } from "../contention/line.ts";
+import type { StandOptions } from "../contention/wait-loop.ts";
 import { proclaim } from "../contention/procedures.ts";
 import { cameOf, thenRelease } from "../contention/run.ts";
 import type { Transition } from "../contention/watch.ts";
 import { transitions } from "../contention/watch.ts";
-import { sleep } from "../../../ports/clock.ts";
+import { sleep } from "../../../base/ports/clock.ts";
 import { attended } from "../../kit/follow.ts";
 import { ask } from "../../kit/object.ts";
 import type { Name } from "../../kit/name.ts";

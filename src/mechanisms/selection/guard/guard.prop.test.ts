@@ -1,7 +1,7 @@
 /** The guard: what a resource accepts never goes back. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fc } from "../../../properties.ts";
+import { fc } from "../../../../test/support/properties.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { accepts, guard } from "./guard.ts";
 

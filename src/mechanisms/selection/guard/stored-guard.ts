@@ -9,7 +9,7 @@
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { join, type TxOptions } from "../../kit/join.ts";
+import { join, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf, told } from "../../kit/object.ts";
 import type { Guarded, Owner } from "./guard.ts";

@@ -1,6 +1,6 @@
 /** The API of an inventory: its methods, their options and their results. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import type { TxOptions } from "../../kit/join.ts";
+import type { TxOptions } from "../../kit/sql-transaction.ts";
 import type { Refused } from "../../kit/object.ts";
 import type { HoldState, Units } from "./layout.ts";
 

@@ -9,7 +9,7 @@ import { QuorateError } from "../../../base/errors.ts";
 import { requireCallOptions, shownValue } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { randomId } from "../../../ports/entropy.ts";
+import { randomId } from "../../../base/ports/entropy.ts";
 import { requireId } from "../../kit/arguments.ts";
 import { attended, summaries } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";

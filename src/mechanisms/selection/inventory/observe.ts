@@ -5,7 +5,7 @@ import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { isPassedBy } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { sleep } from "../../../ports/clock.ts";
+import { sleep } from "../../../base/ports/clock.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { pages } from "../../kit/pages.ts";

@@ -16,11 +16,11 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { grantKey } from "../contention/grant.ts";
 import type { ContenderRecord } from "../contention/layout.ts";
 import { encodeRecord } from "../contention/layout.ts";
-import type { Standing } from "../contention/queue.ts";
-import { refuseCircle } from "../contention/circle.ts";
-import type { Within } from "../contention/waits.ts";
-import { noteWaits } from "../contention/waits.ts";
-import { CROWD, holderOf, inFront, tokenBase, wholeQueue } from "../contention/queue.ts";
+import type { Standing } from "../contention/contenders.ts";
+import { refuseCircle } from "../contention/deadlock.ts";
+import type { Within } from "../contention/wait-graph.ts";
+import { noteWaits } from "../contention/wait-graph.ts";
+import { CROWD, holderOf, inFront, tokenBase, wholeQueue } from "../contention/contenders.ts";
 
 /** How many names one claim may have: what a transaction of any backend can look at and write. */
 export const NAMES_MAX = 16;

@@ -5,7 +5,7 @@
 import { requireKnownOptions, requireWork, shownValue } from "../../../contract/call-options.ts";
 import type { SqlTransaction } from "../../../contract/joined.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { join } from "../../kit/join.ts";
+import { join } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf } from "../../kit/object.ts";
 import { onceIn } from "../once/in-transaction.ts";

@@ -1,7 +1,7 @@
 /** Fingerprints of payloads: equal JSON values have equal ones, whatever the order of their fields. */
 import { fromArray, toArray, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import type { Sha256 } from "../../../ports/digest.ts";
+import type { Sha256 } from "../../../base/ports/digest.ts";
 
 /** "" for no payload. Throws INVALID for what refers to itself. */
 export function fingerprint(payload: unknown, sha256: Sha256): string {

@@ -17,12 +17,12 @@ import {
 } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { randomId } from "../../../ports/entropy.ts";
+import { randomId } from "../../../base/ports/entropy.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { whileClaimed } from "../../kit/claim.ts";
 import { until } from "../../kit/follow.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
-import { join, type TxOptions } from "../../kit/join.ts";
+import { join, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";

@@ -1,12 +1,12 @@
 /** Topic: messages that are published, usually inside a database transaction, and sent by the relay of its outbox. */
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { randomId } from "../../../ports/entropy.ts";
+import { randomId } from "../../../base/ports/entropy.ts";
 import type { QueueDefinition, QueueOptions } from "../../assignment/queue/definition.ts";
 import { policyOf, QUEUE } from "../../assignment/queue/definition.ts";
 import type { QueueHandle } from "../../assignment/queue/queue.ts";
 import { Queue } from "../../assignment/queue/queue.ts";
-import type { TxOptions } from "../../kit/join.ts";
+import type { TxOptions } from "../../kit/sql-transaction.ts";
 import { type Name, nameText } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";

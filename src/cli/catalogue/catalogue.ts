@@ -1,0 +1,340 @@
+/**
+ * Every command of the CLI as data: its arguments, its help, and where its code is loaded from.
+ *
+ * Invariants: I1 the code of a command is loaded when it runs, so that `quorate --help` stays fast. I2 the examples of a
+ * command work when they are pasted in their order, with a server that was started with `quorate serve` or `quorate up`.
+ */
+import type { Verb } from "../context.ts";
+import { AUTH } from "./auth.ts";
+import { CLUSTER, UP } from "./cluster.ts";
+import { POSTGRES } from "./postgres.ts";
+import { PRIMITIVE_COMMANDS } from "./primitives.ts";
+import { SERVING } from "./serving.ts";
+
+/** One flag: how it is written, what it does, and whether it is required. */
+export interface FlagSpec {
+  readonly usage: string;
+  readonly meaning: string;
+  readonly required?: boolean | undefined;
+  /** The values of a repeated flag are joined with commas. */
+  readonly repeatable?: boolean | undefined;
+}
+
+/** One command. */
+export interface CommandSpec {
+  /** Its words: `log inspect`. */
+  readonly path: string;
+  /** Its arguments, as commander writes them: `<key> [value]`. */
+  readonly operands: string;
+  readonly summary: string;
+  /** What a person must know beyond the summary. */
+  readonly details?: string | undefined;
+  readonly flags: readonly FlagSpec[];
+  readonly examples: readonly string[];
+  readonly load: () => Promise<Verb>;
+}
+
+const ESCAPES: FlagSpec = {
+  usage: "-x, --escapes",
+  meaning: "read \\xNN in arguments as a byte and \\\\ as a backslash",
+};
+const PREFIX: FlagSpec = { usage: "-p, --prefix", meaning: "all keys that begin with KEY" };
+const RANGE_END: FlagSpec = {
+  usage: "--range-end <key>",
+  meaning: "all keys from KEY up to this one, which is not included",
+};
+const PREV_KV: FlagSpec = { usage: "--prev-kv", meaning: "also print the previous value" };
+
+const READING: readonly FlagSpec[] = [
+  { usage: "--rev <revision>", meaning: "read the keys as they were at this revision" },
+  { usage: "--limit <n>", meaning: "print at most this many keys" },
+  { usage: "--keys-only", meaning: "print keys without values" },
+  { usage: "--count-only", meaning: "print only the number of keys" },
+  { usage: "--raw", meaning: "print only the values, byte for byte" },
+  { usage: "--serializable", meaning: "read from any member, which may return old data" },
+];
+
+const TTL: FlagSpec = {
+  usage: "--ttl-ms <ms>",
+  meaning: "release it if this process stops responding for this long (default 10000)",
+};
+
+const WAITING: readonly FlagSpec[] = [
+  {
+    usage: "--wait-ms <ms>",
+    meaning: "wait at most this long; 0 does not wait (default: no limit)",
+  },
+  {
+    usage: "--kill-after-ms <ms>",
+    meaning: "time between SIGTERM and SIGKILL if it is lost (default 1000)",
+  },
+  { usage: "--label <text>", meaning: "a description that others see in quorate explain" },
+];
+
+const KEEP: FlagSpec = {
+  usage: "--keep <duration>",
+  meaning:
+    "hold the lock for exactly this time, such as 10m or 1h, even after COMMAND has ended; does not wait",
+};
+
+const KEYS: readonly CommandSpec[] = [
+  {
+    path: "put",
+    operands: "<key> <value>",
+    summary: "Write a key",
+    details: "If VALUE is -, the value is read from standard input.",
+    flags: [
+      {
+        usage: "--lease <id>",
+        meaning: "delete the key when this lease ends (hexadecimal id)",
+      },
+      PREV_KV,
+      ESCAPES,
+    ],
+    examples: [
+      "quorate put greeting hello",
+      'echo "from a pipe" | quorate put greeting -',
+      "quorate put config/limit 10 --prev-kv",
+    ],
+    load: async () => (await import("../commands/put.ts")).run,
+  },
+  {
+    path: "get",
+    operands: "<key>",
+    summary: "Read one key, or several",
+    details: "Exit code 1 if there is no such key.",
+    flags: [PREFIX, RANGE_END, ...READING, ESCAPES],
+    examples: [
+      "quorate put greeting hello",
+      "quorate get greeting",
+      "quorate get greet --prefix --output json",
+    ],
+    load: async () => (await import("../commands/get.ts")).run,
+  },
+  {
+    path: "range",
+    operands: "[from] [to]",
+    summary: "Read a range of keys, sorted or filtered",
+    details: `The range begins with the key FROM and ends before the key TO. Without TO it ends with the last key. Without
+FROM it is all keys. Exit code 1 if there are none.`,
+    flags: [
+      { usage: "--sort-by <what>", meaning: "key, version, create, mod or value (default key)" },
+      { usage: "--descend", meaning: "sort in descending order" },
+      { usage: "--min-mod-rev <revision>", meaning: "only keys last changed at or after this" },
+      { usage: "--max-mod-rev <revision>", meaning: "only keys last changed at or before this" },
+      { usage: "--min-create-rev <revision>", meaning: "only keys created at or after this" },
+      { usage: "--max-create-rev <revision>", meaning: "only keys created at or before this" },
+      ...READING,
+      ESCAPES,
+    ],
+    examples: [
+      "quorate put config/limit 10",
+      "quorate range config/ config0 --sort-by mod --descend",
+      "quorate range --keys-only --limit 10",
+    ],
+    load: async () => (await import("../commands/get.ts")).range,
+  },
+  {
+    path: "txn",
+    operands: "[file]",
+    summary: "Run an atomic transaction, written as for etcdctl txn",
+    details: `The transaction is read from FILE or standard input. It has three parts, separated by an empty line: conditions,
+commands that run if all conditions are true, and commands that run otherwise. A condition compares value, version, create, mod
+or lease of a key, with =, !=, < or >: mod("k") = "3". A command is put KEY VALUE, get KEY or del KEY, with the flags --prefix,
+--range-end, --limit, --rev, --keys-only, --count-only, --lease and --prev-kv. Exit code 1 if a condition was false.`,
+    flags: [],
+    examples: [
+      "quorate put config/limit 10",
+      `printf 'value("config/limit") = "10"\\n\\nput config/limit 20\\n\\nget config/limit\\n' | quorate txn`,
+    ],
+    load: async () => (await import("../commands/txn.ts")).run,
+  },
+  {
+    path: "watch",
+    operands: "<key>",
+    summary: "Print each change of a key until ^C",
+    flags: [
+      PREFIX,
+      RANGE_END,
+      {
+        usage: "--rev <revision>",
+        meaning: "begin with the changes of this revision (default: only new changes)",
+      },
+      { usage: "--events <n>", meaning: "exit after this many changes" },
+      PREV_KV,
+      ESCAPES,
+    ],
+    examples: ["quorate watch config/ --prefix", "quorate watch greeting --prev-kv"],
+    load: async () => (await import("../commands/watch.ts")).run,
+  },
+  {
+    path: "del",
+    operands: "<key>",
+    summary: "Delete one key, or several",
+    details: "Exit code 1 if there was no such key.",
+    flags: [PREFIX, RANGE_END, PREV_KV, ESCAPES],
+    examples: [
+      "quorate put draft/1 hello",
+      "quorate put draft/2 hello",
+      "quorate del draft/1",
+      "quorate del draft/ --prefix --prev-kv",
+    ],
+    load: async () => (await import("../commands/del.ts")).run,
+  },
+  {
+    path: "lease grant",
+    operands: "<ttl-s>",
+    summary: "Create a lease that ends after TTL-S seconds",
+    details:
+      "Keys that were written with the lease are deleted when it ends. This command does not renew it.",
+    flags: [
+      { usage: "--id <id>", meaning: "the id, hexadecimal (default: the server chooses one)" },
+    ],
+    examples: ["quorate lease grant 60 --id 1000", "quorate put session/a here --lease 1000"],
+    load: async () => (await import("../commands/lease.ts")).grant,
+  },
+  {
+    path: "lease show",
+    operands: "<id>",
+    summary: "Show the remaining time and the keys of a lease",
+    details: "Exit code 1 if there is no such lease.",
+    flags: [],
+    examples: ["quorate lease grant 60 --id 1001", "quorate lease show 1001"],
+    load: async () => (await import("../commands/lease.ts")).show,
+  },
+  {
+    path: "lease list",
+    operands: "",
+    summary: "List the ids of all leases",
+    flags: [],
+    examples: ["quorate lease list", "quorate lease list --output json"],
+    load: async () => (await import("../commands/lease.ts")).list,
+  },
+  {
+    path: "lease revoke",
+    operands: "<id>",
+    summary: "End a lease now and delete its keys",
+    flags: [],
+    examples: ["quorate lease grant 60 --id 1002", "quorate lease revoke 1002"],
+    load: async () => (await import("../commands/lease.ts")).revoke,
+  },
+];
+
+const COORDINATION: readonly CommandSpec[] = [
+  {
+    path: "lock",
+    operands: "<name> [command...]",
+    summary: "Run COMMAND while holding a lock",
+    details: `Without COMMAND it holds the lock until ^C. The exit code is that of COMMAND, or 1 if the lock was not
+acquired within --wait-ms.
+
+If the lock is lost, COMMAND gets SIGTERM, then SIGKILL, and the exit code is 5. A process that was paused can still write
+after that. To prevent it, pass the fencing token to the database or service that COMMAND writes to, and refuse lower tokens
+there. COMMAND finds the token in the variable QUORATE_TOKEN and the name of the lock in QUORATE_LOCK.`,
+    flags: [...WAITING, KEEP, TTL],
+    examples: [
+      "quorate lock deploy -- echo deploying",
+      "quorate lock nightly-report --keep 1h -- echo 'runs on one host only'",
+      "quorate lock orders/42",
+    ],
+    load: async () => (await import("../commands/lock.ts")).run,
+  },
+  {
+    path: "semaphore",
+    operands: "<name> [command...]",
+    summary: "Run COMMAND while holding a permit of a semaphore",
+    details: `At most --permits permits are held at a time. Otherwise it works like quorate lock, with the same variables and
+exit codes.`,
+    flags: [
+      { usage: "--permits <n>", meaning: "the number of permits", required: true },
+      { usage: "--weight <n>", meaning: "hold this many permits (default 1)" },
+      ...WAITING,
+      TTL,
+    ],
+    examples: [
+      "quorate semaphore builds --permits 4 -- echo building",
+      "quorate semaphore builds --permits 4 --weight 2 --wait-ms 0",
+    ],
+    load: async () => (await import("../commands/lock.ts")).semaphore,
+  },
+  {
+    path: "elect",
+    operands: "<name> [value]",
+    summary: "Become the leader of an election and lead until ^C",
+    details: `It waits until there is no other leader. Others can read VALUE, for example the leader's address. Exit code 5 if
+leadership is lost.`,
+    flags: [
+      {
+        usage: "--observe",
+        meaning: "do not take part; print the leader, and each new one, until ^C",
+      },
+      { usage: "--events <n>", meaning: "with --observe: exit after this many leaders" },
+      TTL,
+    ],
+    examples: ["quorate elect poller pod-1", "quorate elect poller --observe"],
+    load: async () => (await import("../commands/elect.ts")).run,
+  },
+  {
+    path: "explain",
+    operands: "[name]",
+    summary: "Show who holds a lock and who waits, or what else is stored under a name",
+    details: `Without NAME it lists everything: first what is held, the longest first, then counters, limits and the like. NAME finds
+locks, semaphores, counters and all other kinds of that name. To see one kind, put it in front, as in lock/NAME or counter/NAME.
+Exit code 1 if there is nothing of that name.`,
+    flags: [],
+    examples: [
+      "quorate lock backup --keep 1m -- echo saving",
+      "quorate explain",
+      "quorate explain backup",
+    ],
+    load: async () => (await import("../commands/explain.ts")).run,
+  },
+  {
+    path: "status",
+    operands: "",
+    summary: "Show version, size, revision and alarms of the server",
+    details: "Exit code 1 if an alarm is raised.",
+    flags: [],
+    examples: ["quorate status", "quorate status --output json"],
+    load: async () => (await import("../commands/status.ts")).run,
+  },
+  {
+    path: "top",
+    operands: "",
+    summary: "Show the load of the server, updated until ^C",
+    details:
+      "If the output is not a terminal, or with --output json, it prints one line for each update.",
+    flags: [
+      { usage: "--every-ms <ms>", meaning: "time between two updates (default 1000)" },
+      { usage: "--looks <n>", meaning: "exit after this many updates" },
+    ],
+    examples: ["quorate top --looks 2 --every-ms 100", "quorate top --looks 1 --output json"],
+    load: async () => (await import("../commands/top.ts")).run,
+  },
+];
+
+/** Every command, in the order of the help. */
+export const COMMANDS: readonly CommandSpec[] = [
+  ...SERVING.start,
+  UP,
+  ...KEYS,
+  ...COORDINATION,
+  ...PRIMITIVE_COMMANDS,
+  ...AUTH,
+  ...CLUSTER,
+  ...POSTGRES,
+  ...SERVING.care,
+];
+
+/** Help of the words before a command: `auth user`. */
+export const GROUPS: Readonly<Record<string, string>> = {
+  lease: "Create, show and end leases",
+  alarm: "List and clear alarms",
+  cluster: "List, add and remove members of a cluster",
+  auth: "Manage users, roles and permissions",
+  user: "Manage users",
+  role: "Manage roles and their permissions",
+  postgres: "Set up and check PostgreSQL as the backend",
+  snapshot: "Back up a server and restore it",
+  log: "Inspect the log in a data directory",
+};

@@ -1,0 +1,92 @@
+/** The commands about clusters: start one on this machine, and manage its members. */
+import type { CommandSpec } from "./catalogue.ts";
+
+const NAMED = `MEMBER is its name, its id or one of its URLs, as quorate cluster members prints them.`;
+
+export const UP: CommandSpec = {
+  path: "up",
+  operands: "",
+  summary: "Run a cluster on this machine until ^C, to try things out",
+  details: `Each member is a process. The data stays in --data-dir and is used again the next time. In a terminal, select a
+member with its digit. Then k kills or restarts it, s pauses or resumes it. q stops everything. If the output is not a terminal,
+or with --output json, it prints one line for each update.`,
+  flags: [
+    {
+      usage: "--nodes <n>",
+      meaning: "the number of members (default 3, or as before in this directory)",
+    },
+    { usage: "--data-dir <DIR>", meaning: "the directory for the data (default ./.quorate/up)" },
+    { usage: "--every-ms <ms>", meaning: "time between two updates (default 500)" },
+    { usage: "--looks <n>", meaning: "exit after this many updates" },
+  ],
+  examples: ["quorate up --nodes 3", "quorate up --looks 2 --every-ms 100 --output json"],
+  load: async () => (await import("../commands/up.ts")).run,
+};
+
+export const CLUSTER: readonly CommandSpec[] = [
+  {
+    path: "cluster members",
+    operands: "",
+    summary: "List the members, their addresses, and which one leads",
+    flags: [],
+    examples: ["quorate cluster members", "quorate cluster members --output json"],
+    load: async () => (await import("../commands/cluster.ts")).members,
+  },
+  {
+    path: "cluster add",
+    operands: "<urls>",
+    summary: "Add a member that you start afterwards",
+    details: `URLS are the addresses at which the other members will reach it. Start it with quorate etcd
+--initial-cluster-state existing. For quorate serve --join this command is not needed: it adds the member itself. The new member
+first copies the data, then it votes.`,
+    flags: [
+      { usage: "--name <name>", meaning: "a name to show until the member has started" },
+      { usage: "--learner", meaning: "add it without a vote" },
+    ],
+    examples: ["quorate cluster add http://127.0.0.1:12380 --learner", "quorate cluster members"],
+    load: async () => (await import("../commands/cluster.ts")).add,
+  },
+  {
+    path: "cluster promote",
+    operands: "<member>",
+    summary: "Give a learner a vote",
+    details: `${NAMED} Exit code 1 if the learner has not copied all data yet.`,
+    flags: [],
+    examples: [
+      "quorate cluster add http://127.0.0.1:12381 --learner",
+      "quorate cluster promote http://127.0.0.1:12381",
+    ],
+    load: async () => (await import("../commands/cluster.ts")).promote,
+  },
+  {
+    path: "cluster remove",
+    operands: "<member>",
+    summary: "Remove a member for good",
+    details: `${NAMED} Its data directory cannot be used again. The command is refused if the remaining members could not form a
+majority.`,
+    flags: [],
+    examples: [
+      "quorate cluster add http://127.0.0.1:12382 --learner",
+      "quorate cluster remove http://127.0.0.1:12382",
+    ],
+    load: async () => (await import("../commands/cluster.ts")).remove,
+  },
+  {
+    path: "cluster transfer",
+    operands: "<member>",
+    summary: "Make another member the leader",
+    details: NAMED,
+    flags: [],
+    examples: ["quorate cluster transfer m1", "quorate cluster transfer m1 --output json"],
+    load: async () => (await import("../commands/cluster.ts")).transfer,
+  },
+  {
+    path: "cluster status",
+    operands: "",
+    summary: "Show the state of each member",
+    details: "Exit code 1 if a member does not respond or there is no leader.",
+    flags: [],
+    examples: ["quorate cluster status", "quorate cluster status --output json"],
+    load: async () => (await import("../commands/cluster.ts")).status,
+  },
+];

@@ -1,0 +1,34 @@
+/** The commands for PostgreSQL as the backend. */
+import type { CommandSpec, FlagSpec } from "./catalogue.ts";
+
+const SCHEMA: FlagSpec = {
+  usage: "--schema <name>",
+  meaning: "the schema that holds everything (default quorate)",
+};
+const URL = "--url postgres://localhost/postgres";
+
+export const POSTGRES: readonly CommandSpec[] = [
+  {
+    path: "postgres init",
+    operands: "",
+    summary: "Create the schema in PostgreSQL, or print its SQL",
+    details: `It changes nothing if the schema exists. connect() creates it too, if its role may. It needs the package pg, unless
+you give --print.`,
+    flags: [
+      SCHEMA,
+      { usage: "--print", meaning: "print the SQL for your own migrations, and do not connect" },
+    ],
+    examples: ["quorate postgres init --print", `quorate postgres init ${URL}`],
+    load: async () => (await import("../commands/postgres.ts")).init,
+  },
+  {
+    path: "postgres doctor",
+    operands: "",
+    summary: "Check whether a PostgreSQL is fit to be the backend",
+    details:
+      "It checks settings, the schema, rights and notifications. It changes nothing. Exit code 1 if a check fails.",
+    flags: [SCHEMA],
+    examples: [`quorate postgres doctor ${URL}`, `quorate postgres doctor ${URL} --output json`],
+    load: async () => (await import("../commands/postgres.ts")).doctor,
+  },
+];

@@ -1,0 +1,272 @@
+/** The commands that run a server and maintain its data. */
+import { LAB } from "./lab.ts";
+import type { CommandSpec, FlagSpec } from "./catalogue.ts";
+import type { EtcdFlag } from "../etcd/flags.ts";
+import { ETCD_FLAGS } from "../etcd/flags.ts";
+import { flagOf, SETTINGS, variableOf } from "../settings.ts";
+
+const serveFlags: readonly FlagSpec[] = [
+  ...SETTINGS.map((setting) => ({
+    usage: `${flagOf(setting.key)}${setting.operand === undefined ? "" : ` <${setting.operand}>`}`,
+    meaning: `${setting.meaning} (default ${setting.usual}; ${variableOf(setting.key)}; file: ${setting.key})`,
+  })),
+  { usage: "--config <FILE>", meaning: "a JSON file with these settings (QUORATE_CONFIG)" },
+];
+
+const etcdFlags: readonly FlagSpec[] = [
+  ...ETCD_FLAGS.filter(({ rule }) => rule.kind !== "ignored").map(etcdFlag),
+  ...ETCD_FLAGS.filter(({ rule }) => rule.kind === "ignored").map(etcdFlag),
+  { usage: "--version", meaning: "print the versions and exit" },
+];
+
+function etcdFlag({ name, operand, usual, rule }: EtcdFlag): FlagSpec {
+  const what = {
+    setting: `default ${usual}`,
+    ignored: "accepted and ignored",
+    only: usual === "" ? "cannot be set" : `can only be ${usual}`,
+  }[rule.kind];
+  const why = rule.kind === "setting" ? "" : `: ${rule.why}`;
+  return {
+    usage: `--${name} ${operand === undefined ? "[bool]" : `<${operand}>`}`,
+    meaning: `${what}${why}`,
+  };
+}
+
+const DATA_DIR: FlagSpec = {
+  usage: "--data-dir <DIR>",
+  meaning: "the data directory (default ./.quorate)",
+};
+
+const UNDER_SYSTEMD = `Under systemd, use Type=notify, and NotifyAccess=all if the unit has User=.`;
+
+export const SERVING: {
+  readonly start: readonly CommandSpec[];
+  readonly care: readonly CommandSpec[];
+} = {
+  start: [
+    {
+      path: "serve",
+      operands: "",
+      summary: "Run a server until ^C",
+      details: `Each setting can be a flag, an environment variable or a key of the configuration file. A flag overrides a
+variable, and a variable overrides the file.
+
+The first SIGINT or SIGTERM finishes the requests in progress, then stops the server. The second one stops it at once. Confirmed
+writes are never lost. ${UNDER_SYSTEMD}
+
+The server logs to standard error: changes of the leader, lost sessions, slow disks, alarms. With --output json each line is JSON.
+
+To start a new cluster, give each member its --name and all members the same --initial-cluster. To add a member to a running
+cluster, start it with --join.`,
+      flags: serveFlags,
+      examples: [
+        "quorate serve",
+        "quorate serve --listen 127.0.0.1:12378 --data-dir ./data --history-keep 1h",
+        "quorate serve --name m4 --learner --join quorate://127.0.0.1:2379 --listen 127.0.0.1:42379 --data-dir ./m4",
+      ],
+      load: async () => (await import("../commands/serve.ts")).run,
+    },
+    {
+      path: "etcd",
+      operands: "",
+      summary: "Run a server that takes the flags and variables of etcd",
+      details: `Use it where a program starts etcd itself. Each flag can also be a variable: --data-dir is ETCD_DATA_DIR. A flag
+overrides its variable. Flags that this server cannot honour are refused with the reason. The log has etcd's format.
+
+It cannot read etcd's data directory. To copy data from etcd, use etcdctl make-mirror. ${UNDER_SYSTEMD}`,
+      flags: etcdFlags,
+      examples: [
+        "quorate etcd --data-dir ./default.etcd",
+        "quorate etcd --name m1 --quota-backend-bytes 1073741824 --auto-compaction-retention 1h",
+      ],
+      load: async () => (await import("../commands/etcd.ts")).run,
+    },
+  ],
+  care: [
+    {
+      path: "compact",
+      operands: "[revision]",
+      summary: "Delete the history before REVISION, or all of it",
+      details: `Current keys and values stay. Older revisions can no longer be read or watched. The server deletes history by
+itself (quorate serve --history-keep). Use this command only to free space at once.`,
+      flags: [{ usage: "--all", meaning: "delete all history up to now" }],
+      examples: ["quorate compact --all", "quorate status"],
+      load: async () => (await import("../commands/maintenance.ts")).compact,
+    },
+    {
+      path: "defrag",
+      operands: "",
+      summary: "Do nothing; for scripts that were written for etcd",
+      details:
+        "Quorate reuses freed space without defragmentation. The command prints how much space is in use.",
+      flags: [],
+      examples: ["quorate defrag", "quorate defrag --output json"],
+      load: async () => (await import("../commands/maintenance.ts")).defrag,
+    },
+    {
+      path: "alarm list",
+      operands: "",
+      summary: "List the alarms that are raised",
+      flags: [],
+      examples: ["quorate alarm list", "quorate alarm list --output json"],
+      load: async () => (await import("../commands/maintenance.ts")).list,
+    },
+    {
+      path: "alarm clear",
+      operands: "<kind>",
+      summary: "Clear an alarm after you have removed its cause",
+      details: `The alarm NOSPACE means that the store is full. Writes are refused until it is cleared. First delete keys that
+you do not need, then run quorate compact --all, then clear the alarm.`,
+      flags: [],
+      examples: ["quorate alarm list", "quorate alarm clear NOSPACE"],
+      load: async () => (await import("../commands/maintenance.ts")).clear,
+    },
+    {
+      path: "snapshot save",
+      operands: "<file>",
+      summary: "Back up a server to a file",
+      details: `The server keeps running meanwhile. To back up a server that is stopped, give its --data-dir. FILE must not exist
+yet.`,
+      flags: [{ ...DATA_DIR, meaning: "the data directory of a stopped server" }],
+      examples: [
+        "quorate snapshot save backup.snap",
+        'quorate snapshot save "backup-$(date +%F).snap"',
+      ],
+      load: async () => (await import("../commands/snapshot.ts")).save,
+    },
+    {
+      path: "snapshot inspect",
+      operands: "<file>",
+      summary: "Check a backup file and show what it contains",
+      flags: [],
+      examples: ["quorate snapshot save check.snap", "quorate snapshot inspect check.snap"],
+      load: async () => (await import("../commands/snapshot.ts")).inspect,
+    },
+    {
+      path: "snapshot restore",
+      operands: "<file>",
+      summary: "Create a data directory from a backup file",
+      details: `The directory must be empty or not exist yet. Revisions continue 2^40 above those in the backup, so that new
+fencing tokens are higher than all earlier ones. History from before the backup is not restored.`,
+      flags: [{ ...DATA_DIR, meaning: "the new data directory", required: true }],
+      examples: [
+        "quorate snapshot save move.snap",
+        "quorate snapshot restore move.snap --data-dir ./restored",
+      ],
+      load: async () => (await import("../commands/snapshot.ts")).restore,
+    },
+    {
+      path: "log inspect",
+      operands: "<dir>",
+      summary: "Check the log in a data directory for damage",
+      details: `It changes nothing. Exit code 1 if there is damage. A torn last batch is not damage: a crash leaves one, and a
+running server may be writing one. It contains no confirmed writes.`,
+      flags: [],
+      examples: ["quorate log inspect ./.quorate", "quorate log inspect ./.quorate --output json"],
+      load: async () => (await import("../commands/log.ts")).inspect,
+    },
+    {
+      path: "check",
+      operands: "<file>",
+      summary: "Check a recorded history for violations of consistency",
+      details: `FILE contains what clients asked and what they were told, one event per line. docs/internals/spec/history.md describes the
+format. Logs of Jepsen and porcupine are read too. If FILE is -, standard input is read. Exit code 1 if the history is invalid, 6
+if --steps were not enough to decide.`,
+      flags: [
+        {
+          usage: "--format <format>",
+          meaning: "quorate, jepsen or porcupine (default: detected)",
+        },
+        {
+          usage: "--model <names>",
+          meaning:
+            "check only these, separated by commas: keyspace, register, lock, resource, watch, lease, state, kv (for logs whose values are [key value])",
+        },
+        { usage: "--html <out>", meaning: "write a timeline of the violation to this HTML file" },
+        {
+          usage: "--steps <n>",
+          meaning: "the maximum number of search steps (default 5000000, plus 8 per event)",
+        },
+      ],
+      examples: [
+        "quorate sim --seed 7 --history ./histories",
+        "quorate check ./histories/seed-7.jsonl",
+        "printf 'INFO jepsen.util - 0 :invoke :write 3\\nINFO jepsen.util - 0 :ok :write 3\\n' | quorate check -",
+      ],
+      load: async () => (await import("../commands/check.ts")).run,
+    },
+    {
+      path: "doctor",
+      operands: "",
+      summary: "Check whether this machine is fit to run a server",
+      details:
+        "It checks Node, memory, disk, clocks and the port. It deletes its test files. Exit code 1 if a check fails.",
+      flags: [
+        DATA_DIR,
+        {
+          usage: "--listen <HOST:PORT>",
+          meaning: "the address that the server will use (default 127.0.0.1:2379)",
+        },
+      ],
+      examples: ["quorate doctor", "quorate doctor --data-dir ./data --output json"],
+      load: async () => (await import("../commands/doctor.ts")).run,
+    },
+    {
+      path: "sim",
+      operands: "",
+      summary: "Simulate a cluster with failures and check what its clients see",
+      details: `It needs no server. One seed gives one run, the same on every machine. The output lists what each client and server
+did in virtual time; failures are marked with *. With --seeds it runs many seeds, prints a summary, and shows those that fail. Exit
+code 1 if a guarantee was violated.`,
+      flags: [
+        {
+          usage: "--seed <seed>",
+          meaning: "the seed of the run, as a report prints it (default 1)",
+        },
+        { usage: "--seeds <n>", meaning: "run this many seeds, beginning with --seed" },
+        {
+          usage: "--servers <n>",
+          meaning: "the number of servers (default: 3 or 5, chosen by the seed)",
+        },
+        {
+          usage: "--jobs <n>",
+          meaning: "with --seeds: runs at the same time (default: one per core)",
+        },
+        { usage: "--json <file>", meaning: "with --seeds: write the summary to this file" },
+        {
+          usage: "--history <folder>",
+          meaning:
+            "write the history for quorate check, and a timeline, to this folder; with --seeds only of runs that fail",
+        },
+      ],
+      examples: ["quorate sim --seed 7", "quorate sim --seeds 5 --output json"],
+      load: async () => (await import("../commands/sim.ts")).run,
+    },
+    LAB,
+    {
+      path: "completion",
+      operands: "<shell>",
+      summary: "Print a completion script for bash or zsh",
+      details: "To use it in this shell: source <(quorate completion bash)",
+      flags: [],
+      examples: ["quorate completion bash", "quorate completion zsh"],
+      load: async () => (await import("../commands/completion.ts")).run,
+    },
+    {
+      path: "help",
+      operands: "[topic...]",
+      summary: "Show the help of a command or explain an error code",
+      flags: [],
+      examples: ["quorate help LOST", "quorate help lock"],
+      load: async () => (await import("../commands/help.ts")).run,
+    },
+    {
+      path: "version",
+      operands: "",
+      summary: "Print the version",
+      flags: [],
+      examples: ["quorate version", "quorate version --output json"],
+      load: async () => (await import("../commands/version.ts")).run,
+    },
+  ],
+};

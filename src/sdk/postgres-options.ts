@@ -1,0 +1,75 @@
+/** Where a PostgreSQL backend is: the options of `postgres()`, checked. No I/O. */
+import { fail } from "../base/errors.ts";
+import { requireKnownOptions, shownValue } from "../contract/call-options.ts";
+import type { PgPool } from "../host/postgres.ts";
+import { fromPool, fromUrl } from "../host/postgres.ts";
+import type { SqlConnect } from "../base/ports/sql.ts";
+import { shownUrl } from "./address.ts";
+
+/** Give `pool` or `url`. */
+export interface PostgresOptions {
+  /** Your own `pg.Pool`. Quorate keeps 3 of its connections until `q.close()`, and never ends the pool. */
+  readonly pool?: PgPool | undefined;
+  /** A connection string, as `pg` reads it. */
+  readonly url?: string | undefined;
+  /** The schema that holds everything; default `quorate`. In a url: `?quorate_schema=NAME`. */
+  readonly schema?: string | undefined;
+}
+
+export interface PostgresPlace {
+  readonly label: string;
+  readonly schema: string;
+  /** Loads the driver. */
+  readonly driver: () => Promise<SqlConnect>;
+}
+
+const OBJECT = "backend postgres";
+const CONNECTIONS = 3;
+
+/** Throws INVALID, or CONFIG for a pool that is too small. */
+export function postgresPlace(options: PostgresOptions = {}): PostgresPlace {
+  requireKnownOptions(OBJECT, options, { pool: true, url: true, schema: true });
+  const { pool, url } = options;
+  if (pool === undefined && typeof url === "string" && isPostgresUrl(url)) {
+    const schema = schemaName(options.schema ?? /[?&]quorate_schema=([^&]*)/.exec(url)?.[1]);
+    return { label: labelOf(url, schema), schema, driver: () => fromUrl(url) };
+  }
+  if (url !== undefined || typeof pool?.totalCount !== "number") {
+    const remedy = 'Give { pool } with a pg.Pool, or { url: "postgres://USER@HOST/DATABASE" }.';
+    throw fail("INVALID", { object: OBJECT, what: "needs either a pool or a url", remedy });
+  }
+  const { max = Infinity } = pool.options ?? {};
+  if (max <= CONNECTIONS) {
+    const what = `keeps ${CONNECTIONS} connections, and the pool has at most ${max}`;
+    const remedy = `Set max to ${CONNECTIONS + 1} or more, so that your own queries get one.`;
+    throw fail("CONFIG", { object: OBJECT, what, remedy });
+  }
+  const schema = schemaName(options.schema);
+  const driver = (): Promise<SqlConnect> => Promise.resolve(fromPool(pool));
+  return { label: labelOf(urlOf(pool), schema), schema, driver };
+}
+
+export function isPostgresUrl(url: string): boolean {
+  return /^postgres(ql)?:\/\//.test(url);
+}
+
+/** The name goes into SQL without quotes. Throws INVALID. */
+export function schemaName(given: unknown = "quorate"): string {
+  if (typeof given === "string" && /^(?!pg_|public$)[a-z_][a-z0-9_]{0,62}$/.test(given))
+    return given;
+  throw fail("INVALID", {
+    object: OBJECT,
+    what: `schema is ${shownValue(given)}`,
+    remedy: "Name a schema for Quorate alone, with up to 63 small letters, digits and underscores.",
+  });
+}
+
+function labelOf(url: string, schema: string): string {
+  return shownUrl(url) + (schema === "quorate" ? "" : `?quorate_schema=${schema}`);
+}
+
+function urlOf({ options = {} }: PgPool): string {
+  const given = options as Readonly<Record<string, string | undefined>>;
+  const { connectionString, host = "localhost", port = "5432", database = "" } = given;
+  return connectionString ?? `postgres://${host}:${port}/${database}`;
+}

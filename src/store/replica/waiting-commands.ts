@@ -1,0 +1,50 @@
+/**
+ * Commands that wait at the leader until there is room for what they change, in the order in which they came.
+ *
+ * Invariant: I1 they take a bounded amount of memory, whatever is sent.
+ */
+import type { Identity } from "../../contract/auth.ts";
+import type { CallerStamp, Command } from "../../contract/requests.ts";
+import { requestBytes } from "../../contract/validate.ts";
+
+const WAITING_BYTES_MAX: number = 64 << 20;
+/** What a command takes beside its keys and values. */
+const COMMAND_BYTES = 512;
+
+export interface WaitingCommand {
+  readonly id: number;
+  readonly command: Command;
+  readonly caller: CallerStamp | undefined;
+  readonly identity: Identity;
+}
+
+export class WaitingCommands {
+  readonly #commands = new Set<WaitingCommand>();
+  #bytes = 0;
+
+  get size(): number {
+    return this.#commands.size;
+  }
+
+  /** False: too much waits already. */
+  add(waiting: WaitingCommand): boolean {
+    const bytes = bytesOf(waiting);
+    if (this.#bytes + bytes > WAITING_BYTES_MAX) return false;
+    this.#bytes += bytes;
+    this.#commands.add(waiting);
+    return true;
+  }
+
+  /** Takes out the one that came first. */
+  take(): WaitingCommand | undefined {
+    const [first] = this.#commands;
+    if (first === undefined) return undefined;
+    this.#commands.delete(first);
+    this.#bytes -= bytesOf(first);
+    return first;
+  }
+}
+
+function bytesOf({ command }: WaitingCommand): number {
+  return COMMAND_BYTES + requestBytes(command);
+}

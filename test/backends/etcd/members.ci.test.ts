@@ -1,0 +1,84 @@
+/** Several members of an etcd that a test plays, over real gRPC. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { sendUnaryData } from "@grpc/grpc-js";
+import { Server, ServerCredentials, status } from "@grpc/grpc-js";
+import { utf8 } from "../../../src/base/bytes.ts";
+import { connect } from "../../../src/sdk/index.ts";
+import { etcd } from "../../../src/sdk/etcd.ts";
+import { METHODS } from "../../../src/wire/etcd/messages.ts";
+
+interface Member {
+  readonly endpoint: string;
+  readonly server: Server;
+}
+
+/** A member that answers ranges as `answer` does. */
+async function member(answer: (done: sendUnaryData<Buffer>) => void): Promise<Member> {
+  const same = (bytes: Buffer): Buffer => bytes;
+  const server = new Server();
+  const range = {
+    path: METHODS.range.path,
+    requestStream: false,
+    responseStream: false,
+    requestSerialize: same,
+    requestDeserialize: same,
+    responseSerialize: same,
+    responseDeserialize: same,
+  };
+  server.addService(
+    { range },
+    { range: (_call: unknown, done: sendUnaryData<Buffer>) => answer(done) },
+  );
+  const port = await new Promise<number>((resolve, reject) => {
+    server.bindAsync("127.0.0.1:0", ServerCredentials.createInsecure(), (error, bound) =>
+      error === null ? resolve(bound) : reject(error),
+    );
+  });
+  return { server, endpoint: `127.0.0.1:${port}` };
+}
+
+test("[ETCD-9] a member that has no leader is left for another, though it can be reached (2 members)", async (t) => {
+  const counted = Buffer.from(METHODS.range.response.encode({ count: 7 }));
+  /** How often each member was asked before and after one of them was cut off from the others. */
+  const before = [0, 0];
+  const after = [0, 0];
+  let cut = -1;
+  const members = await Promise.all(
+    before.map((_none, at) =>
+      member((done) => {
+        const asked = cut < 0 ? before : after;
+        asked[at] = (asked[at] ?? 0) + 1;
+        if (at !== cut) return done(null, counted);
+        if (asked[at] === 1)
+          return done({ code: status.UNAVAILABLE, details: "etcdserver: no leader" });
+        done({ code: status.INVALID_ARGUMENT, details: "asked again" });
+      }),
+    ),
+  );
+  const q = await connect(etcd({ endpoints: members.map(({ endpoint }) => endpoint) }));
+  t.after(async () => {
+    await q.close();
+    for (const { server } of members) server.forceShutdown();
+  });
+  const count = async (): Promise<number> =>
+    (await q.commitment.keyspace.call({ kind: "range", key: utf8("a") }, { timeoutMs: 60_000 }))
+      .count;
+  await count();
+  cut = before.findIndex((asked) => asked > 0);
+  assert.equal(await count(), 7);
+  assert.deepEqual([after[cut], after[1 - cut]], [1, 1]);
+});
+
+test("[ETCD-10] an etcd on this machine is reached directly, whatever proxy the environment names (1 member)", async (t) => {
+  const { server, endpoint } = await member((done) => done(null, Buffer.of()));
+  const { http_proxy: before } = process.env;
+  t.after(() => {
+    server.forceShutdown();
+    if (before === undefined) delete process.env["http_proxy"];
+    else process.env["http_proxy"] = before;
+  });
+  process.env["http_proxy"] = "http://127.0.0.1:9";
+  const q = await connect(`etcd://${endpoint}`);
+  await q.close();
+});

@@ -1,0 +1,292 @@
+/** The PostgreSQL backend beyond the conformance suites: against the model, under load, and what calls cost. */
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import pg from "pg";
+import { stagedKey } from "../../../src/backends/postgres/commands.ts";
+import { utf8 } from "../../../src/base/bytes.ts";
+import type { QuorateError } from "../../../src/base/errors.ts";
+import { prng } from "../../../src/base/prng.ts";
+import type { Keyspace, WatchEvent } from "../../../src/contract/keyspace.ts";
+import { procedure } from "../../../src/contract/procedure.ts";
+import { OPEN_END } from "../../../src/contract/requests.ts";
+import { isLong, rounds, SEED } from "../../support/effort.ts";
+import { connect } from "../../../src/sdk/index.ts";
+import { postgres } from "../../../src/sdk/postgres.ts";
+import { KeyspaceTwin } from "../../support/reference-model.ts";
+import { randomCommand } from "../../store/keyspace/keyspace-plan.ts";
+import { until } from "../../support/until.ts";
+import { startCrowd } from "./crowd.ts";
+import { onPostgres } from "./fixture.ts";
+
+const CLI = join(import.meta.dirname, "../../../src/cli/main.js");
+
+/** Every event from revision 2 on, as it arrives. */
+function eventsOf(keyspace: Keyspace, prevKv = false): readonly WatchEvent[] {
+  const events: WatchEvent[] = [];
+  const follow = async (): Promise<void> => {
+    const everything = { key: OPEN_END, end: OPEN_END, startRevision: 2, prevKv };
+    for await (const batch of keyspace.watch(everything)) events.push(...batch.events);
+  };
+  follow().catch(() => {});
+  return events;
+}
+
+/** Without the revisions of responses: those inside a transaction are a declared difference. */
+const comparable = (value: unknown): unknown =>
+  JSON.parse(
+    JSON.stringify(value, (name, each: unknown) =>
+      name === "revision" ? undefined : typeof each === "bigint" ? `${each}` : each,
+    ),
+  );
+
+async function quorate(
+  ...args: string[]
+): Promise<{ code?: number; stdout: string; stderr: string }> {
+  return await promisify(execFile)(process.execPath, [CLI, ...args]).catch(
+    (error: unknown) => error as never,
+  );
+}
+
+onPostgres("the PostgreSQL backend", 2, (test) => {
+  test(`[PG-1] random commands answer as the model does, while commits are cut (seed ${SEED})`, async ({
+    client,
+    proxy,
+  }) => {
+    const { keyspace } = (await client(proxy.url)).commitment;
+    const [twin, random, events] = [new KeyspaceTwin(1), prng(SEED), eventsOf(keyspace, true)];
+    proxy.cutCommits(0.05);
+    for (const _ of rounds({ count: 600, ms: 1_000 })) {
+      for (let step = 0; step < 10; step++) {
+        let command = randomCommand(random, twin.revision);
+        if (command.kind === "leaseGrant") command = { ...command, ttlMs: 3_600_000 };
+        if (command.kind === "compact")
+          await until(
+            () => events.length >= twin.events.length,
+            () => "events are missing",
+          );
+        const expected = twin.call(command);
+        const got = await keyspace.call(command).catch((error: QuorateError) => error.code);
+        const said = JSON.stringify(comparable({ command, got, expected }));
+        if (typeof got === "string") assert.ok(!expected.ok && expected.codes.includes(got), said);
+        else
+          assert.deepEqual(
+            [got.revision, comparable(got)],
+            [twin.revision, expected.ok && comparable(expected.response)],
+            said,
+          );
+      }
+    }
+    await until(
+      () => events.length >= twin.events.length,
+      () => "events are missing",
+    );
+    assert.deepEqual(comparable(events), comparable(twin.events));
+  });
+
+  test("[PG-3] a watcher misses nothing of 64 committers", async ({ client }) => {
+    const events = eventsOf((await client()).commitment.keyspace);
+    const clients = await Promise.all(Array.from({ length: isLong ? 64 : 16 }, () => client()));
+    const written: string[] = [];
+    const committers = Array.from({ length: 64 }, async (_, at) => {
+      const { keyspace } = clients[at % clients.length]?.commitment ?? assert.fail();
+      for (const round of rounds({ count: 100, ms: 500 })) {
+        // Some notices cannot hold their keys.
+        const key = utf8(`${at}/${round}`.padEnd(at % 9 === 0 ? 1_000 : 0, "é"));
+        written[(await keyspace.call({ kind: "put", key, value: key })).revision] = `put ${key}`;
+        written[(await keyspace.call({ kind: "deleteRange", key })).revision] = `delete ${key}`;
+      }
+    });
+    await Promise.all(committers);
+    await until(
+      () => events.at(-1)?.kv.modRevision === written.length - 1,
+      () => "the last event is missing",
+    );
+    assert.deepEqual(
+      events.map(({ kind, kv }) => `${kind} ${kv.key}`),
+      written.slice(2),
+    );
+  });
+
+  test("[OPT-17] 8 processes with 8 callers each get no error from one lock, limit or queue", async ({
+    url,
+  }) => {
+    const crowd = await startCrowd(url);
+    try {
+      let added = 0;
+      for (const load of ["lock", "limit", "queue"] as const) {
+        const tallies = await crowd.run({ load, ms: isLong ? 15_000 : 600 });
+        assert.deepEqual(
+          tallies.flatMap(({ errors }) => errors),
+          [],
+        );
+        added = tallies.reduce((sum, { operations }) => sum + operations, 0);
+      }
+      await until(
+        async () => (await crowd.worked()) >= added,
+        () => "jobs are left",
+      );
+      assert.equal(await crowd.worked(), added);
+    } finally {
+      crowd.end();
+    }
+  });
+
+  test("[PG-9] a free lock takes 2 round trips, and its release 1", async ({ client, proxy }) => {
+    const q = await client(proxy.url);
+    let trips = 0;
+    proxy.onSent = (text) => void (trips += Number(text.includes("invoices")));
+    const counted = [];
+    for (let round = 0; round < 2; round++) {
+      const held = await q.lock("invoices").acquire();
+      counted.push(trips);
+      await held.release();
+      counted.push(trips);
+    }
+    assert.deepEqual(counted, [2, 3, 5, 6]);
+  });
+
+  test("[OPT-16] a worker takes and completes 200 jobs in less than 60 round trips", async ({
+    client,
+    proxy,
+  }) => {
+    const queue = (await client()).queue("mails");
+    await Promise.all(Array.from({ length: 200 }, (_, at) => queue.add(at)));
+    let [trips, worked] = [0, 0];
+    proxy.onSent = (text) => void (trips += Number(text.includes("mails")));
+    const q = await client(proxy.url);
+    q.queue("mails").work(() => void worked++, { concurrency: 100 });
+    await until(
+      () => worked === 200,
+      () => `${worked} jobs`,
+    );
+    await q.close();
+    assert.ok(trips < 60, `${trips} round trips`);
+  });
+
+  test("[PG-8] it works while the user holds all other connections of the pool, and leaves the pool open", async ({
+    server,
+    schema,
+  }) => {
+    const options = "-c default_transaction_isolation=serializable";
+    const pool = new pg.Pool({ connectionString: server.url, max: 7, options });
+    const both = await Promise.all([1, 2].map(() => connect(postgres({ pool, schema }))));
+    const last = await pool.connect();
+    const adding = both.map(async (q) => {
+      for (let round = 0; round < 20; round++) await q.counter("n").add(1);
+    });
+    await Promise.all(adding);
+    assert.equal(await both[0]?.counter("n").get(), 40);
+    for (const q of both) await q.close();
+    last.release();
+    assert.equal(pool.totalCount, 1);
+    assert.equal((await pool.query("select 1")).rowCount, 1);
+    await pool.end();
+  });
+
+  test("[PG-8] what cannot work is refused with its reason, and no message shows a password", async ({
+    client,
+    url,
+    pool,
+    schema,
+  }) => {
+    assert.throws(() => postgres({ pool: new pg.Pool({ max: 3 }) }), /CONFIG.*max to 4/);
+    for (const wrong of [
+      {},
+      null,
+      { pool, url },
+      { pool: new pg.Client() },
+      { pool, schema: "a;b" },
+      { pool, size: 1 },
+    ])
+      assert.throws(() => postgres(wrong as never), { code: "INVALID" });
+    await assert.rejects(client(url.replace(schema, "order")), /CONFIG.*reserved word/);
+    const stranger = `${url.replace("test@", "nobody:secret@")}&password=secret`;
+    await assert.rejects(client(stranger), { code: "UNAUTHENTICATED", message: /^(?!.*secret)/ });
+    await pool.query("create role guest login");
+    await assert.rejects(
+      client(url.replace("test@", "guest@")),
+      /PERMISSION_DENIED.*postgres init/,
+    );
+    await client();
+    await pool.query(
+      `grant usage on schema ${schema} to guest; grant all on all tables in schema ${schema} to guest`,
+    );
+    const { kv } = await client(url.replace("test@", "guest@"));
+    const odd = "$$); select 1; --\\'$script$";
+    await kv.put(odd, odd);
+    assert.equal((await kv.get(odd))?.value, odd);
+    await assert.rejects(kv.put("k".repeat(3_000), ""), { outcome: "definite" });
+    await pool.query(`update ${schema}.meta set layout = 99`);
+    await assert.rejects(client(), { code: "LAYOUT" });
+  });
+
+  test("[PG-1] a commit that deletes a missing staged row changes nothing", async ({ client }) => {
+    const { keyspace } = (await client()).commitment;
+    const key = utf8("moved");
+    const move = procedure(
+      "test/move@1",
+      (tx) => {
+        tx.put(key, key);
+        tx.delete(stagedKey("7"));
+      },
+      () => "",
+    );
+    await assert.rejects(keyspace.run(move, null), { code: "KEY_NOT_FOUND", outcome: "definite" });
+    assert.equal((await keyspace.call({ kind: "range", key })).count, 0);
+  });
+
+  test("[PG-10] old history and replies are deleted, and revisions go on", async ({
+    client,
+    pool,
+    schema,
+    count,
+  }) => {
+    const { kv, commitment } = await client();
+    for (let round = 0; round < 5; round++) await kv.put("k", `${round}`);
+    await pool.query(`update ${schema}.history set at = 1; update ${schema}.replies set at = 1`);
+    await client();
+    assert.equal(await count(`select count(*) from ${schema}.history`), 1);
+    assert.equal(await count(`select count(*) from ${schema}.replies where at = 1`), 0);
+    const key = utf8("k");
+    await assert.rejects(commitment.keyspace.call({ kind: "range", key, revision: 5 }), {
+      code: "COMPACTED",
+    });
+    assert.equal((await commitment.keyspace.call({ kind: "put", key, value: key })).revision, 7);
+  });
+
+  test("[PG-11] init creates the schema, its printed script repairs it, and doctor tells which is needed", async ({
+    url,
+    pool,
+    schema,
+    client,
+  }) => {
+    const doctor = async (): Promise<string> => {
+      const { code = 0, stdout } = await quorate("postgres", "doctor", "--url", url);
+      return `${code} ${stdout}`;
+    };
+    assert.match(await doctor(), /^1 .*does not exist/s);
+    assert.match((await quorate("postgres", "init", "--url", url)).stdout, /created/);
+    const { kv } = await client();
+    await kv.put("k", "kept");
+    await pool.query(`drop function ${schema}.tidy`);
+    assert.match(await doctor(), /^1 .*lacks tidy/s);
+    await pool.query((await quorate("postgres", "init", "--print", "--schema", schema)).stdout);
+    assert.match(await doctor(), /^0 .*warn\W+fsync.*ok\W+notifications/s);
+    assert.equal((await kv.get("k"))?.value, "kept");
+  });
+
+  test("[UTX-10] doctor warns of staged rows that are old or set aside", async ({
+    url,
+    pool,
+    schema,
+    client,
+  }) => {
+    await (await client()).close();
+    await pool.query(`insert into ${schema}.staged (call, error) values ('{}', null), ('{}', 'bad');
+      update ${schema}.staged set at = at - 1000000 where error is null`);
+    const { stdout } = await quorate("postgres", "doctor", "--url", url);
+    assert.match(stdout, /warn\W+staged rows\W+1 set aside.*warn\W+oldest staged row\W+1\d{3} s/s);
+  });
+});

@@ -1,0 +1,60 @@
+/** One process of a crowd. The loads that begin with `row` are plain SQL on the table `plain`. */
+import pg from "pg";
+import { connect } from "../../../src/sdk/index.ts";
+import type { Load, Order, Tally } from "./crowd.ts";
+import { CALLERS } from "./crowd.ts";
+
+const [url, number] = process.argv.slice(2);
+const q = await connect(url);
+const pool = new pg.Pool({ connectionString: url, max: CALLERS });
+const limit = q.limit("crowd", { rate: "1000000/s", onOutage: "closed" });
+const queue = q.queue("crowd");
+let worker: unknown;
+let worked = 0;
+
+/** Like `q.lock`, it gives a fencing token that survives a crash. */
+async function rowLock(id: number): Promise<void> {
+  const client = await pool.connect();
+  await client.query("begin");
+  await client.query("update plain set n = n + 1 where id = $1 returning n", [id]);
+  await client.query("commit");
+  client.release();
+}
+
+const LOADS: Readonly<Record<Load, (caller: number) => Promise<unknown>>> = {
+  lock: () => q.lock("crowd").run(() => {}),
+  locks: (caller) => q.lock(`crowd-${caller}`).run(() => {}),
+  limit: async () => {
+    const answer = await limit.allow("all", { timeoutMs: 10_000 });
+    if (!answer.ok) throw new Error(JSON.stringify(answer));
+  },
+  queue: (caller) => {
+    worker ??= queue.work(() => void worked++, { concurrency: 64 });
+    return queue.add(caller);
+  },
+  "row lock": () => rowLock(0),
+  "row locks": rowLock,
+  "row limit": () => pool.query("update plain set n = n + 1 where id = 0 returning n"),
+};
+
+async function run({ load, ms }: Order): Promise<Tally> {
+  const end = performance.now() + ms;
+  const errors: string[] = [];
+  let operations = 0;
+  const callers = Array.from({ length: CALLERS }, async (_, at) => {
+    do {
+      await LOADS[load](Number(number) * CALLERS + at).then(
+        () => operations++,
+        (error: unknown) => errors.push(String(error)),
+      );
+    } while (performance.now() < end);
+  });
+  await Promise.all(callers);
+  return { operations, errors };
+}
+
+process.on("message", async (order: Order | "worked") => {
+  process.send?.(order === "worked" ? worked : await run(order));
+});
+process.once("disconnect", () => process.exit());
+process.send?.("ready");

@@ -1,0 +1,63 @@
+/** The README's program on all five backends, and the guide for PostgreSQL. */
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { connect } from "../../../src/sdk/index.ts";
+import { startServer } from "../../../src/server/index.ts";
+import { startEtcd } from "../etcd/etcd-process.ts";
+import { onPostgres } from "./fixture.ts";
+
+const root = join(import.meta.dirname, "../../../..");
+const read = (path: string): string => readFileSync(join(root, path), "utf8");
+
+/** Runs the first program of `page`, and compares what it prints with the text below it. */
+async function runs(page: string, environment: Readonly<Record<string, string>>): Promise<void> {
+  const [, program = "", output] = /```ts\n(.*?)```\s*```text\n(.*?)```/s.exec(page) ?? [];
+  const options = { cwd: root, env: { ...process.env, ...environment }, timeout: 60_000 };
+  const args = ["--input-type=module", "--eval", program];
+  assert.equal((await promisify(execFile)(process.execPath, args, options)).stdout, output);
+}
+
+onPostgres("the documents about backends", 3, (test) => {
+  const [, section = ""] = read("README.md").split("## Where the state lives");
+
+  test("[DOC-1] one program runs on five backends, and each has the levels that its row shows", async (stage) => {
+    const directory = mkdtempSync(join(tmpdir(), "quorate-five-"));
+    const [server, etcd] = await Promise.all([startServer({ listen: "127.0.0.1:0" }), startEtcd()]);
+    try {
+      for (const url of [
+        "memory:",
+        `file:${directory}`,
+        server.url,
+        stage.url,
+        `etcd://${etcd.endpoint}`,
+      ]) {
+        await runs(section, { QUORATE_URL: url });
+        const q = await connect(url);
+        const { consistency, durability, time, fencing, watch } = q.commitment.keyspace.guarantee;
+        await q.close();
+        const row = [
+          `\`${/^\w+:(\/\/)?/.exec(url)?.[0]}\``,
+          consistency,
+          durability,
+          time,
+          fencing,
+          watch,
+        ].join(" | ");
+        assert.ok(read("docs/reference/backends.md").includes(row), `npm run conformance: ${row}`);
+      }
+    } finally {
+      await Promise.all([server.close(), etcd.stop()]);
+      rmSync(directory, { recursive: true });
+    }
+  });
+
+  test("[PG-8] the guide's program prints what stands below it", ({ server }) =>
+    runs(read("docs/guide/postgres.md"), { DATABASE_URL: server.url }));
+
+  test("[PG-8] a program that holds nothing ends without close()", ({ url }) =>
+    runs(section.replace("await q.close();", ""), { QUORATE_URL: url }));
+});

@@ -1,0 +1,318 @@
+/** The PostgreSQL backend with connections that break or fall silent, a pooler, restarts and a fail-over. */
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { renameSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import pg from "pg";
+import { lockSql } from "../../../src/backends/postgres/commit-sql.ts";
+import { utf8 } from "../../../src/base/bytes.ts";
+import type { Quorate } from "../../../src/sdk/index.ts";
+import { until } from "../../support/until.ts";
+import { withPooler } from "./pooler.ts";
+import { CUTS } from "./proxy.ts";
+import type { Stage } from "./fixture.ts";
+import { onPostgres } from "./fixture.ts";
+
+const CLI = join(import.meta.dirname, "../../../src/cli/main.js");
+
+/** Starts a worker. The result adds a job and says how long it took to start, ms. */
+function jobTimer(producer: Quorate, consumer: Quorate): () => Promise<number> {
+  let started = (): void => {};
+  consumer.queue("jobs").work(() => started());
+  return async () => {
+    const since = performance.now();
+    await Promise.all([
+      new Promise<void>((resolve) => (started = resolve)),
+      producer.queue("jobs").add(1),
+    ]);
+    return performance.now() - since;
+  };
+}
+
+/** Waits until three jobs in a row start at an idle worker much sooner than the poll of each second would bring them. */
+async function untilPrompt(timeJob: () => Promise<number>): Promise<void> {
+  let inRow = 0;
+  await until(
+    async () => {
+      await sleep(100);
+      inRow = (await timeJob()) < 250 ? inRow + 1 : 0;
+      return inRow === 3;
+    },
+    () => "jobs start late",
+    30_000,
+  );
+}
+
+const advisoryLocks = ({ count, schema }: Stage): Promise<number> =>
+  count(
+    `select count(*) from pg_locks join pg_stat_activity using (pid) where locktype = 'advisory' and application_name = '${schema}'`,
+  );
+
+/** Adds to one counter from all `clients` until `isEnough`. Returns how often. */
+async function contend(
+  clients: readonly Quorate[],
+  isEnough: (added: number) => boolean,
+): Promise<number> {
+  let added = 0;
+  const adding = clients.map(async (q) => {
+    for (; !isEnough(added); added++) await q.counter("n").add(1, { timeoutMs: 60_000 });
+  });
+  await Promise.all(adding);
+  return added;
+}
+
+onPostgres("connections to PostgreSQL", 12, (test) => {
+  test("[PG-2] a commit whose connection is cut happens once, and its caller gets the answer", async ({
+    client,
+    proxy,
+    count,
+    schema,
+  }) => {
+    const { keyspace } = (await client(proxy.url)).commitment;
+    const key = utf8("cut");
+    const cuts = CUTS.flatMap((first) => [undefined, ...CUTS].map((second) => [first, second]));
+    for (const [at, fates] of cuts.entries()) {
+      proxy.onSent = (text) => (text.includes('"cut"') ? fates.shift() : undefined);
+      assert.equal((await keyspace.call({ kind: "put", key, value: key })).revision, at + 2);
+    }
+    const connections = `select count(*) from pg_stat_activity where application_name = '${schema}'`;
+    await until(
+      async () => (await count(connections)) <= 3,
+      () => "a late copy is on its way",
+    );
+    assert.equal((await keyspace.call({ kind: "range", key })).kvs[0]?.version, cuts.length);
+  });
+
+  test("[PG-2] contending clients count exactly while their commits are cut", async ({
+    client,
+    proxy,
+  }) => {
+    const clients = await Promise.all([1, 2, 3].map(() => client(proxy.url)));
+    proxy.cutCommits(0.1);
+    const added = await contend(clients, () => proxy.cuts >= 20);
+    assert.equal(await clients[0]?.counter("n").get(), added);
+  });
+
+  test("[PG-2] a commit whose answer never comes is indefinite; one that waits behind it is definite and does not happen", async ({
+    client,
+    proxy,
+  }) => {
+    const [{ kv }, other] = [await client(proxy.url), await client()];
+    proxy.onSent = (text) => (text.includes("first") ? "swallow" : undefined);
+    const stop = new AbortController();
+    const first = kv.put("first", "1", { signal: stop.signal });
+    await until(
+      () => other.kv.get("first"),
+      () => "it was not committed",
+    );
+    await assert.rejects(kv.put("second", "2", { timeoutMs: 50 }), { outcome: "definite" });
+    stop.abort();
+    await assert.rejects(first, { outcome: "indefinite" });
+    await kv.put("third", "3", { timeoutMs: 60_000 });
+    assert.equal(await kv.get("second"), undefined);
+  });
+
+  for (const which of ["listeners", "all"] as const) {
+    test(`[PG-4] connections that swallow packets are replaced, and jobs start at once again (${which})`, async ({
+      client,
+      proxy,
+    }) => {
+      const timeJob = jobTimer(await client(), await client(proxy.url));
+      await until(
+        () => proxy.listeners === 1,
+        () => "it does not listen",
+      );
+      proxy.swallow(which);
+      await timeJob();
+      await until(
+        () => proxy.listeners === 1,
+        () => "it does not listen again",
+      );
+      await untilPrompt(timeJob);
+    });
+  }
+
+  test("[PG-4] after pg_terminate_backend locks are still held, and jobs start at once again", async ({
+    client,
+    proxy,
+    pool,
+    schema,
+  }) => {
+    const [a, b] = [await client(), await client(proxy.url)];
+    const timeJob = jobTimer(a, b);
+    await b.lock("kept").acquire();
+    await pool.query(
+      "select pg_terminate_backend(pid) from pg_stat_activity where application_name = $1",
+      [schema],
+    );
+    await untilPrompt(timeJob);
+    await until(
+      () => proxy.listeners === 1,
+      () => "it does not listen again",
+    );
+    assert.equal((await a.lock("kept").tryAcquire()).ok, false);
+  });
+
+  test("[OPT-17] a client that falls silent with the commit lock loses it, and nothing is counted twice", async ({
+    client,
+    proxy,
+  }) => {
+    const clients = await Promise.all([1, 2, 3].map(() => client(proxy.url)));
+    let isSilent = false;
+    proxy.onSent = (text) => {
+      if (isSilent || !text.includes("pg_advisory_xact_lock")) return undefined;
+      isSilent = true;
+      return "swallow";
+    };
+    const added = await contend(clients, () => isSilent);
+    assert.equal(await clients[0]?.counter("n").get(), added);
+  });
+
+  test("[PG-5] five processes create the schema through a pooler, one is killed, and no lock stays", (stage) =>
+    withPooler(stage.url, async (url) => {
+      // All five are in the middle of it when one is killed.
+      const gate = await stage.pool.connect();
+      await gate.query(`begin; select ${lockSql(stage.schema)}`);
+      const put = [CLI, "put", "k", "v", "--url", url, "--timeout-ms", "60000"];
+      const [victim, ...others] = [1, 2, 3, 4, 5].map(() =>
+        spawn(process.execPath, put, { stdio: "ignore" }),
+      );
+      const ends = others.map(async (child) => (await once(child, "exit"))[0] as number);
+      await until(
+        async () => (await advisoryLocks(stage)) >= 5,
+        () => "not all of them wait",
+      );
+      victim?.kill("SIGKILL");
+      gate.release(true);
+      assert.deepEqual(await Promise.all(ends), [0, 0, 0, 0]);
+      await until(
+        async () => (await advisoryLocks(stage)) === 0,
+        () => "a lock stays",
+        5_000,
+      );
+    }));
+
+  test("[PG-5] through a pooler jobs start at once, and neither a setting nor a lock stays in a session", (stage) =>
+    withPooler(stage.url, async (url) => {
+      const [a, b] = [await stage.client(url), await stage.client(url)];
+      await untilPrompt(jobTimer(a, b));
+      assert.equal(await contend([a, b], (added) => added > 50), await a.counter("n").get());
+      await Promise.all([a.close(), b.close()]);
+      assert.equal(await advisoryLocks(stage), 0);
+      const pool = new pg.Pool({ connectionString: url });
+      for (let turn = 0; turn < 6; turn++) {
+        const { rows } = await pool.query(`select name from pg_prepared_statements
+          union select name from pg_settings where setting <> reset_val and source = 'session' and name <> 'application_name'
+          union select name from pg_listening_channels() name where name not like '% probe %'`);
+        assert.deepEqual(rows, []);
+      }
+      await pool.end();
+    }));
+
+  test("[OPT-18] a client without a session takes over the deadlines of one that is gone", async ({
+    client,
+    proxy,
+    count,
+    schema,
+  }) => {
+    const gone = await client(proxy.url);
+    await client();
+    const lease = await gone.lock("night").lease({ ttlMs: 500 });
+    assert.ok(lease.ok);
+    proxy.close();
+    const deleted = `select max(at) from ${schema}.history where after is null and key like '%night%'`;
+    const at = await until(
+      async () => (await count(deleted)) || false,
+      () => "nobody fires it",
+    );
+    // The bound is 900 ms. The rest is for a slow machine.
+    assert.ok(at >= Number(lease.expiresAt) && at < Number(lease.expiresAt) + 4_000);
+  });
+});
+
+onPostgres("the PostgreSQL server", 1, (test) => {
+  test("[OPT-19] a deadline that passed while nobody was connected is fired before the first call", async ({
+    client,
+  }) => {
+    const program = async (name: string): Promise<boolean> => {
+      await using q = await client();
+      return (await q.lock(name).lease({ ttlMs: 200 })).ok;
+    };
+    // `connect` waits at most a second for that, and a busy machine may need longer. So there are a few tries.
+    for (const name of ["a", "b", "c", "d"]) {
+      await program(name);
+      await sleep(400);
+      if (await program(name)) return;
+    }
+    assert.fail("the first call found the expired lease");
+  });
+
+  test("[PG-6] a crash loses nothing, calls go on, and leases are counted anew", async ({
+    client,
+    server,
+  }) => {
+    const [a, b] = [await client(), await client()];
+    const { keyspace } = a.commitment;
+    const { id } = await keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 60_000 });
+    const held = await a.lock("kept").acquire();
+    const waiting = b.lock("kept").acquire();
+    let [isBack, startedAt] = [false, 0];
+    const adding = contend([a, b], () => isBack);
+    await server.restart(async () => {
+      await sleep(200);
+      startedAt = Date.now();
+    });
+    isBack = true;
+    assert.equal(await adding, await a.counter("n").get());
+    await held.release();
+    assert.ok((await waiting).token > held.token);
+    const { ttlMs } = await keyspace.call({ kind: "leaseTimeToLive", id });
+    assert.ok(Date.now() + ttlMs >= startedAt + 60_000);
+  });
+
+  test("[PG-10] under a long transaction the table of keys is written anew, and readers never find it empty", async ({
+    client,
+    pool,
+    schema,
+    count,
+  }) => {
+    const [writer, reader] = [await client(), await client()];
+    await writer.kv.put("kept", "1");
+    const long = await pool.connect();
+    await long.query("begin; select pg_current_xact_id()");
+    const files = new Set<number>();
+    const writing = async (): Promise<void> => {
+      while (files.size < 4) {
+        await writer.kv.put("hot", "x".repeat(1_000));
+        files.add(await count(`select pg_relation_filenode('${schema}.keys')`));
+      }
+    };
+    const reading = async (): Promise<void> => {
+      while (files.size < 4) assert.equal((await reader.kv.get("kept"))?.value, "1");
+    };
+    await Promise.all([writing(), reading()]).finally(() => long.release(true));
+  });
+
+  test("[PG-7] a standby is refused; once it is promoted, its tokens are above those that it never got", async ({
+    client,
+    server,
+    pool,
+  }) => {
+    const q = await client();
+    const { data } = server;
+    await server.restart(() => execFileSync("cp", ["-a", data, `${data}.behind`]));
+    let lost = 0;
+    for (let round = 0; round < 5; round++) lost = await q.lock("a").run(({ token }) => token);
+    await q.close();
+    await server.restart(() => {
+      rmSync(data, { recursive: true });
+      renameSync(`${data}.behind`, data);
+      writeFileSync(join(data, "standby.signal"), "");
+    });
+    await assert.rejects(client(), /CONFIG.*standby/);
+    await pool.query("select pg_promote()");
+    assert.ok((await (await client()).lock("a").run(({ token }) => token)) > lost);
+  });
+});

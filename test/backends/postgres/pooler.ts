@@ -1,0 +1,39 @@
+/** A PgBouncer in transaction mode. It hands out its few server connections in turn, so nothing that a session keeps can work. */
+import { spawn } from "node:child_process";
+import { rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { freePort } from "../../support/free-ports.ts";
+import { until } from "../../support/until.ts";
+import { ownedDirectory, owner } from "./postgres-process.ts";
+
+/** Runs `use` with the url of a pooler in front of `url`. */
+export async function withPooler(url: string, use: (url: string) => Promise<void>): Promise<void> {
+  const [target, port, directory] = [new URL(url), await freePort(), ownedDirectory()];
+  const file = join(directory, "pgbouncer.ini");
+  const settings = `[databases]
+postgres = host=127.0.0.1 port=${target.port} user=test
+[pgbouncer]
+listen_addr = 127.0.0.1
+listen_port = ${port}
+unix_socket_dir =
+auth_type = any
+pool_mode = transaction
+default_pool_size = 6
+server_round_robin = 1
+`;
+  writeFileSync(file, settings);
+  const pooler = spawn("/usr/sbin/pgbouncer", [file], { ...owner(), cwd: directory });
+  let log = "";
+  pooler.stderr.on("data", (part: Buffer) => (log += part.toString()));
+  try {
+    await until(
+      () => log.includes("process up"),
+      () => log,
+    );
+    target.port = String(port);
+    await use(target.href);
+  } finally {
+    pooler.kill("SIGKILL");
+    rmSync(directory, { recursive: true });
+  }
+}

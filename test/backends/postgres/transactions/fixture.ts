@@ -1,0 +1,67 @@
+/** One PostgreSQL with Quorate and a table `notes`, for all tests of a file. */
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { join } from "node:path";
+import pg from "pg";
+import { connect } from "../../../../src/sdk/index.ts";
+import { startPostgres } from "../postgres-process.ts";
+import { until } from "../../../support/until.ts";
+
+export type Site = Awaited<ReturnType<typeof openSite>>;
+
+export async function openSite() {
+  const server = await startPostgres();
+  const { url } = server;
+  const urlOf = (database: string): string => url.replace(/postgres$/, database);
+  await (await connect(url)).close();
+  const admin = new pg.Client(url);
+  await admin.connect();
+  await admin.query("create database empty");
+  await admin.query("create database copy template postgres");
+  await admin.query("create table notes (note text)");
+  const q = await connect(url);
+  const count = async (from: string): Promise<number> =>
+    Number((await admin.query(`select count(*) from ${from}`)).rows[0].count);
+  const untilCount = (from: string, wanted: number): Promise<unknown> =>
+    until(
+      async () => (await count(from)) === wanted,
+      () => `${wanted} rows in ${from}`,
+    );
+  const moved = (): Promise<unknown> => untilCount("quorate.staged where error is null", 0);
+  return {
+    url,
+    urlOf,
+    q,
+    admin,
+    count,
+    untilCount,
+    moved,
+    notes: (note: string) => count(`notes where note = '${note}'`),
+    /** How many jobs are ready, once everything that was committed has been moved. */
+    jobs: async (...name: string[]) => {
+      await moved();
+      return (await q.queue(name).explain()).ready;
+    },
+    /** Waits until one transaction waits for another. */
+    blocked: () => untilCount("pg_locks where locktype = 'transactionid' and not granted", 1),
+    /** A connection inside a transaction. */
+    begin: async (mode = "") => {
+      const client = new pg.Client(url);
+      await client.connect();
+      await client.query(`begin ${mode}`);
+      return Object.assign(client, { [Symbol.asyncDispose]: () => client.end() });
+    },
+    killed: async (...args: string[]) => {
+      const program = join(import.meta.dirname, "program.js");
+      const child = spawn(process.execPath, [program, url, ...args], {
+        stdio: ["ignore", "ignore", "inherit"],
+      });
+      assert.deepEqual(await once(child, "exit"), [null, "SIGKILL"]);
+    },
+    close: async () => {
+      await Promise.all([q.close(), admin.end()]);
+      await server.stop();
+    },
+  };
+}

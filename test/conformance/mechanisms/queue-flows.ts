@@ -1,0 +1,133 @@
+/** Flows: parents that wait for children. */
+import assert from "node:assert/strict";
+import { CHILD_POLICIES } from "../../../src/mechanisms/assignment/queue/layout.ts";
+import type { ChildJob, Handler } from "../../../src/sdk/assignment.ts";
+import { aborted, all, HOUR_MS, type QueueTest, upTo } from "./queue-fixture.ts";
+
+const ENDS = {
+  done: "done",
+  failed: "failed",
+  removed: "failed",
+  expired: "failed",
+  cancelled: "cancelled",
+} as const;
+
+const states: Handler<unknown> = async (job) => (await job.children()).map(({ state }) => state);
+const sum: Handler<number> = async ({ payload, children }) =>
+  (await children()).reduce((total, { result }) => total + Number(result), payload);
+
+export function flows(test: QueueTest): void {
+  policies(test);
+  shapes(test);
+}
+
+function policies(test: QueueTest): void {
+  for (const [end, state] of Object.entries(ENDS))
+    test(`[QUE-41] each policy applies when the last child is ${end}`, async (make) => {
+      const check = async (onFailure: ChildJob["onFailure"]): Promise<void> => {
+        const [parents, last] = [make(), make({ keepFailedMs: end === "removed" ? 0 : HOUR_MS })];
+        parents.work(states);
+        await parents.jobs.add("parent", { children: [{}, { queue: last.definition, onFailure }] });
+        await parents.jobs.result("#2");
+        assert.equal((await parents.jobs.get("#1"))?.state, "blocked");
+        if (end === "cancelled") await last.jobs.cancel("#1");
+        else if (end === "expired") await last.claimAndGoSilent();
+        else last.work(() => assert.equal(end, "done"));
+        const result = await parents.jobs.result("#1");
+        const value = state !== "done" && onFailure === "remove" ? ["done"] : ["done", state];
+        if (state === "done" || onFailure !== "fail-parent")
+          assert.deepEqual(result, { ok: true, value });
+        else
+          assert.match(
+            result.ok ? "" : result.why,
+            new RegExp(`#1 of ${last.jobs.name} .*${state}`),
+          );
+      };
+      await Promise.all(CHILD_POLICIES.map(check));
+    });
+
+  test("[QUE-41] only start-parent starts the parent before its other children have ended", async (make) => {
+    const [parents, idle] = [make(), make()];
+    const queue = idle.definition;
+    for (const onFailure of ["ignore", "remove", "start-parent"] as const)
+      await parents.jobs.add(onFailure, { children: [{ queue, onFailure }, { queue }] });
+    for (const id of ["#1", "#3", "#5"]) await idle.jobs.cancel(id);
+    parents.work(states);
+    assert.deepEqual(await parents.jobs.result("#3"), {
+      ok: true,
+      value: ["cancelled", "pending"],
+    });
+    assert.equal((await parents.jobs.explain()).blocked, 2);
+  });
+
+  test("[QUE-42] a child that fails, is queued again and ends again counts once", async (make) => {
+    const queue = make();
+    await queue.jobs.add("parent", { children: [{ onFailure: "ignore" }, { delayMs: HOUR_MS }] });
+    queue.work(() => assert.ok(queue.started.length > 1));
+    await queue.reaches("#2", "failed");
+    await queue.jobs.retry("#2");
+    await queue.reaches("#2", "done");
+    assert.equal((await queue.jobs.get("#1"))?.state, "blocked");
+    assert.deepEqual(
+      (await all(queue.jobs.children("#1"))).map(({ state }) => state),
+      ["done", "pending"],
+    );
+  });
+
+  test("[QUE-42] a failure climbs to the root, and retryAll resumes the flow without repeating what is done", async (make) => {
+    const queue = make<number>();
+    const children = [{ payload: 2 }, { payload: 4, children: [{ payload: 8 }] }];
+    await queue.jobs.add(1, { children });
+    let isDown = true;
+    queue.work((job) => (isDown && job.payload === 8 ? assert.fail("disk full") : sum(job)));
+    assert.match((await queue.reaches("#1", "failed"))?.error ?? "", /#3.*#4.*disk full/);
+    const early = await queue.jobs.retry("#1");
+    assert.equal(early.ok || early.reason, "children");
+    isDown = false;
+    assert.equal(await queue.jobs.retryAll(), 3);
+    assert.deepEqual(await queue.jobs.result("#1"), { ok: true, value: 15 });
+    assert.deepEqual(queue.started, [2, 8, 8, 4, 1]);
+  });
+}
+
+function shapes(test: QueueTest): void {
+  test("[QUE-40] a parent reads the results of nested children in another queue, in order (45 jobs)", async (make) => {
+    const [parents, parts] = [make(), make<number>({ keepResultMs: 0 })];
+    const children = upTo(40).map((payload) => ({
+      queue: parts.definition,
+      payload,
+      children: payload % 10 === 0 ? [{ payload: 100 }] : [],
+    }));
+    parents.work(async (job) => (await job.children()).map(({ result }) => result));
+    await parents.jobs.add("report", { id: "it", children });
+    assert.equal((await parents.remote.add("again", { id: "it", children })).ok, false);
+    parts.work(sum, 8);
+    const value = upTo(40).map((at) => (at % 10 === 0 ? at + 100 : at));
+    assert.deepEqual(await parents.jobs.result("it"), { ok: true, value });
+    assert.equal(parts.started.length, 44);
+  });
+
+  test("[QUE-40] a parent does not hold up children that have its key, and keeps its own delay", async (make) => {
+    const queue = make({ key: () => "one", concurrency: 1 });
+    await queue.jobs.add("parent", { delayMs: HOUR_MS, children: [{ payload: "child" }] });
+    queue.work();
+    await queue.reaches("#1", "delayed");
+    assert.deepEqual((await queue.jobs.get("#2"))?.parent, {
+      queue: queue.jobs.name,
+      number: "#1",
+    });
+  });
+
+  test("[QUE-43] cancelling a parent cancels its descendants, also one that runs", async (make) => {
+    const [parents, parts] = [make(), make()];
+    const later = upTo(4).map(() => ({ delayMs: HOUR_MS }));
+    await parents.jobs.add("root", {
+      children: [{ queue: parts.definition, children: [...later, {}] }],
+    });
+    parts.work(async ({ signal }) => assert.fail(String(await aborted(signal))));
+    await parts.starts(1);
+    await parents.jobs.cancel("#1");
+    await parts.reaches("#6", "gone");
+    assert.deepEqual(await all(parts.jobs.list()), []);
+  });
+}

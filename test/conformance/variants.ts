@@ -1,0 +1,169 @@
+/**
+ * The backends that a conformance suite runs over. An arm opens one coordination state and gives connections to it, each
+ * with a session of its own.
+ */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { Keyspace } from "../../src/contract/keyspace.ts";
+import type { ConnectOptions } from "../../src/sdk/index.ts";
+import { connect } from "../../src/sdk/index.ts";
+import { Quorate } from "../../src/sdk/quorate.ts";
+import { hostClock } from "../../src/host/clock.ts";
+import { hostEntropy } from "../../src/host/entropy.ts";
+import { slowTwin } from "../support/optimistic-keyspace.ts";
+import { etcdMissing, startEtcd } from "../backends/etcd/etcd-process.ts";
+import { postgresMissing, startPostgres } from "../backends/postgres/postgres-process.ts";
+import { isLong, isShort } from "../support/effort.ts";
+import { startServer } from "../../src/server/index.ts";
+
+export interface OpenArm {
+  /** Another connection to the same state. */
+  client(service: string, sessionTtlMs?: number): Promise<Quorate>;
+  close(): Promise<void>;
+}
+
+export interface Arm {
+  readonly name: string;
+  /** Why it cannot run here. */
+  readonly skip?: string | false | undefined;
+  open(): Promise<OpenArm>;
+}
+
+/** Connections over one embedded backend: they share it, so only the arm closes it. */
+async function embedded(
+  url: string,
+  options: ConnectOptions,
+  seen: (keyspace: Keyspace) => Keyspace = (keyspace) => keyspace,
+): Promise<OpenArm> {
+  const owner = await connect(url, options);
+  const close = (): Promise<void> => Promise.resolve();
+  const clients: Quorate[] = [];
+  return {
+    client: (service, sessionTtlMs = 10_000) => {
+      const identity = { service, host: "here", pid: process.pid };
+      const shared = { ...seen(owner.commitment.keyspace), close };
+      const q = new Quorate(shared, { identity, sessionTtlMs });
+      clients.push(q);
+      return Promise.resolve(q);
+    },
+    close: async () => {
+      for (const each of clients) await each.close();
+      await owner.close();
+    },
+  };
+}
+
+/** Re-executes procedures at random, which shows those that are not deterministic. */
+export const strictArm: Arm = {
+  name: "memory: strict",
+  open: () => embedded("memory:", { strict: true }),
+};
+
+export const fileArm: Arm = {
+  name: "file:",
+  open: async () => {
+    const directory = mkdtempSync(join(tmpdir(), "quorate-arm-"));
+    const arm = await embedded(`file:${directory}`, {});
+    return {
+      client: (service, sessionTtlMs) => arm.client(service, sessionTtlMs),
+      close: async () => {
+        await arm.close();
+        rmSync(directory, { recursive: true, force: true });
+      },
+    };
+  },
+};
+
+function clientsOf(url: string, stop: () => Promise<void>): OpenArm {
+  const clients: Quorate[] = [];
+  return {
+    client: async (service, sessionTtlMs = 10_000) => {
+      const q = await connect(url, { service, sessionTtlMs });
+      clients.push(q);
+      return q;
+    },
+    close: async () => {
+      for (const each of clients) await each.close();
+      await stop();
+    },
+  };
+}
+
+export const serverArm: Arm = {
+  name: "quorate://",
+  open: async () => {
+    const server = await startServer({ listen: "127.0.0.1:0" });
+    return clientsOf(server.url, () => server.close());
+  },
+};
+
+/** A backend without procedures behind a slow wire: each client evaluates for itself. */
+export const slowArm: Arm = {
+  name: "slow twin",
+  open: () =>
+    embedded("memory:", {}, (keyspace) =>
+      slowTwin(keyspace, { clock: hostClock, entropy: hostEntropy }),
+    ),
+};
+
+/** Connections of the etcd backend to whatever serves etcd's API at `endpoint`. */
+function etcdClients(endpoint: string, stop: () => Promise<void>): OpenArm {
+  const clients: Quorate[] = [];
+  return {
+    client: async (service, sessionTtlMs = 10_000) => {
+      const q = await connect(`etcd://${endpoint}`, { service, sessionTtlMs });
+      // The first client stores the token base beside its first call: the revisions of a test begin after it.
+      await q.counter("arm").reset();
+      clients.push(q);
+      return q;
+    },
+    close: async () => {
+      for (const each of clients) await each.close();
+      await stop();
+    },
+  };
+}
+
+export const etcdArm: Arm = {
+  name: "etcd",
+  skip: etcdMissing,
+  open: async () => {
+    const server = await startEtcd();
+    return etcdClients(server.endpoint, () => server.stop());
+  },
+};
+
+/** The backend for etcd, and our own server in etcd's place. */
+export const etcdFaceArm: Arm = {
+  name: "etcd, served by quorate",
+  open: async () => {
+    const server = await startServer({ listen: "127.0.0.1:0" });
+    return etcdClients(server.url.replace("quorate://", ""), () => server.close());
+  },
+};
+
+export const postgresArm: Arm = {
+  name: "postgres://",
+  skip: postgresMissing,
+  open: async () => {
+    const server = await startPostgres();
+    return clientsOf(server.url, () => server.stop());
+  },
+};
+
+const own = [strictArm, fileArm, serverArm];
+const all = [...own, slowArm, etcdArm, etcdFaceArm, postgresArm];
+/** The short tier needs no service: there the slow reference backend stands in for etcd and PostgreSQL. */
+const ofTier = isLong ? all : isShort ? [...own, slowArm] : [...own, etcdArm, postgresArm];
+
+/** QUORATE_BACKEND=postgres:// runs the suites on the backend of that name alone. */
+const only = process.env["QUORATE_BACKEND"];
+const named = only === undefined ? undefined : all.filter(({ name }) => name === only);
+
+/** For the suites of the primitives. */
+export const arms: readonly Arm[] = named ?? ofTier;
+/** For the suite of the keyspace, which also checks the server's etcd API in every tier. */
+export const keyspaceArms: readonly Arm[] = named ?? [
+  ...new Set([...ofTier, slowArm, etcdFaceArm]),
+];

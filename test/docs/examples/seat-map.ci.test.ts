@@ -1,0 +1,57 @@
+/** The seat map of the example `ticketing`, in a real browser. */
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { existsSync } from "node:fs";
+import { delimiter, join } from "node:path";
+import { test } from "node:test";
+import { chromium } from "playwright-core";
+import { until } from "../../support/until.ts";
+
+const runner = join(import.meta.dirname, "../../../examples/runner.js");
+const executablePath =
+  (process.env["PATH"] ?? "")
+    .split(delimiter)
+    .map((folder) => join(folder, "chromium"))
+    .find(existsSync) ?? "";
+const skip = executablePath === "" && "chromium is not installed";
+
+test(
+  "[INV-18] a browser buys a seat while it sees the crowd buy others (file:)",
+  { skip },
+  async (context) => {
+    const browser = await chromium.launch({
+      executablePath,
+      args: ["--disable-gpu", "--disable-quic"],
+    });
+    context.after(() => browser.close());
+    const page = await browser.newPage();
+    page.setDefaultTimeout(90_000);
+    const errors: Error[] = [];
+    page.on("pageerror", (error) => errors.push(error));
+
+    const calm = ["ticketing", "--seconds", "200", "--kill-every-ms", "200000"];
+    const example = spawn(process.execPath, [runner, ...calm], {
+      stdio: ["ignore", "pipe", "inherit"],
+    });
+    context.after(() => example.kill());
+    let output = "";
+    example.stdout.on("data", (part: Buffer) => (output += part.toString()));
+    await page.goto(
+      await until(
+        () => /http:\S+/.exec(output)?.[0],
+        () => output,
+      ),
+    );
+
+    // The crowd wants this corner last.
+    await page.locator("#Z80.free").click();
+    await page.locator("button", { hasText: "Hold seats" }).click();
+    await page.locator("#Z80.held.mine").waitFor();
+    await page.locator("button", { hasText: "Pay" }).click();
+    await page.getByText("You bought Z80.").waitFor();
+    await page.locator("#Z80.sold.mine").waitFor();
+    await page.locator("circle.sold:not(.mine)").first().waitFor();
+    assert.equal(await page.locator("circle").count(), 2_000);
+    assert.deepEqual(errors, []);
+  },
+);

@@ -1,0 +1,49 @@
+/** The programs of the guide about cron, executed as they are printed. */
+import assert from "node:assert/strict";
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { startServer } from "../../../src/server/index.ts";
+import { until } from "../../support/until.ts";
+import { Recipe } from "./recipe.ts";
+
+test(
+  "[DOC-18] of three pods with the same schedule one builds each report, also while one of them ends, until it is paused",
+  { timeout: 120_000 },
+  async () => {
+    const yours = `import { appendFileSync } from "node:fs";
+      export const buildReport = (at) => appendFileSync("log", at.toISOString() + " " + process.pid + "\\n");`;
+    using recipe = new Recipe("cron", { "report.mjs": yours });
+    const server = await startServer({ listen: "127.0.0.1:0" });
+    const env = { QUORATE_URL: server.url, REPORT_CRON: "* * * * * *" };
+    const pods = [1, 2, 3].map(() => recipe.run("worker.mjs", env));
+    const log = join(recipe.folder, "log");
+    const built = (): string[] =>
+      existsSync(log) ? readFileSync(log, "utf8").trim().split("\n") : [];
+    const untilBuilt = (count: number): Promise<unknown> =>
+      until(
+        () => built().length >= count,
+        () => `${built().length} reports`,
+      );
+    for (const pod of pods) await pod.says("waiting for the next report");
+    await untilBuilt(2);
+    const [first] = pods;
+    first?.child.kill("SIGTERM");
+    await first?.ended();
+    await untilBuilt(built().length + 2);
+    assert.match(await recipe.run("pause.mjs", env).ended(), /^last: \S+Z by \S+, done\n/);
+    for (const pod of pods.slice(1)) {
+      pod.child.kill("SIGTERM");
+      await pod.ended();
+    }
+    const times = built().map((line) => line.split(" ")[0]);
+    assert.equal(new Set(times).size, times.length, "no report is built twice");
+    await server.close();
+  },
+);
+
+test("[DOC-18] a reminder reaches the worker of its queue, with its planned time", async () => {
+  using recipe = new Recipe("cron", {});
+  const printed = await recipe.run("remind.mjs", { QUORATE_URL: "memory:" }).ended();
+  assert.match(printed, /^to bob: Your trial ends, planned for \S+Z\n/);
+});

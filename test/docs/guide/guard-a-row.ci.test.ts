@@ -1,0 +1,54 @@
+/** The recipe that guards a row in PostgreSQL with a token. */
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { join } from "node:path";
+import pg from "pg";
+import { startServer } from "../../../src/server/index.ts";
+import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
+import { Recipe } from "./recipe.ts";
+
+/** Takes as long as the test wants: until standard input has a line. */
+const build = `import { once } from "node:events";
+  export async function build() {
+    console.log("building");
+    const [name] = await once(process.stdin, "data");
+    process.stdin.pause();
+    return String(name).trim();
+  }`;
+
+test(
+  "[DOC-16] a process that was paused past its lease cannot overwrite the row of the next holder",
+  { skip: postgresMissing, timeout: 120_000 },
+  async () => {
+    using recipe = new Recipe("guard-a-row", { "build.mjs": build });
+    const postgres = await startPostgres();
+    const db = new pg.Client({ connectionString: postgres.url });
+    await db.connect();
+    await db.query("create table reports (id int primary key, body text)");
+    await db.query("insert into reports values (42, 'old')");
+    const page = readFileSync(
+      join(import.meta.dirname, "../../../../docs/guide/guard-a-row.md"),
+      "utf8",
+    );
+    await db.query(/```sql\n([^]*?)```/.exec(page)?.[1] ?? "");
+
+    const server = await startServer({ listen: "127.0.0.1:0" });
+    const env = { QUORATE_URL: server.url, DATABASE_URL: postgres.url };
+    const paused = recipe.run("update.mjs", env);
+    await paused.says("building");
+    paused.child.kill("SIGSTOP");
+    const next = recipe.run("update.mjs", env);
+    await next.says("building"); // the lease of the first is over
+    next.child.stdin?.write("new\n");
+    assert.match(await next.ended(), /updated$/m);
+    paused.child.stdin?.write("late\n");
+    paused.child.kill("SIGCONT");
+    assert.match(await paused.ended(), /refused: a newer holder has the row/);
+    assert.equal((await db.query("select body from reports")).rows[0]?.body, "new");
+
+    await db.end();
+    await server.close();
+    await postgres.stop();
+  },
+);

@@ -1,0 +1,53 @@
+/** The page about webhooks that arrive twice does what it says. */
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { startServer } from "../../../src/server/index.ts";
+import type { Running } from "./recipe.ts";
+import { Recipe } from "./recipe.ts";
+
+const limits = { timeout: 120_000 };
+
+/** A function of the reader's that writes each key that it is called with to `log`. */
+function logs(name: string): string {
+  return `import { appendFileSync } from "node:fs";
+    import { setTimeout } from "node:timers/promises";
+    export async function ${name}(what, { key }) {
+      appendFileSync("log", what + "\\n");
+      await setTimeout(50);
+      return { id: key };
+    }`;
+}
+
+async function urlOf(running: Running): Promise<string> {
+  await running.says("listening on ");
+  return `http://127.0.0.1:${/listening on (\d+)/.exec(running.printed())?.[1]}`;
+}
+
+test("[DOC-17] a webhook that arrives at two processes has one effect", limits, async () => {
+  using recipe = new Recipe("webhook-twice", { "orders.mjs": logs("ship") });
+  const server = await startServer({ listen: "127.0.0.1:0" });
+  const env = { QUORATE_URL: server.url, PORT: "0" };
+  const running = [recipe.run("webhooks.mjs", env), recipe.run("webhooks.mjs", env)];
+  const urls = await Promise.all(running.map(urlOf));
+  const deliver = async (url: string): Promise<number> => {
+    const body = JSON.stringify({ id: "evt_1", orderId: "order 7" });
+    const headers = { "content-type": "application/json" };
+    const path = "/webhooks/payments";
+    return (await fetch(url + path, { method: "POST", headers, body })).status;
+  };
+  assert.deepEqual(await Promise.all([...urls, ...urls].map(deliver)), [204, 204, 204, 204]);
+  assert.equal(readFileSync(join(recipe.folder, "log"), "utf8"), "order 7\n");
+  for (const each of running) each.child.kill();
+  await server.close();
+});
+
+test("[DOC-17] the client and the middleware of the page fit together", limits, async () => {
+  using recipe = new Recipe("webhook-twice", { "cards.mjs": logs("charge") });
+  const server = recipe.run("payments.mjs", { QUORATE_URL: "memory:", PORT: "0" });
+  const PAYMENTS_URL = `${await urlOf(server)}/payments`;
+  assert.match(await recipe.run("client.mjs", { PAYMENTS_URL }).ended(), /^201 {"id":"\w+"}\n$/);
+  assert.equal(readFileSync(join(recipe.folder, "log"), "utf8"), "4200\n");
+  server.child.kill();
+});

@@ -1,0 +1,71 @@
+/** The counter when the backend pauses, or the connection ends at the worst moment. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { QuorateError } from "../../../../src/base/errors.ts";
+import { hostClock } from "../../../../src/host/clock.ts";
+import { hostEntropy } from "../../../../src/host/entropy.ts";
+import { connect } from "../../../../src/sdk/index.ts";
+import { Quorate } from "../../../../src/sdk/quorate.ts";
+import { slowTwin } from "../../../support/optimistic-keyspace.ts";
+import { startServer } from "../../../../src/server/index.ts";
+import { Proxy } from "../../../sdk/api/error-cases/proxy.ts";
+import { until } from "../../../support/until.ts";
+import { serve } from "../serving.ts";
+
+const isIndefinite = (error: unknown): boolean =>
+  QuorateError.is(error, "TIMEOUT") && error.outcome === "indefinite";
+
+test("[CNT-1] an addition counts once though the server pauses for longer than the timeout (a paused server)", async (t) => {
+  const server = await serve(t);
+  const q = await connect(server.url);
+  t.after(() => q.close());
+  const hits = q.counter("hits");
+  assert.deepEqual(await hits.add(1), { ok: true, value: 1 });
+  server.child.kill("SIGSTOP");
+  const impatient = hits.add(10, { timeoutMs: 300 });
+  await assert.rejects(impatient, isIndefinite);
+  const patient = hits.add(100, { timeoutMs: 60_000 });
+  server.child.kill("SIGCONT");
+  const after = await patient;
+  assert.ok(after.ok);
+  // Nobody was told whether the 10 counted. They count once or not at all.
+  assert.ok([101, 111].includes(after.value), String(after.value));
+  assert.equal(await hits.get(), after.value);
+});
+
+test("[CNT-1] an addition counts once though the connection ends between the write and the reply (a proxy)", async (t) => {
+  const server = await startServer({ listen: "127.0.0.1:0" });
+  const proxy = await Proxy.before(server.url);
+  const [q, direct] = await Promise.all([connect(proxy.url), connect(server.url)]);
+  t.after(async () => {
+    for (const each of [q, direct, proxy, server]) await each.close();
+  });
+  assert.deepEqual(await q.counter("hits").add(1), { ok: true, value: 1 });
+  proxy.stallReplies();
+  const adding = q.counter("hits").add(1, { timeoutMs: 60_000 });
+  const written = async (): Promise<boolean> => (await direct.counter("hits").get()) === 2;
+  await until(written, () => "the addition was not written");
+  proxy.cutOver(server.url);
+  assert.deepEqual(await adding, { ok: true, value: 2 });
+  assert.equal(await direct.counter("hits").get(), 2);
+});
+
+test("[CNT-1] where the backend cannot recognise a repeated request, a lost reply is an indefinite error and nothing is repeated (a backend without procedures)", async (t) => {
+  const owner = await connect("memory:");
+  t.after(() => owner.close());
+  let isLosing = false;
+  const { keyspace } = owner.commitment;
+  const lossy = slowTwin(keyspace, {
+    clock: hostClock,
+    entropy: hostEntropy,
+    loses: ({ kind }) => isLosing && kind === "txn",
+  });
+  const identity = { service: "test", host: "here", pid: 1 };
+  const q = new Quorate(lossy, { identity, sessionTtlMs: 10_000 });
+  assert.deepEqual(await q.counter("hits").add(1), { ok: true, value: 1 });
+  isLosing = true;
+  await assert.rejects(q.counter("hits").add(1), { outcome: "indefinite" });
+  isLosing = false;
+  assert.equal(await q.counter("hits").get(), 2);
+  await q.close();
+});

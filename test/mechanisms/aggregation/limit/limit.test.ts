@@ -1,0 +1,134 @@
+/** Limits over time, which passes only when a test says so. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { utf8 } from "../../../../src/base/bytes.ts";
+import type { Admitted, LimitHandle, NotAdmitted } from "../../../../src/sdk/aggregation.ts";
+import { httpOf } from "../../../../src/sdk/aggregation.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+
+const ALGORITHMS = ["token-bucket", "sliding-log", "sliding-counter", "fixed-window"] as const;
+
+function refused(result: Admitted | NotAdmitted): NotAdmitted {
+  assert.ok(!result.ok, "it was admitted");
+  return result;
+}
+
+/** Calls until one is refused; returns how many were admitted, and the refusal. */
+async function exhaust(api: LimitHandle, key: string): Promise<readonly [number, NotAdmitted]> {
+  for (let count = 0; ; count++) {
+    const result = await api.allow(key);
+    if (!result.ok) return [count, result];
+  }
+}
+
+describe("limit in virtual time", { timeout: 60_000 }, () => {
+  for (const algorithm of ALGORITHMS)
+    for (const leftMs of [9_400, 300])
+      test(`[LIM-10] who waits exactly as long as Retry-After says is admitted: ${algorithm}, ${leftMs} ms before a minute ends (virtual time)`, async () => {
+        await using made = await virtual();
+        const { q, clock } = made;
+        const api = q.limit("api", { rate: "7/min", onOutage: "closed", algorithm });
+        const intoMinute = clock.now().getTime() % 60_000;
+        await clock.advance(60_000 - intoMinute + 60_000 - leftMs);
+        const [count, first] = await exhaust(api, "ann");
+        assert.equal(count, 7);
+        const { status, headers } = httpOf(first);
+        assert.equal(status, 429);
+        assert.match(headers["Retry-After"] ?? "", /^[1-9]\d*$/);
+        const seconds = Number(headers["Retry-After"]);
+        assert.ok(seconds * 1_000 >= first.retryAfterMs && seconds <= 64);
+        assert.equal(headers["RateLimit-Policy"], '"api";q=7;w=60');
+        assert.equal(headers["RateLimit"], `"api";r=0;t=${seconds};a=0;w=${seconds}`);
+        await clock.advance(first.retryAfterMs - 1);
+        const again = refused(await api.allow("ann"));
+        assert.equal(again.retryAfterMs, 1);
+        assert.equal(again.headers["Retry-After"], "1");
+        await clock.advance(seconds * 1_000 - first.retryAfterMs + 1);
+        assert.ok((await api.allow("ann")).ok);
+      });
+
+  for (const algorithm of ALGORITHMS)
+    test(`[LIM-8] calls in the last milliseconds of a window block nobody later, and an idle limit leaves no key: ${algorithm} (virtual time)`, async () => {
+      await using made = await virtual();
+      const { q, clock } = made;
+      const on = algorithm === "fixed-window" ? q.namespace("tenant") : q;
+      const api = on.limit("api", { rate: "5/s", onOutage: "closed", algorithm });
+      const users = Array.from({ length: 150 }, (_, at) => `user ${at}`);
+      await clock.advance(1_000 - (clock.now().getTime() % 1_000) - 3);
+      for (let ms = 0; ms < 6; ms++) {
+        await Promise.all(users.flatMap((user) => [api.allow(user), api.allow(user)]));
+        await clock.advance(1);
+      }
+      await clock.advance(2_000);
+      const later = await Promise.all(users.map((user) => api.allow(user)));
+      assert.ok(later.every(({ ok }) => ok));
+      await clock.advance(10_000);
+      const all = { kind: "range", key: utf8("a"), end: utf8("z") } as const;
+      const { kvs } = await q.commitment.keyspace.call(all);
+      assert.deepEqual(kvs, [], "no entry, no deadline");
+    });
+
+  test("[LIM-6] waits end in the order of asking, each at its time (3 processes, virtual time)", async () => {
+    await using made = await virtual();
+    const { clock } = made;
+    const others = await Promise.all(["b", "c"].map((name) => made.another(name)));
+    const handles = [made.q, ...others.map(({ q }) => q)].map((q) =>
+      q.limit("turns", { rate: "60/min", burst: 1, onOutage: "closed" }),
+    );
+    const ended: string[] = [];
+    for (let at = 0; at < 6; at++) {
+      const waiting = handles[at % 3]?.wait("ann");
+      void waiting?.then(() => ended.push(`${at} after ${Math.round(clock.elapsedMs / 1_000)} s`));
+      await clock.settle();
+    }
+    await clock.advance(6_000);
+    assert.deepEqual(
+      ended,
+      [0, 1, 2, 3, 4, 5].map((at) => `${at} after ${at} s`),
+    );
+  });
+
+  test("[LIM-10] each policy has its own entry in the headers, and names are safe in them (virtual time)", async () => {
+    await using made = await virtual();
+    const name = 'café "x"\n';
+    const within = { rate: "100/h" } as const;
+    const api = made.q.limit(name, { rate: "5/s", onOutage: "open", within });
+    const result = await api.allow(["acme", "ann"]);
+    assert.deepEqual(httpOf(result), {
+      status: 200,
+      headers: {
+        "RateLimit-Policy":
+          '"caf%C3%A9 %22x%22%0A";q=5;w=1, "caf%C3%A9 %22x%22%0A/all";q=100;w=3600',
+        RateLimit:
+          '"caf%C3%A9 %22x%22%0A";r=4;t=1;a=4;w=1, "caf%C3%A9 %22x%22%0A/all";r=99;t=36;a=99;w=36',
+      },
+    });
+    assert.equal(new Headers(result.headers).get("RateLimit"), result.headers["RateLimit"]);
+  });
+
+  test("[LIM-11] a watch that is aborted during its request ends without an error (virtual time)", async () => {
+    await using made = await virtual();
+    const stop = new AbortController();
+    const api = made.q.limit("api", { rate: "7/min", onOutage: "closed" });
+    const next = api.watch("ann", { signal: stop.signal }).next();
+    stop.abort();
+    assert.equal((await next).done, true);
+  });
+
+  test("[LIM-11] watch tells what is left, at most once a second (virtual time)", async () => {
+    await using made = await virtual();
+    const api = made.q.limit("api", { rate: "10/h", onOutage: "open" });
+    const seen: number[] = [];
+    const stop = new AbortController();
+    const watching = (async (): Promise<void> => {
+      for await (const { remaining } of api.watch("ann", { signal: stop.signal }))
+        seen.push(remaining);
+    })();
+    await made.clock.settle();
+    for (let at = 0; at < 4; at++) await api.allow("ann");
+    await made.clock.advance(3_000);
+    stop.abort();
+    await made.clock.runUntil(watching);
+    assert.deepEqual(seen, [10, 6]);
+  });
+});

@@ -1,0 +1,94 @@
+/** Limits while the backend does not answer. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { httpOf } from "../../../../src/sdk/aggregation.ts";
+import type { LimitOptions } from "../../../../src/sdk/aggregation.ts";
+import { connect } from "../../../../src/sdk/index.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+import { until } from "../../../support/until.ts";
+import { serve } from "../serving.ts";
+
+const rate = "50/d";
+const policies = ["open", "closed", "local-share"] as const;
+
+describe("limit during an outage", { timeout: 100_000 }, () => {
+  for (const signal of ["SIGSTOP", "SIGKILL"] as const)
+    test(`[LIM-14] onOutage decides when the server gets ${signal} (a server process)`, async (t) => {
+      const server = await serve(t);
+      const q = await connect(server.url);
+      t.after(() => q.close());
+      const [opens, closes, shares] = policies.map((onOutage) =>
+        q.limit("api", { rate, onOutage }),
+      );
+      assert.ok(opens !== undefined && closes !== undefined && shares !== undefined);
+      for (const each of [opens, closes, shares]) assert.ok((await each.allow("ann")).ok);
+      server.child.kill(signal);
+      const [open, closed, ...local] = await Promise.all(
+        [opens, closes, ...Array.from({ length: 10 }, () => shares)].map((each) =>
+          each.allow("ann", { timeoutMs: 300 }),
+        ),
+      );
+      assert.ok(open?.ok === true && open.outage);
+      assert.ok(closed?.ok === false && closed.reason === "outage");
+      const headers = { "RateLimit-Policy": '"api";q=50;w=86400', "Retry-After": "1" };
+      assert.deepEqual(httpOf(closed), { status: 503, headers });
+      // A tenth of the rate.
+      assert.equal(local.filter(({ ok }) => ok).length, 5);
+      for (const each of local) assert.equal(httpOf(each).status, each.ok ? 200 : 503);
+      if (signal === "SIGKILL") return;
+      server.child.kill("SIGCONT");
+      const isBack = async (): Promise<boolean> => {
+        const result = await opens.allow("ann");
+        return result.ok && !result.outage;
+      };
+      await until(isBack, () => "the limit does not come back");
+    });
+
+  test("[LIM-14] the decision comes when the call's own time is over, 1 s by default (a backend that hangs, virtual time)", async () => {
+    await using made = await virtual();
+    const { clock } = made;
+    const { q } = await made.another("client");
+    const api = q.limit("api", { rate, onOutage: "open" });
+    assert.ok((await api.allow("ann")).ok);
+    const { keyspace } = q.commitment;
+    const run = keyspace.run.bind(keyspace);
+    Object.assign(keyspace, { run: () => new Promise(() => {}) });
+    for (const [options, ms] of [
+      [{}, 1_000],
+      [{ timeoutMs: 50 }, 50],
+    ] as const) {
+      const from = clock.elapsedMs;
+      const result = await clock.runUntil(api.allow("ann", options));
+      assert.ok(result.ok && result.outage);
+      assert.equal(clock.elapsedMs - from, ms);
+    }
+    Object.assign(keyspace, { run });
+  });
+
+  test("[LIM-14] who waits goes on waiting through an outage, until waitMs is over (a server that pauses)", async (t) => {
+    const server = await serve(t);
+    const q = await connect(server.url);
+    t.after(() => q.close());
+    const options: LimitOptions = { rate: "100/s", onOutage: "closed" };
+    const api = q.limit("api", options);
+    assert.ok((await api.allow("ann")).ok);
+    server.child.kill("SIGSTOP");
+    const short = await api.wait("ann", { waitMs: 200, timeoutMs: 100 });
+    assert.ok(!short.ok && short.reason === "outage");
+    const waiting = api.wait("ann", { timeoutMs: 100 });
+    const late = api.wait("ann", { timeoutMs: 100 });
+    await Promise.race([late, api.wait("bob", { waitMs: 300, timeoutMs: 100 })]);
+    server.child.kill("SIGCONT");
+    assert.ok((await waiting).ok && (await late).ok);
+  });
+
+  test("[LIM-14] a wrong call is an error, not an outage (one process)", async () => {
+    const q = await connect("memory:");
+    const api = q.limit("api", { rate, onOutage: "open" });
+    const stop = AbortSignal.abort();
+    await assert.rejects(api.allow("ann", { signal: stop }), { code: "ABORTED" });
+    await assert.rejects(api.allow("ann", { timeoutMs: -1 }), { code: "INVALID" });
+    await q.close();
+    await assert.rejects(api.allow("ann"), { code: "CLOSED" });
+  });
+});

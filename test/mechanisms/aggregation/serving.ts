@@ -1,0 +1,30 @@
+/** A server in a process of its own, which a test can pause. */
+import type { ChildProcess } from "node:child_process";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { TestContext } from "node:test";
+
+const cli = join(import.meta.dirname, "../../../src/cli/main.js");
+
+export interface Serving {
+  readonly child: ChildProcess;
+  readonly url: string;
+}
+
+/** It is killed when the test ends, whatever state it is in. */
+export async function serve(test: TestContext): Promise<Serving> {
+  const directory = mkdtempSync(join(tmpdir(), "quorate-serving-"));
+  const flags = ["serve", "--data-dir", directory, "--listen", "127.0.0.1:0", "--output", "json"];
+  const child = spawn(process.execPath, [cli, ...flags], { stdio: ["ignore", "pipe", "inherit"] });
+  const gone = once(child, "exit");
+  test.after(async () => {
+    child.kill("SIGKILL");
+    await gone;
+    rmSync(directory, { recursive: true, force: true });
+  });
+  const [line] = (await once(child.stdout, "data")) as [Buffer];
+  return { child, url: (JSON.parse(line.toString()) as { readonly url: string }).url };
+}

@@ -1,0 +1,116 @@
+/** What workers of queues and schedules do and say when a handler fails or the store is full. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { fail } from "../../../src/base/errors.ts";
+import type { Keyspace } from "../../../src/contract/keyspace.ts";
+import type { OnCommitment } from "../../../src/contract/layer.ts";
+import { queue } from "../../../src/mechanisms/assignment/queue/queue.ts";
+import { schedule } from "../../../src/mechanisms/assignment/schedule/schedule.ts";
+import { connect } from "../../../src/sdk/connect.ts";
+import { define } from "../../../src/sdk/define.ts";
+import { virtual } from "../../../src/testing/index.ts";
+
+/** The connection with a logger, and with a switch that makes the store refuse procedures. */
+function observed({ commitment }: OnCommitment) {
+  const state = { isFull: false, warned: [] as string[] };
+  const run = async (...given: Parameters<Keyspace["run"]>) => {
+    if (state.isFull) throw fail("QUOTA", { object: "test", what: "is full", remedy: "Wait." });
+    return commitment.keyspace.run(...given);
+  };
+  const keyspace = new Proxy(commitment.keyspace, {
+    get: (target, name): unknown => {
+      const found: unknown = name === "run" ? run : Reflect.get(target, name);
+      return typeof found === "function" ? found.bind(target) : found;
+    },
+  });
+  const logger = { warn: (line: string) => void state.warned.push(line) };
+  return { on: { commitment: { ...commitment, keyspace, logger } }, state };
+}
+
+test("[QUE-36] whatever a handler throws is stored readably, and logged with its stack", async () => {
+  const warned: string[] = [];
+  await using q = await connect("memory:", { logger: { warn: (line) => warned.push(line) } });
+  const jobs = q.queue(define.queue<number>("j", { retry: { attempts: 1 }, keepResultMs: 60_000 }));
+  const cases: readonly (readonly [unknown, string])[] = [
+    [new Error("fetch", { cause: new Error("refused") }), "Error: fetch; caused by Error: refused"],
+    [{ status: 500 }, '{"status":500}'],
+    [Object.create(null), "an object that cannot be shown"],
+  ];
+  jobs.work(({ payload }) => {
+    throw cases[payload]?.[0];
+  });
+  for (const [at, [, why]] of cases.entries()) {
+    const { id } = await jobs.add(at);
+    assert.deepEqual(await jobs.result(id), { ok: false, reason: "failed", why });
+  }
+  assert.equal(warned.length, 3);
+  assert.match(warned[0] ?? "", /^queue j: job #1, attempt 1: .*refused\n.*failures\.test/);
+});
+
+test("[QUE-36] a job that times out and a scheduled run that throws are logged once each", async () => {
+  await using world = await virtual();
+  const { on, state } = observed(world.q);
+  const jobs = queue(on, define.queue("j", { retry: { attempts: 1 }, timeoutMs: 100 }));
+  await jobs.add(1);
+  jobs.work(() => world.clock.sleep(200).then(() => assert.fail("late")));
+  schedule(on, "s", { everyMs: 1_000 }).work(() => assert.fail("broken"));
+  await world.clock.advance(1_500);
+  assert.equal(state.warned.length, 2);
+  assert.match(state.warned.join("\n"), /longer than 100 ms\nschedule s: .*broken/);
+});
+
+test("[QUE-37] workers of queues and schedules wait while the store is full, then go on", async () => {
+  await using world = await virtual();
+  const { on, state } = observed(world.q);
+  await world.q.queue("j").add(1);
+  state.isFull = true;
+  const ran = new Set<string>();
+  queue(on, "j").work(() => ran.add("job"));
+  schedule(on, "s", { everyMs: 1_000 }).work(() => ran.add("run"));
+  await world.clock.advance(30_000);
+  assert.equal(state.warned.filter((line) => line.includes("QUOTA")).length, 2);
+  state.isFull = false;
+  await world.clock.advance(15_000);
+  assert.deepEqual(ran, new Set(["job", "run"]));
+});
+
+test("[QUE-5] no handler is called once the claim on its job has run out", async () => {
+  await using world = await virtual();
+  const { on, state } = observed(world.q);
+  await world.q.queue("j").add(1);
+  const validate = async (value: unknown) => {
+    state.isFull = true;
+    await world.clock.sleep(5_000);
+    return { value };
+  };
+  const payload = { "~standard": { version: 1, vendor: "test", validate } } as const;
+  let calls = 0;
+  queue(on, define.queue("j", { claimMs: 1_000, payload })).work(() => calls++);
+  await world.clock.advance(6_000);
+  assert.deepEqual([state.isFull, calls], [true, 0]);
+});
+
+test("[QUE-27] add(name, data, options) is refused: it would drop the data", async () => {
+  await using world = await virtual();
+  const fromJavaScript = ["sync", { id: "7" }, {}] as unknown as [string];
+  await assert.rejects(world.q.queue("j").add(...fromJavaScript), { code: "INVALID" });
+});
+
+test("[SCH-3] whatever a run throws is stored as a short text, and the schedule goes on", async () => {
+  await using world = await virtual();
+  const cases: readonly (readonly [unknown, string])[] = [
+    ["x".repeat(5e6), "x".repeat(1_000)],
+    [Object.create(null), "an object that cannot be shown"],
+    [new AggregateError([new Error("refused")]), "AggregateError; caused by Error: refused"],
+  ];
+  const report = world.q.schedule("s", { everyMs: 1_000, attempts: 1 });
+  let runs = 0;
+  report.work(() => {
+    throw cases[runs++]?.[0];
+  });
+  await world.clock.advance(500);
+  for (const [, error] of cases) {
+    await world.clock.advance(1_000);
+    assert.equal((await report.explain()).last?.error, error);
+  }
+});

@@ -1,0 +1,230 @@
+/** Flows against a reference model: a tree whose states are worked out anew after each step. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { FlowPart } from "../../../../src/mechanisms/assignment/queue/flows.ts";
+import type { ChildPolicy, JobRef } from "../../../../src/mechanisms/assignment/queue/layout.ts";
+import { CHILD_POLICIES, jobName } from "../../../../src/mechanisms/assignment/queue/layout.ts";
+import type {
+  QueueAnswer,
+  QueueStep,
+} from "../../../../src/mechanisms/assignment/queue/procedures.ts";
+import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
+import { fc } from "../../../support/properties.ts";
+import { ProcedureStore } from "../../../support/procedure-store.ts";
+import { checkPlaces } from "./invariants.ts";
+
+const QUEUES = ["q/a/", "q/b/"] as const;
+const KEEP_MS = 1e9;
+
+const planned = fc.record({
+  /** Picks the parent among the earlier jobs. */
+  under: fc.nat({ max: 9 }),
+  prefix: fc.constantFrom(...QUEUES),
+  onFailure: fc.constantFrom<ChildPolicy>("fail-parent", ...CHILD_POLICIES),
+  isKept: fc.constantFrom(true, true, false),
+});
+const action = fc.record({
+  do: fc.constantFrom(
+    "page",
+    "page",
+    "page",
+    "done",
+    "done",
+    "failed",
+    "failed",
+    "expired",
+    "retry",
+    "retry",
+    "cancel",
+  ),
+  which: fc.nat({ max: 11 }),
+});
+type Of<A> = A extends fc.Arbitrary<infer T> ? T : never;
+
+interface Node extends Of<typeof planned> {
+  readonly parent: Node | undefined;
+  readonly children: Node[];
+  name: string;
+  state: "unsent" | "blocked" | "ready" | "failed" | "gone";
+  outcome: "pending" | "good" | "bad";
+  /** All of its descendants were sent. */
+  isComplete: boolean;
+}
+
+class Compared {
+  readonly store = new ProcedureStore();
+  readonly nodes: Node[] = [];
+  readonly #root: Node;
+  #unsent: (Node | { readonly ends: Node })[] = [];
+  #open: readonly JobRef[] = [];
+  #workers = 0;
+
+  constructor(plan: readonly Of<typeof planned>[]) {
+    for (const each of plan) {
+      const parent = this.nodes[each.under % this.nodes.length];
+      const node: Node = {
+        ...each,
+        parent,
+        children: [],
+        name: "",
+        state: "unsent",
+        outcome: "pending",
+        isComplete: false,
+      };
+      parent?.children.push(node);
+      this.nodes.push(node);
+    }
+    const list = (node: Node): void => {
+      this.#unsent.push(node);
+      node.children.forEach(list);
+      if (node.children.length > 0) this.#unsent.push({ ends: node });
+    };
+    this.#root = this.nodes[0] ?? assert.fail();
+    list(this.#root);
+  }
+
+  do({ do: what, which }: Of<typeof action>): void {
+    const pick = (...states: readonly string[]): Node | undefined => {
+      const found = this.nodes.filter(({ state }) => states.includes(state));
+      return found[which % found.length];
+    };
+    if (what === "page") this.#page(which + 1);
+    else if (what === "retry") this.#retry(pick("failed"));
+    else if (what !== "cancel") this.#work(pick("ready"), what);
+    else {
+      const node = pick("ready", "blocked", "failed");
+      if (node === undefined) return;
+      assert.equal(this.#about(node, "cancel")?.is, "ok");
+      cancel(node);
+    }
+    this.#compare(10);
+  }
+
+  /** The process that adds the flow never sends another page. */
+  abandon(): void {
+    if (this.#root.state === "blocked" && !this.#root.isComplete) {
+      fail(this.#root);
+      this.#root.children.forEach(cancel);
+    }
+    this.#compare(30_000);
+  }
+
+  #page(size: number): void {
+    const page = this.#unsent.splice(0, size);
+    if (page.length === 0) return;
+    const parts = page.map((each): FlowPart => {
+      if ("ends" in each) return "end";
+      const { prefix, onFailure, isKept, children } = each;
+      const job = { retry: [1], keep: [0, isKept ? KEEP_MS : 0], isParent: children.length > 0 };
+      return { prefix, onFailure, job, delayMs: 0 };
+    });
+    const { prefix, state } = this.#root;
+    const answer = this.#step(
+      state === "unsent"
+        ? { do: "add", ...(parts[0] as object), parts: parts.slice(1) }
+        : { do: "extend", prefix, open: this.#open, parts },
+    );
+    if (state === "gone") return assert.equal(answer, undefined);
+    assert.equal(answer?.is, this.#unsent.length > 0 ? "open" : "added");
+    if (answer.is === "open") this.#open = answer.open;
+    for (const each of page)
+      if ("ends" in each) each.ends.isComplete = true;
+      else if ((each.parent?.state ?? "blocked") === "blocked") {
+        const earlier = this.nodes.filter(
+          (other) => other.prefix === each.prefix && other.name !== "",
+        );
+        each.name = jobName(earlier.length + 1);
+        [each.state, each.isComplete] = ["blocked", each.children.length === 0];
+      }
+  }
+
+  /** Runs the first job of the queue that `ready` is in. */
+  #work(ready: Node | undefined, is: string): void {
+    if (ready === undefined) return;
+    const { prefix } = ready;
+    const turn = { do: "turn", prefix, worker: `w${++this.#workers}`, claimMs: 5 };
+    const answer = this.#step({ ...turn, turn: 1, want: 1, reports: [] });
+    assert.ok(answer?.is === "claimed");
+    const { name, claim } = answer.jobs[0] ?? assert.fail("a job was withheld");
+    const node = this.nodes.find((each) => each.prefix === prefix && each.name === name);
+    assert.ok(node?.state === "ready");
+    // The second report is what a worker sends after a lost reply.
+    for (const at of is === "expired" ? [] : [2, 3])
+      this.#step({ ...turn, turn: at, want: 0, reports: [{ job: name, claim, is }] });
+    if (is === "done") [node.state, node.outcome] = ["gone", "good"];
+    else fail(node);
+  }
+
+  #retry(node: Node | undefined): void {
+    if (node === undefined) return;
+    const isRefused = hasBad(node, "fail-parent");
+    assert.equal(this.#about(node, "retry")?.is, isRefused ? "children" : "ok");
+    if (!isRefused) [node.state, node.outcome] = ["blocked", "pending"];
+  }
+
+  #compare(passedMs: number): void {
+    this.store.tick(passedMs);
+    // A parent starts at once, but a failure climbs one link at a time.
+    for (;;) {
+      const blocked = this.nodes.filter((node) => node.state === "blocked" && node.isComplete);
+      for (const node of blocked.filter((each) => !hasBad(each, "fail-parent"))) {
+        const waits = node.children.some(({ outcome }) => outcome === "pending");
+        if (!waits || hasBad(node, "start-parent")) node.state = "ready";
+      }
+      const failing = blocked.findLast((each) => hasBad(each, "fail-parent"));
+      if (failing === undefined) break;
+      fail(failing);
+    }
+    for (const node of this.nodes.filter(({ state }) => state !== "unsent")) {
+      const answer = this.#about(node, "look");
+      assert.equal(
+        answer?.is === "found" ? answer.found.state : "gone",
+        node.state,
+        node.prefix + node.name,
+      );
+    }
+    for (const prefix of QUEUES) checkPlaces(this.store.kvs.values(), prefix);
+  }
+
+  #about({ prefix, name }: Node, what: string): QueueAnswer | undefined {
+    return this.#step({ do: what, prefix, name: `#${name}`, reason: "test" });
+  }
+
+  /** Undefined: the step threw. */
+  #step(step: object): QueueAnswer | undefined {
+    const [outcome] = this.store.run(queueSteps, [step as QueueStep]);
+    return outcome !== undefined && "result" in outcome ? outcome.result : undefined;
+  }
+}
+
+function hasBad({ children }: Node, policy: ChildPolicy): boolean {
+  return children.some(({ outcome, onFailure }) => outcome === "bad" && onFailure === policy);
+}
+
+function fail(node: Node): void {
+  [node.state, node.outcome] = [node.isKept ? "failed" : "gone", "bad"];
+}
+
+function cancel(node: Node): void {
+  if (node.state === "gone" || node.state === "unsent") return;
+  [node.state, node.outcome] = ["gone", "bad"];
+  node.children.forEach(cancel);
+}
+
+test("[QUE-45] a flow does what its model does, and leaves nothing (any tree, pages, ends and retries)", () => {
+  const plans = fc.array(planned, { minLength: 2, maxLength: 10 });
+  const actions = fc.array(action, { maxLength: 30, size: "max" });
+  fc.assert(
+    fc.property(plans, actions, (plan, steps) => {
+      const both = new Compared(plan);
+      for (const each of steps) both.do(each);
+      both.abandon();
+      while (both.nodes.some(({ state }) => state === "ready")) both.do({ do: "done", which: 0 });
+      both.store.tick(2 * KEEP_MS);
+      assert.deepEqual(
+        [...both.store.kvs.keys()].filter((key) => !key.endsWith("/n")),
+        [],
+      );
+    }),
+  );
+});

@@ -1,0 +1,100 @@
+/** Flows that are large, deep, invalid, or added only in part. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { fail } from "../../../../src/base/errors.ts";
+import type { Keyspace } from "../../../../src/contract/keyspace.ts";
+import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
+import { type ChildJob, queue, type QueueHandle } from "../../../../src/sdk/assignment.ts";
+import type { Quorate } from "../../../../src/sdk/index.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+
+const children = Array.from({ length: 140 }, (_, payload) => ({ payload }));
+
+/** A handle whose second call gets `instead` and never reaches the backend. */
+function interrupted({ commitment }: Quorate, instead: () => Promise<never>): QueueHandle {
+  let calls = 0;
+  const run: Keyspace["run"] = (...given) =>
+    ++calls === 2 ? instead() : commitment.keyspace.run(...given);
+  const keyspace = new Proxy(commitment.keyspace, {
+    get: (target, name): unknown => (name === "run" ? run : Reflect.get(target, name)),
+  });
+  return queue({ commitment: { ...commitment, keyspace } }, "flow");
+}
+
+function chain(depth: number): ChildJob[] {
+  return depth === 0 ? [] : [{ children: chain(depth - 1) }];
+}
+
+test("[QUE-44] if the adder goes silent between two pages, the parent fails and never runs", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const jobs = q.queue("flow");
+  const silent = interrupted(q, () => new Promise(() => {}));
+  const adding = assert.rejects(silent.add("parent", { id: "it", children }), {
+    outcome: "indefinite",
+  });
+  let started = 0;
+  jobs.work(() => void started++, { concurrency: 64 });
+  await clock.advance(29_000);
+  assert.equal((await jobs.get("it"))?.state, "blocked");
+  await clock.advance(2_000);
+  await adding;
+  assert.match((await jobs.get("it"))?.error ?? "", /stopped before the last job/);
+  assert.ok(started > 0 && started < children.length);
+  assert.equal((await jobs.retry("it")).ok, false);
+  assert.ok((await jobs.add("again", { id: "it" })).ok);
+});
+
+test("[QUE-44] an error between two pages is indefinite, and cancels the flow", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const error = fail("ABORTED", { object: "test", what: "stops", remedy: "", outcome: "definite" });
+  const adding = interrupted(q, () => Promise.reject(error)).add("parent", { children });
+  await assert.rejects(adding, { code: "ABORTED", outcome: "indefinite" });
+  await clock.advance(10_000);
+  assert.equal((await q.queue("flow").list().next()).done, true);
+});
+
+test("[QUE-41] a failure climbs through 100 parents", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("deep");
+  await jobs.add("root", { children: chain(100) });
+  await jobs.cancel("#101");
+  await world.clock.advance(30_000);
+  assert.equal((await jobs.explain()).failed, 100);
+});
+
+test("[QUE-42] a job that only claims to be a child changes nothing for the parent", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  await q.queue("victim").add("parent", { children: [{}] });
+  const job = { retry: [1], keep: [], parent: { prefix: "q/victim/", name: "a1", index: 0 } };
+  await q.commitment.keyspace.run(queueSteps, [
+    { do: "add", prefix: "q/forger/", job, delayMs: 0 },
+  ]);
+  assert.equal(await q.queue("forger").cancel("#1"), true);
+  await clock.advance(1_000);
+  assert.equal((await q.queue("victim").get("#1"))?.state, "blocked");
+});
+
+test("[QUE-27] one invalid child refuses the whole flow", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("invalid");
+  const wrong = [null, { data: 1 }, { onFailure: "skip" }, { queue: "" }, { payload: 1n }];
+  for (const last of [...wrong, { children: {} }, { children: chain(100) }])
+    await assert.rejects(jobs.add(1, { children: [...children, last as ChildJob] }), {
+      code: "INVALID",
+    });
+  await assert.rejects(jobs.add(1, { children, id: "it", replace: true }), { code: "INVALID" });
+  assert.equal((await jobs.list().next()).done, true);
+});
+
+test("retry tells what to do with a parent whose child was cancelled", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("flow");
+  await jobs.add("parent", { children: [{}] });
+  await jobs.cancel("#2");
+  await world.clock.advance(1_000);
+  const retried = await jobs.retry("#1");
+  assert.match(retried.ok ? "" : retried.why, /cancelled.*add the flow again/);
+});

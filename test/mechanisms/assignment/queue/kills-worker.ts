@@ -1,0 +1,27 @@
+/** A worker that the test kills. The effect of a job is a message to the test, which replies when it has handled it. */
+import { connect, define } from "../../../../src/sdk/index.ts";
+
+export interface Entry {
+  readonly key: string;
+  /** Counts the jobs of the key, from 0. */
+  readonly place: number;
+}
+
+export interface Effect extends Entry {
+  readonly id: string;
+  readonly token: number;
+}
+
+const waiting: (() => void)[] = [];
+process.on("message", () => waiting.shift()?.());
+process.once("disconnect", () => process.exit());
+
+const q = await connect();
+await q.queue(define.queue<Entry>("entries", { claimMs: 1_000 })).work(
+  ({ id, token, payload }) =>
+    new Promise<void>((resolve) => {
+      waiting.push(resolve);
+      process.send?.({ ...payload, id, token } satisfies Effect);
+    }),
+  { concurrency: 64 },
+).done;

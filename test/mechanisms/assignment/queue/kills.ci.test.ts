@@ -1,0 +1,75 @@
+/** Many jobs, and workers that are killed between the effect of a job and its report. */
+import assert from "node:assert/strict";
+import type { ChildProcess } from "node:child_process";
+import { fork } from "node:child_process";
+import { join } from "node:path";
+import { test } from "node:test";
+import { isLong } from "../../../support/effort.ts";
+import { connect, define } from "../../../../src/sdk/index.ts";
+import { startServer } from "../../../../src/server/index.ts";
+import { until } from "../../../support/until.ts";
+import type { Effect, Entry } from "./kills-worker.ts";
+
+const JOBS = isLong ? 200_000 : 3_000;
+const KEYS = 500;
+const KILL_EVERY_MS = 2_000;
+
+const Entries = define.queue<Entry>("entries", { key: ({ key }) => key, retry: { attempts: 100 } });
+
+/** Stores the id of a job with its effect, and refuses a token that is lower than the last one of the key. */
+class Receiver {
+  readonly places = new Map<string, number[]>();
+  readonly ids = new Set<string>();
+  readonly #tokens = new Map<string, number>();
+  repeats = 0;
+
+  receive({ id, token, key, place }: Effect): void {
+    if (token < (this.#tokens.get(key) ?? 0)) return;
+    this.#tokens.set(key, token);
+    if (this.ids.has(id)) return void this.repeats++;
+    this.ids.add(id);
+    if (!this.places.has(key)) this.places.set(key, []);
+    this.places.get(key)?.push(place);
+  }
+}
+
+test(`[QUE-23] each of ${JOBS} jobs has one effect, in the order of its key, while workers are killed (quorate://)`, async (t) => {
+  const server = await startServer({ listen: "127.0.0.1:0" });
+  const q = await connect(server.url);
+  const receiver = new Receiver();
+  const workers: ChildProcess[] = [];
+  t.after(async () => {
+    for (const each of workers) each.kill("SIGKILL");
+    await q.close();
+    await server.close();
+  });
+  let [kills, killsAt] = [0, 0];
+  const startWorker = (): void => {
+    const env = { ...process.env, QUORATE_URL: server.url };
+    const worker = fork(join(import.meta.dirname, "kills-worker.js"), { env, execArgv: [] });
+    workers.push(worker);
+    worker.on("message", (effect: Effect) => {
+      receiver.receive(effect);
+      if (worker.killed) return;
+      if (performance.now() < killsAt) return void worker.send("stored", () => {});
+      worker.kill("SIGKILL");
+      [kills, killsAt] = [kills + 1, performance.now() + KILL_EVERY_MS];
+      startWorker();
+    });
+  };
+  for (let each = 0; each < 3; each++) startWorker();
+
+  const queue = q.queue(Entries);
+  const keys = Array.from({ length: KEYS }, (_, at) => `key-${at}`);
+  const places = Array.from({ length: JOBS / KEYS }, (_, place) => place);
+  for (const place of places) await Promise.all(keys.map((key) => queue.add({ key, place })));
+  await until(
+    () => receiver.ids.size >= JOBS,
+    () => `${receiver.ids.size} of ${JOBS} jobs had their effect`,
+    isLong ? 900_000 : undefined,
+  );
+
+  for (const key of keys) assert.deepEqual(receiver.places.get(key), places, key);
+  assert.ok(receiver.repeats > 0, "a job whose worker was killed after the effect runs again");
+  t.diagnostic(`${kills} kills, ${receiver.repeats} repeated jobs`);
+});

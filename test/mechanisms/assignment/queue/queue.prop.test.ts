@@ -1,0 +1,306 @@
+/** The steps of a queue against a slow, obvious model, over any order of steps, deaths and passing time. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type {
+  Claimed,
+  QueueAnswer,
+  QueueStep,
+  Report,
+} from "../../../../src/mechanisms/assignment/queue/procedures.ts";
+import { queueSteps, RULES } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
+import { fc } from "../../../support/properties.ts";
+import { ProcedureStore } from "../../../support/procedure-store.ts";
+import { anyClaim } from "./injected-bugs.ts";
+import { checkPlaces } from "./invariants.ts";
+
+const prefix = "q/p/";
+const CLAIM_MS = 1_000;
+const RETRY = [3, 100, 300] as const;
+const KEEP_FAILED_MS = 1e9;
+/** How many jobs of a key may run at once. */
+const SLOTS = { a: 1, b: 2 } as const;
+/** How much later than asked a delayed job may start. */
+const LATE_MS = 100;
+
+/** A job as the model knows it, in the order of adding. */
+interface Modelled {
+  readonly name: string;
+  readonly key: keyof typeof SLOTS | undefined;
+  readonly tenant: string | undefined;
+  readonly priority: number;
+  readonly id: string | undefined;
+  state: "waiting" | "running" | "failed" | "gone";
+  /** When it may start, and when it must be able to. */
+  from: number;
+  latest: number;
+  /** It was delayed or queued again, and so may start after younger ones of its key. */
+  isMoved: boolean;
+  /** Between two attempts it keeps the slot of its key. */
+  hasSlot: boolean;
+  attempts: number;
+  claim: { readonly worker: string; readonly claim: number } | undefined;
+  isCancelled: boolean;
+  /** What follows it, because it was to be replaced while it ran. */
+  next: Added | undefined;
+}
+
+const action = fc.oneof(
+  fc.record({
+    do: fc.constant("add" as const),
+    key: fc.constantFrom(undefined, "a" as const, "b" as const),
+    tenant: fc.constantFrom(undefined, "x", "y"),
+    priority: fc.constantFrom(0, 0, 5),
+    id: fc.constantFrom(undefined, undefined, "i", "j"),
+    delayMs: fc.constantFrom(0, 0, 0, 250, 5_000),
+    replace: fc.boolean(),
+  }),
+  fc.record({
+    do: fc.constant("turn" as const),
+    worker: fc.nat({ max: 2 }),
+    want: fc.nat({ max: 3 }),
+    /** What it says about the jobs that it thinks it has. */
+    reports: fc.array(fc.constantFrom("done", "failed", "release", "progress", "nothing"), {
+      maxLength: 3,
+    }),
+  }),
+  fc.record({
+    do: fc.constantFrom("cancel" as const, "retry" as const),
+    which: fc.nat({ max: 9 }),
+  }),
+  fc.record({ do: fc.constant("pass" as const), ms: fc.constantFrom(1, 100, 400, 1_000, 6_000) }),
+);
+type Action = typeof action extends fc.Arbitrary<infer A> ? A : never;
+
+type Added = Pick<Modelled, "key" | "tenant" | "priority" | "id"> & { readonly delayMs: number };
+
+class Compared {
+  readonly store = new ProcedureStore();
+  readonly model: Modelled[] = [];
+  /** What each worker thinks it has; a dead one is never told otherwise. */
+  readonly workers = new Map<number, Life>();
+  #lives = 0;
+
+  step(step: object): QueueAnswer {
+    const [outcome] = this.store.run(queueSteps, [{ prefix, ...step } as QueueStep]);
+    assert.ok(outcome !== undefined && "result" in outcome);
+    return outcome.result;
+  }
+
+  do(given: Action): void {
+    if (given.do === "pass") this.pass(given.ms);
+    else if (given.do === "add") this.add(given);
+    else if (given.do === "turn") this.turn(given.worker, given.want, given.reports);
+    else this.change(given.do, given.which);
+    this.compare();
+  }
+
+  pass(ms: number): void {
+    const before = this.store.now;
+    this.store.tick(ms);
+    for (const life of this.workers.values())
+      if (life.until > before && life.until <= this.store.now) {
+        for (const job of this.model)
+          if (job.claim?.worker === life.name) this.#end(job, life.until, 0);
+        life.isLost = true;
+      }
+  }
+
+  /** An attempt has ended without success. */
+  #end(job: Modelled, at: number, delayMs: number): void {
+    job.claim = undefined;
+    [job.from, job.latest] = [at + delayMs / 2, at + delayMs + LATE_MS];
+    job.hasSlot = true;
+    job.state = job.isCancelled ? "gone" : job.attempts >= RETRY[0] ? "failed" : "waiting";
+    if (job.next !== undefined) job.state = "gone";
+    if (job.state !== "waiting") job.hasSlot = false;
+    this.#follow(job);
+  }
+
+  /** The job that was to replace one that ran. */
+  #follow(job: Modelled): void {
+    if (job.next === undefined) return;
+    const answer = this.step({ do: "look", name: job.id });
+    assert.ok(answer.is === "found");
+    this.#added(answer.found.name, job.next);
+    job.next = undefined;
+  }
+
+  add({ replace, ...job }: Action & { readonly do: "add" }): void {
+    const { id, key, tenant, priority, delayMs } = job;
+    const slots = key === undefined ? undefined : SLOTS[key];
+    const other = this.model.find((each) => each.id === id && isAlive(each));
+    const answer = this.step({
+      do: "add",
+      delayMs,
+      replace: replace && id !== undefined,
+      job: {
+        payload: 1,
+        id,
+        key,
+        slots,
+        tenant,
+        priority,
+        retry: RETRY,
+        keep: [0, KEEP_FAILED_MS],
+      },
+    });
+    if (id !== undefined && other !== undefined) {
+      if (!replace) return assert.deepEqual(answer, { is: "taken", name: other.name });
+      if (other.state === "running") return void (other.next = job);
+      [other.state, other.hasSlot] = ["gone", false];
+    }
+    assert.ok(answer.is === "added");
+    this.#added(answer.name, job);
+  }
+
+  #added(name: string, { key, tenant, priority, id, delayMs }: Added): void {
+    const from = this.store.now + delayMs;
+    this.model.push({
+      ...{ name, key, tenant, priority, id, state: "waiting", from },
+      ...{ latest: delayMs === 0 ? from : from + LATE_MS, isMoved: delayMs > 0, hasSlot: false },
+      ...{ attempts: 0, claim: undefined, isCancelled: false, next: undefined },
+    });
+  }
+
+  turn(worker: number, want: number, says: readonly string[]): void {
+    const fresh = { name: `w${++this.#lives}`, turn: 0, until: 0, isLost: false, has: [] };
+    const life: Life = this.workers.get(worker) ?? fresh;
+    this.workers.set(worker, life);
+    const reports = says.flatMap((is, at): Report[] => {
+      const has = life.has[at];
+      return has === undefined || is === "nothing"
+        ? []
+        : [{ job: has.name, claim: has.claim, is: is as "done" }];
+    });
+    const turn = { worker: life.name, turn: ++life.turn, claimMs: CLAIM_MS, reports, want };
+    const answer = this.step({ do: "turn", ...turn });
+    if (life.isLost) {
+      assert.deepEqual(answer, { is: "lost" });
+      // It goes on under a new name, and now and then still reports what it had.
+      this.workers.set(worker, { ...fresh, has: life.has });
+      return;
+    }
+    assert.ok(answer.is === "claimed");
+    life.until = this.store.now + CLAIM_MS;
+    for (const { job: name, claim, is } of reports) {
+      const job = this.model.find((each) => each.name === name);
+      if (job?.claim?.worker !== life.name || job.claim.claim !== claim || is === "progress")
+        continue;
+      if (is === "release") job.attempts--;
+      if (is === "done") {
+        [job.state, job.claim] = ["gone", undefined];
+        this.#follow(job);
+      } else if (is === "release") this.#end(job, this.store.now - LATE_MS, 0);
+      else this.#end(job, this.store.now, Math.min(RETRY[2], RETRY[1] * 2 ** (job.attempts - 1)));
+    }
+    const said = new Set(reports.filter(({ is }) => is !== "progress").map(({ job }) => job));
+    life.has = life.has.filter(({ name }) => !said.has(name));
+    for (const claimed of answer.jobs) this.#claimed(claimed, life.name);
+    life.has.push(...answer.jobs);
+    if (answer.jobs.length < want) {
+      const left = this.model.find((job) => job.latest < this.store.now && this.#mayStart(job));
+      assert.equal(left, undefined, "a job was withheld");
+    }
+  }
+
+  #claimed({ name, claim, attempt }: Claimed, worker: string): void {
+    const job = this.model.find((each) => each.name === name);
+    assert.ok(job !== undefined && job.from <= this.store.now, `${name} is too early`);
+    assert.ok(this.#mayStart(job), `${name} may not start`);
+    assert.equal(attempt, job.attempts + 1);
+    const index = this.model.indexOf(job);
+    for (const [at, other] of this.model.entries()) {
+      if (other === job || other.tenant !== job.tenant || !this.#mayStart(other)) continue;
+      const isHigher = other.priority > job.priority;
+      const isFree = other.key === undefined && other.latest < this.store.now;
+      const isFirst = isHigher || (other.priority === job.priority && at < index);
+      assert.ok(!isFree || !isFirst, `${name} overtakes ${other.name}`);
+      // Within a key the order of adding counts.
+      const waitsBefore = at < index && !other.isMoved && !other.hasSlot && other.key === job.key;
+      const isOrdered = job.key === "a" || (job.key === "b" && isFirst);
+      assert.ok(!waitsBefore || !isOrdered, `${name} overtakes ${other.name} of its key`);
+    }
+    [job.state, job.attempts, job.hasSlot] = ["running", attempt, false];
+    job.claim = { worker, claim };
+  }
+
+  #mayStart(job: Modelled): boolean {
+    if (job.state !== "waiting") return false;
+    if (job.key === undefined || job.hasSlot) return true;
+    const sameKey = this.model.filter((each) => each.key === job.key && each !== job);
+    const taken = sameKey.filter((each) => each.state === "running" || each.hasSlot);
+    return taken.length < SLOTS[job.key];
+  }
+
+  change(what: "cancel" | "retry", which: number): void {
+    const job = this.model.at(-1 - which);
+    if (job === undefined) return;
+    const answer = this.step({ do: what, name: `#${job.name}`, reason: "test" });
+    if (what === "cancel") {
+      const is = job.state === "gone" ? "none" : "ok";
+      assert.equal(answer.is, is);
+      if (job.state === "running") [job.isCancelled, job.next] = [true, undefined];
+      else [job.state, job.hasSlot] = ["gone", false];
+    } else if (job.state !== "failed") assert.equal(answer.is, "none");
+    else {
+      const isTaken =
+        job.id !== undefined && this.model.some((each) => each.id === job.id && isAlive(each));
+      assert.equal(answer.is, isTaken ? "taken" : "ok");
+      if (isTaken) return;
+      [job.state, job.attempts, job.isMoved] = ["waiting", 0, true];
+      [job.from, job.latest] = [this.store.now, this.store.now];
+    }
+  }
+
+  compare(): void {
+    checkPlaces(this.store.kvs.values(), prefix);
+    const looks = this.model.map(({ name }) => ({ prefix, do: "look", name: `#${name}` }) as const);
+    const outcomes = this.store.run(queueSteps, looks);
+    for (const [at, { name, state }] of this.model.entries()) {
+      const outcome = outcomes[at];
+      assert.ok(outcome !== undefined && "result" in outcome);
+      const { result } = outcome;
+      const found = result.is === "found" ? result.found.state : "gone";
+      const isWaiting = found === "ready" || found === "delayed" || found === "parked";
+      assert.equal(isWaiting ? "waiting" : found, state, name);
+    }
+  }
+}
+
+interface Life {
+  readonly name: string;
+  turn: number;
+  until: number;
+  isLost: boolean;
+  has: Claimed[];
+}
+
+function isAlive({ state }: Modelled): boolean {
+  return state === "waiting" || state === "running";
+}
+
+function compared(): fc.IPropertyWithHooks<[Action[]]> {
+  return fc.property(fc.array(action, { maxLength: 50, size: "max" }), (actions) => {
+    const both = new Compared();
+    for (const each of actions) both.do(each);
+    for (let round = 0; both.model.some(isAlive); round++) {
+      assert.ok(round < 1_000, "it comes to an end");
+      both.do({ do: "pass", ms: 400 });
+      both.do({ do: "turn", worker: 9, want: 3, reports: ["done", "done", "done"] });
+    }
+    both.store.tick(2 * KEEP_FAILED_MS);
+    const left = [...both.store.kvs.keys()].filter((key) => key !== `${prefix}n`);
+    assert.deepEqual(left, [], "nothing is left");
+  });
+}
+
+test("[QUE-3] a queue does what its model does (any sequence of steps, deaths and passing time)", () => {
+  fc.assert(compared());
+});
+
+test("[QUE-4] a job that is acknowledged by a claim which was taken away is found (injected bug)", (t) => {
+  t.mock.method(RULES, "claimOf", anyClaim);
+  const until = { numRuns: 10_000, interruptAfterTimeLimit: 30_000, endOnFailure: true };
+  const { failed } = fc.check(compared(), until);
+  assert.ok(failed);
+});

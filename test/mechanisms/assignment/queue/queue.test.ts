@@ -1,0 +1,327 @@
+/** Queues over time: order, delays, retries, ends, fairness and limits. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { QuorateError } from "../../../../src/base/errors.ts";
+import { retryDelay } from "../../../../src/mechanisms/assignment/queue/layout.ts";
+import { define } from "../../../../src/sdk/define.ts";
+import { connect } from "../../../../src/sdk/index.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+import { checkQueue } from "./invariants.ts";
+
+describe("queues over time", () => {
+  test("[QUE-1] jobs are done in the order in which they were added, and an idle queue leaves only its counter", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const jobs = q.queue(define.queue<number>("plain"));
+    const stop = new AbortController();
+    const seen: unknown[] = [];
+    for (let at = 0; at < 5; at++)
+      assert.deepEqual(await jobs.add(at), { ok: true, id: `#${at + 1}` });
+    const { done } = jobs.work(({ payload, id }) => void seen.push([payload, id]), {
+      signal: stop.signal,
+    });
+    await clock.advance(10);
+    assert.deepEqual(
+      seen,
+      [0, 1, 2, 3, 4].map((at) => [at, `#${at + 1}`]),
+    );
+    await jobs.add(5);
+    await clock.advance(10);
+    assert.equal(seen.length, 6, "an idle worker is woken");
+    await checkQueue(q, "plain");
+    stop.abort();
+    await clock.runUntil(done);
+    await clock.advance(60_000);
+    const { kvs } = await q.commitment.keyspace.call({
+      kind: "range",
+      key: "q/" as never,
+      end: "q0" as never,
+    });
+    assert.deepEqual(
+      kvs.map(({ key }) => key),
+      ["q/plain/n"],
+    );
+  });
+
+  test("[QUE-6] nobody claims a job before its time, however short claims are", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const Jobs = define.queue("later", { claimMs: 1_000 });
+    await q.queue(Jobs).add("job", { delayMs: 10_000 });
+    const began: number[] = [];
+    for (let life = 0; life < 8; life++) {
+      const stop = new AbortController();
+      const { done } = q.queue(Jobs).work(() => void began.push(clock.elapsedMs), stop);
+      await clock.advance(1_500);
+      stop.abort();
+      await clock.runUntil(done);
+    }
+    assert.equal(began.length, 1);
+    assert.ok((began[0] ?? 0) >= 10_000 && (began[0] ?? 0) < 10_300, String(began));
+  });
+
+  test("[QUE-10] the delay between attempts never falls, and is never above maxMs", () => {
+    for (const name of ["a1", "a7", "b1z"]) {
+      const delays = Array.from({ length: 1_100 }, (_, at) =>
+        retryDelay(name, at + 1, [2_000, 1_000, 60_000]),
+      );
+      for (const [at, delay] of delays.entries())
+        assert.ok(delay >= (delays[at - 1] ?? 500) && delay <= 60_000, `${at}: ${delay}`);
+      assert.ok((delays.at(-1) ?? 0) >= 30_000);
+      assert.equal(retryDelay(name, 1_100, [2_000, 0, 60_000]), 0, "0 times Infinity is NaN");
+    }
+  });
+
+  test("[QUE-13] a result and its log are deleted when keepResultMs is over", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const jobs = q.queue(define.queue("results", { keepResultMs: 60_000 }));
+    jobs.work(({ log }) => log("line"));
+    await jobs.add(4, { id: "four" });
+    await clock.advance(59_000);
+    assert.ok((await jobs.result("four")).ok);
+    await clock.advance(4_000);
+    const gone = await jobs.result("four");
+    assert.equal(gone.ok || gone.reason, "gone");
+    await checkQueue(q, "results");
+  });
+
+  test("[QUE-15] a job that takes too long has failed: its signal aborts, and it is tried again", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const Jobs = define.queue("slow", { timeoutMs: 30_000, claimMs: 1_000, retry: { minMs: 100 } });
+    const seen: [number, number][] = [];
+    await q.queue(Jobs).add(1);
+    q.queue(Jobs).work(async ({ attempt, signal }) => {
+      seen.push([attempt, clock.elapsedMs]);
+      if (attempt === 1)
+        await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
+    });
+    await clock.advance(40_000);
+    assert.equal(seen.length, 2, "a job may take longer than claimMs, up to its own time");
+    assert.ok((seen[1]?.[1] ?? 0) >= 30_000);
+    assert.equal(await q.queue(Jobs).get("#1"), undefined);
+  });
+
+  test("[QUE-20] tenants take turns by weight, however many jobs one of them has; nobody saves up turns", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const Jobs = define.queue<string>("tenants", {
+      fairBy: (payload) => payload,
+      weight: (tenant) => (tenant === "gold" ? 2 : 1),
+    });
+    const jobs = q.queue(Jobs);
+    const add = (tenant: string, count: number): Promise<unknown> =>
+      Promise.all(Array.from({ length: count }, () => jobs.add(tenant)));
+    await add("large", 200);
+    const seen: string[] = [];
+    const stop = new AbortController();
+    const { done } = jobs.work(
+      async ({ payload }) => {
+        seen.push(payload);
+        await clock.sleep(10);
+      },
+      { signal: stop.signal },
+    );
+    await clock.advance(300);
+    await add("small", 10);
+    await add("gold", 20);
+    const from = seen.length;
+    await clock.advance(350);
+    const shares = seen.slice(from, from + 24);
+    const count = (tenant: string): number => shares.filter((each) => each === tenant).length;
+    assert.ok(Math.abs(count("gold") - 12) <= 2, String(shares));
+    assert.ok(Math.abs(count("small") - 6) <= 2, String(shares));
+    await checkQueue(q, "tenants");
+    stop.abort();
+    await clock.runUntil(done);
+  });
+
+  test("[QUE-20] backlogged tenants get shares within 5 % of their weights (10,000 completions, 3 workers)", async () => {
+    await using q = await connect("memory:");
+    const weights = [0.5, 1, 2.5, 6];
+    const jobs = q.queue(define.queue<number>("shares", { fairBy: String, weight: Number }));
+    // Each tenant has 10 % more than its share, so it stays backlogged.
+    for (const weight of weights)
+      for (let page = 0; page < 10; page++)
+        await Promise.all(Array.from({ length: weight * 110 }, () => jobs.add(weight)));
+    const [stop, completed] = [new AbortController(), [] as number[]];
+    const workers = [1, 7, 32].map((concurrency) =>
+      jobs.work(({ payload }) => completed.push(payload) === 10_000 && stop.abort(), {
+        concurrency,
+        signal: stop.signal,
+      }),
+    );
+    await Promise.all(workers.map(({ done }) => done));
+    for (const weight of weights) {
+      const count = completed.slice(0, 10_000).filter((each) => each === weight).length;
+      assert.ok(Math.abs(count / (weight * 1_000) - 1) <= 0.05, `weight ${weight}: ${count}`);
+    }
+  });
+
+  test("[QUE-21] no period begins more jobs than the rates of the queue and of the key allow (2 processes)", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const other = await world.another("other");
+    const began: { key: string; at: number }[] = [];
+    const most = (key: string | undefined, periodMs: number): number =>
+      Math.max(
+        ...began.map(
+          ({ at }) =>
+            began.filter(
+              (each) => (key ?? each.key) === each.key && each.at >= at && each.at < at + periodMs,
+            ).length,
+        ),
+      );
+    const Jobs = define.queue<string>("rates", {
+      ...{ key: (payload) => payload, perKey: { concurrency: 3, rate: "5/s" }, rate: "12/s" },
+    });
+    for (const key of ["a", "b", "c", "d"])
+      for (let at = 0; at < 20; at++) await q.queue(Jobs).add(key);
+    for (const each of [q, other.q])
+      each
+        .queue(Jobs)
+        .work(({ payload }) => void began.push({ key: payload, at: clock.elapsedMs }), {
+          concurrency: 10,
+        });
+    await clock.advance(4_000);
+    await checkQueue(q, "rates");
+    await clock.advance(6_000);
+    assert.equal(began.length, 80, "and they are used");
+    assert.ok(most(undefined, 1_000) <= 12, `${most(undefined, 1_000)} of the queue`);
+    for (const key of ["a", "b", "c", "d"]) assert.ok(most(key, 1_000) <= 5, `${most(key, 1_000)}`);
+    await clock.advance(60_000);
+    await checkQueue(q, "rates");
+  });
+
+  test("[QUE-22] no more jobs than allowed run at once in the whole queue (3 processes)", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const Jobs = define.queue("together", { concurrency: 5, claimMs: 1_000 });
+    for (let at = 0; at < 100; at++) await q.queue(Jobs).add(at);
+    let [running, most, ended] = [0, 0, 0];
+    const others = [await world.another("one"), await world.another("two")];
+    for (const each of [q, ...others.map((other) => other.q)])
+      each.queue(Jobs).work(
+        async () => {
+          most = Math.max(most, ++running);
+          await clock.sleep(100);
+          running--;
+          ended++;
+        },
+        { concurrency: 4 },
+      );
+    await clock.advance(3_000);
+    assert.equal(most, 5);
+    assert.equal(ended, 100, "and as many as allowed run");
+  });
+
+  test("[QUE-24] of many changes with one id only the last one is worked on, and none that comes during the work is lost", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const jobs = q.queue<number>("debounced");
+    const seen: number[] = [];
+    jobs.work(async ({ payload }) => {
+      seen.push(payload);
+      await clock.sleep(5_000);
+    });
+    const change = async (version: number): Promise<void> => {
+      const added = await jobs.add(version, { id: "document", delayMs: 1_000, replace: true });
+      assert.ok(added.ok);
+    };
+    for (let version = 1; version <= 5; version++) {
+      await change(version);
+      await clock.advance(500);
+    }
+    await clock.advance(1_000);
+    assert.deepEqual(seen, [5]);
+    await change(6);
+    await change(7);
+    await clock.advance(3_000);
+    assert.deepEqual(seen, [5], "one at a time");
+    await clock.advance(10_000);
+    assert.deepEqual(seen, [5, 7]);
+    await checkQueue(q, "debounced");
+  });
+
+  test("[QUE-25] a batch is one call of the handler, and each of its jobs has its own result", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const jobs = q.queue(define.queue<number>("batches", { retry: { attempts: 2, minMs: 1_000 } }));
+    for (let at = 0; at < 25; at++) await jobs.add(at);
+    const sizes: number[] = [];
+    let failures = 0;
+    jobs.workBatches(
+      (batch) => {
+        sizes.push(batch.length);
+        return batch.map(({ payload, attempt }) =>
+          payload === 3 && attempt === 1 ? new Error(`failure ${++failures}`) : payload,
+        );
+      },
+      { size: 10 },
+    );
+    await clock.advance(400);
+    assert.deepEqual(sizes, [10, 10, 5]);
+    await clock.advance(5_000);
+    assert.deepEqual(sizes, [10, 10, 5, 1]);
+    assert.equal(failures, 1);
+    await checkQueue(q, "batches");
+  });
+
+  test("[QUE-27] arguments that cannot be used are refused with what is accepted", async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue("refuses");
+    const isInvalid = (error: unknown): boolean => QuorateError.is(error, "INVALID");
+    const wrong = [
+      { delayMs: -1 },
+      { delayMs: Number.NaN },
+      { priority: 1.5 },
+      { id: "#1" },
+      { delayMs: 1e300 },
+    ];
+    for (const options of [...wrong, { id: "" }, { replace: true }, { delayMS: 1 } as object])
+      await assert.rejects(jobs.add(1, options), isInvalid, JSON.stringify(options));
+    await assert.rejects(jobs.add(1n), isInvalid);
+    await assert.rejects(jobs.cancelAll(undefined as never), isInvalid);
+    const Weightless = define.queue("weightless", { fairBy: String, weight: () => Number.NaN });
+    await assert.rejects(world.q.queue(Weightless).add(1), isInvalid);
+    for (const options of [{ timeoutMs: Infinity }, { perKey: {} }, { key: "to" as never }])
+      assert.throws(() => define.queue("wrong", options), isInvalid, JSON.stringify(options));
+    await assert.rejects(jobs.result("any"), isInvalid);
+    assert.throws(() => jobs.work(() => {}, { concurrency: 0 }), isInvalid);
+    assert.throws(() => jobs.work(undefined as never), isInvalid);
+    for (const options of [{ retry: { attempts: 0 } }, { rate: "1/week" as "1/s" }, { claimMs: 1 }])
+      assert.throws(() => define.queue("wrong", options), isInvalid, JSON.stringify(options));
+  });
+
+  test("[QUE-32] watch gives the summary, again when it has changed, at most once a second", async () => {
+    await using world = await virtual();
+    const { q, clock } = world;
+    const jobs = q.queue("watched");
+    const stop = new AbortController();
+    const seen: number[] = [];
+    const watching = (async (): Promise<void> => {
+      for await (const { ready } of jobs.watch({ signal: stop.signal })) seen.push(ready);
+    })();
+    await clock.settle();
+    for (let at = 0; at < 4; at++) await jobs.add(at);
+    await clock.advance(3_000);
+    stop.abort();
+    await clock.runUntil(watching);
+    assert.deepEqual(seen, [0, 4]);
+  });
+});
+
+test("[QUE-13] a log line keeps the progress of an earlier attempt", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("notes");
+  const { id } = await jobs.add(1);
+  jobs.work(({ attempt, progress, log }) => {
+    if (attempt === 1) progress(50);
+    else log("again");
+    throw new Error("not yet");
+  });
+  await world.clock.advance(5_000);
+  const job = await jobs.get(id);
+  assert.deepEqual([job?.progress, job?.logs?.[0]], [50, "again"]);
+});

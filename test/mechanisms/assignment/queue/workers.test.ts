@@ -1,0 +1,246 @@
+/** Workers of a queue that die, are paused or closed, lose replies, or have much to do. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { fail } from "../../../../src/base/errors.ts";
+import type { Keyspace } from "../../../../src/contract/keyspace.ts";
+import type { JobInfo } from "../../../../src/mechanisms/assignment/queue/job-info.ts";
+import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
+import type { Handler } from "../../../../src/mechanisms/assignment/queue/worker.ts";
+import type { QueueOptions } from "../../../../src/mechanisms/assignment/queue/definition.ts";
+import { define } from "../../../../src/sdk/define.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+import { checkQueue } from "./invariants.ts";
+
+const never = new Promise<never>(() => {});
+
+describe("workers of a queue", () => {
+  test("[QUE-2] the jobs of a killed worker start elsewhere when its claims have run out, and count as attempts (2 processes)", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const Jobs = define.queue<number>("killed", { claimMs: 2_000 });
+    for (let at = 0; at < 20; at++) await q.queue(Jobs).add(at);
+    const dying = await world.another("dying");
+    const tokens = new Map<string, number>();
+    dying.q.queue(Jobs).work(
+      ({ id, token }) => {
+        tokens.set(id, token);
+        return never;
+      },
+      { concurrency: 20 },
+    );
+    await clock.advance(10_000);
+    assert.equal(tokens.size, 20);
+    dying.kill();
+    const diedAt = clock.elapsedMs;
+    const attempts: number[] = [];
+    q.queue(Jobs).work(
+      ({ id, attempt, token }) => {
+        assert.ok(token > (tokens.get(id) ?? Infinity), "tokens grow");
+        attempts.push(attempt);
+      },
+      { concurrency: 20 },
+    );
+    while (attempts.length < 20) await clock.advance(10);
+    assert.ok(clock.elapsedMs - diedAt <= 2_100, `${clock.elapsedMs - diedAt} ms`);
+    assert.deepEqual(new Set(attempts), new Set([2]));
+    await checkQueue(q, "killed");
+  });
+
+  test("[QUE-5] a worker that was paused past its claims is told, ends nothing, and frees no slot (2 processes, 20 times)", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const Jobs = define.queue<string>("paused", { claimMs: 1_000, key: () => "one" });
+    const other = await world.another("other");
+    let [running, most, ended] = [0, 0, 0];
+    const work: Handler<string> = async ({ signal }) => {
+      most = Math.max(most, ++running);
+      const left = new Promise((resolve) => signal.addEventListener("abort", resolve));
+      await Promise.race([clock.sleep(700), left]);
+      running--;
+      if (!signal.aborted) ended++;
+    };
+    for (let at = 0; at < 40; at++) await q.queue(Jobs).add("job");
+    other.q.queue(Jobs).work(work, { concurrency: 4 });
+    q.queue(Jobs).work(work, { concurrency: 4 });
+    for (let time = 0; time < 20; time++) {
+      await clock.advance(500);
+      other.pause(3_000);
+      await clock.advance(3_500);
+      await checkQueue(q, "paused");
+    }
+    await clock.advance(60_000);
+    assert.ok(ended >= 40, `${ended}`);
+    // The paused one learns of it when it goes on, and then another one may have begun.
+    assert.ok(most <= 2, `${most} at once`);
+    assert.equal((await q.queue(Jobs).explain()).running, 0);
+  });
+
+  test("[QUE-7] an expired claim is one failed attempt, and the job is tried again (5 processes, 4 of them killed)", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const Jobs = define.queue("crashes", { claimMs: 1_000, retry: { attempts: 5 } });
+    await q.queue(Jobs).add("job", { id: "it" });
+    for (let life = 1; life <= 4; life++) {
+      const dying = await world.another("dying");
+      const begun = new Promise<number>((resolve) => {
+        dying.q.queue(Jobs).work(({ attempt }) => {
+          resolve(attempt);
+          return never;
+        });
+      });
+      assert.equal(await clock.runUntil(begun), life);
+      dying.kill();
+    }
+    const fifth = new Promise<unknown>((resolve) => {
+      q.queue(Jobs).work(async ({ attempt, id }) =>
+        resolve([attempt, await q.queue(Jobs).get(id)]),
+      );
+    });
+    const [attempt, info] = (await clock.runUntil(fifth)) as [number, JobInfo];
+    assert.deepEqual([attempt, info.attempts, info.expired], [5, 5, 4]);
+    assert.match(info.error ?? "", /stopped reporting/);
+  });
+
+  test("[QUE-17] closing the connection tells running jobs, and they start elsewhere at once without losing an attempt (2 processes)", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const other = await world.another("other");
+    await q.queue("closed").add(1);
+    other.q.queue("closed").work(
+      ({ signal }) =>
+        new Promise((_resolve, reject) => {
+          signal.addEventListener("abort", () => reject(new Error("stopped")));
+        }),
+    );
+    await clock.advance(100);
+    const attempts: number[] = [];
+    q.queue("closed").work(({ attempt }) => void attempts.push(attempt));
+    await clock.runUntil(other.q.close());
+    await clock.advance(10);
+    assert.deepEqual(attempts, [1]);
+  });
+
+  test("[QUE-28] a worker gets as many jobs at once as it has room for (300 jobs)", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const jobs = q.queue("wide");
+    await Promise.all(Array.from({ length: 300 }, (_, at) => jobs.add(at)));
+    let begun = 0;
+    const stop = new AbortController();
+    const work = (): Promise<void> => {
+      begun++;
+      return clock.sleep(10_000);
+    };
+    const { done } = jobs.work(work, { concurrency: 250, signal: stop.signal });
+    await clock.advance(100);
+    assert.equal(begun, 250);
+    await checkQueue(q, "wide");
+    stop.abort();
+    await clock.runUntil(done);
+    assert.equal((await jobs.explain()).ready, 50);
+  });
+
+  test("[QUE-29] a worker whose replies are lost finds its jobs again, and does each of them once (three of five replies)", async () => {
+    await using world = await virtual();
+    const { q, clock } = world;
+    const { commitment } = q;
+    let calls = 0;
+    const keyspace = new Proxy(commitment.keyspace, {
+      get: (target, name) => {
+        const found: unknown = Reflect.get(target, name);
+        if (typeof found !== "function") return found;
+        if (name !== "run") return found.bind(target) as unknown;
+        return async (...given: Parameters<Keyspace["run"]>) => {
+          const ran = await target.run(...given);
+          if (++calls % 5 < 2) return ran;
+          throw fail("TIMEOUT", { object: "test", what: "had no reply", remedy: "Look." });
+        };
+      },
+    });
+    const Jobs = define.queue<number>("lossy", {
+      keepResultMs: 600_000,
+      retry: { attempts: 3, minMs: 1 },
+    });
+    for (let at = 0; at < 40; at++) await q.queue(Jobs).add(at);
+    const seen: number[] = [];
+    const lossy = queue({ commitment: { ...commitment, keyspace } }, Jobs);
+    const work: Handler<number> = ({ payload, attempt, log }) => {
+      log(`attempt ${attempt}`);
+      if (attempt === 1) throw new Error("not yet");
+      assert.equal(attempt, 2);
+      seen.push(payload);
+    };
+    lossy.work(work, { concurrency: 3 });
+    await clock.advance(60_000);
+    assert.deepEqual(
+      seen.toSorted((one, two) => one - two),
+      Array.from({ length: 40 }, (_, at) => at),
+    );
+    assert.ok(calls >= 10);
+    for await (const { logs } of q.queue(Jobs).list())
+      assert.deepEqual(logs, ["attempt 1", "attempt 2"], "a repeated report logs nothing twice");
+    await checkQueue(q, "lossy");
+    const { ready, running } = await q.queue(Jobs).explain();
+    assert.deepEqual([ready, running], [0, 0]);
+  });
+
+  test("[QUE-30] what does not fit into one call is done in several, and no step is done by half (64 keys, 400 jobs)", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const Jobs = define.queue<number>("crowd", {
+      key: (payload) => `key ${payload % 64}`,
+      fairBy: (payload) => `tenant ${payload % 64}`,
+    });
+    const jobs = q.queue(Jobs);
+    const add = (from: number): Promise<unknown> =>
+      Promise.all(
+        Array.from({ length: 200 }, (_, at) => jobs.add(from + at, { id: `job ${from + at}` })),
+      );
+    await add(0);
+    let ended = 0;
+    const work = async (): Promise<void> => {
+      await clock.sleep(1_000);
+      ended++;
+    };
+    jobs.work(work, { concurrency: 64 });
+    await clock.advance(999);
+    const timer = clock.sleep(1);
+    await clock.advance(1);
+    await Promise.all([timer, add(200)]);
+    await checkQueue(q, "crowd");
+    await clock.advance(20_000);
+    await checkQueue(q, "crowd");
+    assert.equal(ended, 400);
+  });
+
+  test("[QUE-31] a dead worker's jobs are taken away however much depends on them (30 jobs that fail for good, each with successors)", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const options: QueueOptions<number> = {
+      ...{ claimMs: 1_000, retry: { attempts: 1 }, perKey: { concurrency: 4 } },
+      ...{ key: (payload) => `key ${payload % 30}`, fairBy: (payload) => `tenant ${payload}` },
+    };
+    const Jobs = define.queue("heavy", options);
+    const jobs = q.queue(Jobs);
+    const One = define.queue<number>("heavy", { ...options, perKey: { concurrency: 1 } });
+    const dying = await world.another("dying");
+    for (let at = 0; at < 30; at++) await q.queue(One).add(at, { id: `job ${at}` });
+    dying.q.queue(Jobs).work(() => never, { concurrency: 30 });
+    await clock.advance(100);
+    for (let at = 30; at < 120; at++) await q.queue(at < 60 ? One : Jobs).add(at);
+    for (let at = 0; at < 30; at++) await jobs.add(at, { id: `job ${at}`, replace: true });
+    dying.kill();
+    await clock.advance(5_000);
+    await checkQueue(q, "heavy");
+    const seen = new Set<number>();
+    jobs.work(({ payload }) => void seen.add(payload), { concurrency: 30 });
+    await clock.advance(5_000);
+    assert.equal(seen.size, 120);
+    await Promise.all(
+      Array.from({ length: 50 }, (_, at) => jobs.add(1_000 + at, { delayMs: 1_000 })),
+    );
+    await clock.advance(3_000);
+    assert.equal(seen.size, 170, "delayed jobs that are due together");
+    await checkQueue(q, "heavy");
+  });
+});

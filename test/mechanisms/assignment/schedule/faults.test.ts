@@ -1,0 +1,32 @@
+/** Schedules while servers and workers crash, are paused and cut off. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { simulate } from "../../../../src/testing/index.ts";
+
+const EVERY_MS = 5_000;
+
+test("[SCH-1] [SCH-2] [SCH-8] no planned time is left out, and none begins after a later one (servers and workers fail)", async () => {
+  await simulate({ runs: 2, faultsMs: 30_000 }, (world) => {
+    const report = world.resource("report", { guard: true });
+    const times = { everyMs: EVERY_MS, overlap: "wait", misfire: "all", attempts: 100 } as const;
+    for (let at = 0; at < world.clients; at++)
+      world.process(`worker ${at}`, async ({ q, calm }) => {
+        const { done } = q.schedule("report", times).work(
+          async (run) => {
+            await report.write(run, run.plannedAt.getTime());
+            await world.sleep(500);
+          },
+          { signal: calm, claimMs: 5_000 },
+        );
+        await done;
+      });
+    world.check("each planned time was written, in order", () => {
+      const written = report.effects.map(({ value }) => Number(value));
+      for (const [at, value] of written.slice(1).entries()) {
+        const step = value - (written[at] ?? 0);
+        assert.ok(step === 0 || step === EVERY_MS, `${step} ms after the one before`);
+      }
+      assert.ok(written.length > 0);
+    });
+  });
+});

@@ -1,0 +1,152 @@
+/** Schedules that add jobs, and backfills, under virtual time. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { z } from "zod";
+import { DUE_END, DUE_PREFIX } from "../../../../src/contract/due.ts";
+import { define } from "../../../../src/sdk/assignment.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+
+const START = Date.parse("2026-01-01T00:00:00Z");
+const second = (count: number): Date => new Date(START + count * 1_000);
+const secondOf = (at: Date | undefined): number => (Number(at) - START) / 1_000;
+const cron = "*/10 * * * * *";
+
+test("[SCH-18] jobs are added after the process that stored the schedule has died, with the policy of their queue", async () => {
+  await using world = await virtual({ strict: true });
+  const Mails = define.queue<string>("mails/ü", { key: (to) => to, retry: { attempts: 2 } });
+  const dying = await world.another("dying");
+  await dying.q.namespace("shop").schedule("grüße", { cron }).addTo(Mails, "ann");
+  dying.kill();
+  await world.clock.advance(35_000);
+  const mails = world.q.namespace("shop").queue(Mails);
+  const { ready, parked } = await mails.explain();
+  assert.deepEqual([ready, parked], [1, 2]);
+  const job = await mails.get("grüße@2026-01-01T00:00:20.000Z");
+  assert.deepEqual([job?.payload, job?.plannedAt], ["ann", second(20)]);
+  assert.ok(secondOf(job?.addedAt) < 20.01);
+});
+
+for (const [overlap, misfire, expected] of [
+  ["allow", "latest", [10, 20, 30, 40]],
+  ["skip", "latest", [10, 40]],
+  ["wait", "latest", [10, 30, 40]],
+  ["wait", "all", [10, 20, 30, 40]],
+] as const)
+  test(`[SCH-19] after a job of 25 s, overlap ${overlap} and misfire ${misfire} run ${expected.join(", ")}`, async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const ran: number[] = [];
+    await q.schedule("long", { cron, overlap, misfire }).addTo("jobs", null);
+    q.queue("jobs").work(
+      async ({ plannedAt }) => {
+        if (ran.push(secondOf(plannedAt)) === 1) await clock.sleep(25_000);
+      },
+      { concurrency: 5 },
+    );
+    await clock.advance(34_000);
+    assert.equal(ran.length, overlap === "allow" ? 3 : 1);
+    await clock.advance(11_000);
+    assert.deepEqual(ran, expected);
+  });
+
+test("[SCH-20] the latest call decides between work and addTo, and no time is lost or run twice", async () => {
+  await using world = await virtual({ strict: true });
+  const { q, clock } = world;
+  const ran: string[] = [];
+  const report = q.schedule("report", { cron });
+  const work = () => report.work(({ plannedAt }) => ran.push(`work ${secondOf(plannedAt)}`));
+  q.queue<string>("jobs").work((job) => ran.push(`${job.payload} ${secondOf(job.plannedAt)}`));
+  work();
+  await clock.advance(15_000);
+  for (const payload of ["old", "new"]) {
+    await report.addTo("jobs", payload);
+    await clock.advance(10_000);
+  }
+  work();
+  await clock.advance(10_000);
+  assert.deepEqual(ran, ["work 10", "old 20", "new 30", "work 40"]);
+});
+
+test("[SCH-7] [SCH-18] a schedule that is moved, paused or removed leaves no due record behind", async () => {
+  await using world = await virtual({ strict: true });
+  const { q, clock } = world;
+  const recordsAfter = async (change: Promise<unknown>): Promise<number> => {
+    await change;
+    await clock.advance(100);
+    return (await q.commitment.keyspace.call({ kind: "range", key: DUE_PREFIX, end: DUE_END }))
+      .count;
+  };
+  const reminder = q.schedule("reminder", { at: second(20) });
+  assert.equal(await recordsAfter(q.schedule("reminder", { at: second(10) }).addTo("jobs", 1)), 1);
+  assert.equal(await recordsAfter(reminder.addTo("jobs", 1)), 1);
+  assert.equal(await recordsAfter(reminder.pause()), 0);
+  assert.equal(await recordsAfter(reminder.addTo("jobs", 2)), 0, "a deployment does not resume it");
+  assert.equal(await recordsAfter(reminder.resume()), 1);
+  assert.equal(await recordsAfter(reminder.remove()), 0);
+  await clock.advance(30_000);
+  assert.equal((await q.queue("jobs").explain()).ready, 0);
+});
+
+test("[SCH-21] a backfill gives way to times that are due, and does not make them overlap", async () => {
+  await using world = await virtual({ strict: true });
+  const { q, clock } = world;
+  const ran: number[] = [];
+  const report = q.schedule("report", { cron });
+  report.work(async ({ plannedAt }) => {
+    ran.push(secondOf(plannedAt));
+    await clock.sleep(3_500);
+  });
+  await clock.advance(1_000);
+  assert.deepEqual(await report.backfill(second(-45), second(3_600)), { ok: true, count: 5 });
+  await clock.advance(4_000);
+  const { backfill } = await report.explain();
+  assert.deepEqual(backfill, { from: second(-40), to: second(0), reached: second(-30) });
+  await clock.advance(22_000);
+  assert.deepEqual(ran, [-40, -30, -20, 10, -10, 0, 20]);
+  assert.equal((await report.explain()).backfill, undefined);
+});
+
+test("[SCH-22] one backfill at a time: the same one changes nothing, another one is refused", async () => {
+  await using world = await virtual();
+  const report = world.q.schedule("report", { everyMs: 1_000 });
+  const reason = async (from: number): Promise<string> => {
+    const result = await report.backfill(second(from), second(-1));
+    return result.ok ? "ok" : result.reason;
+  };
+  assert.equal(await reason(-5), "unknown");
+  await report.addTo("jobs", null);
+  await report.pause();
+  assert.deepEqual([await reason(-5), await reason(-5), await reason(-9)], ["ok", "ok", "busy"]);
+  await assert.rejects(reason(-20_000), /INVALID.*more than 10000/);
+  await assert.rejects(reason(5), /INVALID.*from is after to/);
+  await assert.rejects(reason(NaN), /INVALID.*valid Date/);
+});
+
+test("[SCH-17] addTo refuses what could never run, and stores nothing", async () => {
+  await using world = await virtual();
+  const { q } = world;
+  const Typed = define.queue("typed", { payload: z.number() });
+  const wrong = [
+    undefined,
+    { cron: "0 0 31 4 *" },
+    { cron: "*/0 * * * *" },
+    { cron: "" },
+    { cron, timeZone: "" },
+    { cron, attempts: 2 },
+    { at: null },
+    { at: 9e15 },
+    { everyMs: 9e15 },
+  ];
+  for (const options of wrong)
+    await assert.rejects(
+      async () => q.schedule("bad", options as never).addTo(Typed, 1),
+      /INVALID/,
+      JSON.stringify(options),
+    );
+  await assert.rejects(
+    q.schedule("bad", { cron }).addTo(Typed, "1" as never),
+    /INVALID.*does not fit/,
+  );
+  assert.throws(() => q.schedule("bad", { cron, overlap: "allow" }).work(() => {}), /INVALID/);
+  assert.deepEqual(await q.explain("bad"), []);
+});

@@ -1,0 +1,239 @@
+/** Schedules over time: outages, clock changes, and processes that die or are paused during a run. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { fail, QuorateError } from "../../../../src/base/errors.ts";
+import type { Keyspace } from "../../../../src/contract/keyspace.ts";
+import type { ScheduledRun } from "../../../../src/sdk/assignment.ts";
+import { schedule } from "../../../../src/sdk/assignment.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+
+const MINUTE_MS = 60_000;
+const brief = { claimMs: 10_000 };
+const never = new Promise<never>(() => {});
+
+describe("schedules over time", () => {
+  test("[SCH-1] each planned time is run once by one of the processes (3 processes)", async () => {
+    await using world = await virtual({ strict: true });
+    const { clock } = world;
+    const pods = [world, await world.another("b"), await world.another("c")];
+    const ran: string[] = [];
+    const tokens: number[] = [];
+    for (const { q } of pods)
+      q.schedule("report", { cron: "*/2 * * * *" }).work(({ plannedAt, token }) => {
+        ran.push(plannedAt.toISOString());
+        tokens.push(token);
+      });
+    await clock.advance(8.5 * MINUTE_MS);
+    assert.deepEqual(ran, [
+      "2026-01-01T00:02:00.000Z",
+      "2026-01-01T00:04:00.000Z",
+      "2026-01-01T00:06:00.000Z",
+      "2026-01-01T00:08:00.000Z",
+    ]);
+    assert.deepEqual(
+      tokens,
+      tokens.toSorted((a, b) => a - b),
+    );
+    assert.equal(new Set(tokens).size, 4);
+  });
+
+  test("[SCH-1] a time is run once although every second reply of the backend is lost", async () => {
+    await using world = await virtual();
+    const { commitment } = world.q;
+    let calls = 0;
+    const lossy = new Proxy(commitment.keyspace, {
+      get: (target, name) => {
+        const found: unknown = Reflect.get(target, name);
+        if (typeof found !== "function") return found;
+        if (name !== "run") return found.bind(target) as unknown;
+        return async (...given: Parameters<Keyspace["run"]>) => {
+          const result = await target.run(...given);
+          if (calls++ % 2 === 0) return result;
+          throw fail(calls % 4 === 0 ? "TIMEOUT" : "CALLER_UNKNOWN", {
+            object: "test",
+            what: "had no reply",
+            remedy: "Look.",
+          });
+        };
+      },
+    });
+    const on = { commitment: { ...commitment, keyspace: lossy } };
+    const runs: unknown[] = [];
+    schedule(on, "lossy", { cron: "* * * * *" }).work(({ plannedAt, attempt }) => {
+      runs.push([plannedAt.getUTCMinutes(), attempt]);
+    });
+    await world.clock.advance(4.5 * MINUTE_MS);
+    assert.deepEqual(runs, [
+      [1, 1],
+      [2, 1],
+      [3, 1],
+      [4, 1],
+    ]);
+    assert.ok(calls > 16);
+  });
+
+  test("[SCH-2] a run whose process was killed is run again after its claim, with the same plannedAt and a higher token", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const dying = await world.another("dying");
+    const seen: ScheduledRun[] = [];
+    const at = new Date(clock.now().getTime() + 1_000);
+    const first = dying.q.schedule("once", { at }).work((run) => {
+      seen.push(run);
+      return never;
+    }, brief);
+    first.done.catch(() => {});
+    await clock.advance(2_000);
+    const second = q.schedule("once", { at }).work((run) => void seen.push(run), brief);
+    await clock.advance(2 * MINUTE_MS);
+    assert.equal(seen.length, 1, "it works, and extends its claim");
+    dying.kill();
+    const diedAt = clock.elapsedMs;
+    await clock.runUntil(second.done);
+    assert.ok(clock.elapsedMs - diedAt <= 10_000);
+    assert.deepEqual(
+      seen.map(({ plannedAt, attempt }) => [plannedAt, attempt]),
+      [
+        [at, 1],
+        [at, 2],
+      ],
+    );
+    assert.ok((seen[1]?.token ?? 0) > (seen[0]?.token ?? 0));
+    await clock.runUntil(q.schedule("once", { at }).work(() => assert.fail("again")).done);
+  });
+
+  test("[SCH-2] [SCH-3] work that kills its process or throws is given up after `attempts`, and the next time is run", async () => {
+    await using world = await virtual({ strict: true });
+    const { clock } = world;
+    const errors: unknown[] = [];
+    const attempts: number[] = [];
+    const report = world.q.schedule("report", { everyMs: MINUTE_MS, attempts: 3 });
+    report.work(
+      ({ attempt, plannedAt }) => {
+        attempts.push(attempt);
+        if (plannedAt.getTime() <= Date.parse("2026-01-01T00:01:10Z")) throw new Error("no disk");
+      },
+      { onError: (error) => errors.push(error) },
+    );
+    await clock.advance(MINUTE_MS + 10_000);
+    assert.deepEqual(attempts, [1, 2, 3]);
+    assert.equal(errors.length, 3);
+    const { last } = await report.explain();
+    assert.deepEqual([last?.ok, last?.error, last?.attempt], [false, "Error: no disk", 3]);
+    await clock.advance(MINUTE_MS);
+    assert.deepEqual(attempts, [1, 2, 3, 1]);
+    assert.equal((await report.explain()).last?.ok, true);
+
+    const at = new Date(clock.now().getTime());
+    for (const name of ["x", "y"]) {
+      const dying = await world.another(name);
+      const { done } = dying.q.schedule("deadly", { at, attempts: 2 }).work(() => {
+        attempts.push(0);
+        dying.kill();
+        return never;
+      }, brief);
+      done.catch(() => {});
+      await clock.advance(11_000);
+    }
+    const { done } = world.q
+      .schedule("deadly", { at, attempts: 2 })
+      .work(() => assert.fail(), brief);
+    await clock.runUntil(done);
+    assert.deepEqual(attempts.slice(4), [0, 0]);
+    assert.match((await world.q.schedule("deadly").explain()).last?.error ?? "", /process ended/);
+  });
+
+  test("[SCH-4] a process that was paused past its claim is told, and its late end changes nothing (2 processes)", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const paused = await world.another("paused");
+    const at = new Date(clock.now().getTime());
+    let signal: AbortSignal | undefined;
+    const first = paused.q.schedule("once", { at }).work(async (run) => {
+      ({ signal } = run);
+      await clock.sleep(MINUTE_MS + 5_000);
+    }, brief);
+    await clock.advance(1_000);
+    paused.pause(MINUTE_MS);
+    const ran: number[] = [];
+    const second = q.schedule("once", { at }).work(async ({ attempt }) => {
+      ran.push(attempt);
+      await clock.sleep(2 * MINUTE_MS);
+    }, brief);
+    await clock.runUntil(Promise.all([first.done, second.done]));
+    assert.deepEqual(ran, [2]);
+    assert.ok(signal?.aborted === true && QuorateError.is(signal.reason, "LOST"));
+    assert.equal((await q.schedule("once").explain()).last?.by, "test@virtual");
+  });
+
+  test("[SCH-5] a worker that is asked to stop hands its run to another process; the attempt does not count", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const other = await world.another("other");
+    const at = new Date(clock.now().getTime());
+    const ending = new AbortController();
+    const reasons: unknown[] = [];
+    const stopped = q.schedule("once", { at }).work(
+      async ({ signal }) => {
+        while (!signal.aborted) await clock.sleep(100);
+        reasons.push(signal.reason);
+        throw signal.reason;
+      },
+      { signal: ending.signal },
+    );
+    await clock.advance(1_000);
+    const next = other.q.schedule("once", { at }).work(({ attempt }) => void reasons.push(attempt));
+    await clock.advance(1_000);
+    ending.abort();
+    const endedAt = clock.elapsedMs;
+    await clock.runUntil(Promise.all([stopped.done, next.done]));
+    assert.ok(clock.elapsedMs - endedAt < 1_000, "it does not wait for the claim to end");
+    assert.ok(QuorateError.is(reasons[0], "CANCELLED"));
+    assert.equal(reasons[1], 1);
+  });
+
+  test("[SCH-5] closing the connection waits for the run, whose signal aborts with SHUTDOWN", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const closing = await world.another("closing");
+    const at = new Date(clock.now().getTime());
+    let end = "";
+    const { done } = closing.q.schedule("once", { at }).work(async ({ signal }) => {
+      while (!signal.aborted) await clock.sleep(100);
+      await clock.sleep(5_000);
+      end = QuorateError.is(signal.reason, "SHUTDOWN") ? "ended" : String(signal.reason);
+    });
+    await clock.advance(1_000);
+    await clock.runUntil(closing.q.close());
+    assert.equal(end, "ended");
+    await done;
+    const { last } = await q.schedule("once").explain();
+    assert.deepEqual([last?.ok, last?.attempt], [true, 1]);
+  });
+
+  test("[SCH-9] [SCH-10] [SCH-11] times during a run and during a pause are skipped, and explain says so", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const long = q.schedule("long", { cron: "* * * * *" });
+    const ran: string[] = [];
+    const at = (time: Date): string => time.toISOString().slice(14, 19);
+    long.work(async ({ plannedAt }) => {
+      ran.push(at(plannedAt));
+      if (ran.length === 1) await clock.sleep(2.5 * MINUTE_MS);
+    });
+    await clock.advance(3.8 * MINUTE_MS);
+    const { skipped, next, last } = await long.explain();
+    assert.deepEqual([skipped && at(skipped.from), skipped && at(skipped.to)], ["02:00", "03:00"]);
+    assert.equal(skipped?.why, "overlap");
+    assert.deepEqual(next.map(at), ["04:00", "05:00", "06:00", "07:00", "08:00"]);
+    assert.deepEqual([last && at(last.plannedAt), last && at(last.endedAt)], ["01:00", "03:30"]);
+    await clock.advance(0.5 * MINUTE_MS);
+    assert.deepEqual([await long.pause(), await long.pause()], [true, false]);
+    assert.deepEqual((await long.explain()).next, []);
+    await clock.advance(2 * MINUTE_MS);
+    assert.deepEqual([await long.resume(), await long.resume()], [true, false]);
+    await clock.advance(MINUTE_MS);
+    assert.deepEqual(ran, ["01:00", "04:00", "07:00"]);
+    assert.equal((await long.explain()).skipped?.why, "paused");
+  });
+});

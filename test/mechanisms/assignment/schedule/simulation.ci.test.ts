@@ -1,0 +1,90 @@
+/** Schedules in simulated clusters whose processes, leaders, networks and clocks fail. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Bytes } from "../../../../src/base/bytes.ts";
+import type { Tx } from "../../../../src/contract/procedure.ts";
+import { isLong } from "../../../support/effort.ts";
+import type { ScheduleStep } from "../../../../src/mechanisms/assignment/schedule/procedures.ts";
+import { scheduleSteps } from "../../../../src/mechanisms/assignment/schedule/procedures.ts";
+import type { ScheduleState } from "../../../../src/mechanisms/assignment/schedule/state.ts";
+import { scheduleState } from "../../../../src/mechanisms/assignment/schedule/state.ts";
+import { define } from "../../../../src/sdk/assignment.ts";
+import type { World } from "../../../../src/testing/index.ts";
+import { simulate } from "../../../../src/testing/index.ts";
+
+const WORLDS = { servers: 3, faultsMs: 15_000, smallerRuns: 0 } as const;
+const Jobs = define.queue("jobs", { claimMs: 2_000, retry: { attempts: 100 } });
+const policy = { cron: "* * * * * *", misfire: "all" } as const;
+
+/** Two processes store and run a schedule of each kind. The same attempt of a planned time must never begin twice. */
+function scenario(world: World): void {
+  const begun = new Set<string>();
+  const times = { work: new Set<number>(), addTo: new Set<number>() };
+  const begin = (kind: keyof typeof times, plannedAt: Date | undefined, attempt: number): void => {
+    const run = `${kind} ${plannedAt?.toISOString()} attempt ${attempt}`;
+    world.expect(!begun.has(run), `fired twice: ${run}`);
+    begun.add(run);
+    times[kind].add(Number(plannedAt) / 1_000);
+  };
+  // Runs until this holds, so a time that is lost keeps the world from coming to rest.
+  const isComplete = (seconds: ReadonlySet<number>): boolean =>
+    seconds.size >= 16 && Math.max(...seconds) - Math.min(...seconds) + 1 === seconds.size;
+  for (const name of ["a", "b"])
+    world.process(name, async ({ q, calm }) => {
+      await q.schedule("adding", policy).addTo(Jobs, null);
+      const stop = new AbortController();
+      const { signal } = stop;
+      const workers = [
+        q.queue(Jobs).work((job) => begin("addTo", job.plannedAt, job.attempt), { signal }),
+        q
+          .schedule("working", { ...policy, overlap: "wait", attempts: 100 })
+          .work((run) => begin("work", run.plannedAt, run.attempt), { signal, claimMs: 2_000 }),
+      ];
+      const stopWhenComplete = async (): Promise<void> => {
+        while (!calm.aborted || !Object.values(times).every(isComplete)) await world.sleep(500);
+        stop.abort();
+      };
+      await Promise.all([...workers.map(({ done }) => done), stopWhenComplete()]);
+    });
+  // A leader that is cut off does not learn of its successor, and goes on firing for a moment.
+  void world.sleep(4_900).then(() => world.fault.partition("leader", { forMs: 3_000 }));
+}
+
+test("[SCH-1] [SCH-18] each planned time fires once through crashes and changes of leader (3 servers)", async () => {
+  const { leaderChanges } = await simulate({ ...WORLDS, runs: isLong ? 200 : 3 }, scenario);
+  assert.ok(leaderChanges > 0);
+});
+
+type Bug = (tx: Tx, step: ScheduleStep, state: ScheduleState) => ScheduleStep;
+
+const BUGS: readonly (readonly [kind: string, title: string, bug: Bug])[] = [
+  [
+    "work",
+    "a claim does not check that its time is still open",
+    (_, step, { last }) => (step.do === "claim" ? { ...step, last } : step),
+  ],
+  [
+    "addTo",
+    "a process that starts makes the schedule forget its last firing",
+    (tx, step, state) => {
+      if (step.do === "define" && state.added !== undefined)
+        tx.put(step.key as Bytes, scheduleState.encode({ ...state, last: state.last - 1 }));
+      return step;
+    },
+  ],
+];
+
+for (const [kind, title, bug] of BUGS)
+  test(`[SCH-1] [SCH-18] an injected double firing is found: ${title} (3 servers)`, async (t) => {
+    const run = scheduleSteps.run.bind(scheduleSteps);
+    t.after(() => void (scheduleSteps.run = run));
+    scheduleSteps.run = (tx, steps) =>
+      steps.flatMap((step) => {
+        const kv = tx.get(step.key as Bytes);
+        return run(tx, [kv === undefined ? step : bug(tx, step, scheduleState.decode(kv))]);
+      });
+    await assert.rejects(
+      simulate({ ...WORLDS, runs: 100 }, scenario),
+      new RegExp(`fired twice: ${kind}`),
+    );
+  });

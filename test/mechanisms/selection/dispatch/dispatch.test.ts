@@ -1,0 +1,157 @@
+/** Dispatch under virtual time. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { OfferResult, TakerResult } from "../../../../src/sdk/selection.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+
+const BOTH = { to: ["ann", "bob"], respondMs: 1_000 };
+const START = { ...BOTH, waitMs: 0 };
+
+async function outcome(
+  call: Promise<TakerResult | OfferResult> | undefined,
+): Promise<string | undefined> {
+  const result = await call;
+  return result?.ok === true ? "ok" : result?.reason;
+}
+
+for (const [afterMs, wanted] of [
+  [999, ["ok", "taken"]],
+  [1_001, ["expired", "ok"]],
+] as const)
+  test(`[DIS-2] both candidates accept ${afterMs} ms into an offer of 1000 ms: ${wanted.join(", ")}`, async () => {
+    await using world = await virtual();
+    const rides = world.q.dispatch("rides");
+    await rides.offer("ride", START);
+    await world.clock.advance(afterMs);
+    assert.deepEqual(
+      await Promise.all(BOTH.to.map((taker) => outcome(rides.accept("ride", taker)))),
+      wanted,
+    );
+  });
+
+test("[DIS-2] a late response to an old offer does not apply to a new offer of the same job", async () => {
+  await using world = await virtual();
+  const rides = world.q.dispatch("rides");
+  await rides.offer("ride", { ...START, payload: { fare: 20 } });
+  const old = await rides.current("ann");
+  await world.clock.advance(3_000);
+  await rides.offer("ride", { ...START, payload: { fare: 5 } });
+  assert.equal(await outcome(old?.accept()), "expired");
+  assert.equal(await outcome(old?.decline()), "expired");
+  assert.deepEqual((await rides.current("ann"))?.payload, { fare: 5 });
+});
+
+test("[DIS-4] [DIS-9] the search continues after the offering process is killed, and watch shows each state", async () => {
+  await using world = await virtual();
+  const rides = world.q.namespace("berlin").dispatch("rides");
+  const rider = await world.another("rider");
+  await rider.q.namespace("berlin").dispatch("rides").offer("ride", START);
+  rider.kill();
+  const seen: string[] = [];
+  const watch = async (): Promise<void> => {
+    for await (const { state, taker } of rides.watch("ride")) {
+      seen.push(`${state} ${taker}`);
+      if (taker === "bob") await rides[state === "offered" ? "accept" : "complete"]("ride", taker);
+    }
+  };
+  await world.clock.runUntil(watch());
+  assert.deepEqual(seen, ["offered ann", "offered bob", "taken bob", "completed bob"]);
+  assert.deepEqual(await rides.offer("ride", BOTH), { ok: true, taker: "bob" });
+});
+
+test("[DIS-4] abort, timeout and close end the call as indefinite, and the offer stays open", async () => {
+  await using world = await virtual();
+  const { q } = await world.another("rider");
+  const stop = new AbortController();
+  const calls = { ABORTED: { signal: stop.signal }, TIMEOUT: { timeoutMs: 100 }, CLOSED: {} };
+  const ended = Object.entries(calls).map(([code, call]) =>
+    assert.rejects(q.dispatch("rides").offer("ride", { ...BOTH, ...call }), {
+      code,
+      outcome: "indefinite",
+    }),
+  );
+  const loop = q.dispatch("rides").offersFor("cid").next();
+  await world.clock.advance(200);
+  stop.abort();
+  await world.clock.settle();
+  await world.clock.runUntil(Promise.all([q.close(), ...ended]));
+  assert.equal((await loop).done, true);
+  assert.equal(await outcome(world.q.dispatch("rides").accept("ride", "ann")), "ok");
+});
+
+test("[DIS-5] the loop gets a job that was accepted elsewhere, but neither its own accept nor an offer that is over", async () => {
+  await using world = await virtual();
+  const rides = world.q.dispatch("rides");
+  const offers = rides.offersFor("ann");
+  await rides.offer("first", START);
+  await (await offers.next()).value?.accept();
+  const next = offers.next();
+  await world.clock.advance(100);
+  await rides.complete("first", "ann");
+  await rides.offer("second", START);
+  assert.equal((await next).value?.job, "second");
+  await rides.accept("second", "ann");
+  const { value: again } = await offers.next();
+  assert.deepEqual([again?.job, again?.accepted], ["second", true]);
+  await again?.complete();
+  await rides.offer("missed", START);
+  await world.clock.advance(1_100);
+  await rides.offer("third", START);
+  assert.equal((await offers.next()).value?.job, "third");
+  await offers.return();
+});
+
+test("[DIS-6] each refusal has its reason, and a late response does not free a taker from its next job", async () => {
+  await using world = await virtual();
+  const rides = world.q.dispatch("rides");
+  await rides.offer("first", START);
+  for (const [verb, taker, wanted] of [
+    ["accept", "bob", "not-offered"],
+    ["complete", "ann", "not-accepted"],
+    ["accept", "ann", "ok"],
+    ["decline", "ann", "taken"],
+    ["release", "ann", "ok"],
+    ["complete", "ann", "expired"],
+    ["accept", "bob", "ok"],
+    ["complete", "bob", "ok"],
+    ["accept", "bob", "completed"],
+  ] as const)
+    assert.equal(await outcome(rides[verb]("first", taker)), wanted, `${verb} ${taker}`);
+  await rides.offer("second", { ...START, to: ["bob"] });
+  await rides.accept("second", "bob");
+  assert.equal(await outcome(rides.complete("first", "bob")), "ok");
+  assert.equal((await rides.cancel("first")).ok, false);
+  assert.deepEqual((await rides.watch().next()).value, {
+    object: "dispatch rides",
+    offered: 0,
+    taken: 1,
+  });
+});
+
+test("[DIS-7] cancel ends a waiting call, and also an offer that arrives later", async () => {
+  await using world = await virtual();
+  const rides = world.q.dispatch("rides");
+  const waiting = rides.offer("first", BOTH);
+  await world.clock.settle();
+  await Promise.all([rides.cancel("first"), rides.cancel("second")]);
+  for (const call of [waiting, rides.offer("second", BOTH), rides.accept("first", "ann")])
+    assert.equal(await outcome(call), "cancelled");
+});
+
+test("[API-13] a dispatch refuses invalid candidates, times and payloads, and stores nothing", async () => {
+  await using world = await virtual();
+  const rides = world.q.dispatch("rides");
+  const many = Array.from({ length: 65 }, (_, i) => `${i}`);
+  for (const wrong of [
+    { to: "ann" },
+    { to: [7] },
+    { to: many },
+    { respondMs: 0 },
+    { payload: 1n },
+    { payload: "x".repeat(20_000) },
+  ])
+    await assert.rejects(rides.offer("ride", { ...BOTH, ...wrong } as never), { code: "INVALID" });
+  await assert.rejects(rides.offer("", BOTH), { code: "INVALID" });
+  await assert.rejects(rides.offer("ride", undefined as never), { code: "INVALID" });
+  assert.deepEqual(await world.q.explain("rides"), []);
+});

@@ -1,0 +1,93 @@
+/** The steps of `once` against a reference model, over any order of calls, deaths and passing time. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { fc } from "../../../support/properties.ts";
+import { onceSteps } from "../../../../src/mechanisms/suppression/once/procedures.ts";
+import type {
+  OnceAnswer,
+  OnceStep,
+} from "../../../../src/mechanisms/suppression/once/procedures.ts";
+import { ProcedureStore } from "../../../support/procedure-store.ts";
+
+const CLAIM_MS = 10;
+const KEEP_MS = 100;
+const prefix = "o/p/";
+
+/** What is known of a key: who may end it and until when, or its result. */
+interface Modelled {
+  claim: string;
+  until: number;
+  keep: number;
+  attempt: number;
+  result?: string;
+}
+
+const action = fc.record({
+  do: fc.constantFrom("begin", "begin", "finish", "extend", "fail", "forget", "pass"),
+  key: fc.constantFrom("a", "b"),
+  /** Whose claim: also one that was lost long ago. */
+  who: fc.nat({ max: 5 }),
+  ms: fc.constantFrom(1, 9, 10, 60, 120),
+  hold: fc.constant(false),
+} as const);
+
+test("[ONC-10] one claim at a time can end a key, and a result stays until its time is over (any sequence)", () => {
+  fc.assert(
+    fc.property(fc.array(action, { maxLength: 60 }), (actions) => {
+      const store = new ProcedureStore();
+      const model = new Map<string, Modelled>();
+      const claims: string[] = [];
+      const step = (given: OnceStep): OnceAnswer => {
+        const [outcome] = store.run(onceSteps, [given]);
+        assert.ok(outcome !== undefined && "result" in outcome);
+        return outcome.result;
+      };
+      for (const { do: what, key: name, who, ms, hold } of actions) {
+        const key = `${prefix}${name}`;
+        let known = model.get(name);
+        if (known !== undefined && known.keep <= store.now)
+          if (known.result !== undefined || known.until <= store.now) {
+            model.delete(name);
+            known = undefined;
+          }
+        if (what === "pass") {
+          store.tick(ms);
+        } else if (what === "begin") {
+          const claim = `c${claims.length}`;
+          claims.push(claim);
+          const begin = { do: what, key, claim, print: "", claimMs: CLAIM_MS } as const;
+          const answer = step({ ...begin, keepMs: KEEP_MS, hold });
+          if (known?.result !== undefined)
+            assert.deepEqual(answer, { is: "done", result: known.result });
+          else if (known !== undefined && known.until > store.now)
+            assert.deepEqual(answer, { is: "running", leftMs: known.until - store.now });
+          else {
+            assert.equal(answer.is, "yours");
+            const [until, keep] = [store.now + CLAIM_MS, store.now + KEEP_MS];
+            const attempt = (known?.attempt ?? 0) + 1;
+            model.set(name, { claim, until, keep, attempt });
+          }
+        } else {
+          const claim = claims[claims.length - 1 - who] ?? "none";
+          const isMine = known?.claim === claim && known.result === undefined;
+          const given = { key, claim };
+          const answer =
+            what === "finish"
+              ? step({ do: what, ...given, result: claim })
+              : what === "extend"
+                ? step({ do: what, ...given, claimMs: CLAIM_MS })
+                : step({ do: what, ...given });
+          assert.equal(answer.is, isMine ? "yours" : "lost", what);
+          if (!isMine || known === undefined) continue;
+          if (what === "finish") known.result = claim;
+          else if (what === "extend") known.until = store.now + CLAIM_MS;
+          else if (what === "fail" || known.attempt > 1) known.until = store.now;
+          else model.delete(name);
+        }
+      }
+      // The next walk may be set by the one before it.
+      for (let walks = 0; walks < 4; walks++) store.tick(100_000);
+      assert.deepEqual([...store.kvs.keys()], [], "nothing is left");
+    }),
+  );
+});

@@ -1,0 +1,209 @@
+/** Idempotency keys over time: processes that die or are paused during the work, and records that end. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { fail } from "../../../../src/base/errors.ts";
+import type { Keyspace } from "../../../../src/contract/keyspace.ts";
+import { once } from "../../../../src/mechanisms/suppression/once/once.ts";
+import type {
+  OnceOptions,
+  OnceResult,
+  OnceAttempt,
+} from "../../../../src/mechanisms/suppression/once/once.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+
+const DAY_MS = 86_400_000;
+const options: OnceOptions = { keepMs: DAY_MS, onUnknown: "rerun", claimMs: 10_000 };
+const never = new Promise<never>(() => {});
+
+describe("once over time", () => {
+  test("[ONC-7] the key of a killed process is free after the deadline of its claim, not after keepMs (2 processes)", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const dying = await world.another("dying");
+    let first = "";
+    dying.q
+      .once("pay", options)
+      .run("k", ({ effectKey }) => {
+        first = effectKey;
+        return never;
+      })
+      .catch(() => {});
+    await clock.advance(60_000);
+    assert.notEqual(first, "", "it works, and extends its claim");
+    const next = q.once("pay", options).run("k", ({ effectKey, attempt }) => [effectKey, attempt]);
+    await clock.advance(1);
+    const diedAt = clock.elapsedMs;
+    dying.kill();
+    assert.deepEqual(await clock.runUntil(next), {
+      ok: true,
+      value: [first, 2],
+      replayed: false,
+    });
+    const tookMs = clock.elapsedMs - diedAt;
+    assert.ok(tookMs > 5_000 && tookMs < 12_000, `${tookMs} ms`);
+  });
+
+  test("[ONC-8] a process that was paused past its claim is told, and its late result changes nothing (2 processes)", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const paused = await world.another("paused");
+    let signal: AbortSignal | undefined;
+    const late = paused.q.once("pay", options).run("k", async (work) => {
+      ({ signal } = work);
+      await clock.sleep(30_000);
+      return "late";
+    });
+    await clock.advance(1_000);
+    paused.pause(60_000);
+    const second = await clock.runUntil(q.once("pay", options).run("k", () => "second"));
+    assert.deepEqual(second, { ok: true, value: "second", replayed: false });
+    assert.deepEqual(await clock.runUntil(late), { ok: true, value: "second", replayed: true });
+    assert.equal(signal?.aborted, true);
+  });
+
+  test("[ONC-2] a payload may have a BigInt; one that refers to itself is INVALID", async () => {
+    await using world = await virtual();
+    const handle = world.q.once("pay", options);
+    const pay = (payload: unknown): Promise<OnceResult<number>> =>
+      world.clock.runUntil(handle.run("k", () => 1, { payload }));
+    assert.equal((await pay({ account: 175928847299117063n })).ok, true);
+    assert.equal((await pay({ account: 175928847299117064n })).ok, false);
+    const form = { name: "ann", fields: {} };
+    form.fields = { form };
+    await assert.rejects(pay(form), /INVALID.*attachFieldsToBody/);
+  });
+
+  test("[ONC-11] forgotten work keeps the effectKey of an earlier attempt that is unknown", async () => {
+    await using world = await virtual({ strict: true });
+    for (const onUnknown of ["rerun", "hold"] as const) {
+      const pay = world.q.once(onUnknown, { ...options, onUnknown });
+      const seen: string[] = [];
+      const work = ({ effectKey, attempt, forget }: OnceAttempt): number => {
+        seen.push(effectKey);
+        if (attempt === 1) throw new Error("timeout at the card processor");
+        if (attempt === 2) forget();
+        return attempt;
+      };
+      await assert.rejects(pay.run("k", work), /timeout/);
+      if (onUnknown === "hold") await pay.resolve("k", "rerun");
+      assert.ok((await pay.run("k", work)).ok);
+      assert.deepEqual(await pay.run("k", work), { ok: true, value: 3, replayed: false });
+      assert.equal(new Set(seen).size, 1);
+    }
+  });
+
+  test("[ONC-12] a claim whose reply was lost does not leave the key unknown", async () => {
+    await using world = await virtual();
+    const { commitment } = world.q;
+    const { keyspace } = commitment;
+    let losses = 1;
+    const lossy = new Proxy(keyspace, {
+      get: (target, name) => {
+        const found: unknown = Reflect.get(target, name);
+        if (typeof found !== "function") return found;
+        if (name !== "run" || losses-- <= 0) return found.bind(target) as unknown;
+        return async (...given: Parameters<Keyspace["run"]>) => {
+          await target.run(...given);
+          throw fail("TIMEOUT", { object: "test", what: "had no reply", remedy: "Look." });
+        };
+      },
+    });
+    const pay = once({ commitment: { ...commitment, keyspace: lossy } }, "pay", {
+      ...options,
+      onUnknown: "hold",
+    });
+    await assert.rejects(
+      pay.run("k", () => "never"),
+      /TIMEOUT/,
+    );
+    assert.deepEqual(await pay.run("k", ({ attempt }) => attempt), {
+      ok: true,
+      value: 1,
+      replayed: false,
+    });
+  });
+
+  test("[ONC-9] records are deleted after keepMs, and an idle name leaves no key; one that waits for a person stays", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const keys = async (): Promise<number> => {
+      const { keyspace } = q.commitment;
+      return (await keyspace.call({ kind: "status" })).keys;
+    };
+    const before = await keys();
+    const brief = { keepMs: 60_000 } as const;
+    const many = Array.from({ length: 300 }, (_, at) =>
+      q.once("brief", { ...brief, onUnknown: "rerun" }).run(`k${at}`, () => at),
+    );
+    await Promise.all(many);
+    const held = q.once("held", { ...brief, onUnknown: "hold" });
+    const failed = held.run("k", () => Promise.reject(new Error("who knows")));
+    await assert.rejects(failed, /who knows/);
+    await clock.advance(50_000);
+    assert.ok((await keys()) >= before + 300);
+    await clock.advance(30_000);
+    assert.equal((await held.get("k"))?.state, "unknown");
+    await held.resolve("k", { result: "charged" });
+    await clock.advance(30_000);
+    assert.equal(await keys(), before);
+  });
+
+  test("[ONC-13] while the backend is silent, the work is told before another process can begin (2 connections)", async () => {
+    await using world = await virtual();
+    const { q, clock } = world;
+    const { keyspace } = q.commitment;
+    let isSilent = false;
+    const run: Keyspace["run"] = (...given) => (isSilent ? never : keyspace.run(...given));
+    const silent = { commitment: { ...q.commitment, keyspace: { ...keyspace, run } } };
+    let isStopped = false;
+    const began = new Promise<AbortSignal>((resolve) => {
+      const work = ({ signal }: OnceAttempt): Promise<never> => {
+        resolve(signal);
+        return never;
+      };
+      once(silent, "pay", options)
+        .run("k", work)
+        .catch(() => {});
+    });
+    await clock.advance(1);
+    (await began).addEventListener("abort", () => (isStopped = true));
+    await clock.advance(3_000);
+    isSilent = true;
+    const next = q.once("pay", options).run("k", () => isStopped);
+    assert.deepEqual(await clock.runUntil(next), { ok: true, value: true, replayed: false });
+  });
+
+  test("[ONC-14] closing waits for the work, tells it, and keeps its result (1 process)", async () => {
+    await using world = await virtual();
+    const { q, clock } = world;
+    const other = await world.another("other");
+    const running = other.q.once("pay", options).run("k", async ({ signal }) => {
+      await new Promise((resolve) => signal.addEventListener("abort", resolve));
+      await clock.sleep(1_000);
+      return "charged";
+    });
+    await clock.advance(1);
+    const closed = other.q.close();
+    assert.deepEqual(await clock.runUntil(running), {
+      ok: true,
+      value: "charged",
+      replayed: false,
+    });
+    await clock.runUntil(closed);
+    const again = await q.once("pay", options).run("k", () => "again");
+    assert.deepEqual(again, { ok: true, value: "charged", replayed: true });
+  });
+
+  test("[ONC-9] a key that waits for a person costs no writes", async () => {
+    await using world = await virtual();
+    const { q, clock } = world;
+    const brief = { keepMs: 1_000, onUnknown: "hold" } as const;
+    await assert.rejects(q.once("held", brief).run("k", () => Promise.reject(new Error("late"))));
+    const revision = async (): Promise<number> =>
+      (await q.commitment.keyspace.call({ kind: "status" })).revision;
+    await clock.advance(10_000);
+    const before = await revision();
+    await clock.advance(600_000);
+    assert.equal(await revision(), before);
+  });
+});

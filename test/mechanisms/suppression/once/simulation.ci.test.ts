@@ -1,0 +1,42 @@
+/** Idempotency keys in simulated worlds: processes and servers are killed, paused and cut off during the work. */
+import assert from "node:assert/strict";
+import { setTimeout } from "node:timers/promises";
+import { test } from "node:test";
+import { isLong } from "../../../support/effort.ts";
+import type { Life } from "../../../../src/testing/index.ts";
+import { simulate } from "../../../../src/testing/index.ts";
+
+const RUNS = isLong ? 200 : 3;
+const CALLERS = 50;
+
+test(`[ONC-15] each key has one effect and one result, whoever is killed or paused (4 clients with ${CALLERS} callers each, 1 to 5 servers, ${RUNS} worlds)`, async () => {
+  await simulate({ seed: 1, runs: RUNS, faultsMs: 10_000 }, (world) => {
+    /** What the receiver of the effects has stored, by key: it deduplicates by `effectKey`. */
+    const effects = new Map<string, Set<string>>();
+    const results = new Map<string, unknown>();
+    let next = 0;
+    const live = async ({ q, calm }: Life): Promise<void> => {
+      const pay = q.once("pay", { keepMs: 3_600_000, onUnknown: "rerun", claimMs: 2_000 });
+      while (!calm.aborted) {
+        // All processes ask for the same key at about the same time.
+        const order = `order ${Math.floor(next++ / 4)}`;
+        const call = async (): Promise<void> => {
+          const result = await pay.run(order, async ({ effectKey }) => {
+            effects.set(order, (effects.get(order) ?? new Set()).add(effectKey));
+            await setTimeout(Math.random() * 500);
+            return effectKey;
+          });
+          assert.ok(result.ok);
+          assert.equal(result.value, results.get(order) ?? result.value, order);
+          results.set(order, result.value);
+        };
+        await Promise.all(Array.from({ length: CALLERS }, call));
+      }
+    };
+    for (const name of ["a", "b", "c", "d"]) world.process(name, live);
+    world.check("each key has one effect", () => {
+      for (const [order, keys] of effects) assert.equal(keys.size, 1, order);
+      assert.ok(results.size > 0);
+    });
+  });
+});

@@ -1,0 +1,93 @@
+/** The relay of an outbox, on any backend. */
+import assert from "node:assert/strict";
+import { Agent, createServer, get } from "node:http";
+import { test } from "node:test";
+import { connect, define } from "../../../../src/sdk/index.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+import { listening } from "../../../sdk/http/servers.ts";
+import { until } from "../../../support/until.ts";
+
+const Hooks = define.topic<string>("hooks", { key: (payload) => payload.slice(0, 1) });
+
+test("[BOX-2] [BOX-3] a 500 is sent again without end, and holds up only its own key", async () => {
+  const { q, clock } = await virtual();
+  const { id } = await q.topic(Hooks).publish("a1");
+  for (const payload of ["a2", "b1", "b2"]) await q.topic(Hooks).publish(payload);
+  const delivered: string[] = [];
+  const refused: string[] = [];
+  let isDown = true;
+  q.outbox(Hooks).relay((message) => {
+    const fails = isDown && message.payload === "a1";
+    if (fails) refused.push(message.id);
+    else delivered.push(message.payload);
+    return new Response(null, { status: fails ? 500 : 204 });
+  });
+  await clock.advance(600_000);
+  assert.deepEqual(delivered, ["b1", "b2"]);
+  assert.ok(refused.length > 10 && refused.every((each) => each === id));
+  assert.match((await q.outbox(Hooks).get(id))?.error ?? "", /status 500/);
+  isDown = false;
+  await clock.advance(120_000);
+  assert.deepEqual(delivered, ["b1", "b2", "a1", "a2"]);
+  await q.close();
+});
+
+test("[BOX-2] a receiver that never answers gets the message again, with a higher token", async () => {
+  const { q, clock } = await virtual();
+  await q.topic(Hooks).publish("a1");
+  const tokens: number[] = [];
+  q.outbox(Hooks).relay(async ({ token, signal }) => {
+    if (tokens.push(token) === 1)
+      await new Promise((_resolve, reject) => signal.addEventListener("abort", reject));
+  });
+  await clock.advance(60_000);
+  const [first = 0, second = 0, ...more] = tokens;
+  assert.ok(second > first && more.length === 0, tokens.join());
+  await q.close();
+});
+
+test("[BOX-1] ids differ between topics, and a queue of the same name is another object", async () => {
+  await using q = await connect("memory:");
+  assert.notDeepEqual(await q.topic("a").publish(1), await q.topic("b").publish(1));
+  assert.deepEqual(
+    (await q.explain("a")).map(({ primitive }) => primitive),
+    ["outbox"],
+  );
+});
+
+test("[BOX-2] a response of node:http is checked, and its connection is used again", async () => {
+  const ports: unknown[] = [];
+  const receiver = createServer((req, res) => {
+    res.writeHead(ports.push(req.socket.remotePort) === 1 ? 500 : 200).end("body");
+  });
+  await using server = await listening(receiver);
+  await using q = await connect("memory:");
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  await q.topic(define.topic("http", { retry: { minMs: 1 } })).publish(1);
+  q.outbox("http").relay(() => new Promise((resolve) => get(server.url, { agent }, resolve)));
+  await until(
+    () => ports.length === 2,
+    () => "the message is sent again",
+  );
+  assert.equal(ports[1], ports[0]);
+});
+
+test("[BOX-3] after its last attempt a message is kept as failed, and the next one is sent", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const Limited = define.topic<number>("limited", { key: () => "k", retry: { attempts: 2 } });
+  const { id } = await q.topic(Limited).publish(500);
+  await q.topic(Limited).publish(204);
+  const sent: number[] = [];
+  q.outbox(Limited).relay(({ payload: status }) => {
+    sent.push(status);
+    return new Response(null, { status });
+  });
+  await clock.advance(10_000);
+  assert.deepEqual(sent, [500, 500, 204]);
+  assert.equal((await q.outbox(Limited).get(id))?.state, "failed");
+});
+
+test("an invalid option of a topic is reported for the topic", () => {
+  assert.throws(() => define.topic("a", { claimMs: 1 }), /topic a: claimMs/);
+});

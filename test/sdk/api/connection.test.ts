@@ -1,0 +1,361 @@
+/** Connections: states, laziness, closing, and the codes that the SDK and the primitives throw. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import type { Guarantee } from "../../../src/contract/guarantee.ts";
+import type { Keyspace } from "../../../src/contract/keyspace.ts";
+import type { ErrorCode, Outcome } from "../../../src/sdk/index.ts";
+import { descriptors } from "../../../src/mechanisms/descriptors.ts";
+import { connect, QuorateError } from "../../../src/sdk/index.ts";
+import { Primitives } from "../../../src/sdk/quorate.ts";
+import { Quorate } from "../../../src/sdk/quorate.ts";
+import { guard, lock, locks, storedGuard } from "../../../src/sdk/selection.ts";
+import { startServer } from "../../../src/server/index.ts";
+
+const identity = { service: "test", host: "here", pid: 1 };
+
+/** A connection to a backend that gives less. */
+async function weak(
+  gives: Partial<Guarantee>,
+  accept?: Guarantee["consistency"],
+): Promise<Quorate> {
+  const { keyspace } = (await connect("memory:")).commitment;
+  const weaker: Keyspace = {
+    ...keyspace,
+    label: "weak:",
+    guarantee: { ...keyspace.guarantee, ...gives },
+  };
+  return new Quorate(weaker, { identity, sessionTtlMs: 10_000, accept });
+}
+
+interface Expected {
+  readonly outcome: Outcome;
+  readonly object: RegExp;
+  readonly holder?: string;
+  readonly remedy: RegExp;
+}
+
+async function throws(code: ErrorCode, work: () => unknown, expected: Expected): Promise<void> {
+  await assert.rejects(
+    async () => work(),
+    (error: unknown) => {
+      assert.ok(QuorateError.is(error, code), String(error));
+      assert.equal(error.outcome, expected.outcome);
+      assert.match(error.object, expected.object);
+      assert.match(error.help, expected.remedy);
+      assert.equal(error.holder, expected.holder);
+      assert.ok(error.message.startsWith(`${code} (${expected.outcome}) ${error.object}: `));
+      return true;
+    },
+  );
+}
+
+describe("connection", { timeout: 120_000 }, () => {
+  test("[API-3] each code says what it concerns and what to do (table)", async () => {
+    const q = await connect("memory:", { service: "table" });
+    const definite = "definite";
+    await throws("CONFIG", () => connect("nats://x"), {
+      outcome: definite,
+      object: /^url nats:\/\/x$/,
+      remedy: /memory:/,
+    });
+    await throws("CONFIG", () => connect("quorate://a:b:c"), {
+      outcome: definite,
+      object: /^url /,
+      remedy: /127\.0\.0\.1/,
+    });
+    await throws("GUARANTEE", () => connect("memory:", { atLeast: { durability: "majority" } }), {
+      outcome: definite,
+      object: /^memory:$/,
+      remedy: /ask for less/,
+    });
+    await throws("GUARANTEE", async () => (await weak({ consistency: "best-effort" })).lock("a"), {
+      outcome: definite,
+      object: /^lock a$/,
+      remedy: /accept: "best-effort"/,
+    });
+    for (const make of [
+      () => q.lock(""),
+      () => q.rwlock([]),
+      () => q.election(""),
+      () => q.semaphore("", { permits: 1 }),
+    ]) {
+      await throws("INVALID", make, {
+        outcome: definite,
+        object: /^(lock|rwlock|election|semaphore)$/,
+        remedy: /orders\/42/,
+      });
+    }
+    await throws("INVALID", () => q.semaphore("s", { permits: 0 }), {
+      outcome: definite,
+      object: /^semaphore s$/,
+      remedy: /positive/,
+    });
+    await throws("INVALID", () => q.semaphore("s", { permits: 2 }).tryAcquire({ weight: 3 }), {
+      outcome: definite,
+      object: /^semaphore s$/,
+      remedy: /1 to 2/,
+    });
+    await throws("EXPIRED", () => q.lock("a").extendLease("feed", 1_000), {
+      outcome: definite,
+      object: /^lock a$/,
+      remedy: /Acquire again/,
+    });
+    const resource = guard("report.csv");
+    resource.admit(7, "new");
+    await throws("STALE_TOKEN", () => resource.admit(6, "old"), {
+      outcome: definite,
+      object: /^report\.csv$/,
+      holder: "new",
+      remedy: /Acquire again/,
+    });
+    const held = await q.lock("held").acquire();
+    const given = new AbortController();
+    const waiting = q.lock("held").acquire({ signal: given.signal });
+    while ((await q.lock("held").explain()).waiters.length === 0);
+    given.abort();
+    await throws("ABORTED", () => waiting, {
+      outcome: definite,
+      object: /^lock held$/,
+      remedy: /Nothing is held/,
+    });
+    const leadership = await q.election("e").campaign();
+    await leadership.resign();
+    await throws("CANCELLED", () => leadership.proclaim("x"), {
+      outcome: definite,
+      object: /^election e$/,
+      remedy: /again/,
+    });
+    await q.close();
+    await throws("SHUTDOWN", () => held.assertHeld(), {
+      outcome: definite,
+      object: /^lock held$/,
+      remedy: /Connect again/,
+    });
+    await throws("CLOSED", () => q.lock("a").tryAcquire(), {
+      outcome: definite,
+      object: /^memory:$/,
+      remedy: /Connect again/,
+    });
+  });
+
+  test("[API-3] a server that is not there is UNAVAILABLE and definite about nothing held (no server)", async () => {
+    const signal = AbortSignal.timeout(2_000);
+    await assert.rejects(connect("quorate://127.0.0.1:1", { signal }), (error: unknown) =>
+      QuorateError.is(error),
+    );
+  });
+
+  test("[API-4] a weaker consistency is allowed when it is accepted by name, and only that one (weak backend)", async () => {
+    const q = await weak({ consistency: "serializable" }, "serializable");
+    assert.ok((await q.lock("a").tryAcquire()).ok);
+    const other = await weak({ consistency: "best-effort" }, "serializable");
+    assert.throws(
+      () => other.lock("a"),
+      (error: unknown) => QuorateError.is(error, "GUARANTEE"),
+    );
+    const unfenced = await weak({ consistency: "best-effort", fencing: "none" }, "best-effort");
+    assert.throws(
+      () => unfenced.lock("a"),
+      (error: unknown) => QuorateError.is(error, "GUARANTEE"),
+    );
+    // The facade and the mechanism's own function are one implementation.
+    for (const made of [
+      () => lock(other, "a"),
+      () => locks(other, ["a", "b"]),
+      () => storedGuard(other, "a"),
+      () => other.locks(["a", "b"]),
+      () => other.guard("a"),
+    ])
+      assert.throws(made, (error: unknown) => QuorateError.is(error, "GUARANTEE"));
+    for (const each of [q, other, unfenced]) await each.close();
+  });
+
+  test("[API-8] CLOSED names the line that closed the connection, or what did (connections)", async () => {
+    const told = async (q: Quorate): Promise<string> => {
+      const error: unknown = await q
+        .lock("a")
+        .tryAcquire()
+        .catch((each: unknown) => each);
+      assert.ok(QuorateError.is(error, "CLOSED"));
+      return error.message;
+    };
+    const byCall = await connect("memory:");
+    await byCall.close();
+    assert.match(await told(byCall), /has been closed, at .*connection\.test\.js:\d+:\d+/);
+    const byReason = await connect("memory:");
+    await byReason.close({ because: "for the night" });
+    assert.match(await told(byReason), /has been closed, for the night\./);
+  });
+
+  test("[API-9] a url that is missing or unknown is CONFIG; only connect() uses QUORATE_URL (table)", async () => {
+    const isConfig = (error: unknown): boolean => QuorateError.is(error, "CONFIG");
+    for (const url of ["quorate:127.0.0.1:2379", "etcd:x", "memory", "FILE:x"])
+      await assert.rejects(connect(url), isConfig, url);
+    const listsForms = /CONFIG.*QUORATE_URL.*quorate:.*etcd:.*file:.*memory:/;
+    const { QUORATE_URL: before } = process.env;
+    try {
+      delete process.env["QUORATE_URL"];
+      await assert.rejects(connect(), listsForms);
+      await assert.rejects(connect.lazy().ready(), listsForms);
+      process.env["QUORATE_URL"] = "memory:";
+      const q = await connect();
+      assert.equal(q.commitment.keyspace.label, "memory:");
+      await q.close();
+      for (const url of [undefined, ""]) await assert.rejects(connect(url), listsForms);
+    } finally {
+      if (before === undefined) delete process.env["QUORATE_URL"];
+      else process.env["QUORATE_URL"] = before;
+    }
+  });
+
+  test("[API-13] wrong arguments are INVALID at once, with what is accepted (table)", async () => {
+    const q = await connect("memory:");
+    const untyped = (value: unknown): never => value as never;
+    const cases: readonly (readonly [call: () => unknown, says: RegExp])[] = [
+      [() => connect(untyped(42)), /given 42 .*url as a string/],
+      [() => connect("memory:", untyped(null)), /null.*Give an object/],
+      [
+        () => connect("memory:", untyped({ sesionTtlMs: 1 })),
+        /no option sesionTtlMs.*sessionTtlMs/,
+      ],
+      [() => connect("memory:", { sessionTtlMs: Number.NaN }), /NaN.*above 0/],
+      [() => connect("memory:", { signal: untyped({}) }), /AbortSignal/],
+      [() => connect("memory:", { closeOn: untyped(["SIGKILL"]) }), /SIGTERM/],
+      [() => q.lock("a").acquire({ signal: untyped({}) }), /lock a.*AbortSignal/],
+      [() => q.lock("a").tryAcquire({ timeoutMs: untyped("5") }), /lock a.*timeoutMs/],
+      [() => q.lock("a").explain({ signal: untyped(1) }), /lock a.*AbortSignal/],
+      [() => q.election("a").lead(() => {}, untyped(undefined)), /election a.*signal/],
+      [() => q.semaphore("a", untyped(undefined)), /semaphore.*undefined/],
+      [() => q.latch("a", untyped(undefined)), /latch.*undefined/],
+      [() => q.barrier("a", untyped(undefined)), /barrier.*undefined/],
+      [() => q.lock("a", untyped(null)), /lock.*null/],
+      [() => q.lock("a").lease(untyped(undefined)), /lock a.*undefined/],
+    ];
+    for (const [call, says] of cases) {
+      await assert.rejects(
+        async () => call(),
+        (error: unknown) => {
+          assert.ok(QuorateError.is(error, "INVALID"), `${String(call)}: ${String(error)}`);
+          assert.match(error.message, says);
+          return true;
+        },
+      );
+    }
+    assert.deepEqual((await q.lock("a").explain()).holders, []);
+    await q.close();
+  });
+
+  test("[API-5] a lazy connection opens at the first call, once per url, and again after it was closed (one server)", async () => {
+    const server = await startServer({ listen: "127.0.0.1:0" });
+    const z = connect.lazy(server.url, { service: "lazy" });
+    assert.equal(connect.lazy(server.url), z);
+    const held = await z.lock("a").acquire();
+    assert.equal((await z.lock("a").explain()).holders[0]?.service, "lazy");
+    await held.release();
+    assert.equal(await z.ready(), z);
+    await z.close();
+    assert.notEqual(connect.lazy(server.url), z);
+    await server.close();
+  });
+
+  test("[API-5] [SEL-16] a lazy connection that is closed before its first call is never opened (memory)", async () => {
+    const z = connect.lazy("memory:");
+    await z.close();
+    const isClosed = (error: unknown): boolean => QuorateError.is(error, "CLOSED");
+    await assert.rejects(z.lock("a").tryAcquire(), isClosed);
+    await assert.rejects(z.commitment.keyspace.call({ kind: "status" }), isClosed);
+  });
+
+  test("[API-5] two users of one url have a lazy connection each (2 users)", async () => {
+    const url = "quorate://127.0.0.1:1";
+    const of = (user: string, password = "p"): Quorate =>
+      connect.lazy(url, { credentials: { user, password } });
+    const all = [of("ann"), of("bob"), of("ann", "q"), connect.lazy(url)];
+    assert.equal(new Set(all).size, all.length);
+    assert.equal(of("ann"), all[0]);
+    for (const each of all) await each.close();
+  });
+
+  test("[API-4] [API-5] a lazy connection to a backend that is too weak fails at its first use (weak backend)", async () => {
+    const lazily = (label: string, accept?: Guarantee["consistency"]): Quorate => {
+      const open = async (): Promise<Keyspace> =>
+        (await weak({ consistency: "best-effort" })).commitment.keyspace;
+      return connect.lazy({ label, foreign: false, open }, { accept });
+    };
+    const refused = lazily("weak:refused");
+    await assert.rejects(refused.lock("a").tryAcquire(), (error: unknown) =>
+      QuorateError.is(error, "GUARANTEE"),
+    );
+    const accepted = lazily("weak:accepted", "best-effort");
+    assert.ok((await accepted.lock("a").tryAcquire()).ok);
+    for (const each of [refused, accepted]) await each.close();
+  });
+
+  test("[API-6] states tells of connection, loss and closing, in order (two connections)", async () => {
+    const server = await startServer({ listen: "127.0.0.1:0" });
+    const warned: string[] = [];
+    const q = await connect(server.url, {
+      sessionTtlMs: 3_000,
+      logger: { warn: (message) => warned.push(message) },
+    });
+    const other = await connect(server.url);
+    const seen: string[] = [];
+    const following = (async (): Promise<void> => {
+      for await (const state of q.states()) {
+        seen.push(state);
+        if (state === "lost") void q.close();
+      }
+    })();
+    const held = await q.lock("a").acquire();
+    await other.commitment.keyspace.call({
+      kind: "leaseRevoke",
+      id: (await q.commitment.session()).lease,
+    });
+    await following;
+    assert.deepEqual(seen, ["connected", "lost"]);
+    assert.match(warned.join(), /^(EXPIRED|LOST) \(definite\) session /);
+    await held.release();
+    await other.close();
+    await server.close();
+  });
+
+  test("[API-7] every primitive has a descriptor, with an answer to each question (the facade)", () => {
+    // `topic` and `inbox` are the two ends of an outbox. They have no keys of their own, and its descriptor covers them.
+    const others = new Set(["constructor", "explain", "kv", "namespace", "topic", "inbox"]);
+    const methods = Object.getOwnPropertyNames(Primitives.prototype);
+    const camel = (name: string): string =>
+      name.replaceAll(/-(.)/g, (_, letter: string) => letter.toUpperCase());
+    assert.deepEqual(
+      descriptors.map(({ name }) => camel(name)).toSorted(),
+      methods.filter((name) => !others.has(name)).toSorted(),
+    );
+    for (const { answers, guarantee, failureModes, layout } of descriptors)
+      for (const told of [...Object.values(answers), guarantee, ...failureModes, ...layout])
+        assert.ok(told.length >= 5);
+  });
+
+  test("[API-7] a handle has the methods that its descriptor names, and explain (a store in memory)", async () => {
+    await using q = await connect("memory:");
+    for (const { name, handle, looking = {}, methods } of descriptors) {
+      const called = name === "locks" ? ["a"] : "a";
+      const made = handle(q, called as never, looking as never);
+      const missing = [...Object.keys(methods), "explain"].filter((method) => !(method in made));
+      assert.deepEqual(missing, [], name);
+    }
+  });
+
+  test("[API-11] one signal may be given to many calls, with no warning of a leak (12 waiting calls)", async () => {
+    const warnings: Error[] = [];
+    const onWarning = (warning: Error): void => void warnings.push(warning);
+    process.on("warning", onWarning);
+    const q = await connect("memory:");
+    const { signal } = new AbortController();
+    const held = await q.lock("busy").acquire();
+    const waiting = Array.from({ length: 12 }, () => q.lock("busy").run(() => {}, { signal }));
+    await held.release();
+    await Promise.all(waiting);
+    await q.close();
+    process.off("warning", onWarning);
+    assert.deepEqual(warnings, []);
+  });
+});

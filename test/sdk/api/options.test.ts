@@ -1,0 +1,84 @@
+/** Options of methods, as programs without types may give them. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { etcd } from "../../../src/sdk/etcd.ts";
+import { connect, QuorateError } from "../../../src/sdk/index.ts";
+
+/** Calls a method by its name; of a loop, its first turn. */
+async function call(on: object, method: string, given: readonly unknown[]): Promise<void> {
+  const methods = on as Readonly<Record<string, (...given: readonly unknown[]) => unknown>>;
+  const made = await methods[method]?.(...given);
+  if (typeof made === "object" && made !== null && "next" in made) await call(made, "next", []);
+}
+
+test("[API-13] an unknown option is INVALID in every method, with the accepted names (table)", async () => {
+  const q = await connect("memory:");
+  const work = (): void => {};
+  const lock = q.lock("a");
+  const held = await q.lock("held").acquire();
+  const inside = await q.doubleBarrier("d", { parties: 1 }).enter();
+  // Of each object its methods, after a colon the arguments in front of the options.
+  const table: readonly (readonly [on: object, methods: string])[] = [
+    [q, "lock:a rwlock:a election:a semaphore:a latch:a barrier:a doubleBarrier:a once:a"],
+    [q, "counter:a limit:a explain:a locks:a states close"],
+    [lock, "revoke lease extendLease:1:1 releaseLease:1"],
+    ...[lock, q.locks(["a"]), q.rwlock("w"), q.semaphore("s", { permits: 2 })].map(
+      (each) => [each, "tryAcquire acquire tryRun:work run:work explain"] as const,
+    ),
+    ...[lock, q.rwlock("w"), q.semaphore("s", { permits: 2 })].map(
+      (each) => [each, "watch"] as const,
+    ),
+    [held, "handover"],
+    [q.election("e"), "campaign lead:work leader observe watch explain"],
+    [q.barrier("b", { parties: 1 }), "arrive watch"],
+    [q.doubleBarrier("d", { parties: 1 }), "enter watch"],
+    [inside, "leave"],
+    [q.guard("g"), "admit:owner last clear"],
+    [q.latch("l", { count: 1 }), "countDown wait count clear watch explain"],
+    [q, "waitingRoom:a dispatch:a"],
+    [q.waitingRoom("r", { admit: "1/s", inside: 1 }), "enter:v leave:v explain watch"],
+    [q.dispatch("d"), "offer:j cancel:j offersFor:t current:t get:j explain watch watch:j"],
+    [q.dispatch("d"), "accept:j:t decline:j:t complete:j:t release:j:t"],
+    [q.inventory("i"), "stock:1 withdraw:1 hold:1 extend:a confirm:a void:a restock:a get:a"],
+    [q.inventory("i"), "holds units watchUnits explain explain:a watch remove"],
+    [q.counter("c"), "add:1 get reset watch explain"],
+    [
+      q.limit("m", { rate: "9/s", onOutage: "open" }),
+      "allow:k reserve:k wait:k reset:k explain:k watch:k",
+    ],
+    [q.once("o", { keepMs: 1_000, onUnknown: "rerun" }), "run:k:work get:k list resolve:k:rerun"],
+    [q, "inbox:a"],
+    [q.topic("t"), "publish:1"],
+    [q.outbox("t"), "relay:work get:k explain"],
+    [q, "schedule:a"],
+    [q.schedule("t", { everyMs: 60_000 }), "work:work pause resume remove explain watch"],
+    [q.kv, "get:k put:k:v delete:k range:k watch:k"],
+    [{ etcd }, "etcd"],
+  ];
+  const values: Readonly<Record<string, unknown>> = {
+    work,
+    owner: { token: 1, holder: "a" },
+    "1": 1,
+  };
+  const refuses = async (
+    on: object,
+    method: string,
+    given: readonly unknown[],
+    option: string,
+  ): Promise<void> => {
+    await assert.rejects(call(on, method, [...given, { [option]: 300 }]), (error: unknown) => {
+      assert.ok(QuorateError.is(error, "INVALID"), `${method}: ${String(error)}`);
+      assert.match(error.message, new RegExp(`has no option ${option} here\\. Use \\w+`));
+      return true;
+    });
+  };
+  for (const [on, methods] of table)
+    for (const each of methods.split(" ")) {
+      const [method = "", ...names] = each.split(":");
+      const given = names.map((name) => values[name] ?? name);
+      await refuses(on, method, method === "locks" ? [["a"]] : given, "timeoutMS");
+    }
+  await refuses(lock, "run", [work], "waitMs");
+  await refuses(q.limit("m", { rate: "9/s", onOutage: "open" }), "allow", ["k"], "waitMs");
+  await q.close();
+});

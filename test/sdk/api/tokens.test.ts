@@ -1,0 +1,40 @@
+/** Fencing tokens of one store after another: a guard that knows the earlier ones must accept the later ones. */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import type { Bytes } from "../../../src/base/bytes.ts";
+import type { Quorate } from "../../../src/sdk/index.ts";
+import { connect } from "../../../src/sdk/index.ts";
+
+const tokenIn = (q: Quorate): Promise<number> => q.lock("job").run(({ token }) => token);
+
+test("[SEL-6] tokens grow over restarts and from one store to the next (file:, memory:)", async () => {
+  const path = mkdtempSync(join(tmpdir(), "quorate-tokens-"));
+  let last = Date.now() * 1_000;
+  for (const url of [`file:${path}`, `file:${path}`, "memory:", "memory:"]) {
+    const q = await connect(url);
+    for (let at = 0; at < 3; at++) {
+      const token = await tokenIn(q);
+      assert.ok(Number.isSafeInteger(token) && token > last, `${token} after ${last} in ${url}`);
+      last = token;
+    }
+    await q.close();
+  }
+  rmSync(path, { recursive: true });
+});
+
+test("[SEL-6] revisions stay plain, no key holds the base, and with etcdName the token is the revision (memory:)", async () => {
+  const q = await connect("memory:");
+  const { keyspace } = q.commitment;
+  const held = await q.lock("etcd/job", { etcdName: true }).tryAcquire();
+  assert.ok(held.ok);
+  const { revision } = await keyspace.call({ kind: "status" });
+  assert.equal(held.token, revision);
+  const { holders } = await q.lock("etcd/job", { etcdName: true }).explain();
+  assert.equal(holders[0]?.token, revision);
+  const all = { kind: "range", key: "q" as Bytes, end: "r" as Bytes } as const;
+  assert.equal((await keyspace.call(all)).count, 0);
+  await q.close();
+});

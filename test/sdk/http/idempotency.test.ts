@@ -1,0 +1,487 @@
+/** What idempotency keys promise over HTTP: one table of cases for all adapters. */
+import assert from "node:assert/strict";
+import { once as event } from "node:events";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, test } from "node:test";
+import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
+import express from "express";
+import { Hono } from "hono";
+import type {
+  OnceAttempt,
+  OnceHandle,
+  OnceOptions,
+} from "../../../src/mechanisms/suppression/once/once.ts";
+import { idempotent } from "../../../src/sdk/http/express.ts";
+import * as forHono from "../../../src/sdk/http/hono.ts";
+import { connect } from "../../../src/sdk/index.ts";
+import { until } from "../../support/until.ts";
+import type { Handler, Reply, Served } from "./servers.ts";
+import { servers } from "./servers.ts";
+
+const rerun: OnceOptions = { keepMs: 86_400_000, onUnknown: "rerun" };
+const quick: OnceOptions = { ...rerun, inFlight: "reject" };
+const hold: OnceOptions = { ...rerun, onUnknown: "hold" };
+
+interface Sent {
+  readonly key?: string;
+  readonly body?: object | string | Uint8Array;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly signal?: AbortSignal;
+}
+
+function post(
+  { url }: Pick<Served, "url">,
+  { key, body = { cents: 1 }, headers, signal }: Sent = {},
+): Promise<Response> {
+  const isBytes = body instanceof Uint8Array;
+  return fetch(url, {
+    method: "POST",
+    body: isBytes || typeof body === "string" ? (body as string) : JSON.stringify(body),
+    headers: {
+      "content-type": isBytes ? "application/octet-stream" : "application/json",
+      ...(key === undefined ? {} : { "idempotency-key": key }),
+      ...headers,
+    },
+    ...(signal === undefined ? {} : { signal }),
+  });
+}
+
+async function problemOf(response: Response): Promise<readonly unknown[]> {
+  assert.equal(response.headers.get("content-type"), "application/problem+json");
+  const { type, status, title, detail } = (await response.json()) as Record<string, string>;
+  assert.ok(title && detail);
+  assert.equal(Number(status), response.status);
+  return [response.status, type?.replace("urn:quorate:problem:", "")];
+}
+
+/** A gate that a test opens. */
+function gate(): { readonly opened: Promise<void>; readonly open: () => void } {
+  let open = (): void => {};
+  const opened = new Promise<void>((resolve) => (open = resolve));
+  return { opened, open: () => open() };
+}
+
+for (const [name, serve] of Object.entries(servers))
+  describe(`idempotency keys with ${name}`, () => {
+    const over = (
+      title: string,
+      options: OnceOptions,
+      run: (serveOne: (handler: Handler) => Promise<Served>) => Promise<void>,
+    ): void =>
+      void test(title, async () => {
+        await using q = await connect("memory:");
+        const served: Served[] = [];
+        try {
+          await run(async (handler) => {
+            const one = await serve(q.once("payments", options), handler);
+            served.push(one);
+            return one;
+          });
+        } finally {
+          for (const each of served) await each[Symbol.asyncDispose]();
+        }
+      });
+
+    over(
+      "[HTT-1] a request without a key, or with a bad one, is 400; GET needs none",
+      rerun,
+      async (serveOne) => {
+        let runs = 0;
+        const server = await serveOne(({ effectKey }) => ({ body: { run: ++runs, effectKey } }));
+        const refused = await post(server);
+        assert.equal(refused.headers.get("x-outer"), name === "fetch" ? null : "yes");
+        assert.deepEqual(await problemOf(refused), [400, "key-missing"]);
+        for (const key of ["two words", "x".repeat(256)])
+          assert.deepEqual(await problemOf(await post(server, { key })), [400, "key-invalid"]);
+        assert.equal(runs, 0);
+        assert.equal((await fetch(server.url)).status, 200);
+        assert.equal(runs, 1);
+        // A string of structured fields is the same key as the bare text.
+        await post(server, { key: '"k"' });
+        await post(server, { key: "k" });
+        assert.equal(runs, 2);
+      },
+    );
+
+    over(
+      "[HTT-2] another payload is 422, also while the first request runs; the order of fields does not matter",
+      rerun,
+      async (serveOne) => {
+        const { opened, open } = gate();
+        const begun = gate();
+        const server = await serveOne(async () => {
+          begun.open();
+          await opened;
+          return { status: 201, body: { ok: true } };
+        });
+        const first = post(server, { key: "k", body: '{"a":1,"b":{"c":2,"d":[3,4]}}' });
+        await begun.opened;
+        const other = await post(server, { key: "k", body: { a: 2 } });
+        assert.deepEqual(await problemOf(other), [422, "mismatch"]);
+        open();
+        assert.equal((await first).status, 201);
+        const same = await post(server, { key: "k", body: '{ "b": {"d":[3,4],"c":2}, "a": 1 }' });
+        assert.equal(same.status, 201);
+        assert.equal(same.headers.get("idempotent-replayed"), "true");
+        const turned = await post(server, { key: "k", body: '{"a":1,"b":{"c":2,"d":[4,3]}}' });
+        assert.equal(turned.status, 422);
+        const [one, two] = await Promise.all(
+          [1, 2].map((cents) => post(server, { key: "l", body: { cents } })),
+        );
+        assert.deepEqual(
+          [one?.status, two?.status].toSorted((a = 0, b = 0) => a - b),
+          [201, 422],
+        );
+      },
+    );
+
+    // The parsers of Express and Fastify round such numbers, so that their handlers see one request.
+    if (name === "fetch" || name === "hono")
+      over("[HTT-2] numbers that JavaScript rounds are not equal", rerun, async (serveOne) => {
+        const server = await serveOne(() => ({ status: 201 }));
+        const send = async (account: string): Promise<number> =>
+          (await post(server, { key: "k", body: `{"text":"\\"1","account":${account}}` })).status;
+        assert.equal(await send("175928847299117063"), 201);
+        assert.equal(await send("175928847299117064"), 422);
+        assert.equal(await send('"175928847299117063"'), 422);
+        assert.equal(await send("175928847299117063"), 201);
+      });
+
+    over("[HTT-2] a form may have another boundary", rerun, async (serveOne) => {
+      const server = await serveOne(() => ({ status: 201 }));
+      const send = async (boundary: string, byte: number): Promise<number> => {
+        const head = `--${boundary}\r\ncontent-disposition: form-data; name="a"\r\n\r\n`;
+        const parts = [Buffer.from(head), [byte], Buffer.from(`\r\n--${boundary}--\r\n`)];
+        const headers = { "content-type": `multipart/form-data; boundary=${boundary}` };
+        const body = Uint8Array.from(parts.flatMap((part) => [...part]));
+        return (await post(server, { key: "k", body, headers })).status;
+      };
+      assert.equal(await send("one", 200), 201);
+      assert.equal(await send("another", 200), 201);
+      assert.equal(await send("another", 201), 422);
+    });
+
+    over(
+      "[HTT-3] the same request again is 409 with Retry-After while the first one runs",
+      quick,
+      async (serveOne) => {
+        const { opened, open } = gate();
+        const begun = gate();
+        const server = await serveOne(async () => {
+          begun.open();
+          await opened;
+          return { body: { ok: true } };
+        });
+        const first = post(server, { key: "k" });
+        await begun.opened;
+        const again = await post(server, { key: "k" });
+        assert.match(again.headers.get("retry-after") ?? "", /^[1-9]\d*$/);
+        assert.deepEqual(await problemOf(again), [409, "in-flight"]);
+        open();
+        assert.equal((await first).headers.get("idempotent-replayed"), null);
+      },
+    );
+
+    over(
+      "[HTT-3] or it attaches, and gets the response of the first one",
+      rerun,
+      async (serveOne) => {
+        let runs = 0;
+        const server = await serveOne(async () => {
+          await new Promise((resolve) => setImmediate(resolve));
+          return { body: { run: ++runs } };
+        });
+        const all = await Promise.all(Array.from({ length: 8 }, () => post(server, { key: "k" })));
+        for (const each of all) assert.deepEqual(await each.json(), { run: 1 });
+      },
+    );
+
+    over(
+      "[HTT-4] a replay has the same status, headers and bytes, and says that it is one",
+      rerun,
+      async (serveOne) => {
+        const body = Uint8Array.from({ length: 70_000 }, (_, at) => (at * 7) % 256);
+        const headers = {
+          "content-type": "image/png",
+          location: "/payments/1",
+          "set-cookie": ["a=1", "b=2"],
+        };
+        const server = await serveOne(() => ({ status: 202, headers, body }));
+        const request = { key: "k", body: new Uint8Array([1, 2, 255]) };
+        const first = await post(server, request);
+        const second = await post(server, request);
+        for (const each of [first, second]) {
+          assert.equal(each.status, 202);
+          assert.equal(each.headers.get("content-type"), "image/png");
+          assert.equal(each.headers.get("location"), "/payments/1");
+          assert.deepEqual(each.headers.getSetCookie(), ["a=1", "b=2"]);
+          assert.deepEqual(new Uint8Array(await each.arrayBuffer()), body);
+        }
+        assert.equal(first.headers.get("idempotent-replayed"), null);
+        assert.equal(second.headers.get("idempotent-replayed"), "true");
+      },
+    );
+
+    if (name !== "fetch")
+      over("[HTT-4] what other middleware has set is not replayed", rerun, async (serveOne) => {
+        const server = await serveOne(() => ({ headers: { "set-cookie": "a=1", "x-own": "1" } }));
+        for (const session of ["one", "two"]) {
+          const sent = await post(server, { key: "k", headers: { "x-session": session } });
+          assert.equal(sent.headers.get("idempotent-replayed"), session === "one" ? null : "true");
+          assert.equal(sent.headers.get("x-session"), session);
+          assert.equal(sent.headers.get("x-own"), "1");
+          assert.deepEqual(sent.headers.getSetCookie(), [`session=${session}`, "a=1"]);
+        }
+      });
+
+    // Fastify writes the head at once: the client gets the response of its own handler.
+    if (name !== "fastify")
+      test("[HTT-4] after a lost claim the response of another process is sent, with the fields of other middleware", async () => {
+        const value = { status: 201, headers: [["x-own", "theirs"]], text: "{}" };
+        const run: OnceHandle["run"] = async <T>(_key: string, work: (once: never) => unknown) => {
+          await work({} as never);
+          return { ok: true, value: value as T, replayed: true };
+        };
+        const handler = (): Reply => ({ headers: { "x-own": "mine", "set-cookie": "a=1" } });
+        await using server = await serve({ run } as OnceHandle, handler);
+        const sent = await post(server, { key: "k", headers: { "x-session": "one" } });
+        assert.equal(sent.status, 201);
+        assert.equal(sent.headers.get("x-own"), "theirs");
+        assert.equal(sent.headers.get("x-session"), name === "fetch" ? null : "one");
+        assert.deepEqual(sent.headers.getSetCookie(), name === "fetch" ? [] : ["session=one"]);
+      });
+
+    over("[HTT-5] the keys of two scopes are two keys", rerun, async (serveOne) => {
+      let runs = 0;
+      const server = await serveOne(() => ({ body: { run: ++runs } }));
+      for (const account of ["ann", "bob"])
+        await post(server, { key: "k", headers: { "x-account": account } });
+      assert.equal(runs, 2);
+      const nobody = await post(server, { key: "k", headers: { "x-account": "" } });
+      assert.equal(nobody.status, 500);
+    });
+
+    over(
+      "[HTT-6] after a handler that threw, `rerun` does it again with the same effectKey",
+      rerun,
+      async (serveOne) => {
+        const seen: OnceAttempt[] = [];
+        const server = await serveOne(async (once) => {
+          seen.push(once);
+          await new Promise((resolve) => setImmediate(resolve));
+          if (once.attempt < 2) throw new Error("timeout at the card processor");
+          return once.attempt < 3 ? { status: 502 } : { status: 201 };
+        });
+        const statuses = [];
+        for (let at = 0; at < 4; at++) statuses.push((await post(server, { key: "k" })).status);
+        assert.deepEqual(statuses, [500, 502, 201, 201]);
+        assert.deepEqual(
+          seen.map((each) => each.attempt),
+          [1, 2, 3],
+        );
+        assert.equal(new Set(seen.map((each) => each.effectKey)).size, 1);
+      },
+    );
+
+    over(
+      "[HTT-6] after a handler that threw, `hold` is 409 and says that a person decides",
+      hold,
+      async (serveOne) => {
+        let runs = 0;
+        const server = await serveOne(() => {
+          runs++;
+          throw new Error("timeout at the card processor");
+        });
+        assert.equal((await post(server, { key: "k" })).status, 500);
+        const again = await post(server, { key: "k" });
+        assert.equal(again.headers.get("retry-after"), null);
+        assert.deepEqual(await problemOf(again), [409, "outcome-unknown"]);
+        assert.equal(runs, 1);
+      },
+    );
+
+    over(
+      "[HTT-7] after 429 and 503 nothing has happened: the key is free",
+      hold,
+      async (serveOne) => {
+        const statuses = [429, 503, 201];
+        const server = await serveOne(() => ({ status: statuses.shift() ?? 500 }));
+        for (const expected of [429, 503, 201, 201])
+          assert.equal((await post(server, { key: "k" })).status, expected);
+      },
+    );
+
+    over(
+      "[HTT-8] a client that disconnects does not stop the handler, and its retry gets the response",
+      hold,
+      async (serveOne) => {
+        for (const [key, isStream] of [
+          ["json", false],
+          ["stream", true],
+        ] as const) {
+          const begun = gate();
+          const { opened, open } = gate();
+          const parts = async function* (): AsyncGenerator<Uint8Array> {
+            for (let at = 0; at < 40; at++) yield new Uint8Array(10_000).fill(at);
+          };
+          let runs = 0;
+          const server = await serveOne(async () => {
+            runs++;
+            begun.open();
+            await opened;
+            return { status: 201, body: isStream ? parts() : { ok: true } };
+          });
+          const leaving = new AbortController();
+          const left = post(server, { key, signal: leaving.signal });
+          await begun.opened;
+          leaving.abort();
+          await assert.rejects(left);
+          await until(
+            () => server.disconnects() > 0,
+            () => "the server has not noticed",
+          );
+          open();
+          const again = await post(server, { key });
+          assert.equal(again.status, 201);
+          assert.equal((await again.arrayBuffer()).byteLength, isStream ? 400_000 : 11);
+          assert.equal(runs, 1);
+        }
+      },
+    );
+
+    over(
+      "[HTT-9] a stream is sent while it is written, and its record is complete when it has ended",
+      hold,
+      async (serveOne) => {
+        const { opened, open } = gate();
+        const server = await serveOne(() => ({
+          body: (async function* () {
+            yield Buffer.from("one ");
+            await opened;
+            yield Buffer.from("two");
+          })(),
+        }));
+        const first = await post(server, { key: "k" });
+        const reader = first.body?.getReader();
+        assert.equal(Buffer.from((await reader?.read())?.value ?? []).toString(), "one ");
+        open();
+        assert.equal(Buffer.from((await reader?.read())?.value ?? []).toString(), "two");
+        assert.equal((await reader?.read())?.done, true);
+        const again = await post(server, { key: "k" });
+        assert.equal(await again.text(), "one two");
+        assert.equal(again.headers.get("idempotent-replayed"), "true");
+      },
+    );
+
+    over("[HTT-9] a stream that breaks off leaves an unknown outcome", hold, async (serveOne) => {
+      const server = await serveOne(() => ({
+        body: (async function* () {
+          yield Buffer.from("one ");
+          await new Promise((resolve) => setImmediate(resolve));
+          throw new Error("the source is gone");
+        })(),
+      }));
+      await post(server, { key: "k" })
+        .then((response) => response.text())
+        .catch(() => {});
+      const again = await until(
+        async () => {
+          const response = await post(server, { key: "k" });
+          return response.status === 409 && response;
+        },
+        () => "it is not 409",
+      );
+      assert.deepEqual(await problemOf(again), [409, "outcome-unknown"]);
+    });
+
+    over(
+      "[HTT-10] a response of more than 1 MiB is sent, and a repetition learns that it was not stored",
+      rerun,
+      async (serveOne) => {
+        let runs = 0;
+        const body = new Uint8Array((1 << 20) + 1).fill(1);
+        const server = await serveOne(() => {
+          runs++;
+          return { status: 201, body };
+        });
+        assert.equal(
+          (await (await post(server, { key: "k" })).arrayBuffer()).byteLength,
+          body.length,
+        );
+        const again = await post(server, { key: "k" });
+        assert.deepEqual(await problemOf(again), [409, "response-not-stored"]);
+        assert.equal(runs, 1);
+        const largest = await serveOne(() => ({ body: body.subarray(1) }));
+        for (let at = 0; at < 2; at++) {
+          const stored = await post(largest, { key: "largest" });
+          assert.equal((await stored.arrayBuffer()).byteLength, 1 << 20);
+        }
+      },
+    );
+
+    test("[HTT-11] without its backend it is 503 with Retry-After, and the handler does not run", async () => {
+      const q = await connect("memory:");
+      let runs = 0;
+      await using server = await serve(q.once("payments", rerun), () => ({
+        body: { run: ++runs },
+      }));
+      await q.close();
+      const response = await post(server, { key: "k" });
+      assert.match(response.headers.get("retry-after") ?? "", /^[1-9]\d*$/);
+      assert.deepEqual(await problemOf(response), [503, "unavailable"]);
+      assert.equal(runs, 0);
+    });
+  });
+
+test("[HTT-10] a response that a handler of Hono sent itself is not replayed as an empty one", async () => {
+  await using q = await connect("memory:");
+  const app = new Hono().use(forHono.idempotent(q.once("raw", rerun), { scope: () => "ann" }));
+  app.post("/", () => RESPONSE_ALREADY_SENT);
+  const send = async (): Promise<Response> =>
+    app.request("/", { method: "POST", headers: { "idempotency-key": "k" } });
+  assert.equal((await send()).headers.get("x-hono-already-sent"), "true");
+  assert.deepEqual(await problemOf(await send()), [409, "response-not-stored"]);
+});
+
+describe("idempotency keys with express and multer", () => {
+  test("[HTT-2] another file under the same key is 422, in memory and on disk", async () => {
+    await using q = await connect("memory:");
+    const folder = await mkdtemp(join(tmpdir(), "uploads-"));
+    const app = express().set("env", "test");
+    let uploads = 0;
+    // What multer makes of a form with one file.
+    app.post("/:storage", express.raw(), async (req, _res, next) => {
+      const buffer = req.body as Buffer;
+      const path = join(folder, String(++uploads));
+      await writeFile(path, buffer);
+      const bytes = { memory: { buffer }, disk: { path }, cloud: {} }[req.params.storage];
+      const file = { fieldname: "photo", originalname: "me.jpg", ...bytes };
+      Object.assign(req, { body: {} }, uploads % 2 ? { file } : { files: { photo: [file] } });
+      next();
+    });
+    app.use(idempotent(q.once("uploads", rerun), { scope: () => "ann" }));
+    app.use((_req, res) => void res.sendStatus(201));
+    const server = app.listen(0, "127.0.0.1");
+    try {
+      await event(server, "listening");
+      const { port } = server.address() as AddressInfo;
+      const send = async (storage: string, byte: number): Promise<number> => {
+        const served = { url: `http://127.0.0.1:${port}/${storage}` };
+        return (await post(served, { key: storage, body: Uint8Array.of(byte) })).status;
+      };
+      for (const storage of ["memory", "disk"]) {
+        assert.equal(await send(storage, 1), 201);
+        assert.equal(await send(storage, 2), 422);
+        assert.equal(await send(storage, 1), 201);
+      }
+      assert.equal(await send("cloud", 1), 500, "a file that cannot be read is an error");
+    } finally {
+      server.closeAllConnections();
+      server.close();
+      await rm(folder, { recursive: true });
+    }
+  });
+});

@@ -1,0 +1,50 @@
+/** What rate limits answer over HTTP, with each adapter. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { rateLimit } from "../../../src/sdk/http/fetch.ts";
+import type { Limit } from "../../../src/sdk/http/rate-limit.ts";
+import { connect } from "../../../src/sdk/index.ts";
+import { servers } from "./servers.ts";
+
+const left = { "RateLimit-Policy": '"api";q=2;w=60', RateLimit: '"api";r=1;t=30' };
+const limit: Limit = {
+  allow: async (key) => {
+    if (key === "ann") return { ok: true, headers: left };
+    if (key === undefined) throw new Error("no key");
+    const headers = { ...left, "Retry-After": "30" };
+    const reason = key === "bob" ? "limited" : "outage";
+    return { ok: false, reason, why: `${String(key)} has to wait`, headers };
+  },
+};
+
+for (const [name, serve] of Object.entries(servers))
+  describe(`rate limits with ${name}`, () => {
+    test("[HTT-14] used up is 429, an outage 503; the fields say how much is left, also with 200", async () => {
+      await using q = await connect("memory:");
+      const once = q.once("payments", { keepMs: 1_000, onUnknown: "rerun" });
+      await using server = await serve(once, () => ({}), limit);
+      const url = server.url.replace("payments", "limited");
+      const ask = (account?: string): Promise<Response> =>
+        fetch(url, account === undefined ? {} : { headers: { "x-account": account } });
+      const statuses = [];
+      for (const account of ["ann", "bob", "cid"]) {
+        const response = await ask(account);
+        statuses.push(response.status);
+        const fields = response.headers.get("ratelimit")?.split(", ").toSorted();
+        assert.deepEqual(fields, ['"all";r=9;t=1', left.RateLimit]);
+        assert.equal(response.headers.get("retry-after"), account === "ann" ? null : "30");
+        assert.equal(response.headers.get("x-outer"), name === "fetch" ? null : "yes");
+        const { detail } = (await response.json()) as { readonly detail?: string };
+        assert.equal(detail, account === "ann" ? undefined : `${account} has to wait`);
+      }
+      assert.deepEqual(statuses, [200, 429, 503]);
+      assert.equal((await ask()).status, 500, "those without a key do not share one");
+    });
+  });
+
+test("[HTT-14] the key may be a number, such as the id of a user", async () => {
+  await using q = await connect("memory:");
+  const api = q.limit("api", { rate: "2/min", onOutage: "open" });
+  const limited = rateLimit(api, { key: () => 42 }, () => new Response());
+  assert.equal((await limited(new Request("http://a"))).status, 200);
+});

@@ -1,0 +1,198 @@
+/** The same handler behind each adapter, on a port that the system chooses. */
+import { once as event } from "node:events";
+import type { Server } from "node:http";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { Readable } from "node:stream";
+import { getRequestListener } from "@hono/node-server";
+import express from "express";
+import fastify from "fastify";
+import { Hono } from "hono";
+import type { OnceHandle, OnceAttempt } from "../../../src/mechanisms/suppression/once/once.ts";
+import * as forExpress from "../../../src/sdk/http/express.ts";
+import * as forFastify from "../../../src/sdk/http/fastify.ts";
+import * as forFetch from "../../../src/sdk/http/fetch.ts";
+import * as forHono from "../../../src/sdk/http/hono.ts";
+import type { Limit } from "../../../src/sdk/http/rate-limit.ts";
+
+export interface Reply {
+  readonly status?: number;
+  readonly headers?: Readonly<Record<string, string | string[]>>;
+  /** Parts are sent as a stream; an object as JSON. */
+  readonly body?: object | Uint8Array | AsyncIterable<Uint8Array>;
+}
+export type Handler = (once: OnceAttempt) => Promise<Reply> | Reply;
+
+export interface Served extends AsyncDisposable {
+  readonly url: string;
+  /** How many connections have ended. */
+  disconnects(): number;
+}
+/**
+ * Idempotency keys at `/payments`, `limit` at `/limited`, inside a limit for `all`. Other middleware sets `x-outer`, and for a request with `x-session` that
+ * field and a cookie, except with `fetch`.
+ */
+type Serve = (once: OnceHandle, handler: Handler, limit?: Limit) => Promise<Served>;
+
+const unlimited: Limit = { allow: () => Promise.resolve({ ok: true, headers: {} }) };
+
+const all: Limit = {
+  allow: () => Promise.resolve({ ok: true, headers: { RateLimit: '"all";r=9;t=1' } }),
+};
+
+const ACCOUNT = "x-account";
+
+function sessionOf(session: unknown): readonly (readonly [string, string])[] {
+  if (typeof session !== "string") return [];
+  return [
+    ["x-session", session],
+    ["set-cookie", `session=${session}`],
+  ];
+}
+
+function disconnectsOf(server: Server): () => number {
+  let count = 0;
+  server.on("connection", (socket) => socket.on("close", () => count++));
+  return () => count;
+}
+
+export async function listening(server: Server): Promise<Served> {
+  const disconnects = disconnectsOf(server);
+  server.listen(0, "127.0.0.1");
+  await event(server, "listening");
+  const { port } = server.address() as AddressInfo;
+  return {
+    url: `http://127.0.0.1:${port}/payments`,
+    disconnects,
+    [Symbol.asyncDispose]: async () => {
+      server.closeAllConnections();
+      await new Promise((resolve) => server.close(resolve));
+    },
+  };
+}
+
+const isBytes = (body: Reply["body"]): body is Uint8Array => body instanceof Uint8Array;
+const isStream = (body: Reply["body"]): body is AsyncIterable<Uint8Array> =>
+  body !== undefined && Symbol.asyncIterator in body;
+
+function response({ status = 200, headers = {}, body }: Reply): Response {
+  const fields = new Headers();
+  for (const [name, value] of Object.entries(headers))
+    for (const each of [value].flat()) fields.append(name, each);
+  const init = { status, headers: fields };
+  if (isStream(body)) return new Response(ReadableStream.from(body), init);
+  if (isBytes(body)) return new Response(body as Uint8Array<ArrayBuffer>, init);
+  return Response.json(body ?? {}, init);
+}
+
+export const servers: Readonly<Record<string, Serve>> = {
+  fetch: (once, handler, limit = unlimited) => {
+    const scope = (request: Request): string | undefined => request.headers.get(ACCOUNT) ?? "ann";
+    const served = forFetch.idempotent(once, { scope }, async (_request, given) =>
+      response(await handler(given)),
+    );
+    const key = (request: Request): string | undefined => request.headers.get(ACCOUNT) ?? undefined;
+    const inner = forFetch.rateLimit(limit, { key }, () => Response.json({}));
+    const limited = forFetch.rateLimit(all, { key }, inner);
+    const answer = (request: Request): Promise<Response> =>
+      (request.url.endsWith("/limited") ? limited : served)(request).catch(
+        () => new Response("failed", { status: 500 }),
+      );
+    return listening(createServer(getRequestListener(answer)));
+  },
+  hono: (once, handler, limit = unlimited) => {
+    const app = new Hono<{ Variables: { once: OnceAttempt } }>();
+    app.onError((_error, c) => c.text("failed", 500));
+    app.use(async (c, next) => {
+      c.header("x-outer", "yes");
+      for (const [field, value] of sessionOf(c.req.header("x-session"))) c.header(field, value);
+      await next();
+    });
+    const key = { key: (c: forHono.ScopeContext) => c.req.header(ACCOUNT) };
+    app.get("/limited", forHono.rateLimit(all, key), forHono.rateLimit(limit, key), (c) =>
+      c.json({}),
+    );
+    const scope = {
+      scope: (c: { req: { header(name: string): string | undefined } }) =>
+        c.req.header(ACCOUNT) ?? "ann",
+    };
+    app.all("/payments", forHono.idempotent(once, scope), async (c) => {
+      const made = response(await handler(c.get("once")));
+      return c.newResponse(made.body, made);
+    });
+    return listening(createServer(getRequestListener(app.fetch)));
+  },
+  express: (once, handler, limit = unlimited) => {
+    const app = express();
+    // Errors are not printed.
+    app.set("env", "test");
+    app.use((req, res, next) => {
+      res.set("x-outer", "yes");
+      for (const [field, value] of sessionOf(req.get("x-session"))) res.set(field, value);
+      next();
+    });
+    const key = { key: (req: express.Request) => req.get(ACCOUNT) };
+    app.get(
+      "/limited",
+      forExpress.rateLimit(all, key),
+      forExpress.rateLimit(limit, key),
+      (_req, res) => void res.json({}),
+    );
+    app.use(express.json(), express.raw({ type: ["application/octet-stream", "multipart/*"] }));
+    const scope = { scope: (req: express.Request) => req.get(ACCOUNT) ?? "ann" };
+    app.all("/payments", forExpress.idempotent(once, scope), async (_req, res) => {
+      const { status = 200, headers = {}, body } = await handler(res.locals["once"] as OnceAttempt);
+      res.status(status);
+      for (const [field, value] of Object.entries(headers)) res.append(field, value);
+      // Its error is nobody's: `pipe` does not end the response then.
+      if (isStream(body))
+        Readable.from(body)
+          .on("error", () => {})
+          .pipe(res);
+      else if (isBytes(body)) res.end(body);
+      else res.json(body ?? {});
+    });
+    return listening(createServer(app));
+  },
+  fastify: async (once, handler, limit = unlimited) => {
+    const app = fastify();
+    app.addHook("onRequest", ({ headers }, reply, done) => {
+      reply.header("x-outer", "yes");
+      for (const [field, value] of sessionOf(headers["x-session"])) reply.header(field, value);
+      done();
+    });
+    const key = {
+      key: ({ headers }: forFastify.FastifyRequest) => headers[ACCOUNT]?.toString(),
+    };
+    const onRequest = [forFastify.rateLimit(all, key), forFastify.rateLimit(limit, key)];
+    app.get("/limited", { onRequest }, () => ({}));
+    app.addContentTypeParser("*", { parseAs: "buffer" }, (_request, body, done) =>
+      done(null, body),
+    );
+    const preHandler = forFastify.idempotent(once, {
+      scope: ({ headers }) => headers[ACCOUNT]?.toString() ?? "ann",
+    });
+    app.route({
+      method: ["GET", "POST"],
+      url: "/payments",
+      preHandler,
+      handler: async (request, reply) => {
+        const { once: given } = request as unknown as { readonly once: OnceAttempt };
+        const { status = 200, headers = {}, body } = await handler(given);
+        reply.code(status).headers(headers);
+        return isStream(body) ? Readable.from(body, { objectMode: false }) : (body ?? {});
+      },
+    });
+    const disconnects = disconnectsOf(app.server);
+    await app.listen({ port: 0, host: "127.0.0.1" });
+    const { port } = app.server.address() as AddressInfo;
+    return {
+      url: `http://127.0.0.1:${port}/payments`,
+      disconnects,
+      [Symbol.asyncDispose]: async () => {
+        app.server.closeAllConnections();
+        await app.close();
+      },
+    };
+  },
+};

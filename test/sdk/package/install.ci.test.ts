@@ -1,0 +1,78 @@
+/** The packed file, installed with npm in empty projects: as an ES module, as CommonJS, and as both in one process. */
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { after, before, describe, test } from "node:test";
+
+const root = join(import.meta.dirname, "../../../..");
+
+const HOLD = `
+  const q = await connect("memory:");
+  const run = await q.lock("a").tryRun(() => "held");
+  await q.close();
+  console.log(run.value);
+`;
+const BOTH = `
+  import { createRequire } from "node:module";
+  import * as module from "quorate";
+  const common = createRequire(import.meta.url)("quorate");
+  const failed = ({ connect }) => connect("nonsense:").catch((error) => error);
+  console.log(module.QuorateError === common.QuorateError);
+  console.log(module.QuorateError.is(await failed(common), "CONFIG"));
+  console.log(common.QuorateError.is(await failed(module), "CONFIG"));
+`;
+
+describe("the installed package", { timeout: 480_000 }, () => {
+  let folder = "";
+  let installed = "";
+
+  /** Runs `source` in a project whose package.json says `type`. */
+  const run = (type: "module" | "commonjs", source: string): string => {
+    writeFileSync(join(folder, "package.json"), JSON.stringify({ type }));
+    writeFileSync(join(folder, "program.js"), source);
+    return execFileSync(process.execPath, ["program.js"], { cwd: folder, encoding: "utf8" });
+  };
+
+  before(() => {
+    folder = mkdtempSync(join(tmpdir(), "quorate-installed-"));
+    installed = join(folder, "node_modules", "quorate");
+    const npm = (cwd: string, ...args: readonly string[]): string =>
+      execFileSync("npm", args, { cwd, encoding: "utf8", stdio: ["ignore", "pipe", "ignore"] });
+    npm(root, "pack", "--ignore-scripts", "--pack-destination", folder);
+    writeFileSync(join(folder, "package.json"), "{}");
+    const archive = readdirSync(folder).find((name) => name.endsWith(".tgz"));
+    npm(folder, "install", "--offline", "--no-audit", `./${archive ?? ""}`);
+  });
+
+  after(() => rmSync(folder, { recursive: true, force: true }));
+
+  test("[PKG-6] the smallest program runs as an ES module and as CommonJS", () => {
+    assert.equal(run("module", `import { connect } from "quorate";${HOLD}`), "held\n");
+    const common = `const { connect } = require("quorate");(async () => {${HOLD}})();`;
+    assert.equal(run("commonjs", common), "held\n");
+  });
+
+  test("[PKG-7] in one process, both builds recognise each other's errors", () => {
+    assert.equal(run("module", BOTH), "false\ntrue\ntrue\n");
+  });
+
+  test("[PKG-8] it has its licence, and no link in its documents is dead", () => {
+    assert.match(readFileSync(join(installed, "LICENSE"), "utf8"), /Apache License\s+Version 2\.0/);
+    const documents = readdirSync(installed, { recursive: true, encoding: "utf8" }).filter((name) =>
+      name.endsWith(".md"),
+    );
+    for (const name of ["README.md", "CHANGELOG.md", "SECURITY.md"])
+      assert.ok(documents.includes(name), name);
+    const dead = documents.flatMap((name) => {
+      const links = readFileSync(join(installed, name), "utf8").matchAll(/\]\(([^)\s#]+)[^)]*\)/g);
+      return [...links]
+        .map(([, link = ""]) => link)
+        .filter((link) => !/^[a-z]+:/.test(link))
+        .filter((link) => !existsSync(join(installed, dirname(name), link)))
+        .map((link) => `${name}: ${link}`);
+    });
+    assert.deepEqual(dead, []);
+  });
+});

@@ -1,0 +1,88 @@
+/**
+ * One simulated machine with an embedded backend and connections on it: time passes only when a test says so.
+ */
+import { hostSha256 } from "../../../src/host/digest.ts";
+import assert from "node:assert/strict";
+import type { Bytes } from "../../../src/base/bytes.ts";
+import { prng } from "../../../src/base/prng.ts";
+import type { Keyspace } from "../../../src/contract/keyspace.ts";
+import type { CommitmentLayer, OnCommitment } from "../../../src/contract/layer.ts";
+import { procedureSet } from "../../../src/contract/procedure.ts";
+import type { Driver } from "../../../src/store/driver/api.ts";
+import { openDriver } from "../../../src/store/driver/driver.ts";
+import { embeddedKeyspace, FILE_GUARANTEE } from "../../../src/backends/embedded/embedded.ts";
+import { openSession } from "../../../src/mechanisms/membership/session/session.ts";
+import { allProcedures } from "../../../src/mechanisms/procedures.ts";
+import { SimClock } from "../../support/sim-clock.ts";
+import { SimDisk } from "../../../src/testing/simulator/sim-disk.ts";
+
+export class Simulated {
+  readonly disk: SimDisk = new SimDisk({ random: prng(5) });
+  clock: SimClock = new SimClock();
+
+  /** Starts the backend. `more`: procedures of the test. */
+  async start(
+    more: typeof allProcedures = [],
+    segmentBytes: number = 64 * 512,
+  ): Promise<{ readonly driver: Driver; readonly keyspace: Keyspace }> {
+    const { clock } = this;
+    const driver = await this.until(
+      openDriver({
+        disk: this.disk.mount(clock),
+        clock,
+        entropy: prng(6),
+        procedures: procedureSet([...allProcedures, ...more]),
+        label: "simulated",
+        segmentBytes,
+      }),
+    );
+    const keyspace = embeddedKeyspace({ driver, clock, guarantee: FILE_GUARANTEE });
+    return { driver, keyspace };
+  }
+
+  /** Another process on it: a connection with a session of its own, opened at first use. */
+  client(keyspace: Keyspace, service: string, ttlMs = 10_000): OnCommitment {
+    const closing = new AbortController();
+    let session: ReturnType<typeof openSession> | undefined;
+    const commitment: CommitmentLayer = {
+      keyspace,
+      clock: this.clock,
+      entropy: prng(service.length),
+      sha256: hostSha256,
+      identity: { service, host: "simulated", pid: 1 },
+      prefix: "" as Bytes,
+      session: () => (session ??= openSession(keyspace, this.clock, { ttlMs })),
+      closing: closing.signal,
+      busy: () => () => {},
+      working: () => () => {},
+      follow: (signals) => {
+        const all = signals.filter((each) => each !== undefined);
+        return { signal: AbortSignal.any(all), stop: () => {} };
+      },
+    };
+    return { commitment };
+  }
+
+  /** Lets the machine run until `work` is settled. */
+  async until<T>(work: Promise<T>): Promise<T> {
+    let settled = false;
+    const done = (): void => {
+      settled = true;
+    };
+    work.then(done, done);
+    for (await turn(); !settled; await turn())
+      assert.ok(this.clock.step(), "nothing is left that could go on");
+    return work;
+  }
+
+  /** Lets `ms` go by. */
+  async pass(ms: number): Promise<void> {
+    const until = this.clock.monotonicMs() + ms;
+    do await turn();
+    while (this.clock.step(until));
+  }
+}
+
+async function turn(): Promise<void> {
+  for (let at = 0; at < 24; at++) await Promise.resolve();
+}

@@ -1,0 +1,49 @@
+/** What the swarms of this folder run for a seed. */
+import { DamagedRun } from "../../support/cluster/damaged-run.ts";
+import type { Node } from "../../support/cluster/node.ts";
+import type { RunReport } from "../../support/cluster/run.ts";
+import { runCluster } from "../../support/cluster/run.ts";
+import type { Hunted } from "../../support/injected-bugs/search.ts";
+import { hunt } from "../../support/injected-bugs/search.ts";
+import { TABLE } from "../../support/injected-bugs/table.ts";
+
+export async function cluster(seed: number): Promise<RunReport> {
+  return await again(seed, () => runCluster({ seed }));
+}
+
+export interface Repairs {
+  /** Times that a member was damaged. */
+  readonly harmed: number;
+  /** Members with a file set aside. */
+  readonly repaired: number;
+}
+
+export async function damaged(seed: number): Promise<Repairs> {
+  const run = new DamagedRun({ seed });
+  return await again(seed, async () => {
+    await run.disturb();
+    await run.heal();
+    await run.end();
+    return { harmed: run.harmed, repaired: run.nodes.filter(wasRepaired).length };
+  });
+}
+
+function wasRepaired({ disk }: Node): boolean {
+  return disk.names().some((name) => name.endsWith(".damaged"));
+}
+
+/** Looks for the planted mistake `id`, from the seed of its row on. */
+export async function planted(id: string, most: number): Promise<Hunted> {
+  const row = TABLE.find((each) => each.id === id);
+  if (row === undefined || row.swarm === "none") throw new Error(`${id} is not planted`);
+  return await hunt(row, row.from ?? 1, most);
+}
+
+/** What `work` throws says how it is repeated. */
+async function again<T>(seed: number, work: () => Promise<T>): Promise<T> {
+  try {
+    return await work();
+  } catch (error) {
+    throw new Error(`QUORATE_SEED=${seed}`, { cause: error });
+  }
+}

@@ -1,0 +1,65 @@
+/** A store in a Map that runs one procedure at a time: what properties compare with a reference model. */
+import type { Bytes } from "../../src/base/bytes.ts";
+import { resultText } from "../../src/contract/commit-revision.ts";
+import { DUE_PREFIX, dueTime, fireDue, prefixed } from "../../src/contract/due.ts";
+import { dataOf } from "../../src/contract/json-data.ts";
+import type { Procedure } from "../../src/contract/procedure.ts";
+import { procedureSet } from "../../src/contract/procedure.ts";
+import type { KeyValue } from "../../src/contract/requests.ts";
+import { ProcedureTx } from "../../src/contract/procedure-tx.ts";
+import { allProcedures } from "../../src/mechanisms/procedures.ts";
+
+const fire = fireDue(procedureSet(allProcedures), prefixed);
+
+export class ProcedureStore {
+  readonly kvs = new Map<Bytes, KeyValue>();
+  revision = 1;
+  now = 1_000;
+
+  run<A, R>(procedure: Procedure<A, R>, args: A): R {
+    const within = (key: Bytes, end: Bytes): KeyValue[] =>
+      [...this.kvs.values()].filter((kv) => kv.key >= key && kv.key < end);
+    const reads = {
+      tokenBase: 0,
+      get: (key: Bytes) => this.kvs.get(key),
+      range: (key: Bytes, end: Bytes, { limit }: { readonly limit?: number | undefined }) =>
+        within(key, end)
+          .toSorted((x, y) => (x.key < y.key ? -1 : 1))
+          .slice(0, limit),
+      byAge: (key: Bytes, end: Bytes, limit: number | undefined) =>
+        within(key, end)
+          .toSorted((x, y) => x.createRevision - y.createRevision)
+          .slice(0, limit),
+    };
+    const tx = new ProcedureTx(reads, procedure, this.now);
+    const result = procedure.run(tx, structuredClone(args));
+    const changes = tx.writes.filter(({ kind, key }) => kind === "put" || this.kvs.has(key));
+    if (changes.length > 0) this.revision++;
+    for (const write of changes) {
+      const before = this.kvs.get(write.key);
+      if (write.kind === "delete") this.kvs.delete(write.key);
+      else
+        this.kvs.set(write.key, {
+          key: write.key,
+          value: write.value,
+          lease: write.lease,
+          createRevision: before?.createRevision ?? this.revision,
+          modRevision: this.revision,
+          version: (before?.version ?? 0) + 1,
+        });
+    }
+    return dataOf(resultText(result, this.revision, procedure.name)) as R;
+  }
+
+  /** Lets time pass and fires every deadline that is due, also those that firing sets. */
+  tick(byMs: number): void {
+    this.now += byMs;
+    for (;;) {
+      const due = [...this.kvs.values()].find(
+        ({ key }) => key.startsWith(DUE_PREFIX) && dueTime(key) <= this.now,
+      );
+      if (due === undefined) return;
+      this.run(fire, { key: due.key, modRevision: due.modRevision });
+    }
+  }
+}

@@ -1,0 +1,54 @@
+/** The same seed is the same run: in one process, in another one, and on another version of Node. */
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { join } from "node:path";
+import { test } from "node:test";
+import { isLong } from "../../support/effort.ts";
+import { simulate } from "../../../src/testing/index.ts";
+import { workload } from "../../../src/testing/workload.ts";
+
+const RUNS = isLong ? 6 : 3;
+const printer = join(import.meta.dirname, "trace-printer.js");
+
+/** The executable of another version. */
+function otherNode(major: string): string {
+  const words = ["-y", "-p", `node@${major}`, "node", "-p", "process.execPath"];
+  return execFileSync("npx", words, { encoding: "utf8" }).trim();
+}
+
+// The first in this process: what is loaded on demand would take time that differs from run to run.
+test("[SIM-SEED-1] a scenario that calls explain has the same trace twice (one server, no faults)", async () => {
+  const options = { seed: 1, servers: 1, faults: [], faultsMs: 1_000 };
+  const run = async (): Promise<string> => {
+    const { trace } = await simulate(options, (world) => {
+      world.process("reader", async ({ q }) => {
+        await q.counter("a").add(1);
+        assert.equal((await q.explain("a")).length, 1);
+      });
+    });
+    return trace;
+  };
+  assert.equal(await run(), await run());
+});
+
+test(
+  `[SIM-SEED-1] ${RUNS} seeds have the same traces twice in a process, in another one and, in long runs, on other versions of Node (1 to 5 clients, 1 to 5 servers)`,
+  { timeout: 900_000 },
+  async (t) => {
+    const options = { seed: 100, runs: RUNS, clients: 5, faultsMs: 30_000 };
+    const { trace, events, leaderChanges } = await simulate(options, workload);
+    assert.ok(leaderChanges > 0, "clusters must be among them");
+    assert.ok(events > 1_000 * RUNS);
+    assert.equal((await simulate(options, workload)).trace, trace);
+    assert.notEqual((await simulate({ ...options, seed: 101 }, workload)).trace, trace);
+    const nodes = [process.execPath, ...(isLong ? ["22", "24"].map(otherNode) : [])];
+    for (const node of nodes) {
+      const printed = execFileSync(node, [printer, JSON.stringify(options)], {
+        encoding: "utf8",
+        env: { ...process.env, QUORATE_SEED: undefined },
+      });
+      assert.equal(printed.trim(), trace, node);
+      t.diagnostic(`${node}: ${printed.trim()}`);
+    }
+  },
+);
