@@ -5,9 +5,9 @@
  * none may fail. Exits with 1 if a mistake was not found, or something was found where there is none.
  */
 import { writeFileSync } from "node:fs";
-import { hunt } from "../test/support/injected-bugs/search.ts";
+import { searchForBug } from "../test/support/injected-bugs/search.ts";
 import type { Row } from "../test/support/injected-bugs/table.ts";
-import { TABLE } from "../test/support/injected-bugs/table.ts";
+import { INJECTED_BUGS } from "../test/support/injected-bugs/table.ts";
 import { commandLine, refuse, wholeNumber } from "./script.ts";
 
 const STARTS = [1, 100_001, 200_001];
@@ -44,7 +44,7 @@ async function search(row: Row, most: number): Promise<Found> {
   let what = "";
   for (const from of STARTS) {
     const began = cpuSeconds();
-    const hunted = await hunt(row, from, most);
+    const hunted = await searchForBug(row, from, most);
     seeds.push(hunted.seeds ?? null);
     seconds.push(cpuSeconds() - began);
     what ||= hunted.what;
@@ -70,9 +70,9 @@ async function falseAlarms(rows: readonly Row[], found: readonly Found[]): Promi
     const clean: Row =
       swarm === "raft"
         ? { ...row, swarm, rules: {} }
-        : { id: row.id, title: "none", swarm, plant: {} };
+        : { id: row.id, title: "none", swarm, injection: {} };
     for (const from of STARTS) {
-      const { seeds, what } = await hunt(clean, from, most);
+      const { seeds, what } = await searchForBug(clean, from, most);
       console.log(`no mistake, ${swarm}, ${most} seeds from ${from}: ${what || "nothing found"}`);
       if (seeds !== undefined) alarms++;
     }
@@ -93,10 +93,10 @@ const { values } = commandLine(USAGE, {
 });
 const seeds = wholeNumber("seeds", values.seeds);
 const only = values.only?.split(",");
-const rows = TABLE.filter(({ id }) => only?.includes(id) ?? true);
-const unknown = only?.filter((id) => !TABLE.some((row) => row.id === id)) ?? [];
+const rows = INJECTED_BUGS.filter(({ id }) => only?.includes(id) ?? true);
+const unknown = only?.filter((id) => !INJECTED_BUGS.some((row) => row.id === id)) ?? [];
 if (unknown.length > 0)
-  refuse(`--only takes ids of ${TABLE.map(({ id }) => id).join()}, not ${unknown.join()}`);
+  refuse(`--only takes ids of ${INJECTED_BUGS.map(({ id }) => id).join()}, not ${unknown.join()}`);
 const found: Found[] = [];
 for (const row of rows) {
   const each = await search(row, seeds);

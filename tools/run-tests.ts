@@ -8,7 +8,7 @@
  * test failed or none ran.
  */
 import { spawn } from "node:child_process";
-import { existsSync, readdirSync, statSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { join, relative } from "node:path";
 import { commandLine, refuse, wholeNumber } from "./script.ts";
 
@@ -33,13 +33,11 @@ const { values } = commandLine(USAGE, {
 const tier = TIERS.find((each) => each === values.tier) ?? refuse(`--tier is ${TIERS.join()}`);
 const root = join(import.meta.dirname, "..", "..");
 
+/** Lists the sources, because `dist` may still hold a test that was moved or deleted. */
 function testFiles(folder: string): string[] {
-  if (!existsSync(folder)) return [];
-  return readdirSync(folder).flatMap((name) => {
-    const path = join(folder, name);
-    if (statSync(path).isDirectory()) return testFiles(path);
-    return name.endsWith(".test.js") ? [path] : [];
-  });
+  return readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })
+    .filter((name) => name.endsWith(".test.ts"))
+    .map((name) => join(root, "dist", folder, name.replace(/ts$/, "js")));
 }
 
 interface Totals {
@@ -125,7 +123,7 @@ function isIn(path: string): boolean {
 async function main(): Promise<void> {
   const atOnce = wholeNumber("at-once", values["at-once"]);
   const excepted = values.except.split(",").filter((text) => text !== "");
-  const files = [join(root, "dist", "src"), join(root, "dist", "test")]
+  const files = ["src", "test"]
     .flatMap(testFiles)
     .filter((path) => relative(root, path).includes(values.match))
     .filter((path) => !excepted.some((text) => relative(root, path).includes(text)))

@@ -2,7 +2,7 @@
  * How much of something may happen: so much at once, then at a rate. The caller says what time it is.
  * Source: the leaky bucket as a meter (ITU-T I.371).
  */
-export class Allowance {
+export class LeakyBucket {
   readonly #atOnce: number;
   readonly #perSecond: number;
   #spent = 0;

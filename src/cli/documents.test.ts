@@ -6,7 +6,7 @@ import { fc } from "../../test/support/properties.ts";
 import { COMMANDS } from "./catalogue/catalogue.ts";
 import { wanted } from "./commands/explain.ts";
 import { EXIT } from "./exit-codes.ts";
-import { nearest } from "./suggest.ts";
+import { suggest } from "./suggest.ts";
 import { flagOf, SETTINGS, variableOf } from "./settings.ts";
 
 const page = readFileSync(new URL("../../../docs/reference/cli.md", import.meta.url), "utf8");
@@ -35,12 +35,12 @@ test("[CLI-2] a word is nearest to itself, and to itself with one letter wrong (
   fc.assert(
     fc.property(fc.constantFrom(...words), fc.nat(), (word, at) => {
       const cut = at % word.length;
-      assert.equal(nearest(word, words), word);
-      assert.equal(nearest(word.slice(0, cut) + word.slice(cut + 1), words), word);
-      assert.equal(nearest(`${word.slice(0, cut)}#${word.slice(cut)}`, words), word);
+      assert.equal(suggest(word, words), word);
+      assert.equal(suggest(word.slice(0, cut) + word.slice(cut + 1), words), word);
+      assert.equal(suggest(`${word.slice(0, cut)}#${word.slice(cut)}`, words), word);
     }),
   );
-  assert.equal(nearest("colour", words), undefined);
+  assert.equal(suggest("colour", words), undefined);
 });
 
 test("[CLI-16] explain reads a kind from the front of a name, else takes every kind (no server)", () => {

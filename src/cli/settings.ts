@@ -10,7 +10,7 @@
  */
 import { fail, type QuorateError } from "../base/errors.ts";
 import type { InitialMember } from "../server/cluster/membership.ts";
-import { nearest } from "./suggest.ts";
+import { suggest } from "./suggest.ts";
 import { initialCluster, parseDuration, scaled, Unreadable, urls } from "./setting-values.ts";
 
 /** Of `ServeSettings`: how the server is a member of a cluster. */
@@ -331,7 +331,7 @@ export function misspelt(
   return Object.keys(environment)
     .filter((name) => name.startsWith("QUORATE_") && !known.includes(name))
     .flatMap((name) => {
-      const meant = nearest(name, known);
+      const meant = suggest(name, known);
       return meant === undefined ? [] : [{ name, meant }];
     });
 }
@@ -418,7 +418,7 @@ function parsed(file: ConfigFile): Readonly<Record<string, unknown>> {
   const known = SETTINGS.map((setting) => setting.key as string);
   for (const key of Object.keys(value)) {
     if (known.includes(key)) continue;
-    const meant = nearest(
+    const meant = suggest(
       key.replace(/[-_](\w)/g, (_, letter: string) => letter.toUpperCase()),
       known,
     );

@@ -7,7 +7,7 @@
  */
 
 /** The word of `known` nearest to `word`, or undefined if none is near. */
-export function nearest(word: string, known: readonly string[]): string | undefined {
+export function suggest(word: string, known: readonly string[]): string | undefined {
   let best: string | undefined;
   let least = Infinity;
   for (const candidate of known) {

@@ -56,7 +56,7 @@ export interface WatchBatch {
 }
 
 /** Whether a watch that ended so was passed by: what it had to tell is forgotten, while what is there now can be read. */
-export function isPassedBy({ code }: Failure): boolean {
+export function hasMissedEvents({ code }: Failure): boolean {
   return code === "COMPACTED" || code === "SLOW_CONSUMER";
 }
 
@@ -77,7 +77,7 @@ export interface Keyspace {
    * Runs `procedure` atomically: at the backend where it knows the procedure, else in this process with optimistic
    * commit. Errors: what the procedure throws; CONTENTION (definite) when the retry budget is used up.
    */
-  run<A, R>(procedure: Procedure<A, R>, args: A, options?: RunOptions): Promise<Ran<R>>;
+  run<A, R>(procedure: Procedure<A, R>, args: A, options?: RunOptions): Promise<ProcedureResult<R>>;
   /** It commits many calls of this process together by itself, so that callers need not collect their steps. */
   readonly foldsCalls?: true | undefined;
   /** Takes part in a user's SQL transaction. Throws INVALID if `tx` is not one. */
@@ -101,7 +101,7 @@ export interface RunOptions extends CallOptions {
   /** Put before every key that the procedure names. */
   readonly prefix?: Bytes | undefined;
 }
-export interface Ran<R> {
+export interface ProcedureResult<R> {
   readonly result: R;
   readonly revision: number;
 }

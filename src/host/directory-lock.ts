@@ -23,7 +23,7 @@ import type { ByteStream, StreamHandler } from "../base/ports/network.ts";
 import { hostEntropy } from "./entropy.ts";
 import { makeDirectory } from "./make-directory.ts";
 import { streamOf } from "./network.ts";
-import { OwnName } from "./same-inode.ts";
+import { SameInode } from "./same-inode.ts";
 
 const HOLDER = "holder.json";
 const SERVING = /^serving\.(\d{1,15})$/;
@@ -191,7 +191,7 @@ async function tidy(root: string, n: number): Promise<void> {
 
 async function held(root: string, n: number, made: Listener): Promise<HeldDirectory> {
   const { server, early, keep } = made;
-  const name = await OwnName.of(join(root, `serving.${n}`));
+  const name = await SameInode.of(join(root, `serving.${n}`));
   const announce = (url: string): Promise<void> =>
     writeFile(
       join(root, HOLDER),

@@ -11,7 +11,7 @@ const MOMENT_MS = 1_000;
 const LATE_BYTES: number = 64 << 10;
 
 /** Ends `socket` after what is queued. */
-export function farewell(socket: Socket): void {
+export function closeGracefully(socket: Socket): void {
   let left = LATE_BYTES;
   socket.on("data", (chunk: Buffer) => {
     left -= chunk.length;

@@ -23,7 +23,7 @@ export function isAlgorithm(name: string): boolean {
 
 const encoded = (text: string): string => Buffer.from(text, "utf8").toString("base64url");
 
-export function signedTokens(signing: Signing, clock: Clock): Tokens {
+export function jwtTokens(signing: Signing, clock: Clock): Tokens {
   const head = encoded(JSON.stringify({ alg: signing.algorithm, typ: "JWT" }));
   return {
     renewed: false,

@@ -5,7 +5,7 @@ import { fail } from "../base/errors.ts";
 import type { ByteStream, Network, StreamHandler } from "../base/ports/network.ts";
 import { addressText } from "../base/ports/network.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
-import { farewell } from "./graceful-close.ts";
+import { closeGracefully } from "./graceful-close.ts";
 
 /** Silence after which the system asks the other side for a sign. */
 const KEEPALIVE_MS = 30_000;
@@ -26,7 +26,7 @@ export function streamOf(
     resume: () => void socket.resume(),
     keepAlive: (hold) => void (hold ? socket.ref() : socket.unref()),
     destroy: () => void socket.destroy(),
-    end: () => farewell(socket),
+    end: () => closeGracefully(socket),
   };
   const handler = attach(stream);
   let reason: Error | undefined;

@@ -9,7 +9,7 @@ import { idleClock } from "./clock.ts";
 /** How often it is looked at. Linux also tells when the name goes. */
 const LOOK_MS = 1_000;
 
-export class OwnName {
+export class SameInode {
   readonly #path: string;
   readonly #own: Stats;
   #watcher: FSWatcher | undefined;
@@ -21,8 +21,8 @@ export class OwnName {
     this.#own = own;
   }
 
-  static async of(path: string): Promise<OwnName> {
-    return new OwnName(path, await lstat(path));
+  static async of(path: string): Promise<SameInode> {
+    return new SameInode(path, await lstat(path));
   }
 
   async isThere(): Promise<boolean> {

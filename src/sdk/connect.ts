@@ -103,7 +103,7 @@ async function openChecked(backend: Backend, options: ConnectOptions): Promise<K
   const keyspace = await backend.open(options.signal, options.logger);
   try {
     demand(keyspace, options.atLeast ?? {});
-    if (backend.foreign) await (await import("./deadline-poller.ts")).actOnDeadlines(keyspace);
+    if (backend.foreign) await (await import("./deadline-poller.ts")).pollDeadlines(keyspace);
   } catch (error) {
     await keyspace.close();
     throw error;

@@ -58,7 +58,7 @@ const fire = { ...fireDue(procedures, prefixed), contention: () => "due" };
  * Fires what is due, until `keyspace` is closed. Resolves after the first look, or after a second: the first call of a short program
  * should not find a lock whose deadline passed while nobody was connected.
  */
-export async function actOnDeadlines(keyspace: Keyspace): Promise<void> {
+export async function pollDeadlines(keyspace: Keyspace): Promise<void> {
   const looked = new AbortController();
   void react(keyspace, () => looked.abort());
   await sleep(hostClock, FIRST_LOOK_MS, looked.signal);

@@ -111,7 +111,7 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
       if (opening !== undefined) await briefly(clock, opening);
       const session = current;
       await session?.end();
-      alive.letGo();
+      alive.release();
     },
   };
   return layer;
@@ -149,7 +149,7 @@ function closed(object: string, because: string | undefined): Error {
 }
 
 /** Keeps the process alive, by a timer, while anything is busy. After `letGo` it never does again. */
-function keeper(clock: Clock): { readonly busy: () => () => void; readonly letGo: () => void } {
+function keeper(clock: Clock): { readonly busy: () => () => void; readonly release: () => void } {
   let busyCount = 0;
   let cancel: Cancel | undefined;
   let isOver = false;
@@ -170,7 +170,7 @@ function keeper(clock: Clock): { readonly busy: () => () => void; readonly letGo
         if (--busyCount === 0) disarm();
       };
     },
-    letGo: () => {
+    release: () => {
       isOver = true;
       disarm();
     },

@@ -16,7 +16,7 @@ export interface PostgresOptions {
   readonly schema?: string | undefined;
 }
 
-export interface PostgresPlace {
+export interface PostgresTarget {
   readonly label: string;
   readonly schema: string;
   /** Loads the driver. */
@@ -27,7 +27,7 @@ const OBJECT = "backend postgres";
 const CONNECTIONS = 3;
 
 /** Throws INVALID, or CONFIG for a pool that is too small. */
-export function postgresPlace(options: PostgresOptions = {}): PostgresPlace {
+export function postgresTarget(options: PostgresOptions = {}): PostgresTarget {
   requireKnownOptions(OBJECT, options, { pool: true, url: true, schema: true });
   const { pool, url } = options;
   if (pool === undefined && typeof url === "string" && isPostgresUrl(url)) {

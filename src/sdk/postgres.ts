@@ -4,7 +4,7 @@ import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import type { Backend } from "./backend.ts";
 import type { PostgresOptions } from "./postgres-options.ts";
-import { postgresPlace } from "./postgres-options.ts";
+import { postgresTarget } from "./postgres-options.ts";
 
 export type { PgClient, PgPool } from "../host/postgres.ts";
 export type { Backend } from "./backend.ts";
@@ -19,7 +19,7 @@ export type { PostgresOptions } from "./postgres-options.ts";
  * Throws INVALID for a wrong option, and CONFIG for a pool of less than 4 connections. Both are definite.
  */
 export function postgres(options: PostgresOptions): Backend {
-  const { label, schema, driver } = postgresPlace(options);
+  const { label, schema, driver } = postgresTarget(options);
   return {
     label,
     foreign: true,

@@ -66,13 +66,13 @@ export type {
   BarrierOptions,
   MeetingChange,
   MeetingExplanation,
-  NotMet,
+  BarrierRefused,
 } from "../mechanisms/selection/barrier/arrival.ts";
 export { doubleBarrier } from "../mechanisms/selection/double-barrier/double-barrier.ts";
 export type {
   AllLeft,
   DoubleBarrierHandle,
-  Membership,
+  BarrierEntry,
 } from "../mechanisms/selection/double-barrier/double-barrier.ts";
 export { waitingRoom } from "../mechanisms/selection/waiting-room/waiting-room.ts";
 export type {
@@ -105,14 +105,14 @@ export type { GuardExplanation, GuardHandle } from "../mechanisms/selection/guar
 export type {
   HandedOver,
   HandOverOptions,
-  HeldAlone,
+  HeldExclusive,
 } from "../mechanisms/selection/contention/hand-over.ts";
 export type { Revoked, RevokeOptions } from "../mechanisms/selection/contention/revocation.ts";
 export type { FencingToken, Held } from "../mechanisms/selection/contention/held.ts";
 export type { AcquireOptions, WaitOptions } from "../mechanisms/selection/contention/acquire.ts";
 export type { NotHeld } from "../mechanisms/selection/contention/not-held.ts";
-export type { StandOptions } from "../mechanisms/selection/contention/wait-loop.ts";
+export type { QueueingOptions } from "../mechanisms/selection/contention/wait-loop.ts";
 export type { Explanation, Party, Waiter } from "../mechanisms/selection/contention/explain.ts";
 export type { Name } from "../mechanisms/kit/name.ts";
-export type { Acquirable, Ran } from "../mechanisms/selection/contention/run.ts";
+export type { Acquirable, RunResult } from "../mechanisms/selection/contention/run.ts";
 export type { Transition } from "../mechanisms/selection/contention/watch.ts";

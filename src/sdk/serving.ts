@@ -12,7 +12,7 @@ import { hostClock } from "../host/clock.ts";
 import { hostDisk } from "../host/disk.ts";
 import { silentMeter } from "../base/ports/meter.ts";
 import { Acceptor } from "../store/service/acceptor.ts";
-import { acting } from "../store/service/auth/as-user.ts";
+import { asUser } from "../store/service/auth/as-user.ts";
 import type { OwnOptions } from "./embedded.ts";
 import { openReplica } from "./embedded.ts";
 
@@ -20,11 +20,11 @@ import { openReplica } from "./embedded.ts";
 export async function serveDirectory(directory: string, options: OwnOptions): Promise<Keyspace> {
   const { driver, keyspace } = await openReplica(hostDisk(directory), options);
   // Whoever may open the directory may read all of it: its users are for those who come over a network.
-  const system = acting(driver, () => SYSTEM);
+  const system = asUser(driver, () => SYSTEM);
   const context = { driver: system, clock: hostClock, meter: silentMeter };
   const others = new Acceptor(context, options.label);
   driver.accept(others.accept);
-  const letGo = async (close: () => Promise<void>): Promise<void> => {
+  const release = async (close: () => Promise<void>): Promise<void> => {
     await others.drain();
     try {
       await close();
@@ -33,7 +33,7 @@ export async function serveDirectory(directory: string, options: OwnOptions): Pr
     }
   };
   // The connection stays open, so that every call on it is told why the replica stopped.
-  driver.onStopped(() => void letGo(() => driver.close()).catch(() => {}));
+  driver.onStopped(() => void release(() => driver.close()).catch(() => {}));
   let closed: Promise<void> | undefined;
-  return { ...keyspace, close: () => (closed ??= letGo(() => keyspace.close())) };
+  return { ...keyspace, close: () => (closed ??= release(() => keyspace.close())) };
 }

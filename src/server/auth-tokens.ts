@@ -7,7 +7,7 @@ import { fail } from "../base/errors.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import type { Signing } from "../host/jwt.ts";
-import { isAlgorithm, signedTokens } from "../host/jwt.ts";
+import { isAlgorithm, jwtTokens } from "../host/jwt.ts";
 import type { Tokens } from "../base/ports/tokens.ts";
 import { simpleTokens } from "../store/service/auth/simple-tokens.ts";
 
@@ -30,7 +30,7 @@ export async function tokensFor(text: string, ttlS: number = TOKEN_TTL_S): Promi
       throw wrong(text, `has ${JSON.stringify(pair)}, which is no option of it`, FORMS);
     options.set(name, value);
   }
-  return signedTokens(await signingOf(text, options), hostClock);
+  return jwtTokens(await signingOf(text, options), hostClock);
 }
 
 async function signingOf(text: string, options: ReadonlyMap<string, string>): Promise<Signing> {

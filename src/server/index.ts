@@ -24,28 +24,28 @@ import { hostPasswords } from "../host/passwords.ts";
 import type { Tokens } from "../base/ports/tokens.ts";
 import type { StreamHandler } from "../base/ports/network.ts";
 import { Acceptor, DRAIN_MS } from "../store/service/acceptor.ts";
-import { acting } from "../store/service/auth/as-user.ts";
+import { asUser } from "../store/service/auth/as-user.ts";
 import type { Credentials } from "../store/service/auth/authenticator.ts";
-import { Gate } from "../store/service/auth/authenticator.ts";
+import { Authenticator } from "../store/service/auth/authenticator.ts";
 import { sharedTokens } from "../store/service/auth/shared-tokens.ts";
-import { withUsersKept } from "../store/service/auth/require-auth.ts";
+import { requireAuth } from "../store/service/auth/require-auth.ts";
 import type { Cluster } from "../store/service/cluster/cluster.ts";
 import type { Presented } from "./etcd/context.ts";
 import { EtcdContext } from "./etcd/context.ts";
 import { etcdMethods } from "./etcd/services.ts";
 import { forwarding } from "../store/service/cluster/forwarding.ts";
 import type { Methods } from "./grpc/method.ts";
-import { Turns } from "../store/service/fair-scheduler.ts";
-import { Wastes } from "./http2/reset-limiter.ts";
+import { FairScheduler } from "../store/service/fair-scheduler.ts";
+import { ResetLimiter } from "./http2/reset-limiter.ts";
 import type { Address, Bound } from "./net/addresses.ts";
 import { bindAll, parseListen, unguarded, usersNeeded } from "./net/addresses.ts";
 import { TOKEN_TTL_S, tokensFor } from "./auth-tokens.ts";
 import type { MemberPlace } from "./cluster/member.ts";
 import { Member } from "./cluster/member.ts";
 import { acceptPeer } from "./cluster/peer-sockets.ts";
-import { greet } from "./net/detect-protocol.ts";
+import { detectProtocol } from "./net/detect-protocol.ts";
 import { GrpcConnection } from "./http/http2-connection.ts";
-import { HttpFace } from "./http/router.ts";
+import { HttpRouter } from "./http/router.ts";
 import type { PageSource } from "./http/pages.ts";
 import type { Connections } from "./metrics.ts";
 import { ServerMetrics } from "./metrics.ts";
@@ -77,7 +77,7 @@ export type { ServerOptions } from "./options.ts";
 
 export async function startServer(options: ServerOptions = {}): Promise<RunningServer> {
   const addresses = [options.listen ?? "127.0.0.1:2379"].flat().map(parseListen);
-  const turns = new Turns(hostClock);
+  const turns = new FairScheduler(hostClock);
   const tls = tlsGate(options, turns, options.warn ?? ((): void => {}));
   const exposed = usersNeeded(addresses, tls, options.insecureBind === true);
   const meter = registry();
@@ -104,7 +104,7 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
   // One that makes no difference between its tokens and others' has nothing to tell.
   const isTold = tokens.renewed && member.links !== undefined;
   const good = isTold ? sharedBy(driver, tokens, options, () => running) : tokens;
-  const gate = new Gate(driver, hostPasswords, good);
+  const gate = new Authenticator(driver, hostPasswords, good);
   const running: Running = new Running(bound, {
     tls,
     driver,
@@ -135,7 +135,7 @@ function sharedBy(
 
 /** `driver`, in which users are enabled and stay so. Throws CONFIG (definite), having closed it, if they are not. */
 async function keepingUsers(driver: Driver, exposed: Address): Promise<Driver> {
-  if (driver.users.state.enabled) return withUsersKept(driver);
+  if (driver.users.state.enabled) return requireAuth(driver);
   await driver.close();
   throw unguarded(exposed);
 }
@@ -144,7 +144,7 @@ function memberPlace(
   options: VersionedOptions,
   bound: readonly Bound[],
   meter: Registry,
-  turns: Turns,
+  turns: FairScheduler,
 ): MemberPlace {
   const isSecure = options.certFile !== undefined;
   const scheme = isSecure ? "https" : "http";
@@ -168,8 +168,8 @@ interface Parts {
   readonly driver: Driver;
   readonly member: Member;
   readonly meter: Registry;
-  readonly gate: Gate;
-  readonly turns: Turns;
+  readonly gate: Authenticator;
+  readonly turns: FairScheduler;
   readonly options: ServerOptions;
   readonly log: OperatorLog | undefined;
 }
@@ -187,9 +187,9 @@ class Running implements RunningServer {
   /** Over connections that have closed. */
   #grpcReceived = 0;
   #grpcSent = 0;
-  readonly #turns: Turns;
-  readonly #wastes = new Wastes();
-  readonly #gate: Gate;
+  readonly #turns: FairScheduler;
+  readonly #wastes = new ResetLimiter();
+  readonly #gate: Authenticator;
   readonly #member: Member;
   readonly #cluster: Cluster;
   /** What it may not answer goes to the member that leads. */
@@ -198,7 +198,7 @@ class Running implements RunningServer {
   readonly #sockets = new Set<Socket>();
   readonly #metrics: ServerMetrics;
   readonly #rpcs: RpcMetrics;
-  readonly #http: HttpFace;
+  readonly #http: HttpRouter;
   readonly #log: OperatorLog | undefined;
   #draining = false;
   #closing: Promise<void> | undefined;
@@ -228,7 +228,7 @@ class Running implements RunningServer {
       { ...shared, driver, forwarding: this.#forwarding, gate },
       this.url,
     );
-    const asSystem = (by: Driver): Driver => acting(by, () => SYSTEM);
+    const asSystem = (by: Driver): Driver => asUser(by, () => SYSTEM);
     const system = { driver: asSystem(driver), forwarding: asSystem(this.#forwarding) };
     this.#local = new Acceptor({ ...shared, ...system }, this.url);
     // Programs that open the same data directory come over a local socket.
@@ -244,7 +244,7 @@ class Running implements RunningServer {
       ready: () => !this.#draining,
       read: async () => void (await context.submit({ kind: "range", key: OPEN_END })),
     };
-    this.#http = new HttpFace((token) => this.#methodsFor({ token }), pages, turns);
+    this.#http = new HttpRouter((token) => this.#methodsFor({ token }), pages, turns);
     if (tls !== undefined) tls.onSecure = (socket): void => this.#accept(socket);
     for (const listener of this.#listeners)
       listener.on("connection", (socket) =>
@@ -308,7 +308,7 @@ class Running implements RunningServer {
     this.#sockets.add(socket);
     socket.on("close", () => this.#sockets.delete(socket));
     socket.on("error", () => socket.destroy());
-    greet(socket, (protocol, first) => {
+    detectProtocol(socket, (protocol, first) => {
       if (protocol === "native") return this.#native(socket, first);
       const { links, isShared } = this.#member;
       if (protocol === "peer")
@@ -351,7 +351,7 @@ class Running implements RunningServer {
 
   /** What clients of etcd can call, as whoever shows these credentials. */
   #methodsFor(credentials: Credentials): Methods {
-    const driver = acting(this.#forwarding, () => this.#gate.identify(credentials));
+    const driver = asUser(this.#forwarding, () => this.#gate.identify(credentials));
     return etcdMethods(this.#contextOf(driver), () => !this.#draining);
   }
 

@@ -6,7 +6,7 @@ export { simulate } from "./simulate.ts";
 export type { Simulated, SimulateOptions } from "./simulate.ts";
 export type { Scenario } from "./run.ts";
 export { SimulationError } from "./report.ts";
-export type { Faults, Life, Process, ProcessOptions, World } from "./world.ts";
+export type { Faults, Incarnation, Process, ProcessOptions, World } from "./world.ts";
 export type { Effect, Resource, Writer, Written } from "./simulator/resource.ts";
 export type { Ending, Recorder, Invocation } from "./simulator/recorded.ts";
 export type { FaultKind } from "./simulator/plan.ts";

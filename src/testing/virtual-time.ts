@@ -8,7 +8,7 @@
  */
 import { fail } from "../base/errors.ts";
 import { SIMULATED } from "../base/ports/environment.ts";
-import type { Agenda } from "./simulator/event-queue.ts";
+import type { EventQueue } from "./simulator/event-queue.ts";
 import type { Machine } from "./simulator/machine.ts";
 import type { Runner } from "./simulator/runner.ts";
 import { plainStage } from "./stage.ts";
@@ -18,7 +18,7 @@ const WITHIN_MS = 3_600_000;
 
 /** The clock of a virtual Quorate. */
 export class VirtualClock {
-  readonly #agenda: Agenda;
+  readonly #agenda: EventQueue;
   readonly #runner: Runner;
   readonly #machine: Machine;
   #tail: Promise<void> = Promise.resolve();
@@ -26,7 +26,7 @@ export class VirtualClock {
   #advancing = 0;
 
   /** @internal */
-  constructor(agenda: Agenda, runner: Runner, machine: Machine) {
+  constructor(agenda: EventQueue, runner: Runner, machine: Machine) {
     this.#agenda = agenda;
     this.#runner = runner;
     this.#machine = machine;

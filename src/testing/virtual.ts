@@ -6,7 +6,7 @@
  * of its own that can be stopped or killed. What they do is as real as time allows: the same code as in production.
  */
 import { prng } from "../base/prng.ts";
-import { Agenda } from "./simulator/event-queue.ts";
+import { EventQueue } from "./simulator/event-queue.ts";
 import { Machine } from "./simulator/machine.ts";
 import { SimNetwork } from "./simulator/network.ts";
 import { Runner } from "./simulator/runner.ts";
@@ -63,7 +63,7 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
   const { service = "test", sessionTtlMs = SESSION_TTL_MS, seed = 1, strict = false } = options;
   await loadCron();
   await explaining();
-  const agenda = new Agenda();
+  const agenda = new EventQueue();
   const trace = new Trace();
   const machine = new Machine(LABEL, 0, agenda, prng(seed));
   const thrown = (_machine: Machine, error: unknown): void => {

@@ -14,7 +14,7 @@ import type { KeyValue } from "../contract/requests.ts";
 import type { Quorate } from "../sdk/quorate.ts";
 import type { Scope } from "./checker/history/history.ts";
 import { pause } from "./pause.ts";
-import type { Life, Process, World } from "./world.ts";
+import type { Incarnation, Process, World } from "./world.ts";
 
 const COUNTERS = 3;
 const KEYS = 5;
@@ -124,7 +124,7 @@ async function editOnce(keyspace: Keyspace): Promise<number> {
 }
 
 /** A key that says who is here, for as long as its lease is renewed. */
-export async function presence({ q, name }: Life): Promise<undefined> {
+export async function presence({ q, name }: Incarnation): Promise<undefined> {
   const { keyspace } = q.commitment;
   const { id } = await keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 1_500 });
   const key = utf8(`kept/here/${name}`);

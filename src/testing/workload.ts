@@ -9,7 +9,7 @@ import type { Header } from "./checker/history/history.ts";
 import type { Resource } from "./simulator/resource.ts";
 import { owning } from "./ownership.ts";
 import { pause } from "./pause.ts";
-import type { Life, Process, World } from "./world.ts";
+import type { Incarnation, Process, World } from "./world.ts";
 import type { Places } from "./workload-contention.ts";
 import { CONTENTION, places, writes } from "./workload-contention.ts";
 import { conclude, Counters, edit, follow, KEPT, presence, read } from "./workload-keyspace.ts";
@@ -33,7 +33,7 @@ interface Scene {
   readonly counters: Counters;
 }
 
-type Act = (scene: Scene, life: Life) => Promise<number | undefined>;
+type Act = (scene: Scene, life: Incarnation) => Promise<number | undefined>;
 
 /** The scenario. */
 export async function workload(world: World): Promise<void> {
@@ -74,7 +74,7 @@ const ACTS: readonly Act[] = [
   ),
 ];
 
-async function client(scene: Scene, life: Life): Promise<void> {
+async function client(scene: Scene, life: Incarnation): Promise<void> {
   const world: World = scene.world;
   let revision = 0;
   while (!life.calm.aborted || world.operations < OPERATIONS_MIN) {
@@ -98,7 +98,10 @@ async function patiently<T>(act: () => Promise<T>): Promise<T | undefined> {
   }
 }
 
-async function underLock({ world, ledger }: Scene, { q, name, calm }: Life): Promise<undefined> {
+async function underLock(
+  { world, ledger }: Scene,
+  { q, name, calm }: Incarnation,
+): Promise<undefined> {
   await owning(
     world,
     { process: name, primitive: "lock", name: "ledger" },
@@ -108,7 +111,10 @@ async function underLock({ world, ledger }: Scene, { q, name, calm }: Life): Pro
   );
 }
 
-async function asLeader({ world, decrees }: Scene, { q, name, calm }: Life): Promise<undefined> {
+async function asLeader(
+  { world, decrees }: Scene,
+  { q, name, calm }: Incarnation,
+): Promise<undefined> {
   const signal = AbortSignal.any([calm, AbortSignal.timeout(8_000)]);
   await owning(
     world,
@@ -120,7 +126,7 @@ async function asLeader({ world, decrees }: Scene, { q, name, calm }: Life): Pro
 }
 
 /** A semaphore and a lock that are held for a moment: many grants, releases and waiters. */
-async function shortly({ world }: Scene, { q, name }: Life): Promise<undefined> {
+async function shortly({ world }: Scene, { q, name }: Incarnation): Promise<undefined> {
   await using permit = await q.semaphore("permits", { permits: 2 }).tryAcquire({ waitMs: 1_000 });
   if (!permit.ok) return;
   await owning(

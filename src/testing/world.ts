@@ -23,7 +23,7 @@ import { lifeHere } from "./stage.ts";
 const RECONNECT_MS = 250;
 
 /** One life of a process. */
-export interface Life {
+export interface Incarnation {
   readonly name: string;
   /** A connection of this life's own; closed when the program returns. */
   readonly q: Quorate;
@@ -125,7 +125,11 @@ export class World {
    * Runs `program` as a process of its own, with its own connection, clock and randomness. A life that is killed, or ends
    * with a failure of the backend (`QuorateError`), is followed by another one; any other error is a finding.
    */
-  process(name: string, program: (life: Life) => unknown, options: ProcessOptions = {}): Process {
+  process(
+    name: string,
+    program: (life: Incarnation) => unknown,
+    options: ProcessOptions = {},
+  ): Process {
     const process = this.#world.process(name, (own) => this.#live(own, program, options));
     return { name, done: process.done };
   }
@@ -218,7 +222,7 @@ export class World {
 
   async #live(
     own: SimProcess,
-    program: (life: Life) => unknown,
+    program: (life: Incarnation) => unknown,
     options: ProcessOptions,
   ): Promise<void> {
     const { machine, lives: life } = own;

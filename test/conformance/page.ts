@@ -3,15 +3,21 @@ import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { commandLine, refuse } from "../../tools/script.ts";
-import type { Arm } from "./variants.ts";
-import { etcdArm, fileArm, postgresArm, serverArm, strictArm } from "./variants.ts";
+import type { Variant } from "./variants.ts";
+import {
+  etcdVariant,
+  fileVariant,
+  postgresVariant,
+  serverVariant,
+  strictVariant,
+} from "./variants.ts";
 
-const BACKENDS: Readonly<Record<string, Arm>> = {
-  "memory:": strictArm,
-  "file:": fileArm,
-  "quorate://": serverArm,
-  "postgres://": postgresArm,
-  "etcd://": etcdArm,
+const BACKENDS: Readonly<Record<string, Variant>> = {
+  "memory:": strictVariant,
+  "file:": fileVariant,
+  "quorate://": serverVariant,
+  "postgres://": postgresVariant,
+  "etcd://": etcdVariant,
 };
 const PAGE = join(import.meta.dirname, "../../../docs/reference/backends.md");
 const RUNNER = join(import.meta.dirname, "../../tools/run-tests.js");
@@ -21,12 +27,12 @@ Runs the conformance suites and writes the results into docs/reference/backends.
 
 const { positionals } = commandLine(USAGE, {}, true);
 for (const name of positionals.length > 0 ? positionals : Object.keys(BACKENDS)) {
-  const arm = BACKENDS[name] ?? refuse(USAGE);
-  if (typeof arm.skip === "string") refuse(arm.skip);
-  const open = await arm.open();
+  const variant = BACKENDS[name] ?? refuse(USAGE);
+  if (typeof variant.skip === "string") refuse(variant.skip);
+  const open = await variant.open();
   const { guarantee } = (await open.client("page")).commitment.keyspace;
   await open.close();
-  const env = { ...process.env, QUORATE_BACKEND: arm.name };
+  const env = { ...process.env, QUORATE_BACKEND: variant.name };
   const args = [RUNNER, "--match", "test/conformance/", "--at-once", "5"];
   const { status, stdout } = spawnSync(process.execPath, args, { env, encoding: "utf8" });
   const totals = stdout.trimEnd().split("\n").at(-1);

@@ -11,23 +11,23 @@ import { connect } from "../../src/sdk/index.ts";
 import { Quorate } from "../../src/sdk/quorate.ts";
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
-import { slowTwin } from "../support/optimistic-keyspace.ts";
+import { optimisticKeyspace } from "../support/optimistic-keyspace.ts";
 import { etcdMissing, startEtcd } from "../backends/etcd/etcd-process.ts";
 import { postgresMissing, startPostgres } from "../backends/postgres/postgres-process.ts";
 import { isLong, isShort } from "../support/effort.ts";
 import { startServer } from "../../src/server/index.ts";
 
-export interface OpenArm {
+export interface OpenVariant {
   /** Another connection to the same state. */
   client(service: string, sessionTtlMs?: number): Promise<Quorate>;
   close(): Promise<void>;
 }
 
-export interface Arm {
+export interface Variant {
   readonly name: string;
   /** Why it cannot run here. */
   readonly skip?: string | false | undefined;
-  open(): Promise<OpenArm>;
+  open(): Promise<OpenVariant>;
 }
 
 /** Connections over one embedded backend: they share it, so only the arm closes it. */
@@ -35,7 +35,7 @@ async function embedded(
   url: string,
   options: ConnectOptions,
   seen: (keyspace: Keyspace) => Keyspace = (keyspace) => keyspace,
-): Promise<OpenArm> {
+): Promise<OpenVariant> {
   const owner = await connect(url, options);
   const close = (): Promise<void> => Promise.resolve();
   const clients: Quorate[] = [];
@@ -55,27 +55,27 @@ async function embedded(
 }
 
 /** Re-executes procedures at random, which shows those that are not deterministic. */
-export const strictArm: Arm = {
+export const strictVariant: Variant = {
   name: "memory: strict",
   open: () => embedded("memory:", { strict: true }),
 };
 
-export const fileArm: Arm = {
+export const fileVariant: Variant = {
   name: "file:",
   open: async () => {
     const directory = mkdtempSync(join(tmpdir(), "quorate-arm-"));
-    const arm = await embedded(`file:${directory}`, {});
+    const variant = await embedded(`file:${directory}`, {});
     return {
-      client: (service, sessionTtlMs) => arm.client(service, sessionTtlMs),
+      client: (service, sessionTtlMs) => variant.client(service, sessionTtlMs),
       close: async () => {
-        await arm.close();
+        await variant.close();
         rmSync(directory, { recursive: true, force: true });
       },
     };
   },
 };
 
-function clientsOf(url: string, stop: () => Promise<void>): OpenArm {
+function clientsOf(url: string, stop: () => Promise<void>): OpenVariant {
   const clients: Quorate[] = [];
   return {
     client: async (service, sessionTtlMs = 10_000) => {
@@ -90,7 +90,7 @@ function clientsOf(url: string, stop: () => Promise<void>): OpenArm {
   };
 }
 
-export const serverArm: Arm = {
+export const serverVariant: Variant = {
   name: "quorate://",
   open: async () => {
     const server = await startServer({ listen: "127.0.0.1:0" });
@@ -99,16 +99,16 @@ export const serverArm: Arm = {
 };
 
 /** A backend without procedures behind a slow wire: each client evaluates for itself. */
-export const slowArm: Arm = {
+export const optimisticVariant: Variant = {
   name: "slow twin",
   open: () =>
     embedded("memory:", {}, (keyspace) =>
-      slowTwin(keyspace, { clock: hostClock, entropy: hostEntropy }),
+      optimisticKeyspace(keyspace, { clock: hostClock, entropy: hostEntropy }),
     ),
 };
 
 /** Connections of the etcd backend to whatever serves etcd's API at `endpoint`. */
-function etcdClients(endpoint: string, stop: () => Promise<void>): OpenArm {
+function etcdClients(endpoint: string, stop: () => Promise<void>): OpenVariant {
   const clients: Quorate[] = [];
   return {
     client: async (service, sessionTtlMs = 10_000) => {
@@ -125,7 +125,7 @@ function etcdClients(endpoint: string, stop: () => Promise<void>): OpenArm {
   };
 }
 
-export const etcdArm: Arm = {
+export const etcdVariant: Variant = {
   name: "etcd",
   skip: etcdMissing,
   open: async () => {
@@ -135,7 +135,7 @@ export const etcdArm: Arm = {
 };
 
 /** The backend for etcd, and our own server in etcd's place. */
-export const etcdFaceArm: Arm = {
+export const etcdApiVariant: Variant = {
   name: "etcd, served by quorate",
   open: async () => {
     const server = await startServer({ listen: "127.0.0.1:0" });
@@ -143,7 +143,7 @@ export const etcdFaceArm: Arm = {
   },
 };
 
-export const postgresArm: Arm = {
+export const postgresVariant: Variant = {
   name: "postgres://",
   skip: postgresMissing,
   open: async () => {
@@ -152,18 +152,22 @@ export const postgresArm: Arm = {
   },
 };
 
-const own = [strictArm, fileArm, serverArm];
-const all = [...own, slowArm, etcdArm, etcdFaceArm, postgresArm];
+const own = [strictVariant, fileVariant, serverVariant];
+const all = [...own, optimisticVariant, etcdVariant, etcdApiVariant, postgresVariant];
 /** The short tier needs no service: there the slow reference backend stands in for etcd and PostgreSQL. */
-const ofTier = isLong ? all : isShort ? [...own, slowArm] : [...own, etcdArm, postgresArm];
+const ofTier = isLong
+  ? all
+  : isShort
+    ? [...own, optimisticVariant]
+    : [...own, etcdVariant, postgresVariant];
 
 /** QUORATE_BACKEND=postgres:// runs the suites on the backend of that name alone. */
 const only = process.env["QUORATE_BACKEND"];
 const named = only === undefined ? undefined : all.filter(({ name }) => name === only);
 
 /** For the suites of the primitives. */
-export const arms: readonly Arm[] = named ?? ofTier;
+export const variants: readonly Variant[] = named ?? ofTier;
 /** For the suite of the keyspace, which also checks the server's etcd API in every tier. */
-export const keyspaceArms: readonly Arm[] = named ?? [
-  ...new Set([...ofTier, slowArm, etcdFaceArm]),
+export const keyspaceVariants: readonly Variant[] = named ?? [
+  ...new Set([...ofTier, optimisticVariant, etcdApiVariant]),
 ];

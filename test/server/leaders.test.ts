@@ -9,7 +9,7 @@ import { failure, QuorateError } from "../../src/base/errors.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
 import { openDriver } from "../../src/store/driver/driver.ts";
-import { altered } from "../../src/store/driver/wrap.ts";
+import { wrapDriver } from "../../src/store/driver/wrap.ts";
 import type { Driver } from "../../src/store/driver/api.ts";
 import { openRemote, REMOTE_GUARANTEE } from "../../src/backends/remote/remote.ts";
 import { hostClock } from "../../src/host/clock.ts";
@@ -63,7 +63,7 @@ class Pair {
     const { cluster } = this;
     const servers = [0, 1].map((at) => {
       const server = this.#server(at as 0 | 1);
-      const forwarding = altered(server, {
+      const forwarding = wrapDriver(server, {
         submit: (...given) => {
           if (!this.forwards) return server.submit(...given);
           this.forwarded++;
@@ -112,7 +112,7 @@ class Pair {
         identity,
       );
     };
-    return altered(this.driver, { submit });
+    return wrapDriver(this.driver, { submit });
   }
 }
 

@@ -14,7 +14,7 @@ import { registry } from "../../src/host/meter.ts";
 import { Importer } from "../../src/store/keyspace/snapshot/import.ts";
 import type { ByteStream } from "../../src/base/ports/network.ts";
 import { ServiceConnection } from "../../src/store/service/connection.ts";
-import { Turns } from "../../src/store/service/fair-scheduler.ts";
+import { FairScheduler } from "../../src/store/service/fair-scheduler.ts";
 import { FrameReader, FrameWriter } from "../../src/wire/native/framing.ts";
 import type { ClientMessage, ServerMessage } from "../../src/wire/native/messages.ts";
 import { clientCodec, MAGIC, serverCodec } from "../../src/wire/native/messages.ts";
@@ -157,7 +157,7 @@ test("[NAT-9] what comes at once is heeded in turns: another connection is serve
 test("[NAT-11] a request behind many connections that bring much is answered within a few turns (21 connections, 20,000 watches)", async () => {
   const driver = await memoryDriver();
   const clock = hurried(0.2);
-  const context = { driver, clock, meter: registry(), turns: new Turns(clock) };
+  const context = { driver, clock, meter: registry(), turns: new FairScheduler(clock) };
   const begun = (): { readonly peer: Peer; readonly service: ServiceConnection } => {
     const peer = new Peer();
     const service = new ServiceConnection(context, peer);

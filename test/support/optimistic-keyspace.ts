@@ -15,7 +15,7 @@ import type { Clock } from "../../src/base/ports/clock.ts";
 import { sleep } from "../../src/base/ports/clock.ts";
 import type { Entropy } from "../../src/base/ports/entropy.ts";
 
-export interface SlowTwinOptions {
+export interface OptimisticKeyspaceOptions {
   readonly clock: Clock;
   readonly entropy: Entropy;
   /** How long the next message takes, ms; default 1. */
@@ -25,7 +25,10 @@ export interface SlowTwinOptions {
 }
 
 /** `keyspace`, slow and without procedures. Closing it leaves `keyspace` open. */
-export function slowTwin(keyspace: Keyspace, options: SlowTwinOptions): Keyspace {
+export function optimisticKeyspace(
+  keyspace: Keyspace,
+  options: OptimisticKeyspaceOptions,
+): Keyspace {
   const { clock, entropy, delayMs = () => 1, loses = () => false } = options;
   const label = `slow twin of ${keyspace.label}`;
   let closed = false;

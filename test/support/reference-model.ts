@@ -25,7 +25,7 @@ import type {
 } from "../../src/contract/requests.ts";
 
 /** What a command comes to; a refusal names every reason there is, since which is named first is nobody's rule. */
-export type TwinReply =
+export type ModelReply =
   | { readonly ok: true; readonly response: Response }
   | { readonly ok: false; readonly codes: readonly ErrorCode[] };
 
@@ -44,7 +44,7 @@ interface Draft {
 
 const OPERATIONS = 128;
 
-export class KeyspaceTwin {
+export class ReferenceModel {
   states: readonly State[] = [{ revision: 1, kvs: [] }];
   /** Every change ever, in order, with the state before it. */
   events: readonly WatchEvent[] = [];
@@ -61,8 +61,8 @@ export class KeyspaceTwin {
   }
 
   /** An independent copy. */
-  clone(): KeyspaceTwin {
-    const copy = new KeyspaceTwin(this.#minTtlMs);
+  clone(): ReferenceModel {
+    const copy = new ReferenceModel(this.#minTtlMs);
     copy.states = this.states;
     copy.events = this.events;
     copy.leases = this.leases;
@@ -71,13 +71,13 @@ export class KeyspaceTwin {
   }
 
   /** Carries out a command; a lease grant must name its id. */
-  call(command: Command): TwinReply {
+  call(command: Command): ModelReply {
     const codes = this.#reasons(command);
     if (codes.length > 0) return { ok: false, codes };
     return { ok: true, response: this.#carryOut(command) };
   }
 
-  range(request: RangeRequest): TwinReply {
+  range(request: RangeRequest): ModelReply {
     const codes = this.#unreadable(request.revision);
     if (codes.length > 0) return { ok: false, codes };
     const kvs = this.#at(request.revision);

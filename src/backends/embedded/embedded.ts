@@ -9,7 +9,7 @@ import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
   CallOptions,
   Keyspace,
-  Ran,
+  ProcedureResult,
   RunOptions,
   Watch,
   WatchRequest,
@@ -45,7 +45,7 @@ export interface EmbeddedOptions {
         procedure: Procedure<A, R>,
         args: A,
         options: RunOptions,
-      ) => Promise<Ran<R>>)
+      ) => Promise<ProcedureResult<R>>)
     | undefined;
 }
 
@@ -91,7 +91,7 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
       procedure: Procedure<A, R>,
       args: A,
       runOptions: RunOptions = {},
-    ): Promise<Ran<R>> => {
+    ): Promise<ProcedureResult<R>> => {
       if (!known.has(procedure.name)) {
         if (options.evaluate !== undefined)
           return options.evaluate(keyspace, procedure, args, runOptions);

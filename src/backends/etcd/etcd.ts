@@ -9,7 +9,13 @@
 import { asFailure, fail, QuorateError } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
-import type { CallOptions, Keyspace, Ran, RunOptions, WireState } from "../../contract/keyspace.ts";
+import type {
+  CallOptions,
+  Keyspace,
+  ProcedureResult,
+  RunOptions,
+  WireState,
+} from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
@@ -151,7 +157,11 @@ class Etcd implements Keyspace {
     }, options?.signal);
   }
 
-  run<A, R>(procedure: Procedure<A, R>, args: A, options?: RunOptions): Promise<Ran<R>> {
+  run<A, R>(
+    procedure: Procedure<A, R>,
+    args: A,
+    options?: RunOptions,
+  ): Promise<ProcedureResult<R>> {
     if (this.#state === "closed") return Promise.reject(this.#closedError());
     return this.#evaluate(procedure, args, options);
   }

@@ -15,7 +15,12 @@ import { asFailure, failure, QuorateError } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
 import { resultText } from "../../contract/commit-revision.ts";
 import { argsText, dataOf } from "../../contract/json-data.ts";
-import type { CallOptions, Keyspace, Ran, RunOptions } from "../../contract/keyspace.ts";
+import type {
+  CallOptions,
+  Keyspace,
+  ProcedureResult,
+  RunOptions,
+} from "../../contract/keyspace.ts";
 import { TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Reply, TxnOperation, TxnRequest, TxnResponse } from "../../contract/requests.ts";
@@ -73,7 +78,7 @@ export type Evaluate = <A, R>(
   procedure: Procedure<A, R>,
   args: A,
   options?: RunOptions,
-) => Promise<Ran<R>>;
+) => Promise<ProcedureResult<R>>;
 
 interface Job extends Call {
   readonly state: CallState;
@@ -134,7 +139,11 @@ class Pump {
     this.#operationsMax = options.operationsMax ?? OPERATIONS_MAX;
   }
 
-  async run<A, R>(procedure: Procedure<A, R>, args: A, options: RunOptions): Promise<Ran<R>> {
+  async run<A, R>(
+    procedure: Procedure<A, R>,
+    args: A,
+    options: RunOptions,
+  ): Promise<ProcedureResult<R>> {
     const prefix = options.prefix ?? ("" as Bytes);
     const contention = `${prefix}\n${procedure.contention(args)}`;
     const text = argsText(args, procedure.name);

@@ -219,7 +219,7 @@ class Postgres implements PostgresKeyspace {
     procedure: Procedure<A, R>,
     args: A,
     options?: keyspace.RunOptions,
-  ): Promise<keyspace.Ran<R>> {
+  ): Promise<keyspace.ProcedureResult<R>> {
     if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closed()));
     return this.#evaluate(procedure, args, options);
   }

@@ -13,7 +13,13 @@ import { fail, failure, QuorateError } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
 import type { Failure } from "../../base/errors.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
-import type { CallOptions, Keyspace, Ran, RunOptions, WireState } from "../../contract/keyspace.ts";
+import type {
+  CallOptions,
+  Keyspace,
+  ProcedureResult,
+  RunOptions,
+  WireState,
+} from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Reply, Request, ResponseOf, RunResponse } from "../../contract/requests.ts";
 import { argsText, dataOf } from "../../contract/json-data.ts";
@@ -67,7 +73,7 @@ export interface RemoteOptions {
         procedure: Procedure<A, R>,
         args: A,
         options: RunOptions,
-      ) => Promise<Ran<R>>)
+      ) => Promise<ProcedureResult<R>>)
     | undefined;
 }
 
@@ -178,7 +184,11 @@ class Remote implements Keyspace {
     return watchStream((sink) => this.#watches.open(request, sink), options?.signal);
   }
 
-  async run<A, R>(procedure: Procedure<A, R>, args: A, options: RunOptions = {}): Promise<Ran<R>> {
+  async run<A, R>(
+    procedure: Procedure<A, R>,
+    args: A,
+    options: RunOptions = {},
+  ): Promise<ProcedureResult<R>> {
     const { evaluate } = this.#options;
     const known = this.#link.procedures?.has(procedure.name) !== false;
     if (!known && evaluate !== undefined) return evaluate(this, procedure, args, options);

@@ -4,7 +4,7 @@ import { COMMANDS } from "../catalogue/catalogue.ts";
 import type { Context } from "../context.ts";
 import { ERROR_HELP, errorHelp } from "../error-help.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
-import { nearest } from "../suggest.ts";
+import { suggest } from "../suggest.ts";
 import { helpOf } from "../program.ts";
 
 export async function run(context: Context, operands: readonly string[]): Promise<ExitCode> {
@@ -29,7 +29,7 @@ function isCode(word: string): word is ErrorCode {
 
 function unknown(topic: string): unknown {
   const known = [...COMMANDS.map((spec) => spec.path), ...Object.keys(ERROR_CODES)];
-  const meant = nearest(topic, known);
+  const meant = suggest(topic, known);
   const remedy =
     meant === undefined ? "quorate --help lists all commands." : `Did you mean ${meant}?`;
   return fail("INVALID", {

@@ -6,7 +6,7 @@ import { schemaSql } from "../../backends/postgres/schema.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { hostClock } from "../../host/clock.ts";
 import { shownUrl } from "../../sdk/address.ts";
-import { isPostgresUrl, postgresPlace, schemaName } from "../../sdk/postgres-options.ts";
+import { isPostgresUrl, postgresTarget, schemaName } from "../../sdk/postgres-options.ts";
 import type { Context, Verb } from "../context.ts";
 import { printChecks } from "../doctor/check.ts";
 import type { Database } from "../doctor/postgres-checks.ts";
@@ -45,7 +45,7 @@ async function withDatabase(
     const remedy = "Give --url postgres://USER@HOST/DATABASE, or set QUORATE_URL.";
     throw fail("CONFIG", { object: `url ${shownUrl(url)}`, what: "is not PostgreSQL", remedy });
   }
-  const { label, schema, driver } = postgresPlace({ url, schema: givenSchema });
+  const { label, schema, driver } = postgresTarget({ url, schema: givenSchema });
   const connect = await driver();
   const connection = new Connection(connect, hostClock);
   try {

@@ -10,7 +10,7 @@ import { lockDirectory } from "../../host/directory-lock.ts";
 import type { DirectoryLock } from "../../base/ports/disk.ts";
 import type { Context, Verb } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
-import { CrewMember } from "../up/processes.ts";
+import { MemberProcess } from "../up/processes.ts";
 import type { Told } from "../up/status.ts";
 import { line, looksOf, screen } from "../up/status.ts";
 import type { Planned } from "../up/plan.ts";
@@ -30,7 +30,7 @@ export const run: Verb = async (context, _operands, flags) => {
   const lock = await takeCluster(directory);
   try {
     const plan = await planOf(directory, nodes);
-    const crew = plan.map((each) => new CrewMember(each, plan));
+    const crew = plan.map((each) => new MemberProcess(each, plan));
     await lock.announce(all(crew));
     await runCluster(context, crew, { everyMs, looks });
   } finally {
@@ -55,7 +55,7 @@ async function takeCluster(directory: string): Promise<DirectoryLock> {
 
 async function runCluster(
   context: Context,
-  crew: readonly CrewMember[],
+  crew: readonly MemberProcess[],
   showing: Showing,
 ): Promise<void> {
   const keys = new Keys(crew);
@@ -75,7 +75,7 @@ interface Showing {
 
 async function show(
   context: Context,
-  crew: readonly CrewMember[],
+  crew: readonly MemberProcess[],
   keys: Keys,
   { everyMs, looks }: Showing,
 ): Promise<void> {
@@ -113,11 +113,11 @@ async function show(
   }
 }
 
-function all(crew: readonly CrewMember[]): string {
+function all(crew: readonly MemberProcess[]): string {
   return `quorate://${crew.map(({ plan }) => urlOf(plan).replace("quorate://", "")).join(",")}`;
 }
 
-function notReady(crew: readonly CrewMember[]): Error {
+function notReady(crew: readonly MemberProcess[]): Error {
   const said = crew.map(({ plan, condition, said: last }) => `${plan.name} ${condition} ${last}`);
   return fail("UNAVAILABLE", {
     object: "cluster",
@@ -143,7 +143,7 @@ function pause(ms: number, stop: AbortSignal, keys: Keys): Promise<void> {
 }
 
 /** How the members are, by their pages: nothing of a look outlives it, so that one that is gone is not another's. */
-async function look(crew: readonly CrewMember[]): Promise<ReadonlyMap<string, Told>> {
+async function look(crew: readonly MemberProcess[]): Promise<ReadonlyMap<string, Told>> {
   const found = new Map<string, Told>();
   const asked = crew.map(async ({ plan, condition }) => {
     if (condition === "ended" || condition === "stopped") return;
@@ -176,13 +176,13 @@ function sumOf(metrics: string, name: string): number {
 
 /** What a person types. */
 class Keys {
-  readonly #crew: readonly CrewMember[];
+  readonly #crew: readonly MemberProcess[];
   readonly #quit = new AbortController();
   #isListening = false;
   chosen = 0;
   onKey: () => void = () => {};
 
-  constructor(crew: readonly CrewMember[]) {
+  constructor(crew: readonly MemberProcess[]) {
     this.#crew = crew;
   }
 

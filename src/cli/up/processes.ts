@@ -17,7 +17,7 @@ const SAID_BYTES_MAX = 4_096;
 
 export type Condition = "starting" | "running" | "stopped" | "ended";
 
-export class CrewMember {
+export class MemberProcess {
   readonly plan: Planned;
   readonly #all: readonly Planned[];
   #child: ChildProcess | undefined;

@@ -1,5 +1,5 @@
 /** What a look at a cluster on this machine finds, and how it is shown. */
-import type { Condition, CrewMember } from "./processes.ts";
+import type { Condition, MemberProcess } from "./processes.ts";
 import { urlOf } from "./plan.ts";
 
 /** One member at one look. Figures are absent where it does not answer. */
@@ -28,7 +28,7 @@ export interface Told {
 }
 
 export function looksOf(
-  crew: readonly CrewMember[],
+  crew: readonly MemberProcess[],
   told: ReadonlyMap<string, Told>,
   before: ReadonlyMap<string, Told>,
 ): readonly Look[] {

@@ -5,14 +5,14 @@ const LINE_LENGTH_MAX = 1_000;
 const CAUSES_MAX = 4;
 
 /** Any value in at most 1,000 characters: an error with its causes, a plain object as JSON. Never throws. */
-export function lineOf(value: unknown, causesLeft: number = CAUSES_MAX): string {
+export function errorText(value: unknown, causesLeft: number = CAUSES_MAX): string {
   try {
     // A refused connection to a host with several addresses is an AggregateError without a message.
     const { errors, cause = errors?.[0] as unknown } = (value ?? {}) as Partial<AggregateError>;
     let line = String(value);
     if (line === "[object Object]") line = JSON.stringify(value);
     else if (cause !== undefined && causesLeft > 0)
-      line += `; caused by ${lineOf(cause, causesLeft - 1)}`;
+      line += `; caused by ${errorText(cause, causesLeft - 1)}`;
     return line.slice(0, LINE_LENGTH_MAX);
   } catch {
     return "an object that cannot be shown";
@@ -22,7 +22,7 @@ export function lineOf(value: unknown, causesLeft: number = CAUSES_MAX): string 
 /** Tells the logger of the connection, if there is one, with the stack of `thrown`. Never throws. */
 export function warn(on: PrimitiveObject, what: string, thrown: unknown): void {
   try {
-    on.layer.logger?.warn(`${on.object}: ${what}: ${lineOf(thrown)}${framesOf(thrown)}`);
+    on.layer.logger?.warn(`${on.object}: ${what}: ${errorText(thrown)}${framesOf(thrown)}`);
   } catch {
     // A broken logger must not stop a worker.
   }

@@ -9,7 +9,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { requireCallOptions } from "../../contract/call-options.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
-import { isPassedBy } from "../../contract/keyspace.ts";
+import { hasMissedEvents } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import { sleep } from "../../base/ports/clock.ts";
@@ -59,7 +59,7 @@ export async function* follow(
     } catch (error) {
       if (isStopped()) return;
       if (isFirst || closing.aborted || !QuorateError.is(error)) throw error;
-      if (isPassedBy(error.failure)) continue;
+      if (hasMissedEvents(error.failure)) continue;
       if (error.retry === "never") throw error;
       await sleep(clock, retryMs, signal);
       retryMs = Math.min(2 * retryMs, RETRY_MS_MAX);
@@ -77,11 +77,11 @@ export async function* changes<T>(
   requireCallOptions(on.object, options, {});
   const following = follow(on, key, options);
   await following.next();
-  for await (const change of attended(on.layer, following)) yield show(change);
+  for await (const change of keepingAlive(on.layer, following)) yield show(change);
 }
 
 /** `changes`, for a loop that awaits them: the process stays alive while it waits for the next one. */
-export async function* attended<T>(
+export async function* keepingAlive<T>(
   layer: Pick<CommitmentLayer, "busy">,
   changes: AsyncGenerator<T, void>,
 ): AsyncGenerator<T, void> {

@@ -6,7 +6,7 @@ const KEYS_MAX = 10_000;
 const ALL = new WeakMap<Keyspace, Map<string, unknown>>();
 
 /** What is remembered for `key`; `fresh` at first. A key begins with the name of its primitive. */
-export function remembered<T>(keyspace: Keyspace, key: string, fresh: T): T {
+export function lru<T>(keyspace: Keyspace, key: string, fresh: T): T {
   const all = ALL.get(keyspace) ?? new Map<string, unknown>();
   ALL.set(keyspace, all);
   const found = (all.get(key) ?? fresh) as T;

@@ -9,7 +9,7 @@ import { fail, QuorateError } from "../../base/errors.ts";
 import { requireCallOptions, shownValue } from "../../contract/call-options.ts";
 import type { Requirement } from "../../contract/guarantee.ts";
 import { shortfall } from "../../contract/guarantee.ts";
-import type { CallOptions, Ran } from "../../contract/keyspace.ts";
+import type { CallOptions, ProcedureResult } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { KeyValue } from "../../contract/requests.ts";
@@ -62,7 +62,7 @@ export class PrimitiveObject {
 
   /** Runs a procedure. Cost: one round trip, and a flush if it writes. */
   async run<A, R>(procedure: Procedure<A, R>, args: A, options: CallOptions = {}): Promise<R> {
-    return (await ask(this, procedure, args, options)).result;
+    return (await runProcedure(this, procedure, args, options)).result;
   }
 
   /** Runs one step of a batch procedure, together with those of all other callers of this process. */
@@ -72,7 +72,7 @@ export class PrimitiveObject {
     options: CallOptions = {},
   ): Promise<R> {
     requireCallOptions(this.object, options, {});
-    return await told(this, batched(this.layer, procedure).call(step, options));
+    return await withObjectName(this, batched(this.layer, procedure).call(step, options));
   }
 
   /** The value of one of its keys, and the revision at which it was read. */
@@ -83,7 +83,7 @@ export class PrimitiveObject {
     requireCallOptions(this.object, options, {});
     const { signal, timeoutMs } = options;
     const request = { kind: "range", key: this.inStore(key) } as const;
-    const { kvs, revision } = await told(
+    const { kvs, revision } = await withObjectName(
       this,
       this.layer.keyspace.call(request, { signal, timeoutMs }),
     );
@@ -96,7 +96,8 @@ export class PrimitiveObject {
     const { signal, timeoutMs } = options;
     const range = { key: this.inStore(key), end: this.inStore(end) };
     const request = { kind: "range", ...range, countOnly: true } as const;
-    return (await told(this, this.layer.keyspace.call(request, { signal, timeoutMs }))).count;
+    return (await withObjectName(this, this.layer.keyspace.call(request, { signal, timeoutMs })))
+      .count;
   }
 
   /** Deletes one of its keys; whether there was one. Cost: one round trip and flush. */
@@ -105,7 +106,7 @@ export class PrimitiveObject {
     const { signal, timeoutMs } = options;
     const request = { kind: "deleteRange", key: this.inStore(key) } as const;
     const answer = this.layer.keyspace.call(request, { signal, timeoutMs });
-    return (await told(this, answer)).deleted > 0;
+    return (await withObjectName(this, answer)).deleted > 0;
   }
 
   /** A key with the namespace of the connection in front: what requests and watches take. */
@@ -128,20 +129,20 @@ export class PrimitiveObject {
 type Named = Pick<PrimitiveObject, "object">;
 
 /** Runs a procedure; says at which revision. Errors name the object. */
-export async function ask<A, R>(
+export async function runProcedure<A, R>(
   on: Named & Pick<PrimitiveObject, "layer">,
   procedure: Procedure<A, R>,
   args: A,
   options: CallOptions = {},
-): Promise<Ran<R>> {
+): Promise<ProcedureResult<R>> {
   requireCallOptions(on.object, options, {});
   const { signal, timeoutMs } = options;
   const { keyspace, prefix } = on.layer;
-  return await told(on, keyspace.run(procedure, args, { signal, timeoutMs, prefix }));
+  return await withObjectName(on, keyspace.run(procedure, args, { signal, timeoutMs, prefix }));
 }
 
 /** Makes an error on the way to the backend name this object. */
-export function told<T>(on: Named, answer: Promise<T>): Promise<T> {
+export function withObjectName<T>(on: Named, answer: Promise<T>): Promise<T> {
   return answer.catch((error: unknown) => Promise.reject(about(on, error)));
 }
 

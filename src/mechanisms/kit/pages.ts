@@ -3,7 +3,7 @@ import { after } from "../../base/bytes.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { KeyValue, RangeRequest } from "../../contract/requests.ts";
 import { prefixEnd } from "./name.ts";
-import { type PrimitiveObject, told } from "./object.ts";
+import { type PrimitiveObject, withObjectName } from "./object.ts";
 
 export interface Paging {
   /** Keys in one page. */
@@ -24,7 +24,7 @@ export async function* pages(
   let revision: number | undefined;
   for (let more = true; more;) {
     const request: RangeRequest = { kind: "range", key: after(last), end, limit, revision };
-    const page = await told(on, on.layer.keyspace.call(request, options));
+    const page = await withObjectName(on, on.layer.keyspace.call(request, options));
     if (isSnapshot) revision ??= page.revision;
     yield { kvs: page.kvs, revision: revision ?? page.revision };
     last = page.kvs.at(-1)?.key ?? last;

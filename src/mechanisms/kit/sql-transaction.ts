@@ -3,7 +3,7 @@ import { fail } from "../../base/errors.ts";
 import type { Joined, SqlTransaction } from "../../contract/joined.ts";
 import { cannotJoin } from "../../contract/joined.ts";
 import { type CallOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
-import { type PrimitiveObject, told } from "./object.ts";
+import { type PrimitiveObject, withObjectName } from "./object.ts";
 
 export interface TxOptions extends CallOptions {
   /**
@@ -35,7 +35,7 @@ export async function afterStaged(on: PrimitiveObject, call: CallOptions): Promi
   const { keyspace, clock } = on.layer;
   if (keyspace.awaitStaged === undefined) return call;
   const endsAt = clock.monotonicMs() + (call.timeoutMs ?? TIMEOUT_MS);
-  await told(on, keyspace.awaitStaged(call));
+  await withObjectName(on, keyspace.awaitStaged(call));
   return { ...call, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
 }
 

@@ -18,8 +18,8 @@ import type {
   TxnResponse,
 } from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
-import { attended } from "../kit/follow.ts";
-import { told } from "../kit/object.ts";
+import { keepingAlive } from "../kit/follow.ts";
+import { withObjectName } from "../kit/object.ts";
 import type { Name } from "../kit/name.ts";
 import { nameText, prefixEnd } from "../kit/name.ts";
 
@@ -104,7 +104,10 @@ export function kv(on: OnCommitment): Kv {
     const { limit, after: last, ...options } = given;
     const next = last === undefined ? key : after((layer.prefix + utf8(last)) as Bytes);
     const request = { kind: "range", key: next > key ? next : key, end, limit } as const;
-    const { kvs, revision, more } = await told({ object }, layer.keyspace.call(request, options));
+    const { kvs, revision, more } = await withObjectName(
+      { object },
+      layer.keyspace.call(request, options),
+    );
     return { entries: kvs.map((each) => entryOf(layer, each)), revision, more };
   };
   return {
@@ -126,7 +129,7 @@ export function kv(on: OnCommitment): Kv {
       const [response] = done.responses;
       return { ok: true, deleted: response?.kind === "deleteRange" && response.deleted > 0 };
     },
-    watch: (keys, options) => attended(layer, changes(layer, keys, options)),
+    watch: (keys, options) => keepingAlive(layer, changes(layer, keys, options)),
   };
 }
 
@@ -153,7 +156,10 @@ async function write(
     success: [operation(key)],
     failure: compare.length === 0 ? [] : [{ kind: "range", key }],
   };
-  const done = await told({ object }, layer.keyspace.call(request, { signal, timeoutMs }));
+  const done = await withObjectName(
+    { object },
+    layer.keyspace.call(request, { signal, timeoutMs }),
+  );
   if (done.succeeded) return done;
   const [found] = done.responses;
   const kvs = found?.kind === "range" ? found.kvs : [];

@@ -17,7 +17,7 @@ import { Cluster } from "../../store/service/cluster/cluster.ts";
 import type { Forwarder } from "../../store/service/peers/forwarder.ts";
 import type { Self } from "../../store/service/peers/handshake.ts";
 import { PeerLinks } from "../../store/service/peers/peer-links.ts";
-import type { Turns } from "../../store/service/fair-scheduler.ts";
+import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
 import type { Refusal } from "../../store/service/peers/peer-handshake.ts";
 import { parseListen } from "../net/addresses.ts";
 import type { Bound } from "../net/addresses.ts";
@@ -36,7 +36,7 @@ export interface MemberPlace {
   readonly isSecure: boolean;
   readonly insecureBind: boolean;
   readonly meter: Meter;
-  readonly turns: Turns;
+  readonly turns: FairScheduler;
   readonly warn: (message: string) => void;
   /** What it reads and writes. */
   readonly formats: Formats;

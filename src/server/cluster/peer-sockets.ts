@@ -13,10 +13,10 @@ import type { StreamHandler } from "../../base/ports/network.ts";
 import { isLoopback } from "../../base/ports/network.ts";
 import type { PeerLinks } from "../../store/service/peers/peer-links.ts";
 import type { DialPeer } from "../../store/service/peers/peer-dial.ts";
-import type { Turns } from "../../store/service/fair-scheduler.ts";
+import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
 import type { Address } from "../net/addresses.ts";
 import { bindAll } from "../net/addresses.ts";
-import { greet } from "../net/detect-protocol.ts";
+import { detectProtocol } from "../net/detect-protocol.ts";
 import type { TlsGate } from "../net/tls.ts";
 import { peerNameOf, tlsGate } from "../net/tls.ts";
 
@@ -75,7 +75,7 @@ export class PeerListener {
     tls: PeerTlsOptions,
     options: {
       readonly insecureBind: boolean;
-      readonly turns: Turns;
+      readonly turns: FairScheduler;
       readonly warn: (message: string) => void;
     },
   ): Promise<PeerListener> {
@@ -138,7 +138,7 @@ export class PeerListener {
     const links = this.#links;
     const isNamed = this.#allowedName === undefined || peerNameOf(socket) === this.#allowedName;
     if (links === undefined || !isNamed) return void socket.destroy();
-    greet(socket, (protocol, first) => {
+    detectProtocol(socket, (protocol, first) => {
       if (protocol === "peer") acceptPeer(socket, first, links);
       else socket.destroy();
     });

@@ -8,7 +8,7 @@
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
-import { isPassedBy } from "../../contract/keyspace.ts";
+import { hasMissedEvents } from "../../contract/keyspace.ts";
 import type { Compare, KeyValue, TxnOperation } from "../../contract/requests.ts";
 import type { WatchHandle } from "../../contract/watch-stream.ts";
 import { statusOf } from "../grpc/etcd-statuses.ts";
@@ -187,7 +187,7 @@ function gone(
             return true;
           },
           ended: (reason) => {
-            if (isPassedBy(reason)) return done();
+            if (hasMissedEvents(reason)) return done();
             stop();
             reject(new QuorateError(reason));
           },

@@ -11,7 +11,7 @@ import type { Operation } from "../../store/keyspace/auth/authority.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Sha256 } from "../../base/ports/digest.ts";
 import type { Header } from "../../wire/etcd/messages.ts";
-import type { Gate } from "../../store/service/auth/authenticator.ts";
+import type { Authenticator } from "../../store/service/auth/authenticator.ts";
 import type { Cluster } from "../../store/service/cluster/cluster.ts";
 
 /** How the server presents itself to clients of etcd. */
@@ -28,7 +28,7 @@ export interface EtcdParts {
   readonly clock: Clock;
   readonly presented: Presented;
   readonly sha256: Sha256;
-  readonly gate: Gate;
+  readonly gate: Authenticator;
   readonly cluster: Cluster;
 }
 
@@ -37,7 +37,7 @@ export class EtcdContext implements EtcdParts {
   readonly clock: Clock;
   readonly presented: Presented;
   readonly sha256: Sha256;
-  readonly gate: Gate;
+  readonly gate: Authenticator;
   readonly cluster: Cluster;
   #ids: Omit<Header, "revision"> | undefined;
   /** The last one: what goes to many watches at once has the same. */

@@ -6,7 +6,7 @@
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
-import { isPassedBy } from "../../contract/keyspace.ts";
+import { hasMissedEvents } from "../../contract/keyspace.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { LeaderKey, LeaderResponse } from "../../wire/etcd/concurrency.ts";
 import { ELECTION } from "../../wire/etcd/concurrency.ts";
@@ -123,7 +123,7 @@ async function observe(
       await follow(context, kv, revision + 1, send, signal);
     } catch (error) {
       // The present state says enough.
-      if (!QuorateError.is(error) || !isPassedBy(error.failure)) throw error;
+      if (!QuorateError.is(error) || !hasMissedEvents(error.failure)) throw error;
     }
   }
 }

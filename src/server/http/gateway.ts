@@ -9,7 +9,7 @@ import { STATUS_CODES } from "node:http";
 import { REQUEST_BYTES_MAX } from "../../contract/validate.ts";
 import { errorBody, errorLine, httpStatus, JSON_BYTES_MAX } from "../etcd/gateway.ts";
 import type { Call, Incoming, Outgoing, StreamMethod, UnaryMethod } from "../grpc/method.ts";
-import type { Turns } from "../../store/service/fair-scheduler.ts";
+import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
 import { jsonPieces, parseJson, toJson } from "../etcd/json.ts";
 import { statusOf } from "../grpc/etcd-statuses.ts";
 import { GRPC, RpcStatus, timeoutMs } from "../grpc/status.ts";
@@ -32,7 +32,7 @@ export function serveJson(
   request: HttpRequest,
   response: HttpResponse,
   method: UnaryMethod | StreamMethod,
-  turns: Turns,
+  turns: FairScheduler,
 ): JsonCall {
   if (method.kind === "unary") return new UnaryCall(request, response, method, turns);
   return new StreamCall(request, response, method);
@@ -52,7 +52,7 @@ class UnaryCall implements JsonCall, Call {
   readonly #request: HttpRequest;
   readonly #response: HttpResponse;
   readonly #method: UnaryMethod;
-  readonly #turns: Turns;
+  readonly #turns: FairScheduler;
   readonly #values = new JsonValues(JSON_BYTES_MAX);
   readonly #aborting = new AbortController();
   readonly #slow: ReturnType<typeof setTimeout>;
@@ -60,7 +60,12 @@ class UnaryCall implements JsonCall, Call {
   #started = false;
   requestBytes = 0;
 
-  constructor(request: HttpRequest, response: HttpResponse, method: UnaryMethod, turns: Turns) {
+  constructor(
+    request: HttpRequest,
+    response: HttpResponse,
+    method: UnaryMethod,
+    turns: FairScheduler,
+  ) {
     this.#turns = turns;
     this.#request = request;
     this.#response = response;

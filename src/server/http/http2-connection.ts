@@ -8,9 +8,9 @@
 import type { Socket } from "node:net";
 import { Slots } from "../../base/slots.ts";
 import type { Methods } from "../grpc/method.ts";
-import type { Turns } from "../../store/service/fair-scheduler.ts";
+import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
 import { LATER_MS, OneByOne } from "../../store/service/fair-scheduler.ts";
-import type { Wastes } from "../http2/reset-limiter.ts";
+import type { ResetLimiter } from "../http2/reset-limiter.ts";
 import { said } from "../grpc/etcd-statuses.ts";
 import { httpStatus } from "../grpc/response-headers.ts";
 import { CODE } from "../http2/errors.ts";
@@ -39,14 +39,14 @@ const ACKNOWLEDGING_BYTES = 40;
 export interface GrpcParts {
   readonly methodsFor: (token: string | undefined) => Methods;
   readonly metrics: RpcMetrics;
-  readonly turns: Turns;
-  readonly wastes: Wastes;
+  readonly turns: FairScheduler;
+  readonly wastes: ResetLimiter;
   /** Serves what does not say that it is gRPC. */
   readonly serveHttp: ServeHttp;
 }
 
 export class GrpcConnection implements CallOwner {
-  readonly #turns: Turns;
+  readonly #turns: FairScheduler;
   readonly #longAnswers = new OneByOne();
   /** Calls that have something left to heed. */
   readonly #resting = new Set<GrpcCall>();

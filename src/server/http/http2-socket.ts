@@ -7,8 +7,8 @@
  * to read why.
  */
 import type { Socket } from "node:net";
-import { farewell } from "../../host/graceful-close.ts";
-import type { Turn, Turns } from "../../store/service/fair-scheduler.ts";
+import { closeGracefully } from "../../host/graceful-close.ts";
+import type { Turn, FairScheduler } from "../../store/service/fair-scheduler.ts";
 import type { ConnectionEvents } from "../http2/connection.ts";
 import { Http2Connection } from "../http2/connection.ts";
 
@@ -32,7 +32,7 @@ export class Http2Socket {
   /** Takes over `socket`; `received` is told what has been read of it. `goOn` begins each turn after the first. */
   constructor(
     socket: Socket,
-    turns: Turns,
+    turns: FairScheduler,
     events: Pick<ConnectionEvents, "opened" | "pinged" | "wasted"> & { goOn(): void },
   ) {
     this.#socket = socket;
@@ -126,7 +126,7 @@ export class Http2Socket {
   #end(): void {
     if (this.#ending) return;
     this.#ending = true;
-    farewell(this.#socket);
+    closeGracefully(this.#socket);
   }
 
   #closed(): void {

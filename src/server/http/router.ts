@@ -10,7 +10,7 @@ import { createServer, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
 import { gatewayRoutes, isGateway } from "../etcd/gateway.ts";
 import type { Methods, StreamMethod, UnaryMethod } from "../grpc/method.ts";
-import type { Turns } from "../../store/service/fair-scheduler.ts";
+import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
 import { said } from "../grpc/etcd-statuses.ts";
 import type { HttpRequest, HttpResponse } from "./exchange.ts";
 import type { JsonCall } from "./gateway.ts";
@@ -31,13 +31,13 @@ interface Pending {
   patience: ReturnType<typeof setTimeout>;
 }
 
-export class HttpFace {
+export class HttpRouter {
   readonly #server: Server;
   readonly #methodsFor: (token: string | undefined) => Methods;
   /** For the token that was shown last. */
   #routes: { readonly token: string | undefined; readonly of: Routes } | undefined;
   readonly #source: PageSource;
-  readonly #turns: Turns;
+  readonly #turns: FairScheduler;
   readonly #calls = new Set<JsonCall>();
   readonly #pending = new WeakMap<Socket, Pending>();
   #draining = false;
@@ -47,7 +47,7 @@ export class HttpFace {
   constructor(
     methodsFor: (token: string | undefined) => Methods,
     source: PageSource,
-    turns: Turns,
+    turns: FairScheduler,
   ) {
     this.#turns = turns;
     this.#methodsFor = methodsFor;

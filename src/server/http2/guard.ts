@@ -6,7 +6,7 @@
  * Sources: CVE-2023-44487 (rapid reset), CVE-2025-8671 (made you reset), CVE-2019-9512 to 9518 (floods), CVE-2024-27316
  * (CONTINUATION; see `header-blocks.ts`).
  */
-import { Allowance } from "../../base/leaky-bucket.ts";
+import { LeakyBucket } from "../../base/leaky-bucket.ts";
 import { CODE, demand } from "./errors.ts";
 import { STREAMS_MAX } from "./settings.ts";
 
@@ -23,8 +23,8 @@ const QUEUED_BYTES_FULL: number = 64 << 20;
 const QUEUED_BYTES_MAX: number = 256 << 20;
 
 export class Guard {
-  readonly #resets = new Allowance(RESETS_AT_ONCE, RESETS_PER_SECOND);
-  readonly #idle = new Allowance(IDLE_AT_ONCE, IDLE_PER_SECOND);
+  readonly #resets = new LeakyBucket(RESETS_AT_ONCE, RESETS_PER_SECOND);
+  readonly #idle = new LeakyBucket(IDLE_AT_ONCE, IDLE_PER_SECOND);
   readonly #isTooMuch: () => boolean;
   /** Of what is being read. */
   nowMs = 0;

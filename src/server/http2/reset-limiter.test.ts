@@ -1,17 +1,17 @@
 /** Streams that came to nothing, counted by where they came from. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { networkOf, Wastes } from "./reset-limiter.ts";
+import { networkOf, ResetLimiter } from "./reset-limiter.ts";
 
 /** How many of `tries` at one instant were allowed. */
-function allowed(wastes: Wastes, address: string, nowMs: number, tries: number): number {
+function allowed(wastes: ResetLimiter, address: string, nowMs: number, tries: number): number {
   let count = 0;
   for (let at = 0; at < tries; at++) if (wastes.wasted(address, nowMs)) count++;
   return count;
 }
 
 test("[H2-11] what an address wastes counts over all its connections, and who comes back waits a second", () => {
-  const wastes = new Wastes();
+  const wastes = new ResetLimiter();
   assert.equal(wastes.penaltyMs("10.0.0.1", 0), 0);
   assert.equal(allowed(wastes, "10.0.0.1", 0, 12_000), 12_000);
   assert.equal(allowed(wastes, "10.0.0.1", 0, 12_000), 8_000);
@@ -26,7 +26,7 @@ test("[H2-11] what an address wastes counts over all its connections, and who co
 });
 
 test("[H2-11] what is kept of addresses is bounded, and those beyond it are counted together (10,000 addresses)", () => {
-  const wastes = new Wastes();
+  const wastes = new ResetLimiter();
   const address = (at: number): string => `10.1.${at >> 8}.${at & 255}`;
   for (let at = 0; at < 4_096; at++) assert.equal(allowed(wastes, address(at), 0, 5), 5);
   // All those that follow share one allowance.

@@ -6,7 +6,7 @@
  * counted as one. I2 who has wasted too much is not read for `PENALTY_MS` on a new connection, and no longer: another client
  * may share the address. An address of IPv6 counts by the network that one subscriber has (64 bits).
  */
-import { Allowance } from "../../base/leaky-bucket.ts";
+import { LeakyBucket } from "../../base/leaky-bucket.ts";
 
 /** As much as two clients waste that give up all their calls (`wire/http2/guard.ts`). */
 const AT_ONCE = 20_000;
@@ -16,11 +16,11 @@ const ADDRESSES_MAX = 4_096;
 const OTHERS = "others";
 
 class Waste {
-  readonly allowance: Allowance = new Allowance(AT_ONCE, PER_SECOND);
+  readonly allowance: LeakyBucket = new LeakyBucket(AT_ONCE, PER_SECOND);
   penaltyUntilMs = -Infinity;
 }
 
-export class Wastes {
+export class ResetLimiter {
   readonly #byNetwork = new Map<string, Waste>();
 
   /** Somebody at `address` has wasted a stream. False: too many. */

@@ -13,7 +13,10 @@ const PREFACE = "PRI";
 const TLS_HANDSHAKE = 22;
 
 /** Waits until the protocol is known; `first` is all that was read for it. */
-export function greet(socket: Socket, known: (protocol: Protocol, first: Buffer) => void): void {
+export function detectProtocol(
+  socket: Socket,
+  known: (protocol: Protocol, first: Buffer) => void,
+): void {
   const silent = setTimeout(() => socket.destroy(), GREETING_MS);
   silent.unref();
   socket.once("close", () => clearTimeout(silent));

@@ -13,7 +13,7 @@ import type { Socket } from "node:net";
 import type { SecureContextOptions, Server } from "node:tls";
 import { createServer, TLSSocket } from "node:tls";
 import { fail } from "../../base/errors.ts";
-import type { Turn, Turns } from "../../store/service/fair-scheduler.ts";
+import type { Turn, FairScheduler } from "../../store/service/fair-scheduler.ts";
 import { LATER_MS } from "../../store/service/fair-scheduler.ts";
 import { greeted } from "./client-hello.ts";
 import type { Revocations } from "./crl.ts";
@@ -42,7 +42,7 @@ const PROTOCOLS = ["h2", "http/1.1", "quorate"];
 /** The gate, or undefined if nothing asks for TLS. Throws CONFIG (definite) if its options or files cannot be used. */
 export function tlsGate(
   options: TlsOptions,
-  turns: Turns,
+  turns: FairScheduler,
   warn: (message: string) => void,
 ): TlsGate | undefined {
   const { certFile, keyFile, trustedCaFile, clientCertAuth, clientCrlFile } = options;
@@ -82,7 +82,7 @@ export class TlsGate {
   #warnedOf: Revocations | undefined;
   onSecure: (socket: TLSSocket) => void = (socket) => socket.destroy();
 
-  constructor(files: Files, turns: Turns, warn: (message: string) => void) {
+  constructor(files: Files, turns: FairScheduler, warn: (message: string) => void) {
     this.#files = files;
     this.#turn = turns.turn(() => this.#begin());
     this.#warn = warn;

@@ -13,7 +13,7 @@ import type { WatchSink } from "../../contract/watch-stream.ts";
 import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
 import type { Role } from "../raft/inputs.ts";
 import type { MemberId } from "../raft/messages.ts";
-import type { MemberOrder } from "../replica/members.ts";
+import type { MemberCommand } from "../replica/members.ts";
 import type { PeerAddress } from "./peers.ts";
 
 /** Where a member stands. */
@@ -59,7 +59,7 @@ export interface Driver {
    * Changes who is a member, or who leads; answered like a request. Errors: NOT_LEADER, CONTENTION while another change is
    * under way or a learner has not caught up, INVALID, PERMISSION_DENIED; LEADER_CHANGED (indefinite).
    */
-  order(order: MemberOrder, done: (reply: Reply) => void, identity?: Identity): void;
+  order(order: MemberCommand, done: (reply: Reply) => void, identity?: Identity): void;
   /** Who this member is, and who leads as far as it knows. */
   standing(): MemberStanding;
   /** Calls `listener` whenever who leads changes, and when a repair is over. */

@@ -7,7 +7,7 @@ import type { OpenedDirectory } from "./data-directory.ts";
 import { raisedIdentity } from "./identity.ts";
 import { endRepair } from "./repair.ts";
 
-export class Upkeep {
+export class DirectoryMaintenance {
   readonly #disk: Disk;
   readonly #opened: OpenedDirectory;
   readonly #failed: (error: unknown) => void;

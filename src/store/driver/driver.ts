@@ -23,8 +23,8 @@ import type { OpenedDirectory } from "./data-directory.ts";
 import { foundAlone, openDirectory } from "./data-directory.ts";
 import type { Driver } from "./api.ts";
 import { freshMemberId } from "./identity.ts";
-import type { Makers } from "./factories.ts";
-import { MAKERS } from "./factories.ts";
+import type { Factories } from "./factories.ts";
+import { FACTORIES } from "./factories.ts";
 import type { ClusterOptions, PeerAddress } from "./peers.ts";
 import { Pump } from "./pump.ts";
 
@@ -77,11 +77,11 @@ export interface DriverOptions {
 
 /** Errors: those of the data directory; CONFIG if the directory belongs to another member, or needs the others. */
 export function openDriver(options: DriverOptions): Promise<Driver> {
-  return openDriverMadeBy(MAKERS, options);
+  return openDriverMadeBy(FACTORIES, options);
 }
 
 /** The same with machines of `makers`: for simulations. */
-export async function openDriverMadeBy(makers: Makers, options: DriverOptions): Promise<Driver> {
+export async function openDriverMadeBy(makers: Factories, options: DriverOptions): Promise<Driver> {
   const { disk, clock, entropy, cluster } = options;
   if (cluster !== undefined && disk === undefined) throw memberWithoutDisk(options.label);
   const opened =
@@ -104,7 +104,7 @@ export async function openDriverMadeBy(makers: Makers, options: DriverOptions): 
 }
 
 async function start(
-  makers: Makers,
+  makers: Factories,
   options: DriverOptions,
   opened: OpenedDirectory | undefined,
 ): Promise<Driver> {

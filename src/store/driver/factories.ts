@@ -9,12 +9,12 @@ import { startRaft } from "../raft/raft.ts";
 import type { ReplicaParts } from "../replica/inputs.ts";
 import { Replica } from "../replica/replica.ts";
 
-export interface Makers {
+export interface Factories {
   raft(options: RaftOptions, durable: Durable): Raft;
   replica(parts: ReplicaParts): Replica;
 }
 
-export const MAKERS: Makers = {
+export const FACTORIES: Factories = {
   raft: (options, durable) => startRaft(options, durable),
   replica: (parts) => new Replica(parts),
 };

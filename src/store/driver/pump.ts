@@ -31,10 +31,10 @@ import { silentMeter } from "../../base/ports/meter.ts";
 import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
 import type { Now, ReplicaInput, ReplicaOutput } from "../replica/inputs.ts";
 import type { LogRecord } from "../replica/log-record.ts";
-import type { MemberOrder } from "../replica/members.ts";
+import type { MemberCommand } from "../replica/members.ts";
 import { answer, stopped } from "../replica/queries.ts";
 import type { Replica } from "../replica/replica.ts";
-import { CatchUp } from "./snapshot-transfer.ts";
+import { SnapshotTransfer } from "./snapshot-transfer.ts";
 import { Compaction } from "./compaction.ts";
 import type { OpenedDirectory } from "./data-directory.ts";
 import { Deadlines } from "./deadlines.ts";
@@ -49,7 +49,7 @@ import { snapshotFrames } from "./snapshot-files.ts";
 import { standingOf, statusOf } from "./status.ts";
 import { Storage } from "./storage.ts";
 import { Ticker } from "./ticker.ts";
-import { Upkeep } from "./directory-maintenance.ts";
+import { DirectoryMaintenance } from "./directory-maintenance.ts";
 
 /** How long a member that closes waits for what is in flight. */
 const CLOSE_MS = 2_000;
@@ -72,8 +72,8 @@ export class Pump implements Driver {
   readonly #deliveries: Deliveries;
   readonly #opened: OpenedDirectory | undefined;
   readonly #storage: Storage | undefined;
-  readonly #catchUp: CatchUp | undefined;
-  readonly #upkeep: Upkeep | undefined;
+  readonly #catchUp: SnapshotTransfer | undefined;
+  readonly #upkeep: DirectoryMaintenance | undefined;
   readonly #cluster: ClusterOptions | undefined;
   readonly #clock: Clock;
   readonly #time: KeyspaceTime;
@@ -134,8 +134,8 @@ export class Pump implements Driver {
     this.#storage = storage;
     const failed = (error: unknown): void => this.#stop(diskFailed(this.label, error));
     opened.lock.onLost(() => this.#stop(directoryLost(this.label)));
-    this.#upkeep = new Upkeep(disk, opened, failed);
-    this.#catchUp = new CatchUp({
+    this.#upkeep = new DirectoryMaintenance(disk, opened, failed);
+    this.#catchUp = new SnapshotTransfer({
       disk,
       storage,
       base: () => this.#replica.base,
@@ -215,7 +215,7 @@ export class Pump implements Driver {
     this.#step({ kind: "request", id, request, caller, identity });
   }
 
-  order(order: MemberOrder, done: (reply: Reply) => void, identity: Identity = NOBODY): void {
+  order(order: MemberCommand, done: (reply: Reply) => void, identity: Identity = NOBODY): void {
     const refused = this.#refusal() ?? this.refuses({ kind: "maintain" }, identity);
     if (refused !== undefined) return done({ ok: false, failure: refused });
     this.#step({ kind: "order", id: this.#done.add(done), order });

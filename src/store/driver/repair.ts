@@ -17,7 +17,7 @@ import { NOBODY } from "../raft/messages.ts";
 import { RULES } from "../raft/rules.ts";
 import type { Place } from "../replica/log-record.ts";
 import type { Surveyed } from "../replica/log-salvage.ts";
-import { LogSurvey } from "../replica/log-salvage.ts";
+import { LogSalvage } from "../replica/log-salvage.ts";
 import type { DirectoryIdentity } from "./identity.ts";
 import { segmentLength, segmentName, segmentNumbers } from "./log.ts";
 import { readMembership, snapshotNames } from "./snapshot-files.ts";
@@ -107,7 +107,7 @@ async function survey(
   disk: Disk,
   { logId, segmentBytes }: DirectoryIdentity,
 ): Promise<Surveyed | undefined> {
-  const found = new LogSurvey();
+  const found = new LogSalvage();
   try {
     for (const number of segmentNumbers(await disk.list())) {
       const length = segmentLength(number, segmentBytes);

@@ -17,7 +17,7 @@ const INCOMING = "incoming.new";
 /** Bytes in one chunk: a message that delays no other by much. */
 export const CHUNK_BYTES: number = 256 << 10;
 
-export interface CatchUpOptions {
+export interface SnapshotTransferOptions {
   readonly disk: Disk;
   readonly storage: Storage;
   readonly base: () => Base;
@@ -26,14 +26,14 @@ export interface CatchUpOptions {
   readonly chunkBytes?: number | undefined;
 }
 
-export class CatchUp {
-  readonly #options: CatchUpOptions;
+export class SnapshotTransfer {
+  readonly #options: SnapshotTransferOptions;
   #incoming: { readonly file: DiskFile; readonly index: number } | undefined;
   readonly #doing = new Set<Promise<void>>();
   #writing: Promise<void> = Promise.resolve();
   #isClosed = false;
 
-  constructor(options: CatchUpOptions) {
+  constructor(options: SnapshotTransferOptions) {
     this.#options = options;
   }
 

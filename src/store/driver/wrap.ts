@@ -2,7 +2,7 @@
 import type { Driver } from "./api.ts";
 
 /** `driver`, but for what `own` does; what is read of it is read each time. */
-export function altered(driver: Driver, own: Partial<Driver>): Driver {
+export function wrapDriver(driver: Driver, own: Partial<Driver>): Driver {
   return {
     label: driver.label,
     get users() {

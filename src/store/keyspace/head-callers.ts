@@ -9,7 +9,7 @@ import type { Failure } from "../../base/errors.ts";
 import { fail, failure } from "../../base/errors.ts";
 import type { Identity } from "../../contract/auth.ts";
 import type { CallerStamp, Reply } from "../../contract/requests.ts";
-import { Answered } from "./reply-cache.ts";
+import { ReplyCache } from "./reply-cache.ts";
 import type { Authority } from "./auth/authority.ts";
 import { ownerOf } from "./auth/authority.ts";
 import type { Base } from "./base.ts";
@@ -25,7 +25,7 @@ export class HeadCallers {
   readonly #base: Base;
   readonly #overlay: Overlay;
   readonly #authority: Authority;
-  readonly #answered = new Answered();
+  readonly #answered = new ReplyCache();
 
   constructor(base: Base, overlay: Overlay, authority: Authority) {
     this.#base = base;

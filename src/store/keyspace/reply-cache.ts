@@ -18,7 +18,7 @@ interface Answers {
   readonly replies: SlidingWindow<Reply>;
 }
 
-export class Answered {
+export class ReplyCache {
   readonly #byCaller = new Map<bigint, Answers>();
 
   /**

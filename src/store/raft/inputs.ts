@@ -58,7 +58,7 @@ export type Admitted =
 
 export type Role = "follower" | "preCandidate" | "candidate" | "leader";
 
-export interface Standing {
+export interface RoleState {
   readonly role: Role;
   readonly term: number;
   readonly leader: MemberId;
@@ -105,5 +105,5 @@ export interface Ready {
   readonly chunkReads: readonly ChunkRead[];
   readonly chunkWrites: readonly ChunkWrite[];
   /** Present if it changed. */
-  readonly standing: Standing | undefined;
+  readonly standing: RoleState | undefined;
 }

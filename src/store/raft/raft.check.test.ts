@@ -7,8 +7,8 @@ import type { TestContext } from "node:test";
 import { test } from "node:test";
 import { isLong } from "../../../test/support/effort.ts";
 import { explore } from "../../base/explorer.ts";
-import type { Mistake } from "../../../test/support/raft/injected-bugs.ts";
-import { planted } from "../../../test/support/raft/injected-bugs.ts";
+import type { RaftBug } from "../../../test/support/raft/injected-bugs.ts";
+import { RAFT_BUGS } from "../../../test/support/raft/injected-bugs.ts";
 import type { Action, Bounds, RaftState } from "../../../test/support/raft/raft-model.ts";
 import { actionText, RaftModel } from "../../../test/support/raft/raft-model.ts";
 import { blank } from "../../../test/support/raft/sim-member.ts";
@@ -52,7 +52,7 @@ interface Scenario {
   readonly states: number;
   readonly sometimes: Readonly<Record<string, (state: RaftState) => boolean>>;
   /** What can be planted, and how many steps the shortest counterexample has. */
-  readonly mistakes: readonly (readonly [Mistake, number])[];
+  readonly mistakes: readonly (readonly [RaftBug, number])[];
 }
 
 const removed4: Configuration = { voters: [1, 2, 3], outgoing: [], learners: [] };
@@ -274,7 +274,7 @@ for (const scenario of SCENARIOS) {
     });
   for (const [mistake, steps] of scenario.mistakes) {
     test(`[RAFT-CHECK-2] the shortest counterexample is found of a member that ${mistake}`, (t) => {
-      const model = new RaftModel(scenario.bounds, planted(mistake), {});
+      const model = new RaftModel(scenario.bounds, RAFT_BUGS(mistake), {});
       const { violation } = explore(model, STATES_MAX);
       assert.ok(violation !== undefined, "a counterexample exists");
       t.diagnostic(String(violation.error));

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { prng } from "../../base/prng.ts";
 import { electedCluster, ManualCluster } from "../../../test/support/raft/manual-cluster.ts";
-import { planted } from "../../../test/support/raft/injected-bugs.ts";
+import { RAFT_BUGS } from "../../../test/support/raft/injected-bugs.ts";
 import { blank } from "../../../test/support/raft/sim-member.ts";
 import type { Change } from "./configuration.ts";
 import type { Admitted } from "./inputs.ts";
@@ -248,7 +248,7 @@ describe("§6.2 Routing requests, stale leaders", () => {
     };
     assert.equal(run(), "follower");
     assert.equal(
-      run(planted("leads on without a majority")),
+      run(RAFT_BUGS("leads on without a majority")),
       "leader",
       "the check sees the mistake",
     );
@@ -331,7 +331,7 @@ describe("§9.6 Preventing disruptions", () => {
       return cluster.member(1).raft.term;
     };
     assert.equal(run(), 1);
-    assert.ok(run(planted("stands without asking first")) > 1, "the check sees the mistake");
+    assert.ok(run(RAFT_BUGS("stands without asking first")) > 1, "the check sees the mistake");
   });
 
   test("[RAFT-PREVOTE-2] a member that hears a leader grants nothing; one link that is cut deposes nobody", () => {
@@ -347,7 +347,7 @@ describe("§9.6 Preventing disruptions", () => {
     };
     assert.equal(run(), 1);
     assert.ok(
-      run(planted("grants votes while a leader is heard")) > 1,
+      run(RAFT_BUGS("grants votes while a leader is heard")) > 1,
       "the check sees the mistake",
     );
   });

@@ -10,7 +10,7 @@ import {
   termsOf,
 } from "../../../test/support/raft/lone-member.ts";
 import { ManualCluster } from "../../../test/support/raft/manual-cluster.ts";
-import { planted } from "../../../test/support/raft/injected-bugs.ts";
+import { RAFT_BUGS } from "../../../test/support/raft/injected-bugs.ts";
 import { blank } from "../../../test/support/raft/sim-member.ts";
 import type { Entry, MessageBody } from "./messages.ts";
 import type { Rules } from "./rules.ts";
@@ -306,7 +306,7 @@ describe("§5.3 Log replication", () => {
       return member.raft.log.commit;
     };
     assert.equal(commits(RULES), 1);
-    const mistaken = planted("commits further than a message has verified");
+    const mistaken = RAFT_BUGS("commits further than a message has verified");
     assert.equal(commits(mistaken), 3, "the check sees the mistake");
   });
 

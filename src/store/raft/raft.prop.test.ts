@@ -4,8 +4,8 @@ import { test } from "node:test";
 import type { Effort } from "../../../test/support/effort.ts";
 import { seeds } from "../../../test/support/effort.ts";
 import { NOTHING_LATE } from "../../../test/support/raft/faults.ts";
-import type { Mistake } from "../../../test/support/raft/injected-bugs.ts";
-import { planted } from "../../../test/support/raft/injected-bugs.ts";
+import type { RaftBug } from "../../../test/support/raft/injected-bugs.ts";
+import { RAFT_BUGS } from "../../../test/support/raft/injected-bugs.ts";
 import type { SimOptions, SimReport } from "../../../test/support/raft/sim-cluster.ts";
 import { simulate } from "../../../test/support/raft/sim-cluster.ts";
 
@@ -71,7 +71,7 @@ test("[RAFT-SIM-2] a seed replays exactly", () => {
 });
 
 /** Mistakes that the same swarm finds, and within how many seeds. */
-const FOUND: readonly (readonly [Mistake, number])[] = [
+const FOUND: readonly (readonly [RaftBug, number])[] = [
   ["counts entries before they are stable", 50],
   ["votes for a log that is behind", 50],
   ["votes twice in a term", 50],
@@ -82,7 +82,7 @@ const FOUND: readonly (readonly [Mistake, number])[] = [
 
 for (const [mistake, most] of FOUND) {
   test(`[RAFT-SIM-3] the swarm finds a member that ${mistake}`, (t) => {
-    const rules = planted(mistake);
+    const rules = RAFT_BUGS(mistake);
     for (let seed = 1; seed <= most; seed++) {
       try {
         simulate({ seed, rules });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { electedCluster, ManualCluster } from "../../../test/support/raft/manual-cluster.ts";
-import { planted } from "../../../test/support/raft/injected-bugs.ts";
+import { RAFT_BUGS } from "../../../test/support/raft/injected-bugs.ts";
 import { Violation } from "../../../test/support/raft/safety.ts";
 import type { Rules } from "./rules.ts";
 
@@ -129,7 +129,7 @@ describe("§6.4.1 Leases", () => {
       cluster.step(1, { kind: "read", id: 1 });
     };
     run();
-    assert.throws(() => run(planted("keeps its lease through a transfer")), Violation);
+    assert.throws(() => run(RAFT_BUGS("keeps its lease through a transfer")), Violation);
   });
 
   test("[RAFT-LEASE-5] a margin that leaves nothing, or less than counting ticks loses, is refused", () => {

@@ -18,7 +18,7 @@ import type { Durable } from "./core.ts";
 import { Core } from "./core.ts";
 import { acknowledge, replicate } from "./replication.ts";
 import { fingerprint } from "./fingerprint.ts";
-import type { Admitted, RaftInput, Ready, Role, Standing, Write } from "./inputs.ts";
+import type { Admitted, RaftInput, Ready, Role, RoleState, Write } from "./inputs.ts";
 import type { RaftLog } from "./log.ts";
 import type { Configuration, Entry, MemberId } from "./messages.ts";
 import { NOBODY } from "./messages.ts";
@@ -45,7 +45,7 @@ function handed<T>(list: readonly T[]): readonly T[] {
 
 export class Raft {
   readonly #core: Core;
-  #told: Standing = { role: "follower", term: 0, leader: NOBODY };
+  #told: RoleState = { role: "follower", term: 0, leader: NOBODY };
 
   constructor(core: Core) {
     this.#core = core;
@@ -166,7 +166,7 @@ export class Raft {
     return entries;
   }
 
-  #standing(): Standing | undefined {
+  #standing(): RoleState | undefined {
     const { role, term, leader } = this.#core;
     const told = this.#told;
     if (told.role === role && told.term === term && told.leader === leader) return undefined;

@@ -10,11 +10,11 @@ import type { CallerStamp, KeyValue, Query, Reply, Request } from "../../contrac
 import type { Base } from "../keyspace/base.ts";
 import type { HeadOptions } from "../keyspace/head.ts";
 import type { KeyspaceTime } from "../keyspace/keyspace-time.ts";
-import type { ChunkRead, ChunkWrite, RaftInput, Standing } from "../raft/inputs.ts";
+import type { ChunkRead, ChunkWrite, RaftInput, RoleState } from "../raft/inputs.ts";
 import type { MemberId, Message } from "../raft/messages.ts";
 import type { Raft } from "../raft/raft.ts";
 import type { LogRecord } from "./log-record.ts";
-import type { MemberOrder, Shown } from "./members.ts";
+import type { MemberCommand, MemberInfo } from "./members.ts";
 
 /** The instant of a step, by this process's clocks. */
 export interface Now {
@@ -34,7 +34,7 @@ export type ReplicaInput =
       readonly identity?: Identity | undefined;
     }
   /** A change of the members, answered like a request. */
-  | { readonly kind: "order"; readonly id: number; readonly order: MemberOrder }
+  | { readonly kind: "order"; readonly id: number; readonly order: MemberCommand }
   /** The log is free: close the open entry, if there is anything in it. */
   | { readonly kind: "seal" }
   /** Go on with what is committed. */
@@ -48,7 +48,7 @@ export type ReplicaInput =
       RaftInput,
       { readonly kind: "tick" | "written" | "message" | "connectionLost" | "chunkRead" }
     >
-  | { readonly kind: "shown"; readonly member: MemberId; readonly shown: Shown }
+  | { readonly kind: "shown"; readonly member: MemberId; readonly shown: MemberInfo }
   | {
       readonly kind: "chunkWritten";
       readonly index: number;
@@ -78,7 +78,7 @@ export type ReplicaOutput =
   | { readonly kind: "replaced"; readonly base: Base }
   /** This replica leads and serves. */
   | { readonly kind: "ready" }
-  | { readonly kind: "standing"; readonly standing: Standing }
+  | { readonly kind: "standing"; readonly standing: RoleState }
   /** This leader proposes the end of a lease that was not renewed. `held`: its first keys. */
   | { readonly kind: "expired"; readonly ttlMs: number; readonly held: readonly KeyValue[] }
   /** Who is a member, or where one is found, has changed. */

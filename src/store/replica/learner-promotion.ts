@@ -8,7 +8,7 @@ import type { Members } from "../keyspace/members.ts";
 import type { MemberId } from "../raft/messages.ts";
 import type { Raft } from "../raft/raft.ts";
 
-export class Promises {
+export class LearnerPromotion {
   readonly #given = new Set<MemberId>();
 
   give(id: MemberId): void {

@@ -5,7 +5,7 @@ import { ByteWriter } from "../../base/codec.ts";
 import { encodeBatch, SECTOR_BYTES } from "./log-format.ts";
 import { encodeRecord } from "./log-record.ts";
 import type { Surveyed } from "./log-salvage.ts";
-import { LogSurvey } from "./log-salvage.ts";
+import { LogSalvage } from "./log-salvage.ts";
 
 const PLACE = { logId: 7, segment: 1 };
 const SECTORS = 16;
@@ -33,7 +33,7 @@ function segmentOf(lengths: readonly number[]): readonly [Uint8Array, readonly n
 }
 
 function surveyed(bytes: Uint8Array): Surveyed | undefined {
-  const survey = new LogSurvey();
+  const survey = new LogSalvage();
   survey.segment(bytes, PLACE, true);
   return survey.result();
 }

@@ -25,7 +25,7 @@ export interface Surveyed {
 /** Batches are taken as they come: what is missing between them shows in their numbers. */
 const ANYWHERE = { nextNumber: undefined, checksum: undefined };
 
-export class LogSurvey {
+export class LogSalvage {
   #hardState: HardState | undefined;
   /** Undefined while something between is lost that may have changed it. */
   #end: Place | undefined;

@@ -17,7 +17,7 @@ import type { Raft } from "../raft/raft.ts";
 import { memberContext } from "./entries.ts";
 import type { LeaderHint } from "./errors.ts";
 import { leaderChanged } from "./errors.ts";
-import type { MemberOrder } from "./members.ts";
+import type { MemberCommand } from "./members.ts";
 import { changeOf } from "./members.ts";
 
 interface Tell {
@@ -37,7 +37,7 @@ interface Transferring {
   readonly revision: number;
 }
 
-export class Orders {
+export class MemberCommands {
   #changing: Changing[] = [];
   #transferring: Transferring[] = [];
 
@@ -80,14 +80,14 @@ export class Orders {
 export interface OrderPlace {
   readonly raft: Raft;
   readonly base: Base;
-  readonly orders: Orders;
+  readonly orders: MemberCommands;
   readonly tell: Tell;
   /** Adds to the open entry; `reply` is told when that is committed. */
   propose(meta: readonly MetaChange[], reply: Reply): void;
 }
 
 export function carryOutOrder(
-  { id, order }: { readonly id: number; readonly order: MemberOrder },
+  { id, order }: { readonly id: number; readonly order: MemberCommand },
   place: OrderPlace,
 ): void {
   const { raft, base, orders, tell } = place;
@@ -125,7 +125,7 @@ export function carryOutOrder(
 
 /** The promise of a vote is in the log as soon as every member can read it there. */
 function contextOf(
-  { member, toVote = false }: Extract<MemberOrder, { readonly kind: "add" }>,
+  { member, toVote = false }: Extract<MemberCommand, { readonly kind: "add" }>,
   { members }: Base,
 ): Uint8Array {
   return memberContext(member, toVote && members.format >= REMEMBERS_MEMBERS);

@@ -13,7 +13,7 @@ import type { Change } from "../raft/configuration.ts";
 import type { MemberId } from "../raft/messages.ts";
 
 /** What can be asked of the cluster about its members. */
-export type MemberOrder =
+export type MemberCommand =
   /** Takes a member in, which gets the log and does not vote; `toVote`: until it has caught up. */
   | { readonly kind: "add"; readonly member: MemberRecord; readonly toVote?: boolean | undefined }
   /** A member that has caught up votes from now on. */
@@ -25,7 +25,7 @@ export type MemberOrder =
   | { readonly kind: "transfer"; readonly to: MemberId };
 
 /** What a member says of itself when it connects. */
-export interface Shown {
+export interface MemberInfo {
   readonly identity: string;
   readonly name: string;
   readonly clientUrls: readonly string[];
@@ -37,7 +37,7 @@ export interface Shown {
 
 /** What an order changes of who decides. */
 export function changeOf(
-  order: Extract<MemberOrder, { readonly kind: "add" | "promote" | "remove" }>,
+  order: Extract<MemberCommand, { readonly kind: "add" | "promote" | "remove" }>,
 ): Change {
   switch (order.kind) {
     case "add":
@@ -54,7 +54,7 @@ export function commonFormat(
   { members }: Base,
   own: number,
   self: MemberId,
-  shown: ReadonlyMap<MemberId, Shown>,
+  shown: ReadonlyMap<MemberId, MemberInfo>,
 ): number {
   const { voters, outgoing, learners } = members.membership;
   const others = [...voters, ...outgoing, ...learners].filter((id) => id !== self);
@@ -62,7 +62,10 @@ export function commonFormat(
 }
 
 /** What members have shown and is not on record. */
-export function unrecorded(base: Base, shown: ReadonlyMap<MemberId, Shown>): readonly MetaChange[] {
+export function unrecorded(
+  base: Base,
+  shown: ReadonlyMap<MemberId, MemberInfo>,
+): readonly MetaChange[] {
   const found: MetaChange[] = [];
   for (const [id, { identity, name, clientUrls, peerUrls }] of shown) {
     if (!namedBy(base.members.membership, id)) continue;

@@ -37,7 +37,7 @@ export interface Released {
   query(id: number, request: Query, identity: Identity): void;
 }
 
-export class Answers {
+export class PendingReplies {
   #waiting: Waiting[] = [];
   /** Of those, what waits for the open entry to be sealed. */
   #open: Waiting[] = [];

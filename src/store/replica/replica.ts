@@ -21,11 +21,11 @@ import type { Base } from "../keyspace/base.ts";
 import type { Entry, MetaChange } from "../keyspace/effects.ts";
 import { encodeEntry, loggedTime } from "../keyspace/entry-codec.ts";
 import { Head } from "../keyspace/head.ts";
-import type { RaftInput, Ready, Standing } from "../raft/inputs.ts";
+import type { RaftInput, Ready, RoleState } from "../raft/inputs.ts";
 import type { Entry as RaftEntry, MemberId, Message } from "../raft/messages.ts";
 import { NOBODY as NO_MEMBER } from "../raft/messages.ts";
 import type { Raft } from "../raft/raft.ts";
-import { Answers } from "./pending-replies.ts";
+import { PendingReplies } from "./pending-replies.ts";
 import { Clocks } from "./clocks.ts";
 import { DueRecords } from "./due-records.ts";
 import { keyspaceEntry } from "./entries.ts";
@@ -34,10 +34,10 @@ import { leaderChanged, notLeader } from "./errors.ts";
 import type { Now, ReplicaInput, ReplicaOutput, ReplicaParts } from "./inputs.ts";
 import { LogTail } from "./log-tail.ts";
 import { maintain } from "./maintenance.ts";
-import type { Shown } from "./members.ts";
+import type { MemberInfo } from "./members.ts";
 import { changeOf, commonFormat, unrecorded } from "./members.ts";
-import { carryOutOrder, Orders } from "./member-commands.ts";
-import { Promises } from "./learner-promotion.ts";
+import { carryOutOrder, MemberCommands } from "./member-commands.ts";
+import { LearnerPromotion } from "./learner-promotion.ts";
 import { isLocal, isQuery } from "./queries.ts";
 import type { ReplicaRules } from "./rules.ts";
 import { REPLICA_RULES } from "./rules.ts";
@@ -56,11 +56,11 @@ export class Replica {
   #head: Head;
   #now: Now = { monotonicMs: 0, wallMs: 0 };
   #outputs: ReplicaOutput[] = [];
-  readonly #answers = new Answers();
+  readonly #answers = new PendingReplies();
   /** They wait only while the head is full. */
   readonly #waiting = new WaitingCommands();
-  readonly #orders = new Orders();
-  readonly #promises = new Promises();
+  readonly #orders = new MemberCommands();
+  readonly #promises = new LearnerPromotion();
   readonly #clocks = new Clocks();
   #due = new DueRecords();
   /** No other member has led since this one was started: perhaps nobody has counted the time. */
@@ -72,10 +72,10 @@ export class Replica {
   #newest: number;
   /** Committed and handed over by the Raft machine, to be applied. */
   #committed: readonly RaftEntry[] = [];
-  #standing: Standing;
+  #standing: RoleState;
   /** State that came as a snapshot and waits for the machine to put it in the log's place. */
   #incoming: { readonly index: number; readonly base: Base } | undefined;
-  readonly #shown = new Map<MemberId, Shown>();
+  readonly #shown = new Map<MemberId, MemberInfo>();
   #toldMembers = -1;
   #reads = 0;
   #time = 0;
@@ -261,7 +261,7 @@ export class Replica {
     );
   }
 
-  #stand(standing: Standing): void {
+  #stand(standing: RoleState): void {
     const before = this.#standing;
     this.#standing = standing;
     if (standing.leader !== NO_MEMBER && standing.leader !== this.#raft.id) this.#isCold = false;

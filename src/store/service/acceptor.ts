@@ -9,7 +9,7 @@ import { sleep } from "../../base/ports/clock.ts";
 import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
 import type { ServiceContext } from "./connection.ts";
 import { ServiceConnection } from "./connection.ts";
-import { Turns } from "./fair-scheduler.ts";
+import { FairScheduler } from "./fair-scheduler.ts";
 
 /** How long a drain waits for what is in flight. */
 export const DRAIN_MS = 5_000;
@@ -22,7 +22,7 @@ export class Acceptor {
 
   /** `label` names the server in what it says when it goes. */
   constructor(context: ServiceContext, label: string) {
-    this.#context = { ...context, turns: context.turns ?? new Turns(context.clock) };
+    this.#context = { ...context, turns: context.turns ?? new FairScheduler(context.clock) };
     this.#label = label;
   }
 

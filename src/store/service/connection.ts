@@ -20,16 +20,16 @@ import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
 import type { OrderReply } from "../../wire/native/member-commands.ts";
 import { FrameReader, FrameWriter } from "../../wire/native/framing.ts";
 import type { ClientMessage, ServerMessage } from "../../wire/native/messages.ts";
-import { acting } from "./auth/as-user.ts";
+import { asUser } from "./auth/as-user.ts";
 import { alone } from "./cluster/command-checks.ts";
-import type { Gate } from "./auth/authenticator.ts";
+import type { Authenticator } from "./auth/authenticator.ts";
 import type { Cluster } from "./cluster/cluster.ts";
 import type { ClusterView } from "./cluster/cluster-view.ts";
 import { directed } from "./cluster/cluster-view.ts";
 import type { WatchOwner } from "./open-watch.ts";
 import { OpenWatch } from "./open-watch.ts";
 import type { Turn } from "./fair-scheduler.ts";
-import { laterOfWatch, Turns } from "./fair-scheduler.ts";
+import { laterOfWatch, FairScheduler } from "./fair-scheduler.ts";
 import {
   clientCodec,
   MAGIC,
@@ -49,9 +49,9 @@ export interface ServiceContext {
   readonly clock: Clock;
   readonly meter: Meter;
   /** Shared with whoever else is served; absent: with nobody. */
-  readonly turns?: Turns | undefined;
+  readonly turns?: FairScheduler | undefined;
   /** Where clients say who they are; absent: whatever `driver` lets pass may be asked by anybody. */
-  readonly gate?: Gate | undefined;
+  readonly gate?: Authenticator | undefined;
   /** The common name of the certificate with which the client has come. */
   readonly peerName?: string | undefined;
   /** `driver`, but what this member may not decide goes to the leader; absent: there are no other members. */
@@ -101,12 +101,12 @@ export class ServiceConnection implements StreamHandler {
     this.#context = context;
     const { driver, forwarding = driver, gate } = context;
     const seen = (by: Driver): Driver =>
-      gate === undefined ? by : acting(by, () => this.#identity(gate));
+      gate === undefined ? by : asUser(by, () => this.#identity(gate));
     this.#driver = seen(driver);
     this.#forwarding = seen(forwarding);
     this.#stream = stream;
     this.#owner = this.#ownerOfWatches();
-    this.#turn = (context.turns ?? new Turns(context.clock)).turn(() => this.#goOn());
+    this.#turn = (context.turns ?? new FairScheduler(context.clock)).turn(() => this.#goOn());
     this.#requests = context.meter.counter(
       "quorate_requests_total",
       "Requests received over the native protocol.",
@@ -275,7 +275,7 @@ export class ServiceConnection implements StreamHandler {
   }
 
   /** Who asks, now: a user whose password has been changed since is no longer who it was. */
-  #identity(gate: Gate): Identity {
+  #identity(gate: Authenticator): Identity {
     const known = this.#known;
     if (known === undefined) return gate.identify({ peerName: this.#context.peerName });
     return known.kind === "user" ? gate.still(known) : known;

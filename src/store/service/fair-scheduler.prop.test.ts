@@ -6,7 +6,7 @@ import type { Prng } from "../../base/prng.ts";
 import { prng } from "../../base/prng.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Turn } from "./fair-scheduler.ts";
-import { OneByOne, TURN_MS, Turns } from "./fair-scheduler.ts";
+import { OneByOne, TURN_MS, FairScheduler } from "./fair-scheduler.ts";
 
 /** Longest piece of work, and how many are done between two looks at the clock. */
 const PIECE_MS = 0.05;
@@ -58,7 +58,7 @@ class Party {
   /** The loop's turn at which it last went on, or brought the first it has. */
   lastAt = 0;
 
-  constructor(loop: Loop, turns: Turns, later = 0) {
+  constructor(loop: Loop, turns: FairScheduler, later = 0) {
     this.#loop = loop;
     this.#later = later;
     this.turn = turns.turn(() => this.#work());
@@ -99,7 +99,7 @@ test("[TRN-1] however many bring much, the turns of all together are short, and 
     fc.property(fc.integer(), fc.integer({ min: 1, max: 40 }), (seed, count) => {
       const random = prng(seed);
       const loop = new Loop();
-      const turns = new Turns(loop.clock);
+      const turns = new FairScheduler(loop.clock);
       const floods = Array.from({ length: count }, () => new Party(loop, turns));
       for (let round = 0; round < 300; round++) {
         const before = worked(floods);
@@ -126,7 +126,7 @@ test("[TRN-2] one who brings little is served in the turn in which it comes or s
     fc.property(fc.integer(), fc.integer({ min: 1, max: 40 }), (seed, count) => {
       const random = prng(seed);
       const loop = new Loop();
-      const turns = new Turns(loop.clock);
+      const turns = new FairScheduler(loop.clock);
       const honest = new Party(loop, turns);
       const floods = Array.from({ length: count }, () => new Party(loop, turns));
       let dueMs = 0;
@@ -151,7 +151,7 @@ test("[TRN-2] one who brings little is served in the turn in which it comes or s
 
 test("[TRN-3] turns in which those who wait are served alternate with turns in which they are not (2 parties)", () => {
   const loop = new Loop();
-  const turns = new Turns(loop.clock);
+  const turns = new FairScheduler(loop.clock);
   const floods = [new Party(loop, turns), new Party(loop, turns)];
   const pieces = Array.from({ length: 4_000 }, () => PIECE_MS);
   loop.turn(() => floods.forEach((each) => each.bring(pieces)));
@@ -180,7 +180,7 @@ test("[TRN-5] who causes more than the time it takes rests for it, however many 
       (seed, count, later) => {
         const random = prng(seed);
         const loop = new Loop();
-        const turns = new Turns(loop.clock);
+        const turns = new FairScheduler(loop.clock);
         const floods = Array.from({ length: count }, () => new Party(loop, turns, later));
         const other = new Party(loop, turns);
         const bring = (): void => {
@@ -218,7 +218,7 @@ test("[TRN-5] however many owe, and however much, none rests for longer than a c
     fc.property(fc.integer(), fc.integer({ min: 1, max: 100 }), (seed, count) => {
       const random = prng(seed);
       const loop = new Loop();
-      const turns = new Turns(loop.clock);
+      const turns = new FairScheduler(loop.clock);
       const floods = Array.from({ length: count }, () => new Party(loop, turns, 50));
       const heardMs = floods.map(() => 0);
       while (loop.nowMs < 5_000) {
@@ -240,7 +240,7 @@ test("[TRN-5] however many owe, and however much, none rests for longer than a c
 
 test("[TRN-4] long work is done in turns, in order, and not when nobody wants it any more", async () => {
   const loop = new Loop();
-  const turns = new Turns(loop.clock);
+  const turns = new FairScheduler(loop.clock);
   const work = function* (): Generator<number> {
     for (let at = 0; at < 1_000; at++) {
       loop.nowMs += PIECE_MS;

@@ -10,7 +10,7 @@
  * Source: feedback queues (Corbató et al., *An Experimental Time-Sharing System*, 1962); here the queue is found from what
  * was used, not from the last turn alone. Leaves out: what finished work causes and nobody says of it.
  */
-import { Allowance } from "../../base/leaky-bucket.ts";
+import { LeakyBucket } from "../../base/leaky-bucket.ts";
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 
@@ -49,7 +49,7 @@ export function laterOfWatch(open: number): number {
   return open < MANY_WATCHES ? LATER_MS.watch : LATER_MS.watchOfMany;
 }
 
-export class Turns {
+export class FairScheduler {
   readonly #clock: Clock;
   readonly #light = new Line();
   readonly #heavy = new Line();
@@ -194,10 +194,10 @@ class Line {
 
 /** The turns of one who has work. */
 export class Turn {
-  readonly #turns: Turns;
+  readonly #turns: FairScheduler;
   /** Called when there need be no more waiting. */
   readonly goOn: () => void;
-  readonly #usage = new Allowance(LITTLE_MS, LITTLE_MS_PER_SECOND);
+  readonly #usage = new LeakyBucket(LITTLE_MS, LITTLE_MS_PER_SECOND);
   #state: "idle" | "called" | "working" = "idle";
   /** As it began. */
   #beganLight = true;
@@ -209,7 +209,7 @@ export class Turn {
   /** What its last work causes. */
   #laterMs = 0;
 
-  constructor(turns: Turns, goOn: () => void) {
+  constructor(turns: FairScheduler, goOn: () => void) {
     this.#turns = turns;
     this.goOn = goOn;
   }

@@ -8,7 +8,7 @@ import { seeds } from "../../../test/support/effort.ts";
 import { historyOf } from "./history/builder.ts";
 import type { Acquired, GuardedCall, KeyspaceCall, Released } from "./history/calls.ts";
 import type { Answered, History, HistoryEvent, Operation } from "./history/history.ts";
-import { KeyspaceTwin } from "../../../test/support/reference-model.ts";
+import { ReferenceModel } from "../../../test/support/reference-model.ts";
 import { validHistory } from "../../../test/support/workload/workload.ts";
 import { type Effect, World } from "../../../test/support/workload/world.ts";
 import { check } from "./check.ts";
@@ -21,8 +21,8 @@ const STEPS = 1_000_000;
 
 /** The whole keyspace as one object: its state is all that was ever in it. */
 function keyspaceModel(): SequentialModel {
-  const twins = new Map<string, KeyspaceTwin>([["", new KeyspaceTwin(1)]]);
-  const textOf = (twin: KeyspaceTwin): string => {
+  const twins = new Map<string, ReferenceModel>([["", new ReferenceModel(1)]]);
+  const textOf = (twin: ReferenceModel): string => {
     const text = JSON.stringify(twin.states, (_, each: unknown) =>
       typeof each === "bigint" ? String(each) : each,
     );
@@ -32,7 +32,7 @@ function keyspaceModel(): SequentialModel {
   return {
     initial: "",
     step(state, { call, outcome }) {
-      const twin = (twins.get(state) as KeyspaceTwin).clone();
+      const twin = (twins.get(state) as ReferenceModel).clone();
       const command = call as Command;
       const reply = call.kind === "range" ? twin.range(call) : twin.call(command);
       if (!reply.ok) return outcome.kind === "answer" ? undefined : state;
@@ -52,7 +52,7 @@ const KEYS = ["a", "b"].map(utf8);
 /** A few concurrent clients of a small keyspace. */
 function keyspaceHistory(seed: number): readonly HistoryEvent[] {
   const world = new World({ seed, lossless: seed % 3 === 0 });
-  const twin = new KeyspaceTwin(1);
+  const twin = new ReferenceModel(1);
   const { chance } = world;
   let values = 0;
   const put = (): KeyspaceCall & { kind: "put" } => ({

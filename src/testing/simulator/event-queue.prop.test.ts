@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
 import { prng } from "../../base/prng.ts";
-import { Agenda } from "./event-queue.ts";
-import type { Appointment } from "./event-queue.ts";
+import { EventQueue } from "./event-queue.ts";
+import type { ScheduledEvent } from "./event-queue.ts";
 import { Machine } from "./machine.ts";
 
 /** Fires what is due by `untilMs`, as a runner would. */
-function pass(agenda: Agenda, untilMs: number): void {
+function pass(agenda: EventQueue, untilMs: number): void {
   for (let next = agenda.take(untilMs); next !== undefined; next = agenda.take(untilMs)) {
     const { machine } = next;
     if (!machine.isOn) continue;
@@ -26,10 +26,10 @@ test("[SIM-TIME-1] appointments come in the order of their times, then of their 
   );
   fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
-      const agenda = new Agenda();
+      const agenda = new EventQueue();
       const machine = new Machine("m", 0, agenda, prng(1));
-      const made: Appointment[] = [];
-      let expected: Appointment[] = [];
+      const made: ScheduledEvent[] = [];
+      let expected: ScheduledEvent[] = [];
       for (const each of steps) {
         if (each.kind === "add") {
           const one = agenda.add(machine, each.delayMs, () => {});
@@ -61,7 +61,7 @@ test("[SIM-TIME-2] no timer fires before its time on a clock that drifts, pauses
   });
   fc.assert(
     fc.property(fc.array(event, { minLength: 1, maxLength: 40 }), (events) => {
-      const agenda = new Agenda();
+      const agenda = new EventQueue();
       const machine = new Machine("m", 0, agenda, prng(1));
       let fired = 0;
       let timers = 0;
@@ -90,7 +90,7 @@ test("[SIM-TIME-2] no timer fires before its time on a clock that drifts, pauses
 });
 
 test("[SIM-LIFE-1] what a life has asked for does not happen in the next, and a dead one asks in vain", () => {
-  const agenda = new Agenda();
+  const agenda = new EventQueue();
   const machine = new Machine("m", 0, agenda, prng(1));
   const { clock } = machine;
   const seen: string[] = [];

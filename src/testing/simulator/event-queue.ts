@@ -8,7 +8,7 @@ import { assert } from "../../base/assert.ts";
 import type { Machine } from "./machine.ts";
 
 /** One thing that is to happen. */
-export interface Appointment {
+export interface ScheduledEvent {
   /** Virtual time, ms since the world began. */
   atMs: number;
   readonly order: number;
@@ -21,11 +21,11 @@ export interface Appointment {
 /** Below so many cancelled appointments the heap is left as it is. */
 const SWEEP_MIN = 1_024;
 
-export class Agenda {
+export class EventQueue {
   #nowMs = 0;
   #order = 0;
   #cancelled = 0;
-  #heap: Appointment[] = [];
+  #heap: ScheduledEvent[] = [];
   /** Told when something is entered that is due at once. */
   onDue: () => void = () => {};
 
@@ -41,9 +41,9 @@ export class Agenda {
   }
 
   /** Enters something that happens `delayMs` from now. */
-  add(machine: Machine, delayMs: number, fire: () => void): Appointment {
+  add(machine: Machine, delayMs: number, fire: () => void): ScheduledEvent {
     assert(delayMs >= 0, "an appointment in the past");
-    const appointment: Appointment = {
+    const appointment: ScheduledEvent = {
       atMs: this.#nowMs + delayMs,
       order: this.#order++,
       machine,
@@ -56,12 +56,12 @@ export class Agenda {
   }
 
   /** Enters again what could not happen when it was due. It keeps its place among those of its new time. */
-  putOff(appointment: Appointment, atMs: number): void {
+  putOff(appointment: ScheduledEvent, atMs: number): void {
     appointment.atMs = Math.max(atMs, this.#nowMs);
     this.#enter(appointment);
   }
 
-  cancel(appointment: Appointment): void {
+  cancel(appointment: ScheduledEvent): void {
     if (appointment.cancelled) return;
     appointment.cancelled = true;
     this.#cancelled++;
@@ -69,7 +69,7 @@ export class Agenda {
   }
 
   /** Takes out the next appointment that is due by `untilMs` and moves time to it. */
-  take(untilMs: number): Appointment | undefined {
+  take(untilMs: number): ScheduledEvent | undefined {
     for (;;) {
       const first = this.#heap[0];
       if (first === undefined || first.atMs > untilMs) return undefined;
@@ -95,13 +95,13 @@ export class Agenda {
     this.#cancelled = 0;
   }
 
-  #enter(appointment: Appointment): void {
+  #enter(appointment: ScheduledEvent): void {
     const heap = this.#heap;
     let at = heap.length;
     heap.push(appointment);
     while (at > 0) {
       const parent = (at - 1) >> 1;
-      const above = heap[parent] as Appointment;
+      const above = heap[parent] as ScheduledEvent;
       if (before(above, appointment)) break;
       heap[at] = above;
       at = parent;
@@ -111,22 +111,22 @@ export class Agenda {
 
   #removeFirst(): void {
     const heap = this.#heap;
-    const last = heap.pop() as Appointment;
+    const last = heap.pop() as ScheduledEvent;
     if (heap.length === 0) return;
     let at = 0;
     for (;;) {
       let child = 2 * at + 1;
       if (child >= heap.length) break;
       const right = heap[child + 1];
-      if (right !== undefined && before(right, heap[child] as Appointment)) child++;
-      if (before(last, heap[child] as Appointment)) break;
-      heap[at] = heap[child] as Appointment;
+      if (right !== undefined && before(right, heap[child] as ScheduledEvent)) child++;
+      if (before(last, heap[child] as ScheduledEvent)) break;
+      heap[at] = heap[child] as ScheduledEvent;
       at = child;
     }
     heap[at] = last;
   }
 }
 
-function before(a: Appointment, b: Appointment): boolean {
+function before(a: ScheduledEvent, b: ScheduledEvent): boolean {
   return a.atMs < b.atMs || (a.atMs === b.atMs && a.order < b.order);
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FORMATS } from "../../contract/formats.ts";
 import type { MemberStanding } from "../../store/driver/api.ts";
-import { Reigns } from "./leader-terms.ts";
+import { LeaderTerms } from "./leader-terms.ts";
 
 function standing(role: MemberStanding["role"], term: number): MemberStanding {
   const leader = role === "leader" ? 1 : 0;
@@ -12,7 +12,7 @@ function standing(role: MemberStanding["role"], term: number): MemberStanding {
 
 test("[SIM-LEAD-1] two leaders of one term are found; a restart, or a term without a leader, is no change", () => {
   const found: string[] = [];
-  const reigns = new Reigns((rule) => found.push(rule));
+  const reigns = new LeaderTerms((rule) => found.push(rule));
   reigns.stands("a", standing("follower", 1));
   assert.equal(reigns.changes, 0);
   for (const term of [2, 2, 5]) reigns.stands("a", standing("leader", term));

@@ -5,7 +5,7 @@
  */
 import type { MemberStanding } from "../../store/driver/api.ts";
 
-export class Reigns {
+export class LeaderTerms {
   readonly #byTerm = new Map<number, string>();
   readonly #found: (rule: string, text: string) => void;
 

@@ -9,7 +9,7 @@
 import { must } from "../../base/assert.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { Cancel, Clock } from "../../base/ports/clock.ts";
-import type { Agenda, Appointment } from "./event-queue.ts";
+import type { EventQueue, ScheduledEvent } from "./event-queue.ts";
 
 /** What the wall clocks say when a world begins: 2026-01-01T00:00:00Z. */
 export const EPOCH_MS = 1_767_225_600_000;
@@ -25,9 +25,9 @@ export class MachineLife {
   readonly machine: Machine;
   /** Time as programs of this life see it. */
   readonly clock: Clock;
-  readonly #agenda: Agenda;
+  readonly #agenda: EventQueue;
 
-  constructor(machine: Machine, agenda: Agenda) {
+  constructor(machine: Machine, agenda: EventQueue) {
     this.machine = machine;
     this.#agenda = agenda;
     this.clock = {
@@ -48,7 +48,7 @@ export class MachineLife {
   /** Does `fire` on this machine, `delayMs` of virtual time from now, if it still has this life then. */
   in(delayMs: number, fire: () => void): Cancel {
     if (this.isOver) return () => {};
-    const appointment: Appointment = this.#agenda.add(this.machine, delayMs, () => {
+    const appointment: ScheduledEvent = this.#agenda.add(this.machine, delayMs, () => {
       if (!this.isOver) fire();
     });
     return () => this.#agenda.cancel(appointment);
@@ -76,7 +76,7 @@ export class Machine {
   /** Its place among the machines of the world. */
   readonly number: number;
   readonly random: Prng;
-  readonly #agenda: Agenda;
+  readonly #agenda: EventQueue;
   #life: MachineLife | undefined;
   #stillUntilMs = 0;
   #rate = 1;
@@ -84,7 +84,7 @@ export class Machine {
   #localMs = 0;
   #wallOffsetMs = EPOCH_MS;
 
-  constructor(name: string, number: number, agenda: Agenda, random: Prng) {
+  constructor(name: string, number: number, agenda: EventQueue, random: Prng) {
     this.name = name;
     this.number = number;
     this.random = random;

@@ -10,7 +10,7 @@ import type { Prng } from "../../base/prng.ts";
 import type { Driver } from "../../store/driver/api.ts";
 import type { ClusterOptions, PeerAddress } from "../../store/driver/peers.ts";
 import { silentMeter } from "../../base/ports/meter.ts";
-import type { Belonging } from "../../store/service/cluster/member-runtime.ts";
+import type { MemberRuntime } from "../../store/service/cluster/member-runtime.ts";
 import { belong } from "../../store/service/cluster/member-runtime.ts";
 import type { Cluster } from "../../store/service/cluster/cluster.ts";
 import type { PeerPorts } from "../../store/service/peers/peer-dial.ts";
@@ -128,7 +128,7 @@ export class SimMember {
   }
 
   /** Begins to speak with the others for `driver`. */
-  begin(driver: Driver): Belonging {
+  begin(driver: Driver): MemberRuntime {
     const belonging = belong(driver, this.#links, this.#self, this.#ports);
     this.#cluster = belonging.cluster;
     this.#listens();

@@ -4,7 +4,7 @@ import { setImmediate as turn } from "node:timers/promises";
 import { test } from "node:test";
 import { prng } from "../../base/prng.ts";
 import type { ByteStream } from "../../base/ports/network.ts";
-import { Agenda } from "./event-queue.ts";
+import { EventQueue } from "./event-queue.ts";
 import { Machine } from "./machine.ts";
 import { SimNetwork } from "./network.ts";
 import { Runner } from "./runner.ts";
@@ -12,7 +12,7 @@ import { Trace } from "./trace.ts";
 
 /** Two machines, a connection between them, and what each side was told. */
 class Scene {
-  readonly agenda: Agenda = new Agenda();
+  readonly agenda: EventQueue = new EventQueue();
   readonly client: Machine = new Machine("client", 0, this.agenda, prng(1));
   readonly server: Machine = new Machine("server", 1, this.agenda, prng(2));
   readonly network: SimNetwork;

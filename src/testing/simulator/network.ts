@@ -7,7 +7,7 @@
  */
 import type { Prng } from "../../base/prng.ts";
 import type { ByteStream, Network, StreamHandler } from "../../base/ports/network.ts";
-import type { Agenda } from "./event-queue.ts";
+import type { EventQueue } from "./event-queue.ts";
 import type { Way } from "./connection.ts";
 import { Connection } from "./connection.ts";
 import type { Machine, MachineLife } from "./machine.ts";
@@ -35,7 +35,7 @@ interface Listener {
 type Attach = (stream: ByteStream) => StreamHandler;
 
 export class SimNetwork implements Way {
-  readonly #agenda: Agenda;
+  readonly #agenda: EventQueue;
   readonly #trace: Trace;
   readonly #random: Prng;
   readonly #latency: Latency;
@@ -51,7 +51,7 @@ export class SimNetwork implements Way {
   /** Dials and messages that wait until something passes. */
   readonly #waiting: (() => void)[] = [];
 
-  constructor(agenda: Agenda, trace: Trace, random: Prng, latency: Latency) {
+  constructor(agenda: EventQueue, trace: Trace, random: Prng, latency: Latency) {
     this.#agenda = agenda;
     this.#trace = trace;
     this.#random = random;

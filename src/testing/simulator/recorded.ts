@@ -4,7 +4,12 @@
  * Invariant: a call that was begun ends at most once; one without an end is still open, or its process is gone: it may
  * have happened.
  */
-import type { CallOptions, Keyspace, Ran, RunOptions } from "../../contract/keyspace.ts";
+import type {
+  CallOptions,
+  Keyspace,
+  ProcedureResult,
+  RunOptions,
+} from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Request, ResponseOf } from "../../contract/requests.ts";
 import { argsText } from "../../contract/json-data.ts";
@@ -64,7 +69,11 @@ export function recorded(
     label: keyspace.label,
     call: <R extends Request>(request: R, options?: CallOptions): Promise<ResponseOf[R["kind"]]> =>
       record(request, () => keyspace.call(request, options)),
-    run: <A, R>(procedure: Procedure<A, R>, args: A, options?: RunOptions): Promise<Ran<R>> => {
+    run: <A, R>(
+      procedure: Procedure<A, R>,
+      args: A,
+      options?: RunOptions,
+    ): Promise<ProcedureResult<R>> => {
       const shown = {
         kind: "run",
         procedure: procedure.name,

@@ -9,7 +9,7 @@
  */
 import type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 import { accepts } from "../../mechanisms/selection/guard/guard.ts";
-import type { Agenda } from "./event-queue.ts";
+import type { EventQueue } from "./event-queue.ts";
 import type { Machine, MachineLife } from "./machine.ts";
 import type { KeptHistory } from "./kept-history.ts";
 import type { SimNetwork } from "./network.ts";
@@ -33,7 +33,7 @@ export type Written =
 
 export interface ResourceParts {
   readonly name: string;
-  readonly agenda: Agenda;
+  readonly agenda: EventQueue;
   readonly guard: boolean;
   /** How long a writer takes between the call and the network: for a connection from its pool, say; ms. */
   readonly delayMs: () => number;

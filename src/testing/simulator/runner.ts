@@ -5,7 +5,7 @@
  * Invariants: I1 nothing of two appointments is interleaved. I2 what a paused machine should get is put off;
  * what one should get that is off is dropped. I3 a run ends when nothing is left by its time, or when it is told to.
  */
-import type { Agenda, Appointment } from "./event-queue.ts";
+import type { EventQueue, ScheduledEvent } from "./event-queue.ts";
 import type { Machine, MachineLife } from "./machine.ts";
 import type { Trace } from "./trace.ts";
 
@@ -20,7 +20,7 @@ export interface Stage {
 }
 
 export interface RunnerOptions {
-  readonly agenda: Agenda;
+  readonly agenda: EventQueue;
   readonly trace: Trace;
   readonly stage: Stage;
   /** Told of what an appointment threw, which nobody caught. */
@@ -62,7 +62,7 @@ export class Runner {
     });
   }
 
-  #deliver(appointment: Appointment): void {
+  #deliver(appointment: ScheduledEvent): void {
     const { agenda, trace, stage, thrown } = this.#options;
     const { machine } = appointment;
     const { life } = machine;

@@ -51,7 +51,7 @@ export interface ServerParts {
   readonly found: (rule: string, text: string) => void;
 }
 
-interface Life {
+interface Incarnation {
   readonly driver: Driver;
   readonly member: SimMember | undefined;
   readonly cluster: Cluster | undefined;
@@ -64,7 +64,7 @@ export class SimServer {
   readonly machine: Machine;
   readonly speed: DiskSpeed;
   readonly #parts: ServerParts;
-  #life: Life | undefined;
+  #life: Incarnation | undefined;
   #disk: SimDisk;
   #membership: Membership | undefined;
   /** A write fails, or has failed: that the server stops is as it should be. */

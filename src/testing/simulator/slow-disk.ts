@@ -1,13 +1,13 @@
 /** A disk's speed: SimDisk takes its time from a clock, and this is the clock of a disk that can be slow or stall. */
 import type { Clock } from "../../base/ports/clock.ts";
-import type { Agenda } from "./event-queue.ts";
+import type { EventQueue } from "./event-queue.ts";
 
 export class DiskSpeed {
-  readonly #agenda: Agenda;
+  readonly #agenda: EventQueue;
   #untilMs = 0;
   #eachMs = 0;
 
-  constructor(agenda: Agenda) {
+  constructor(agenda: EventQueue) {
     this.#agenda = agenda;
   }
 

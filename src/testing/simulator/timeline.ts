@@ -1,5 +1,5 @@
 /** What happened in a run, as people read it: when, to whom, what. Bound: the last so many lines are kept. */
-import type { Agenda } from "./event-queue.ts";
+import type { EventQueue } from "./event-queue.ts";
 import type { Trace } from "./trace.ts";
 
 export interface Line {
@@ -13,13 +13,13 @@ const LINES_MAX = 4_000;
 const WIDTH_MAX = 160;
 
 export class Timeline {
-  readonly #agenda: Agenda;
+  readonly #agenda: EventQueue;
   readonly #trace: Trace;
   #lines: Line[] = [];
   /** Lines that are not kept any more. */
   dropped = 0;
 
-  constructor(agenda: Agenda, trace: Trace) {
+  constructor(agenda: EventQueue, trace: Trace) {
     this.#agenda = agenda;
     this.#trace = trace;
   }

@@ -10,7 +10,7 @@ import { fail } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { Header } from "../checker/history/history.ts";
 import { SimDisk } from "./sim-disk.ts";
-import { Agenda } from "./event-queue.ts";
+import { EventQueue } from "./event-queue.ts";
 import { inflict, pause } from "./faults.ts";
 import { KeptHistory } from "./kept-history.ts";
 import type { MachineLife } from "./machine.ts";
@@ -24,7 +24,7 @@ import type { Stage } from "./runner.ts";
 import { Runner } from "./runner.ts";
 import type { ClusterShape } from "./membership.ts";
 import { drawShape, membersNamed } from "./membership.ts";
-import { Reigns } from "./leader-terms.ts";
+import { LeaderTerms } from "./leader-terms.ts";
 import { SimServer } from "./server.ts";
 import { SimProcess } from "./supervised.ts";
 import { DiskSpeed } from "./slow-disk.ts";
@@ -48,14 +48,14 @@ export interface SimWorldOptions {
 
 export class SimWorld {
   readonly plan: Plan;
-  readonly agenda: Agenda = new Agenda();
+  readonly agenda: EventQueue = new EventQueue();
   readonly trace: Trace = new Trace();
   readonly timeline: Timeline = new Timeline(this.agenda, this.trace);
   readonly network: SimNetwork;
   readonly servers: readonly SimServer[];
   /** How the servers are set, if there are several. */
   readonly shape: ClusterShape;
-  readonly reigns: Reigns;
+  readonly reigns: LeaderTerms;
   /** Absent: none is kept. */
   readonly history: KeptHistory | undefined;
   readonly runner: Runner;
@@ -87,7 +87,7 @@ export class SimWorld {
     this.fate = this.machine("world");
     const { history } = options;
     if (history !== undefined) this.history = new KeptHistory(history, () => this.agenda.nowMs);
-    this.reigns = new Reigns((rule, text) => this.found(rule, text));
+    this.reigns = new LeaderTerms((rule, text) => this.found(rule, text));
     this.shape = drawShape(this.random("shape"));
     this.#honestDisks = options.honestDisk;
     this.servers = this.#makeServers();

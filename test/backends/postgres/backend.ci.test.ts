@@ -14,7 +14,7 @@ import { OPEN_END } from "../../../src/contract/requests.ts";
 import { isLong, rounds, SEED } from "../../support/effort.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { postgres } from "../../../src/sdk/postgres.ts";
-import { KeyspaceTwin } from "../../support/reference-model.ts";
+import { ReferenceModel } from "../../support/reference-model.ts";
 import { randomCommand } from "../../store/keyspace/keyspace-plan.ts";
 import { until } from "../../support/until.ts";
 import { startCrowd } from "./crowd.ts";
@@ -55,7 +55,7 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     proxy,
   }) => {
     const { keyspace } = (await client(proxy.url)).commitment;
-    const [twin, random, events] = [new KeyspaceTwin(1), prng(SEED), eventsOf(keyspace, true)];
+    const [twin, random, events] = [new ReferenceModel(1), prng(SEED), eventsOf(keyspace, true)];
     proxy.cutCommits(0.05);
     for (const _ of rounds({ count: 600, ms: 1_000 })) {
       for (let step = 0; step < 10; step++) {

@@ -24,7 +24,7 @@ async function runs(page: string, environment: Readonly<Record<string, string>>)
 onPostgres("the documents about backends", 3, (test) => {
   const [, section = ""] = read("README.md").split("## Where the state lives");
 
-  test("[DOC-1] one program runs on five backends, and each has the levels that its row shows", async (stage) => {
+  test("[DOC-1] one program runs on five backends, and each has the levels that its row shows", async (fixture) => {
     const directory = mkdtempSync(join(tmpdir(), "quorate-five-"));
     const [server, etcd] = await Promise.all([startServer({ listen: "127.0.0.1:0" }), startEtcd()]);
     try {
@@ -32,7 +32,7 @@ onPostgres("the documents about backends", 3, (test) => {
         "memory:",
         `file:${directory}`,
         server.url,
-        stage.url,
+        fixture.url,
         `etcd://${etcd.endpoint}`,
       ]) {
         await runs(section, { QUORATE_URL: url });

@@ -12,7 +12,7 @@ import type { Quorate } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
 import { withPooler } from "./pooler.ts";
 import { CUTS } from "./proxy.ts";
-import type { Stage } from "./fixture.ts";
+import type { Fixture } from "./fixture.ts";
 import { onPostgres } from "./fixture.ts";
 
 const CLI = join(import.meta.dirname, "../../../src/cli/main.js");
@@ -45,7 +45,7 @@ async function untilPrompt(timeJob: () => Promise<number>): Promise<void> {
   );
 }
 
-const advisoryLocks = ({ count, schema }: Stage): Promise<number> =>
+const advisoryLocks = ({ count, schema }: Fixture): Promise<number> =>
   count(
     `select count(*) from pg_locks join pg_stat_activity using (pid) where locktype = 'advisory' and application_name = '${schema}'`,
   );
@@ -170,37 +170,37 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
     assert.equal(await clients[0]?.counter("n").get(), added);
   });
 
-  test("[PG-5] five processes create the schema through a pooler, one is killed, and no lock stays", (stage) =>
-    withPooler(stage.url, async (url) => {
+  test("[PG-5] five processes create the schema through a pooler, one is killed, and no lock stays", (fixture) =>
+    withPooler(fixture.url, async (url) => {
       // All five are in the middle of it when one is killed.
-      const gate = await stage.pool.connect();
-      await gate.query(`begin; select ${lockSql(stage.schema)}`);
+      const gate = await fixture.pool.connect();
+      await gate.query(`begin; select ${lockSql(fixture.schema)}`);
       const put = [CLI, "put", "k", "v", "--url", url, "--timeout-ms", "60000"];
       const [victim, ...others] = [1, 2, 3, 4, 5].map(() =>
         spawn(process.execPath, put, { stdio: "ignore" }),
       );
       const ends = others.map(async (child) => (await once(child, "exit"))[0] as number);
       await until(
-        async () => (await advisoryLocks(stage)) >= 5,
+        async () => (await advisoryLocks(fixture)) >= 5,
         () => "not all of them wait",
       );
       victim?.kill("SIGKILL");
       gate.release(true);
       assert.deepEqual(await Promise.all(ends), [0, 0, 0, 0]);
       await until(
-        async () => (await advisoryLocks(stage)) === 0,
+        async () => (await advisoryLocks(fixture)) === 0,
         () => "a lock stays",
         5_000,
       );
     }));
 
-  test("[PG-5] through a pooler jobs start at once, and neither a setting nor a lock stays in a session", (stage) =>
-    withPooler(stage.url, async (url) => {
-      const [a, b] = [await stage.client(url), await stage.client(url)];
+  test("[PG-5] through a pooler jobs start at once, and neither a setting nor a lock stays in a session", (fixture) =>
+    withPooler(fixture.url, async (url) => {
+      const [a, b] = [await fixture.client(url), await fixture.client(url)];
       await untilPrompt(jobTimer(a, b));
       assert.equal(await contend([a, b], (added) => added > 50), await a.counter("n").get());
       await Promise.all([a.close(), b.close()]);
-      assert.equal(await advisoryLocks(stage), 0);
+      assert.equal(await advisoryLocks(fixture), 0);
       const pool = new pg.Pool({ connectionString: url });
       for (let turn = 0; turn < 6; turn++) {
         const { rows } = await pool.query(`select name from pg_prepared_statements

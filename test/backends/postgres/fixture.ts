@@ -7,7 +7,7 @@ import type { PostgresProcess } from "./postgres-process.ts";
 import { postgresMissing, startPostgres } from "./postgres-process.ts";
 import { PostgresProxy } from "./proxy.ts";
 
-export interface Stage {
+export interface Fixture {
   readonly server: PostgresProcess;
   readonly schema: string;
   readonly url: string;
@@ -20,7 +20,7 @@ export interface Stage {
   readonly count: (sql: string) => Promise<number>;
 }
 
-type StagedTest = (title: string, body: (stage: Stage) => Promise<void>) => void;
+type StagedTest = (title: string, body: (fixture: Fixture) => Promise<void>) => void;
 
 /** `concurrency`: tests that run beside each other. */
 export function onPostgres(
@@ -40,18 +40,18 @@ export function onPostgres(
 async function staged(
   server: PostgresProcess,
   schema: string,
-  body: (stage: Stage) => Promise<void>,
+  body: (fixture: Fixture) => Promise<void>,
 ): Promise<void> {
   const url = `${server.url}?quorate_schema=${schema}&application_name=${schema}`;
   const proxy = await PostgresProxy.before(url);
   const pool = new pg.Pool({ connectionString: server.url }).on("error", () => {});
   const clients: Quorate[] = [];
-  const client: Stage["client"] = async (to = url, options = {}) => {
+  const client: Fixture["client"] = async (to = url, options = {}) => {
     const q = await connect(to, options);
     clients.push(q);
     return q;
   };
-  const count: Stage["count"] = async (text) =>
+  const count: Fixture["count"] = async (text) =>
     Number((await pool.query({ text, rowMode: "array" })).rows[0]?.[0]);
   try {
     await body({ server, schema, url, proxy, pool, client, count });

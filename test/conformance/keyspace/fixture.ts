@@ -7,7 +7,7 @@ import type { ErrorCode, Outcome } from "../../../src/base/errors.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Keyspace, WatchEvent, WatchRequest } from "../../../src/contract/keyspace.ts";
 import type { RangeRequest } from "../../../src/contract/requests.ts";
-import type { Arm, OpenArm } from "../variants.ts";
+import type { Variant, OpenVariant } from "../variants.ts";
 import { prefixEnd } from "../../../src/mechanisms/kit/name.ts";
 
 /** Expects `promise` to fail with `code` and `outcome`, an object and a remedy. */
@@ -28,7 +28,7 @@ export async function failsWith(
 }
 
 /** A corner of the keyspace that no other case uses. */
-export class Corner {
+export class Fixture {
   readonly keyspace: Keyspace;
   readonly prefix: Bytes;
   constructor(keyspace: Keyspace, name: string) {
@@ -56,49 +56,53 @@ export class Corner {
 
 /** The first `count` events of a watch, as `put a=1` and `delete a`. */
 export async function events(
-  corner: Corner,
+  fixture: Fixture,
   request: Partial<WatchRequest>,
   count: number,
 ): Promise<readonly string[]> {
   const seen: string[] = [];
-  for await (const batch of corner.keyspace.watch({ ...corner.all, ...request })) {
-    seen.push(...batch.events.map((event) => shown(corner, event)));
+  for await (const batch of fixture.keyspace.watch({ ...fixture.all, ...request })) {
+    seen.push(...batch.events.map((event) => shown(fixture, event)));
     if (seen.length >= count) break;
   }
   return seen;
 }
 
-export function shown(corner: Corner, { kind, kv }: WatchEvent): string {
-  const name = kv.key.slice(corner.prefix.length);
+export function shown(fixture: Fixture, { kind, kv }: WatchEvent): string {
+  const name = kv.key.slice(fixture.prefix.length);
   return kind === "put" ? `put ${name}=${kv.value}` : `delete ${name}`;
 }
 
 /** What a case is given: the backend, and a corner of it. */
 interface Given {
   readonly keyspace: Keyspace;
-  readonly c: Corner;
+  readonly c: Fixture;
 }
 
 export type Case = (title: string, body: (given: Given) => Promise<void>) => void;
 
 /** A suite whose cases share one backend. */
-export function overKeyspace(arm: Arm, suite: (test: Case) => void): void {
-  describe(`keyspace over ${arm.name}`, { timeout: 240_000, skip: arm.skip ?? false }, () => {
-    let open: OpenArm;
-    let keyspace: Keyspace;
-    let cornered = 0;
-    // A watch does not keep the process alive.
-    let alive: NodeJS.Timeout;
-    before(async () => {
-      alive = setInterval(() => {}, 1_000);
-      open = await arm.open();
-      keyspace = (await open.client("ann")).commitment.keyspace;
-    });
-    after(async () => {
-      await open.close();
-      clearInterval(alive);
-    });
-    const given = (): Given => ({ keyspace, c: new Corner(keyspace, `k${cornered++}`) });
-    suite((title, body) => void test(title, () => body(given())));
-  });
+export function overKeyspace(variant: Variant, suite: (test: Case) => void): void {
+  describe(
+    `keyspace over ${variant.name}`,
+    { timeout: 240_000, skip: variant.skip ?? false },
+    () => {
+      let open: OpenVariant;
+      let keyspace: Keyspace;
+      let cornered = 0;
+      // A watch does not keep the process alive.
+      let alive: NodeJS.Timeout;
+      before(async () => {
+        alive = setInterval(() => {}, 1_000);
+        open = await variant.open();
+        keyspace = (await open.client("ann")).commitment.keyspace;
+      });
+      after(async () => {
+        await open.close();
+        clearInterval(alive);
+      });
+      const given = (): Given => ({ keyspace, c: new Fixture(keyspace, `k${cornered++}`) });
+      suite((title, body) => void test(title, () => body(given())));
+    },
+  );
 }

@@ -1,11 +1,11 @@
 /** Runs the contract's suite over every backend. */
-import { keyspaceArms } from "../variants.ts";
+import { keyspaceVariants } from "../variants.ts";
 import { overKeyspace } from "./fixture.ts";
 import { dataCases } from "./data.ts";
 import { watchCases } from "./watches.ts";
 
-for (const arm of keyspaceArms) {
-  overKeyspace(arm, (test) => {
+for (const variant of keyspaceVariants) {
+  overKeyspace(variant, (test) => {
     dataCases(test);
     watchCases(test);
   });

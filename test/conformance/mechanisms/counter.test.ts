@@ -1,5 +1,5 @@
 /** Runs the suite of the counter over every backend. */
-import { arms } from "../variants.ts";
-import { countingConformance } from "./counter.ts";
+import { variants } from "../variants.ts";
+import { counterConformance } from "./counter.ts";
 
-for (const arm of arms) countingConformance(arm);
+for (const variant of variants) counterConformance(variant);

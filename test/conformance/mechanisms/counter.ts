@@ -1,10 +1,10 @@
 /** What the counter promises, over any backend. */
 import assert from "node:assert/strict";
-import type { Arm } from "../variants.ts";
-import { overArm, untilLast, untilWatching } from "./fixture.ts";
+import type { Variant } from "../variants.ts";
+import { onVariant, untilLast, untilWatching } from "./fixture.ts";
 
-export function countingConformance(arm: Arm): void {
-  overArm("counter", arm, (test) => {
+export function counterConformance(variant: Variant): void {
+  onVariant("counter", variant, (test) => {
     test("[CNT-1] additions at the same time count once each (2 sessions, 64 additions)", async ({
       a,
       b,

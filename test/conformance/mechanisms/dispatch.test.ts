@@ -1,14 +1,14 @@
 /** What a dispatch promises over every backend. What needs exact time or crashes is in test/mechanisms/selection. */
 import assert from "node:assert/strict";
 import { until } from "../../support/until.ts";
-import { arms } from "../variants.ts";
-import { overArm } from "./fixture.ts";
+import { variants } from "../variants.ts";
+import { onVariant } from "./fixture.ts";
 
 /** Starts a search that no deadline disturbs, and does not wait for it. */
 const START = { respondMs: 600_000, waitMs: 0 };
 
-for (const arm of arms)
-  overArm("dispatch", arm, (test) => {
+for (const variant of variants)
+  onVariant("dispatch", variant, (test) => {
     test("[DIS-1] of jobs that want the same takers, each taker gets one (2 sessions)", async ({
       a,
       b,

@@ -5,11 +5,11 @@ import type { Explanation } from "../../../src/mechanisms/selection/contention/e
 import type { Held } from "../../../src/mechanisms/selection/contention/held.ts";
 import type { NotHeld } from "../../../src/mechanisms/selection/contention/not-held.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
-import type { Arm, OpenArm } from "../variants.ts";
+import type { Variant, OpenVariant } from "../variants.ts";
 
 /** The backend, and two sessions of two services on it. */
 export interface Sessions {
-  readonly open: OpenArm;
+  readonly open: OpenVariant;
   /** Service `ann`. */
   readonly a: Quorate;
   /** Service `bob`. */
@@ -25,19 +25,19 @@ export const REVOKED_TTL_MS = 3_000;
 export type Test = (title: string, body: (sessions: Sessions) => Promise<void>) => void;
 
 /** A suite whose tests share one backend and the two sessions on it; each test takes names of its own. `concurrency`: tests at once. */
-export function overArm(
+export function onVariant(
   title: string,
-  arm: Arm,
+  variant: Variant,
   suite: (test: Test) => void,
   concurrency = 1,
 ): void {
   describe(
-    `${title} over ${arm.name}`,
-    { timeout: 240_000, skip: arm.skip ?? false, concurrency },
+    `${title} over ${variant.name}`,
+    { timeout: 240_000, skip: variant.skip ?? false, concurrency },
     () => {
       let sessions: Sessions | undefined;
       before(async () => {
-        const open = await arm.open();
+        const open = await variant.open();
         sessions = { open, a: await open.client("ann"), b: await open.client("bob") };
       });
       after(() => sessions?.open.close());

@@ -1,5 +1,5 @@
 /** Runs the suite of ownership by grant over every backend. */
-import { arms } from "../variants.ts";
+import { variants } from "../variants.ts";
 import { grantedConformance } from "./granted.ts";
 
-for (const arm of arms) grantedConformance(arm);
+for (const variant of variants) grantedConformance(variant);

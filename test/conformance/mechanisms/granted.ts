@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { text, utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
-import type { HeldAlone } from "../../../src/sdk/selection.ts";
+import type { HeldExclusive } from "../../../src/sdk/selection.ts";
 import { lock } from "../../../src/sdk/selection.ts";
-import type { Arm } from "../variants.ts";
-import { REVOKED_TTL_MS, overArm, owned, refused, untilWaiting } from "./fixture.ts";
+import type { Variant } from "../variants.ts";
+import { REVOKED_TTL_MS, onVariant, owned, refused, untilWaiting } from "./fixture.ts";
 
 async function aborted(signal: AbortSignal): Promise<unknown> {
   if (!signal.aborted)
@@ -26,8 +26,8 @@ async function stored(q: Quorate, prefix: string): Promise<readonly string[]> {
   return kvs.map((kv) => kv.key);
 }
 
-export function grantedConformance(arm: Arm): void {
-  overArm("granted", arm, (test) => {
+export function grantedConformance(variant: Variant): void {
+  onVariant("granted", variant, (test) => {
     test("[GNT-1] [GNT-2] served by priority, then by age; tokens grow; nothing is left (2 sessions, 5 waiters)", async ({
       a,
       b,
@@ -94,7 +94,7 @@ export function grantedConformance(arm: Arm): void {
       a,
       b,
     }) => {
-      let held: HeldAlone = await a.lock("barge").acquire({ barging: true });
+      let held: HeldExclusive = await a.lock("barge").acquire({ barging: true });
       let done = 0;
       const waiting = Array.from({ length: 4 }, async () => {
         const mine = await b.lock("barge").acquire({ barging: true });

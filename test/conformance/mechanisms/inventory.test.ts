@@ -4,9 +4,9 @@ import { define } from "../../../src/sdk/define.ts";
 import type { InventoryOptions } from "../../../src/sdk/selection.ts";
 import { audit, ok, reasonOf, seats } from "../../mechanisms/selection/inventory/audit.ts";
 import { until } from "../../support/until.ts";
-import { arms } from "../variants.ts";
+import { variants } from "../variants.ts";
 import type { Sessions, Test } from "./fixture.ts";
-import { overArm } from "./fixture.ts";
+import { onVariant } from "./fixture.ts";
 
 let made = 0;
 
@@ -170,7 +170,7 @@ function returns(test: Test): void {
   });
 }
 
-for (const arm of arms)
-  overArm("inventories", arm, (test) => {
+for (const variant of variants)
+  onVariant("inventories", variant, (test) => {
     for (const suite of [latePayments, races, returns]) suite(test);
   });

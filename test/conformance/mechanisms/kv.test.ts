@@ -1,10 +1,10 @@
 /** The plain keyspace over every backend. */
 import assert from "node:assert/strict";
-import { arms } from "../variants.ts";
-import { overArm, owned } from "./fixture.ts";
+import { variants } from "../variants.ts";
+import { onVariant, owned } from "./fixture.ts";
 
-for (const arm of arms)
-  overArm("kv", arm, (test) => {
+for (const variant of variants)
+  onVariant("kv", variant, (test) => {
     test("[PLAIN-1] a key is read as it was written, until it is deleted", async ({ a, b }) => {
       assert.equal(await a.kv.get("plain/ü"), undefined);
       await a.kv.put("plain/ü", "größer");

@@ -1,5 +1,5 @@
 /** Runs the suite of latches and barriers over every backend. */
-import { arms } from "../variants.ts";
-import { gatheringConformance } from "./latch-barrier.ts";
+import { variants } from "../variants.ts";
+import { latchBarrierConformance } from "./latch-barrier.ts";
 
-for (const arm of arms) gatheringConformance(arm);
+for (const variant of variants) latchBarrierConformance(variant);

@@ -3,18 +3,18 @@ import assert from "node:assert/strict";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
-import type { AllArrived, Membership, NotMet } from "../../../src/sdk/selection.ts";
-import type { Arm } from "../variants.ts";
-import { REVOKED_TTL_MS, overArm, untilLast, untilWatching } from "./fixture.ts";
+import type { AllArrived, BarrierEntry, BarrierRefused } from "../../../src/sdk/selection.ts";
+import type { Variant } from "../variants.ts";
+import { REVOKED_TTL_MS, onVariant, untilLast, untilWatching } from "./fixture.ts";
 
-function all(result: AllArrived | NotMet): AllArrived {
+function all(result: AllArrived | BarrierRefused): AllArrived {
   assert.equal(result.ok, true, result.ok ? "" : result.why);
   return result as AllArrived;
 }
 
-function inside(result: Membership | NotMet): Membership {
+function inside(result: BarrierEntry | BarrierRefused): BarrierEntry {
   assert.equal(result.ok, true, result.ok ? "" : result.why);
-  return result as Membership;
+  return result as BarrierEntry;
 }
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
@@ -26,8 +26,8 @@ async function untilArrived(
   while ((await object.explain()).arrived.length !== count) await turn();
 }
 
-export function gatheringConformance(arm: Arm): void {
-  overArm("gathering", arm, (test) => {
+export function latchBarrierConformance(variant: Variant): void {
+  onVariant("gathering", variant, (test) => {
     test("[LAT-1] a latch opens with the last countdown, for all who wait, and stays open (two sessions)", async ({
       a,
       b,

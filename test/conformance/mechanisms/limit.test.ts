@@ -1,5 +1,5 @@
 /** Runs the suite of limits over every backend. */
-import { arms } from "../variants.ts";
-import { limitingConformance } from "./limit.ts";
+import { variants } from "../variants.ts";
+import { limitConformance } from "./limit.ts";
 
-for (const arm of arms) limitingConformance(arm);
+for (const variant of variants) limitConformance(variant);

@@ -9,8 +9,8 @@ import type {
 } from "../../../src/sdk/aggregation.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
-import type { Arm } from "../variants.ts";
-import { overArm } from "./fixture.ts";
+import type { Variant } from "../variants.ts";
+import { onVariant } from "./fixture.ts";
 
 const ALGORITHMS = ["token-bucket", "sliding-log", "sliding-counter", "fixed-window"] as const;
 const daily = { rate: "5/d", onOutage: "closed" } as const satisfies LimitOptions;
@@ -34,8 +34,8 @@ const keysOf = async (q: Quorate, name: string): Promise<number> => {
   return (await q.commitment.keyspace.call({ kind: "range", key, end, countOnly: true })).count;
 };
 
-export function limitingConformance(arm: Arm): void {
-  overArm("limit", arm, (test) => {
+export function limitConformance(variant: Variant): void {
+  onVariant("limit", variant, (test) => {
     for (const algorithm of ALGORITHMS)
       test(`[LIM-1] all processes together get the rate, whoever asks at once: ${algorithm} (2 sessions, 30 calls)`, async ({
         a,

@@ -7,8 +7,8 @@ import { fail, QuorateError } from "../../../src/base/errors.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { election } from "../../../src/sdk/selection.ts";
-import type { Arm } from "../variants.ts";
-import { REVOKED_TTL_MS, overArm, owned, refused, untilWaiting } from "./fixture.ts";
+import type { Variant } from "../variants.ts";
+import { REVOKED_TTL_MS, onVariant, owned, refused, untilWaiting } from "./fixture.ts";
 
 /** Is a failure of `code` about `object` that certainly changed nothing. */
 function definite(code: ErrorCode, object: string): (error: unknown) => boolean {
@@ -56,8 +56,8 @@ function awayAtFirst(keyspace: Keyspace, times: number): Keyspace {
   });
 }
 
-export function verbConformance(arm: Arm): void {
-  overArm("verbs", arm, (test) => {
+export function lockMethodConformance(variant: Variant): void {
+  onVariant("verbs", variant, (test) => {
     test("[SEL-18] run waits, gives what the function gives, and releases (two sessions)", async ({
       a,
       b,

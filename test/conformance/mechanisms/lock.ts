@@ -13,7 +13,7 @@ import {
   untilWatching,
 } from "./fixture.ts";
 
-export function exclusiveCases(test: Test): void {
+export function lockCases(test: Test): void {
   test("[SEL-10] one owner; the other is told who (two sessions)", async ({ a, b }) => {
     const held = owned(await a.lock("one/a").tryAcquire());
     const not = refused(await b.lock("one/a").tryAcquire());

@@ -1,5 +1,5 @@
 /** Runs the suite of locks on several names and of circles of waiting over every backend. */
-import { arms } from "../variants.ts";
-import { togetherConformance } from "./locks.ts";
+import { variants } from "../variants.ts";
+import { locksConformance } from "./locks.ts";
 
-for (const arm of arms) togetherConformance(arm);
+for (const variant of variants) locksConformance(variant);

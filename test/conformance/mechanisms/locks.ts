@@ -4,11 +4,11 @@ import { utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Held } from "../../../src/sdk/selection.ts";
 import { locks } from "../../../src/sdk/selection.ts";
-import type { Arm } from "../variants.ts";
-import { overArm, owned, refused, untilWaiting } from "./fixture.ts";
+import type { Variant } from "../variants.ts";
+import { onVariant, owned, refused, untilWaiting } from "./fixture.ts";
 
-export function togetherConformance(arm: Arm): void {
-  overArm("together", arm, (test) => {
+export function locksConformance(variant: Variant): void {
+  onVariant("together", variant, (test) => {
     test("[MUL-1] all names or none, one token, released together (two sessions)", async ({
       a,
       b,

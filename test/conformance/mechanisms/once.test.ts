@@ -2,15 +2,15 @@
 import assert from "node:assert/strict";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { OnceOptions, OnceAttempt } from "../../../src/mechanisms/suppression/once/once.ts";
-import { arms } from "../variants.ts";
-import { overArm } from "./fixture.ts";
+import { variants } from "../variants.ts";
+import { onVariant } from "./fixture.ts";
 
 const DAY_MS = 86_400_000;
 const rerun: OnceOptions = { keepMs: DAY_MS, onUnknown: "rerun" };
 const hold: OnceOptions = { keepMs: DAY_MS, onUnknown: "hold" };
 
-for (const arm of arms)
-  overArm("once", arm, (test) => {
+for (const variant of variants)
+  onVariant("once", variant, (test) => {
     test("[ONC-1] the work of a key is done one time, and every caller gets its result (2 sessions, 60 callers)", async ({
       a,
       b,

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import type { ScheduledRun, ScheduleExplanation } from "../../../src/sdk/assignment.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { until as eventually } from "../../support/until.ts";
-import { arms } from "../variants.ts";
-import { overArm } from "./fixture.ts";
+import { variants } from "../variants.ts";
+import { onVariant } from "./fixture.ts";
 
 /** The planned times of the next jobs of a queue, at least `count`. */
 async function plannedJobs(q: Quorate, queue: string, count: number): Promise<readonly number[]> {
@@ -19,8 +19,8 @@ async function plannedJobs(q: Quorate, queue: string, count: number): Promise<re
   return times;
 }
 
-for (const arm of arms)
-  overArm("schedule", arm, (test) => {
+for (const variant of variants)
+  onVariant("schedule", variant, (test) => {
     test("[SCH-1] each planned time is run once, with growing tokens (2 sessions, 4 workers)", async ({
       a,
       b,

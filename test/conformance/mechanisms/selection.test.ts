@@ -1,14 +1,14 @@
 /** Runs the selection suite over every backend. */
-import { arms } from "../variants.ts";
-import { exclusiveCases } from "./lock.ts";
-import { overArm } from "./fixture.ts";
+import { variants } from "../variants.ts";
+import { lockCases } from "./lock.ts";
+import { onVariant } from "./fixture.ts";
 import { sharingCases } from "./rwlock-semaphore-election.ts";
-import { verbConformance } from "./lock-methods.ts";
+import { lockMethodConformance } from "./lock-methods.ts";
 
-for (const arm of arms) {
-  overArm("selection", arm, (test) => {
-    exclusiveCases(test);
+for (const variant of variants) {
+  onVariant("selection", variant, (test) => {
+    lockCases(test);
     sharingCases(test);
   });
-  verbConformance(arm);
+  lockMethodConformance(variant);
 }

@@ -1,11 +1,11 @@
 /** What a waiting room promises over every backend. What needs exact time is in test/mechanisms/selection. */
 import assert from "node:assert/strict";
 import { until } from "../../support/until.ts";
-import { arms } from "../variants.ts";
-import { overArm } from "./fixture.ts";
+import { variants } from "../variants.ts";
+import { onVariant } from "./fixture.ts";
 
-for (const arm of arms)
-  overArm("waiting room", arm, (test) => {
+for (const variant of variants)
+  onVariant("waiting room", variant, (test) => {
     test("[WAI-1] [WAI-2] a crowd fills the room exactly, and the rest follows in order (2 sessions)", async ({
       a,
       b,

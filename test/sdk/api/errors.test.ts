@@ -12,7 +12,7 @@ import { keyspaceErrors } from "./error-cases/keyspace.ts";
 import { leadershipErrors } from "./error-cases/leadership.ts";
 import { placeErrors } from "./error-cases/environment.ts";
 import type { Row } from "./error-cases/fixture.ts";
-import { Stage } from "./error-cases/fixture.ts";
+import { Fixture } from "./error-cases/fixture.ts";
 import { userErrors } from "./error-cases/users.ts";
 
 /** A code of the catalogue without a row does not compile. */
@@ -35,9 +35,9 @@ describe("errors", { timeout: 480_000 }, () => {
   for (const [code, each] of Object.entries(rows)) {
     for (const row of each) {
       test(`[API-3] ${code}: ${row.how}`, async () => {
-        const stage = new Stage();
+        const fixture = new Fixture();
         try {
-          const { failure, exit } = await row.provoke(stage);
+          const { failure, exit } = await row.provoke(fixture);
           assert.equal(failure.code, code, failure.what);
           assert.equal(failure.outcome, row.outcome);
           assert.match(failure.object, row.object);
@@ -47,7 +47,7 @@ describe("errors", { timeout: 480_000 }, () => {
           assert.match(failure.holder ?? "", row.holder ?? /^$/);
           assert.equal(exit, row.exit, "the exit code");
         } finally {
-          await stage.close();
+          await fixture.close();
         }
       });
     }

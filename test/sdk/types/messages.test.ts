@@ -21,7 +21,7 @@ const WRONG: readonly (readonly [name: string, program: string, message: RegExp]
   [
     "not-told-apart",
     `const held = await q.lock("a").tryAcquire(); held.token;`,
-    /Property 'token' does not exist on type 'HeldAlone \\| NotHeld'/,
+    /Property 'token' does not exist on type 'HeldExclusive \\| NotHeld'/,
   ],
   [
     "number-as-token",

@@ -24,14 +24,14 @@ import { fileURLToPath } from "node:url";
 const POLL_MS = 20;
 const QUIT_MS = 5_000;
 
-export interface Premises {
+export interface Fixture {
   /** Others may enter it: a program that refuses to run as root has its own directory below. */
   readonly directory: string;
   close(): Promise<void>;
 }
 
 /** Makes the directory and starts its keeper. */
-export function openPremises(): Premises {
+export function openFixture(): Fixture {
   const directory = mkdtempSync(join(realpathSync(tmpdir()), "quorate-programs-"));
   chmodSync(directory, 0o755);
   const keeper = spawn(

@@ -12,8 +12,8 @@ import type { EtcdCommand, EtcdProcess } from "../../backends/etcd/etcd-process.
 import { ETCD, etcdMissing, QUORATE_ETCD, startEtcd } from "../../backends/etcd/etcd-process.ts";
 import type { Listed } from "./patroni-member.ts";
 import { PatroniMember, patroniMissing, SCOPE } from "./patroni-member.ts";
-import type { Premises } from "./fixture.ts";
-import { openPremises } from "./fixture.ts";
+import type { Fixture } from "./fixture.ts";
+import { openFixture } from "./fixture.ts";
 import { untilTold } from "./until.ts";
 import { prefixEnd } from "../../../src/mechanisms/kit/name.ts";
 
@@ -24,7 +24,7 @@ const SETTLED = ["config", "initialize", "leader", "sync"];
 
 /** The store, two members, and who of them is what. */
 class Cluster {
-  readonly #premises: Premises = openPremises();
+  readonly #premises: Fixture = openFixture();
   #store: EtcdProcess | undefined;
   #client: GrpcClient | undefined;
   #members: readonly PatroniMember[] = [];

@@ -15,7 +15,7 @@ import { GrpcClient } from "../etcd/grpc-client.ts";
 import type { EtcdCommand } from "../../backends/etcd/etcd-process.ts";
 import { ETCD, etcdMissing, QUORATE_ETCD, startEtcd } from "../../backends/etcd/etcd-process.ts";
 import { freePort } from "../../support/free-ports.ts";
-import { openPremises } from "./fixture.ts";
+import { openFixture } from "./fixture.ts";
 import { untilTold } from "./until.ts";
 
 const PROGRAM = "nextcloud-spreed-signaling-server";
@@ -77,8 +77,8 @@ function story(name: string, command: EtcdCommand, skip: string | false): void {
     `[PRG-6] a program on Go's clientv3 follows a prefix through the death of the store (${name})`,
     { skip },
     async (t) => {
-      const premises = openPremises();
-      const store = await startEtcd(command, premises.directory);
+      const fixture = openFixture();
+      const store = await startEtcd(command, fixture.directory);
       const client = new GrpcClient(store.endpoint);
       const url = (proxy: string): string => `http://127.0.0.1:9/${proxy}/`;
       const put = async (proxy: string): Promise<void> => {
@@ -92,7 +92,7 @@ function story(name: string, command: EtcdCommand, skip: string | false): void {
       const log = (): string => signaling?.log() ?? "";
       try {
         await put("before");
-        signaling = await startSignaling(join(premises.directory, "signaling"), store.endpoint);
+        signaling = await startSignaling(join(fixture.directory, "signaling"), store.endpoint);
         const said = (what: string, proxy: string): number =>
           log().split(`${what} connection to ${url(proxy)} (from ${PREFIX}/${proxy})`).length - 1;
         const hears = (what: string, proxy: string): Promise<boolean> =>
@@ -127,7 +127,7 @@ function story(name: string, command: EtcdCommand, skip: string | false): void {
         throw error;
       } finally {
         client.close();
-        await premises.close();
+        await fixture.close();
         await store.stop();
       }
     },

@@ -12,7 +12,7 @@ import { FLAG, FRAME } from "../../../src/server/http2/frames.ts";
 import * as by from "./frames.ts";
 import type { Frame, Told } from "./frames.ts";
 import { frame, framesOf, POST, Served } from "./frames.ts";
-import { TwinEncoder } from "./hpack-model.ts";
+import { ModelEncoder } from "./hpack-model.ts";
 
 const STEPS_MAX = 200_000;
 const HEAD = encodeBlock([[":status", "200"]]);
@@ -35,7 +35,7 @@ interface Request {
 class Conversation {
   readonly #random: Prng;
   readonly #served = new Served();
-  readonly #twin: TwinEncoder;
+  readonly #twin: ModelEncoder;
   readonly #requests: Request[];
   readonly #echoed: Told[] = [];
   readonly #initialWindow: number;
@@ -47,7 +47,7 @@ class Conversation {
 
   constructor(random: Prng) {
     this.#random = random;
-    this.#twin = new TwinEncoder(random);
+    this.#twin = new ModelEncoder(random);
     this.#initialWindow = random.pick([1, 100, 65_535, 1 << 20]);
     this.#wire.push(by.settings([4, this.#initialWindow]));
     this.#requests = Array.from({ length: 1 + random.below(6) }, (_, at) => this.#request(at));

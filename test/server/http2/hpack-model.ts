@@ -30,7 +30,7 @@ export function integerBytes(pattern: string, value: number): number[] {
   return [...bytes, rest];
 }
 
-export class TwinEncoder {
+export class ModelEncoder {
   readonly #random: Prng;
   /** Newest first. */
   #table: HeaderField[] = [];

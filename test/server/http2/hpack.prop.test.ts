@@ -11,7 +11,7 @@ import type { HeaderField } from "../../../src/server/http2/hpack-static.ts";
 import { STATIC_TABLE } from "../../../src/server/http2/hpack-static.ts";
 import { decodeHuffman } from "../../../src/server/http2/huffman.ts";
 import { POST } from "./frames.ts";
-import { huffmanBytes, TwinEncoder } from "./hpack-model.ts";
+import { huffmanBytes, ModelEncoder } from "./hpack-model.ts";
 
 const seeds = fc.integer({ min: 0, max: 0x7fff_ffff });
 
@@ -36,7 +36,7 @@ describe("HPACK beside its twin", () => {
     fc.assert(
       fc.property(seeds, (seed) => {
         const random = prng(seed);
-        const twin = new TwinEncoder(random);
+        const twin = new ModelEncoder(random);
         const decoder = new HpackDecoder();
         for (let round = 0; round < 30; round++) {
           const fields = Array.from({ length: random.below(8) }, () => someField(random));
@@ -53,7 +53,7 @@ describe("HPACK beside its twin", () => {
       fc.property(seeds, (seed) => {
         const random = prng(seed);
         const decoder = new HpackDecoder();
-        const other = new TwinEncoder(random).block([someField(random), someField(random)], false);
+        const other = new ModelEncoder(random).block([someField(random), someField(random)], false);
         decoder.decode(Uint8Array.from(other), 0, other.length, 1 << 20);
         const fields = Array.from({ length: random.below(8) }, () => someField(random));
         const block = encodeBlock(fields);
@@ -78,7 +78,7 @@ describe("HPACK beside its twin", () => {
     fc.assert(
       fc.property(seeds, (seed) => {
         const random = prng(seed);
-        const twin = new TwinEncoder(random);
+        const twin = new ModelEncoder(random);
         const reader = new HeadReader();
         const decoder = new HpackDecoder();
         let last: unknown;

@@ -7,7 +7,7 @@ import type { Reply } from "../../../src/contract/requests.ts";
 import { hostClock } from "../../../src/host/clock.ts";
 import { hostEntropy } from "../../../src/host/entropy.ts";
 import type { Passwords } from "../../../src/base/ports/passwords.ts";
-import { Gate } from "../../../src/store/service/auth/authenticator.ts";
+import { Authenticator } from "../../../src/store/service/auth/authenticator.ts";
 import { simpleTokens } from "../../../src/store/service/auth/simple-tokens.ts";
 import { SOME_HASH } from "../keyspace/auth-plan.ts";
 import { Replica } from "./replica.ts";
@@ -32,10 +32,10 @@ test("[AUTH-19] a certificate's name is a user, a token counts for more, and nei
   const replica = await Replica.open();
   const access = "readwrite" as const;
   await replica.user([[{ access, key: "a" as Bytes }]], "ann");
-  const gate = new Gate(replica.driver, openly(), tokens);
+  const gate = new Authenticator(replica.driver, openly(), tokens);
   await replica.order({ kind: "addUser", name: "bob", password: SOME_HASH });
   const token = await gate.login("bob", SOME_HASH);
-  const ask = async (credentials: Parameters<Gate["identify"]>[0]): Promise<string> =>
+  const ask = async (credentials: Parameters<Authenticator["identify"]>[0]): Promise<string> =>
     code(await replica.ask({ kind: "range", key: "a" as Bytes }, gate.identify(credentials)));
   assert.equal(await ask({}), "UNAUTHENTICATED");
   assert.equal(await ask({ peerName: "ann" }), "ok");
@@ -55,7 +55,7 @@ test("[AUTH-19] a password counts only if its user is still the same when it has
   const replica = await Replica.open();
   await replica.order({ kind: "addUser", name: "ann", password: SOME_HASH });
   let looks = 0;
-  const changing = new Gate(
+  const changing = new Authenticator(
     replica.driver,
     openly(async () => {
       if (looks++ > 0) return;
@@ -67,7 +67,7 @@ test("[AUTH-19] a password counts only if its user is still the same when it has
     QuorateError.is(error, "UNAUTHENTICATED"),
   );
   assert.equal(looks, 2, "the new password was looked at as well");
-  const deleting = new Gate(
+  const deleting = new Authenticator(
     replica.driver,
     openly(async () => {
       if (replica.driver.users.user("ann") !== undefined)

@@ -7,7 +7,7 @@ import { procedure } from "../../../src/contract/procedure.ts";
 import type { Compare, Request, TxnOperation, TxnRequest } from "../../../src/contract/requests.ts";
 import { OPEN_END } from "../../../src/contract/requests.ts";
 
-export interface Road {
+export interface KeyPath {
   readonly name: string;
   readonly needs: readonly ("read" | "write")[];
   /** Names one key only. */
@@ -18,13 +18,17 @@ export interface Road {
 }
 
 const value = "v" as Bytes;
-const read = (name: string, request: Road["request"], rest: Partial<Road> = {}): Road => ({
+const read = (name: string, request: KeyPath["request"], rest: Partial<KeyPath> = {}): KeyPath => ({
   name,
   needs: ["read"],
   request,
   ...rest,
 });
-const write = (name: string, request: Road["request"], rest: Partial<Road> = {}): Road => ({
+const write = (
+  name: string,
+  request: KeyPath["request"],
+  rest: Partial<KeyPath> = {},
+): KeyPath => ({
   name,
   needs: ["write"],
   request,
@@ -36,7 +40,7 @@ const single = { single: true } as const;
 const leased = { leased: true } as const;
 
 /** Operations that a transaction can hold. */
-const STEPS: readonly (Omit<Road, "request"> & {
+const STEPS: readonly (Omit<KeyPath, "request"> & {
   readonly step: (range: KeyRange, lease: bigint) => TxnOperation;
 })[] = [
   { name: "range", needs: ["read"], step: (range) => ({ kind: "range", ...range }) },
@@ -144,7 +148,7 @@ export const PROCEDURES: readonly Procedure<never, unknown>[] = procedures() as 
   unknown
 >[];
 
-function run(name: string): Road["request"] {
+function run(name: string): KeyPath["request"] {
   return ({ key, end = "" }, lease) => {
     // A procedure's ranges have an upper bound; of the open one this is the largest that it can name.
     const args = { key, end: end === OPEN_END ? "\u00ff\u00ff\u00ff" : end, lease: String(lease) };
@@ -163,7 +167,7 @@ const ranges: readonly (readonly [string, object])[] = [
   ["range, serializable", { consistency: "serializable" }],
 ];
 
-export const ROADS: readonly Road[] = [
+export const KEY_PATHS: readonly KeyPath[] = [
   ...ranges.map(([name, options]) =>
     read(name, (range): Request => ({ kind: "range", ...range, ...options })),
   ),
@@ -212,7 +216,7 @@ export const ROADS: readonly Road[] = [
 ];
 
 /** Procedures read ranges with an upper bound: the open range is as good as one. */
-export const BOUNDED: readonly Road[] = [
+export const BOUNDED: readonly KeyPath[] = [
   read("procedure range", run("range")),
   read("procedure range by age", run("age")),
 ];

@@ -10,8 +10,8 @@ import type { Reply, Request } from "../../../src/contract/requests.ts";
 import { OPEN_END } from "../../../src/contract/requests.ts";
 import { GRANTS, KEYS, keysOf, permitted, RANGES } from "./grid.ts";
 import { Replica } from "./replica.ts";
-import type { Road } from "./key-paths.ts";
-import { BOUNDED, PROCEDURES, ROADS } from "./key-paths.ts";
+import type { KeyPath } from "./key-paths.ts";
+import { BOUNDED, PROCEDURES, KEY_PATHS } from "./key-paths.ts";
 
 const refusedFor = (reply: Reply): string | undefined =>
   reply.ok || reply.failure.code !== "PERMISSION_DENIED" ? undefined : reply.failure.code;
@@ -30,7 +30,7 @@ describe("authorisation", { timeout: 300_000 }, () => {
     await replica.driver.close();
   });
 
-  async function cell(road: Road, at: number, range: KeyRange): Promise<"allowed" | "denied"> {
+  async function cell(road: KeyPath, at: number, range: KeyRange): Promise<"allowed" | "denied"> {
     const grant = GRANTS[at] as (typeof GRANTS)[number];
     const keys = road.single === true ? [range.key] : keysOf(range);
     const lease = road.leased === true ? await replica.lease(keys) : 0n;
@@ -47,7 +47,7 @@ describe("authorisation", { timeout: 300_000 }, () => {
     return "denied";
   }
 
-  for (const road of [...ROADS, ...BOUNDED]) {
+  for (const road of [...KEY_PATHS, ...BOUNDED]) {
     test(`[AUTH-3] ${road.name}: what is not permitted is refused (${RANGES.length} ranges, ${GRANTS.length} grants)`, async () => {
       const seen = { allowed: 0, denied: 0 };
       for (const range of RANGES) {

@@ -11,14 +11,14 @@ import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { HEALTH } from "../../../src/server/grpc/health-messages.ts";
 import { REFLECTION } from "../../../src/server/grpc/reflection-messages.ts";
 import { keysOf } from "./grid.ts";
-import { ROADS } from "./key-paths.ts";
+import { KEY_PATHS } from "./key-paths.ts";
 
 type AnyMethod = Method<object, object>;
 interface Needed {
   readonly access: "read" | "write";
   readonly keys: readonly Bytes[];
 }
-export interface RpcRoad {
+export interface RpcKeyPath {
   readonly name: string;
   readonly method: AnyMethod;
   readonly single: boolean;
@@ -58,7 +58,7 @@ function carried(request: Request): readonly [AnyMethod, object] | undefined {
   }
 }
 
-const ofRequests: readonly RpcRoad[] = ROADS.flatMap((road): readonly RpcRoad[] => {
+const ofRequests: readonly RpcKeyPath[] = KEY_PATHS.flatMap((road): readonly RpcKeyPath[] => {
   const { name, needs, single = false, leased = false } = road;
   const [method] = carried(road.request({ key: "k" as Bytes }, 1n)) ?? [];
   if (method === undefined) return [];
@@ -87,7 +87,7 @@ const contender = ({ key }: KeyRange, lease: bigint): Bytes =>
   `${key}/${lease.toString(16)}` as Bytes;
 
 /** Contending for a name. */
-function joining(method: object, leased: boolean): RpcRoad {
+function joining(method: object, leased: boolean): RpcKeyPath {
   const path = (method as AnyMethod).path;
   return {
     name: leased ? `${path} by the keys of its lease` : `${path} by its name`,
@@ -107,7 +107,7 @@ function joining(method: object, leased: boolean): RpcRoad {
 }
 
 /** Speaking as the holder of a key. */
-function holding(method: object, leased: boolean): RpcRoad {
+function holding(method: object, leased: boolean): RpcKeyPath {
   const path = (method as AnyMethod).path;
   return {
     name: leased ? `${path} by the keys of its lease` : `${path} by the leader's key`,
@@ -126,7 +126,7 @@ function holding(method: object, leased: boolean): RpcRoad {
   };
 }
 
-function looking(method: object, streams: boolean): RpcRoad {
+function looking(method: object, streams: boolean): RpcKeyPath {
   return {
     name: `${(method as AnyMethod).path} by its name`,
     method: method as AnyMethod,
@@ -139,7 +139,7 @@ function looking(method: object, streams: boolean): RpcRoad {
   };
 }
 
-const watching = (rest: object): RpcRoad => ({
+const watching = (rest: object): RpcKeyPath => ({
   name: `${METHODS.watch.path} ${JSON.stringify(rest)}`,
   method: METHODS.watch as unknown as AnyMethod,
   single: false,
@@ -149,7 +149,7 @@ const watching = (rest: object): RpcRoad => ({
   request: ({ key, end = "" }) => ({ create: { key, rangeEnd: end, ...rest } }),
 });
 
-export const RPC_ROADS: readonly RpcRoad[] = [
+export const RPC_KEY_PATHS: readonly RpcKeyPath[] = [
   ...ofRequests,
   watching({}),
   watching({ startRevision: 1, prevKv: true }),

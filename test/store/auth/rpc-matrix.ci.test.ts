@@ -18,7 +18,7 @@ import { hostPasswords } from "../../../src/host/passwords.ts";
 import { tokensFor } from "../../../src/server/auth-tokens.ts";
 import type { RunningServer } from "../../../src/server/index.ts";
 import { startServer } from "../../../src/server/index.ts";
-import { Gate } from "../../../src/store/service/auth/authenticator.ts";
+import { Authenticator } from "../../../src/store/service/auth/authenticator.ts";
 import { Cluster } from "../../../src/store/service/cluster/cluster.ts";
 import { EtcdContext } from "../../../src/server/etcd/context.ts";
 import { etcdMethods } from "../../../src/server/etcd/services.ts";
@@ -32,8 +32,8 @@ import { REFLECTION } from "../../../src/server/grpc/reflection-messages.ts";
 import { GrpcClient } from "../../server/etcd/grpc-client.ts";
 import { fieldsOf, usedBy } from "./fields.ts";
 import { GRANTS, KEYS, keysOf, permitted, RANGES } from "./grid.ts";
-import { IDLE_FIELDS, KEYLESS, RPC_ROADS } from "./rpc-key-paths.ts";
-import type { RpcRoad } from "./rpc-key-paths.ts";
+import { IDLE_FIELDS, KEYLESS, RPC_KEY_PATHS } from "./rpc-key-paths.ts";
+import type { RpcKeyPath } from "./rpc-key-paths.ts";
 
 /** The grants that differ most; the replica's own matrix has all of them. */
 const SOME = GRANTS.filter(({ name }) =>
@@ -69,7 +69,7 @@ function cheapHash(): string {
   return `$scrypt$ln=1,r=8,p=1$${text(salt)}$${text(hash)}`;
 }
 
-class Stage {
+class Fixture {
   readonly server: RunningServer;
   readonly #clients = new Map<string, GrpcClient>();
   #leases = 0x10n;
@@ -123,7 +123,7 @@ class Stage {
 /** What refused the call, if it was refused for want of permission; everything else is an answer. */
 async function refusal(
   client: GrpcClient,
-  road: RpcRoad,
+  road: RpcKeyPath,
   request: object,
 ): Promise<string | undefined> {
   const { method } = road;
@@ -150,25 +150,25 @@ async function refusal(
 }
 
 describe("authorisation over gRPC", { timeout: 300_000 }, () => {
-  let stage: Stage;
+  let fixture: Fixture;
   before(async () => {
-    stage = new Stage(await startServer({ listen: "127.0.0.1:0" }));
-    await stage.order({ kind: "addUser", name: "root", password: cheapHash() });
-    await stage.order({ kind: "grantRole", name: "root", role: "root" });
-    for (const { name, roles } of SOME) await stage.user(name, roles);
-    await stage.order({ kind: "enable" });
-    for (const { name } of SOME) await stage.login(name);
-    for (const key of KEYS) await stage.ask({ kind: "put", key, value: "secret" as Bytes });
-    await stage.ask({ kind: "compact", revision: 2 });
+    fixture = new Fixture(await startServer({ listen: "127.0.0.1:0" }));
+    await fixture.order({ kind: "addUser", name: "root", password: cheapHash() });
+    await fixture.order({ kind: "grantRole", name: "root", role: "root" });
+    for (const { name, roles } of SOME) await fixture.user(name, roles);
+    await fixture.order({ kind: "enable" });
+    for (const { name } of SOME) await fixture.login(name);
+    for (const key of KEYS) await fixture.ask({ kind: "put", key, value: "secret" as Bytes });
+    await fixture.ask({ kind: "compact", revision: 2 });
   });
   after(async () => {
-    await stage.close();
+    await fixture.close();
   });
 
   test("[AUTH-3] the matrix has every RPC that the server has, and every field that names a key or a lease", async () => {
     const presented = { version: "", watchProgressMs: 1 };
-    const { driver } = stage.server;
-    const gate = new Gate(driver, hostPasswords, await tokensFor("simple"));
+    const { driver } = fixture.server;
+    const gate = new Authenticator(driver, hostPasswords, await tokensFor("simple"));
     const own = { name: "", clientUrls: [], peerUrls: [] };
     const clock = hostClock;
     const cluster = new Cluster({ driver, clock, entropy: hostEntropy, own });
@@ -176,7 +176,7 @@ describe("authorisation over gRPC", { timeout: 300_000 }, () => {
     const context = new EtcdContext({ driver, clock, presented, sha256, gate, cluster });
     const methods = etcdMethods(context, () => true);
     const used = new Map<string, Set<string>>();
-    for (const { method, request, leased } of RPC_ROADS) {
+    for (const { method, request, leased } of RPC_KEY_PATHS) {
       const fields = used.get(method.path) ?? new Set();
       used.set(method.path, fields);
       const each = request({ key: "k" as Bytes, end: "l" as Bytes }, 1n);
@@ -197,35 +197,35 @@ describe("authorisation over gRPC", { timeout: 300_000 }, () => {
   });
 
   async function cell(
-    road: RpcRoad,
+    road: RpcKeyPath,
     grant: (typeof GRANTS)[number],
     range: KeyRange,
   ): Promise<"allowed" | "denied"> {
-    const lease = await stage.lease(road.leased ? keysOf(range) : []);
+    const lease = await fixture.lease(road.leased ? keysOf(range) : []);
     const allowed = road
       .needs(range, lease)
       .every(({ access, keys }) => permitted(grant, access, keys));
-    const refused = await refusal(stage.as(grant.name), road, road.request(range, lease));
+    const refused = await refusal(fixture.as(grant.name), road, road.request(range, lease));
     const place = `${road.name}, ${JSON.stringify(range)}, ${grant.name}`;
     if (allowed) assert.equal(refused, undefined, `refused what is permitted: ${place}`);
     else assert.equal(refused, DENIED, `a leak: ${place}`);
     if (allowed && road.leaves !== undefined)
-      await stage.ask({ kind: "deleteRange", ...road.leaves(range) });
+      await fixture.ask({ kind: "deleteRange", ...road.leaves(range) });
     return allowed ? "allowed" : "denied";
   }
 
   /** What the matrix says of a range that etcd refuses before it asks for permissions. */
-  const shapeless = ({ method }: RpcRoad, { key, end }: KeyRange): boolean =>
+  const shapeless = ({ method }: RpcKeyPath, { key, end }: KeyRange): boolean =>
     method.path === METHODS.watch.path && end !== undefined && end !== OPEN_END && end <= key;
 
-  for (const road of RPC_ROADS) {
+  for (const road of RPC_KEY_PATHS) {
     test(`[AUTH-3] ${road.name} (${RANGES.length} ranges, ${SOME.length} grants)`, async () => {
       const ranges = RANGES.filter(
         (range) => !(road.single && range.end !== undefined) && !shapeless(road, range),
       );
       if (road.led === true)
         for (const { key } of ranges)
-          await stage.ask({ kind: "put", key: `${key}/0` as Bytes, value: "secret" as Bytes });
+          await fixture.ask({ kind: "put", key: `${key}/0` as Bytes, value: "secret" as Bytes });
       const cells = ranges.flatMap(({ key, end }) =>
         SOME.map((grant) => (): ReturnType<typeof cell> => cell(road, grant, { key, end })),
       );
@@ -239,14 +239,14 @@ describe("authorisation over gRPC", { timeout: 300_000 }, () => {
   }
 
   test(`[AUTH-4] what reaches no key by a field needs a user, every key, or root (${SOME.length} grants, nobody)`, async () => {
-    const anonymous = stage.anonymous();
+    const anonymous = fixture.anonymous();
     for (const [method, needs, request] of KEYLESS) {
       if (method === (HEALTH.watch as unknown)) continue;
       for (const grant of SOME) {
         const every = permitted(grant, "read", keysOf({ key: "\0" as Bytes, end: OPEN_END }));
         const allowed = needs === "every key" ? every : needs !== "root";
-        const road = { method, streams: STREAMING.has(method) } as RpcRoad;
-        const refused = await refusal(stage.as(grant.name), road, request);
+        const road = { method, streams: STREAMING.has(method) } as RpcKeyPath;
+        const refused = await refusal(fixture.as(grant.name), road, request);
         assert.equal(refused, allowed ? undefined : DENIED, `${method.path}, ${grant.name}`);
       }
       // The stream of a snapshot says no more to nobody than to a user.
@@ -265,11 +265,11 @@ describe("authorisation over gRPC", { timeout: 300_000 }, () => {
   });
 
   test("[AUTH-4] nobody reaches a key, on no road", async () => {
-    const anonymous = stage.anonymous();
+    const anonymous = fixture.anonymous();
     const copying = anonymous.converse(CARE.snapshot);
     copying.send({});
     assert.match((await copying.end())?.details ?? "", /user name is empty$/);
-    for (const road of RPC_ROADS) {
+    for (const road of RPC_KEY_PATHS) {
       const request = road.request({ key: "a" as Bytes, end: "b" as Bytes }, 1n);
       const nobody = /user name is empty$/;
       if (!road.streams) {

@@ -9,7 +9,7 @@ import { prng } from "../../../src/base/prng.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import { hostPasswords } from "../../../src/host/passwords.ts";
 import type { Signing } from "../../../src/host/jwt.ts";
-import { signedTokens } from "../../../src/host/jwt.ts";
+import { jwtTokens } from "../../../src/host/jwt.ts";
 import type { Clock } from "../../../src/base/ports/clock.ts";
 import { parsePasswordHash } from "../../../src/base/ports/passwords.ts";
 import { tokensFor } from "../../../src/server/auth-tokens.ts";
@@ -132,14 +132,14 @@ for (const [algorithm, pair] of Object.entries(PAIRS)) {
   test(`[AUTH-15] a token signed with ${algorithm} is good for as long as it says, and for nothing else (no server)`, () => {
     const wall = new Wall();
     const signing: Signing = { algorithm, ttlMs: 60_000, ...pair };
-    const tokens = signedTokens(signing, wall.clock);
+    const tokens = jwtTokens(signing, wall.clock);
     const token = tokens.assign(ann) ?? "";
     assert.deepEqual(read(token, 0), { alg: algorithm, typ: "JWT" });
     const exp = wall.ms / 1_000 + 60;
     assert.deepEqual(read(token, 1), { username: "ann", revision: 7, exp });
     assert.deepEqual(tokens.claim(token), ann);
     const { privateKey: _, ...verifying } = signing;
-    const others = signedTokens(verifying, wall.clock);
+    const others = jwtTokens(verifying, wall.clock);
     assert.deepEqual(others.claim(token), ann, "the public key is enough to check");
     assert.equal(others.assign(ann), undefined, "and not to sign");
     const [head = "", body = "", signature = ""] = token.split(".");
@@ -167,7 +167,7 @@ for (const [algorithm, pair] of Object.entries(PAIRS)) {
 
 test("[AUTH-15] a token whose head names another algorithm is refused, however it is signed (no server)", () => {
   const wall = new Wall();
-  const tokens = signedTokens({ algorithm: "RS256", ttlMs: 60_000, ...pairs.RSA }, wall.clock);
+  const tokens = jwtTokens({ algorithm: "RS256", ttlMs: 60_000, ...pairs.RSA }, wall.clock);
   const body = part({ username: "ann", revision: 7, exp: wall.ms / 1_000 + 60 });
   const signed = (alg: string): string => {
     const text = `${part({ alg, typ: "JWT" })}.${body}`;

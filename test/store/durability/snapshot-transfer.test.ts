@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "../../../src/base/prng.ts";
-import { CatchUp } from "../../../src/store/driver/snapshot-transfer.ts";
+import { SnapshotTransfer } from "../../../src/store/driver/snapshot-transfer.ts";
 import { openDirectory } from "../../../src/store/driver/data-directory.ts";
 import { snapshotName, writeSnapshot } from "../../../src/store/driver/snapshot-files.ts";
 import { Storage } from "../../../src/store/driver/storage.ts";
@@ -41,7 +41,7 @@ test("[REP-11] a snapshot that is removed between being found and being opened i
     };
     const storage = new Storage(disk, hostClock, opened);
     const base = (): Base => opened.base;
-    const reader = new CatchUp({ disk: replacing, storage, base, step, failed: reject });
+    const reader = new SnapshotTransfer({ disk: replacing, storage, base, step, failed: reject });
     reader.read({ to: 2, index: 3, offset: 0 });
   });
   assert.deepEqual(input, [
@@ -83,7 +83,7 @@ async function closedDuring(during: "write" | "read"): Promise<readonly string[]
       await to.rename(name, other);
     },
   };
-  const catchUp = new CatchUp({
+  const catchUp = new SnapshotTransfer({
     disk: slow,
     storage: new Storage(to, hostClock, opened),
     base: () => opened.base,

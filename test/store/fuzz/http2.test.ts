@@ -14,7 +14,7 @@ import { encodeBlock } from "../../../src/server/http2/hpack-encoder.ts";
 import type { HeaderField } from "../../../src/server/http2/hpack-static.ts";
 import * as by from "../../server/http2/frames.ts";
 import { errorsOf, frame, POST, Served } from "../../server/http2/frames.ts";
-import { TwinEncoder } from "../../server/http2/hpack-model.ts";
+import { ModelEncoder } from "../../server/http2/hpack-model.ts";
 import { fuzz, mutate } from "./inputs.ts";
 
 const HEAD = encodeBlock([[":status", "200"]]);
@@ -31,7 +31,7 @@ function someFields(random: Prng): readonly HeaderField[] {
 
 test(`[H2-9] damaged header blocks are read or refused, and what is read reads the same when written`, () => {
   const { accepted, inputs, isSpread } = fuzz((random) => {
-    const twin = new TwinEncoder(random);
+    const twin = new ModelEncoder(random);
     const decoder = new HpackDecoder();
     try {
       for (let left = 1 + random.below(3); left > 0; left--) {
@@ -53,7 +53,7 @@ test(`[H2-9] damaged header blocks are read or refused, and what is read reads t
 });
 
 /** What an honest client might send: `last` is the newest of its streams. */
-function honestFrame(random: Prng, twin: TwinEncoder, last: number, next: () => number): Buffer {
+function honestFrame(random: Prng, twin: ModelEncoder, last: number, next: () => number): Buffer {
   const id = random.chance(3, 4) ? last : 1 + 2 * random.below((last + 1) / 2);
   const block = (): number[] => twin.block(someFields(random), true);
   if (last < 0 || random.chance(2, 5))
@@ -84,7 +84,7 @@ function wildFrame(random: Prng, last: number, next: () => number): Buffer {
 function someConversation(random: Prng): Buffer {
   let last = -1;
   const nextId = (): number => (last += 2);
-  const twin = new TwinEncoder(random);
+  const twin = new ModelEncoder(random);
   const frames = Array.from({ length: 1 + random.below(12) }, () => {
     const wild = random.chance(1, 12);
     const each = wild

@@ -22,14 +22,14 @@ export function holds({ key, end }: KeyRange, each: Bytes): boolean {
   return each >= key && (end === OPEN_END || each < end);
 }
 
-export class AuthTwin {
+export class AuthModel {
   users: TwinUser[] = [];
   roles: TwinRole[] = [];
   enabled = false;
   revision = 1;
 
-  copy(): AuthTwin {
-    const twin = new AuthTwin();
+  copy(): AuthModel {
+    const twin = new AuthModel();
     twin.users = this.users.map((user) => ({ ...user, roles: [...user.roles] }));
     twin.roles = this.roles.map((role) => ({ ...role, permissions: [...role.permissions] }));
     twin.enabled = this.enabled;

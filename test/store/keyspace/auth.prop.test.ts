@@ -11,7 +11,7 @@ import { Base } from "../../../src/store/keyspace/base.ts";
 import { decodeEntry, encodeEntry } from "../../../src/store/keyspace/entry-codec.ts";
 import { exportWork } from "../../../src/store/keyspace/snapshot/export.ts";
 import { Importer } from "../../../src/store/keyspace/snapshot/import.ts";
-import { AuthTwin } from "./auth-model.ts";
+import { AuthModel } from "./auth-model.ts";
 import { randomOrder, ROLES, USERS } from "./auth-plan.ts";
 import { Bench } from "./head-bench.ts";
 
@@ -31,7 +31,7 @@ function told(base: Base): readonly unknown[] {
   });
 }
 
-function toldByTwin(twin: AuthTwin): readonly unknown[] {
+function toldByTwin(twin: AuthModel): readonly unknown[] {
   const { enabled, revision: authRevision } = twin;
   const nothing = { revision: 0, enabled, authRevision, names: [], permissions: [] };
   const byKey = (a: { readonly key: string }, b: { readonly key: string }): number =>
@@ -68,7 +68,7 @@ for (let seed = 1; seed <= 60; seed++) {
     const random = prng(seed);
     const bench = new Bench();
     const follower = new Base();
-    const committed = { twin: new AuthTwin() };
+    const committed = { twin: new AuthModel() };
     let head = committed.twin.copy();
     for (let step = 0; step < 120; step++) {
       const order = randomOrder(random);

@@ -17,7 +17,7 @@ import { Head } from "../../../src/store/keyspace/head.ts";
 import { finish } from "../../../src/contract/range.ts";
 import { WatchHub } from "../../../src/store/keyspace/watch-hub.ts";
 import { seeds } from "../../support/effort.ts";
-import { KeyspaceTwin } from "../../support/reference-model.ts";
+import { ReferenceModel } from "../../support/reference-model.ts";
 import { bounds, randomCommand, randomRange } from "./keyspace-plan.ts";
 
 const MIN_TTL_MS = 1_000;
@@ -36,7 +36,7 @@ interface Watched {
 interface Sealed {
   readonly index: number;
   readonly transactions: readonly Effects[];
-  readonly twin: KeyspaceTwin;
+  readonly twin: ReferenceModel;
 }
 
 /** The least that a sequence must contain on average. */
@@ -71,7 +71,7 @@ class Pair {
   readonly watches: Watched[] = [];
   sealed: Sealed[] = [];
   /** The twin of the head, and that of the base. */
-  atHead = new KeyspaceTwin(MIN_TTL_MS);
+  atHead = new ReferenceModel(MIN_TTL_MS);
   committed = this.atHead.clone();
   index = 0;
 

@@ -10,7 +10,7 @@ import type { PeerTlsOptions } from "../../../src/server/cluster/peer-sockets.ts
 import { peerDialler, PeerListener } from "../../../src/server/cluster/peer-sockets.ts";
 import type { DialPeer } from "../../../src/store/service/peers/peer-dial.ts";
 import { PeerLinks } from "../../../src/store/service/peers/peer-links.ts";
-import { Turns } from "../../../src/store/service/fair-scheduler.ts";
+import { FairScheduler } from "../../../src/store/service/fair-scheduler.ts";
 import { blank, SimMember } from "../../support/raft/sim-member.ts";
 import type { Refusal } from "../../../src/store/service/peers/peer-handshake.ts";
 import { until } from "../../support/until.ts";
@@ -43,7 +43,7 @@ export class SocketMember {
     options: SocketMemberOptions = {},
   ): Promise<SocketMember> {
     const tls = options.tls ?? {};
-    const turns = new Turns(hostClock);
+    const turns = new FairScheduler(hostClock);
     const warn = (): void => {};
     const where = [{ host: "127.0.0.1", port: 0 }];
     const listener = await PeerListener.open(where, tls, { insecureBind: false, turns, warn });

@@ -8,7 +8,7 @@ import { QuorateError } from "../../../src/base/errors.ts";
 import { hostClock } from "../../../src/host/clock.ts";
 import type { PeerTlsOptions } from "../../../src/server/cluster/peer-sockets.ts";
 import { parsePeerUrl, PeerListener } from "../../../src/server/cluster/peer-sockets.ts";
-import { Turns } from "../../../src/store/service/fair-scheduler.ts";
+import { FairScheduler } from "../../../src/store/service/fair-scheduler.ts";
 import { Authority, noOpenssl } from "../../server/authority.ts";
 import { elected, SocketMember } from "./socket-member.ts";
 import { until } from "../../support/until.ts";
@@ -96,7 +96,7 @@ test(
         "m1",
       );
       const where = [{ host: "0.0.0.0", port: 0 }];
-      const turns = new Turns(hostClock);
+      const turns = new FairScheduler(hostClock);
       const warn = (): void => {};
       for (const tls of [{}, oneSided]) {
         await assert.rejects(

@@ -12,7 +12,7 @@ import type { OnCommitment } from "../../../src/contract/layer.ts";
 import type { Request } from "../../../src/contract/requests.ts";
 import { optimistic } from "../../../src/backends/optimistic/pump.ts";
 import { barrier, lock, locks } from "../../../src/sdk/selection.ts";
-import type { HeldAlone } from "../../../src/sdk/selection.ts";
+import type { HeldExclusive } from "../../../src/sdk/selection.ts";
 import { Simulated } from "./simulated.ts";
 
 /** When the backend does what it was asked for: the latest that etcd does by default. */
@@ -133,7 +133,7 @@ const LATE_HAND_OVER = {
 } as const;
 
 /** How many of them certainly own. */
-function owning(holds: readonly (HeldAlone | undefined)[]): number {
+function owning(holds: readonly (HeldExclusive | undefined)[]): number {
   return holds.filter((each) => each !== undefined && each.remainingMs() > 0).length;
 }
 
@@ -144,7 +144,7 @@ for (const [what, late] of Object.entries(LATE_HAND_OVER))
     const ann = machine.client(late(keyspace, machine), "ann", 600_000);
     const bob = machine.client(keyspace, "bob", 600_000);
     const held = await machine.until(lock(ann, "x").acquire());
-    let other: HeldAlone | undefined;
+    let other: HeldExclusive | undefined;
     const waiting = lock(bob, "x")
       .acquire()
       .then((each) => (other = each));

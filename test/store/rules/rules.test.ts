@@ -10,7 +10,7 @@ import { barrier, election, latch, lock, locks } from "../../../src/sdk/selectio
 import { QuorateError } from "../../../src/base/errors.ts";
 import { prng } from "../../../src/base/prng.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
-import { slowTwin } from "../../support/optimistic-keyspace.ts";
+import { optimisticKeyspace } from "../../support/optimistic-keyspace.ts";
 import { Simulated } from "./simulated.ts";
 
 const DAY_MS = 24 * 3_600_000;
@@ -145,7 +145,7 @@ for (const [timeoutMs, succeeds] of [
     const { keyspace } = await machine.start();
     const { clock } = machine;
     let delayMs = 0;
-    const slow = slowTwin(keyspace, { clock, entropy: prng(1), delayMs: () => delayMs });
+    const slow = optimisticKeyspace(keyspace, { clock, entropy: prng(1), delayMs: () => delayMs });
     const ann = machine.client(keyspace, "ann");
     const held = await machine.until(locks(ann, ["one", "two"]).acquire());
     const patient = machine.client(slow, "bob", 300_000);

@@ -15,14 +15,14 @@ import { openDriver } from "../../../src/store/driver/driver.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
 import { snapshotIndex, snapshotNames } from "../../../src/store/driver/snapshot-files.ts";
 import { SimDisk } from "../../../src/testing/simulator/sim-disk.ts";
-import { Calm, must, put, range } from "../../support/cluster/fault-free.ts";
+import { FaultFreeCluster, must, put, range } from "../../support/cluster/fault-free.ts";
 import { count } from "../../support/cluster/client.ts";
 import type { Node } from "../../support/cluster/node.ts";
 import { ELECTION_MS, recordOf } from "../../support/cluster/node.ts";
-import { Life } from "../../support/cluster/scheduler.ts";
+import { Incarnation } from "../../support/cluster/scheduler.ts";
 
 test("[REP-7] a member that does not lead serves watches, serializable reads, its status and hash, and names who leads", async () => {
-  const run = new Calm();
+  const run = new FaultFreeCluster();
   const leader = await run.led();
   await run.ok(leader, put("a", "1"));
   const [follower] = run.others(leader) as [Node];
@@ -61,7 +61,7 @@ test("[REP-7] a member that does not lead serves watches, serializable reads, it
 });
 
 test("[REP-8] a lease is extended by a change of leader, never shortened, and ends then (three members)", async () => {
-  const run = new Calm();
+  const run = new FaultFreeCluster();
   const leader = await run.led();
   await run.ok(leader, { kind: "leaseGrant", id: 7n, ttlMs: 10_000 });
   await run.ok(leader, { kind: "put", key: utf8("held"), value: utf8("x"), lease: 7n });
@@ -78,7 +78,7 @@ test("[REP-8] a lease is extended by a change of leader, never shortened, and en
 
 test("[REP-9] a leader whose wall clock is a day ahead, or behind, expires nothing and moves no time (three members)", async () => {
   for (const jumpMs of [86_400_000, -86_400_000]) {
-    const run = new Calm();
+    const run = new FaultFreeCluster();
     const leader = await run.led();
     await run.ok(leader, { kind: "leaseGrant", id: 7n, ttlMs: 60_000 });
     await run.pass(2_000);
@@ -98,7 +98,7 @@ test("[REP-9] a leader whose wall clock is a day ahead, or behind, expires nothi
 test("[REP-10] a command that is repeated at the next leader under its stamp happens once, whenever the first one lost power", async () => {
   const replies = new Set<string>();
   for (let moment = 0; moment < 14; moment++) {
-    const run = new Calm({ seed: moment + 1 });
+    const run = new FaultFreeCluster({ seed: moment + 1 });
     const leader = await run.led();
     await run.ok(leader, { kind: "callerOpen", id: 5n });
     const args = argsText({ key: "count" }, count.name);
@@ -123,7 +123,9 @@ test("[REP-10] a command that is repeated at the next leader under its stamp hap
 });
 
 test("[REP-11] a member that comes with nothing gets a snapshot in chunks and then the log, and votes (three members)", async () => {
-  const run = new Calm({ shape: { tailBytes: 1, chunkBytes: 300, snapshotLogBytes: 1 << 20 } });
+  const run = new FaultFreeCluster({
+    shape: { tailBytes: 1, chunkBytes: 300, snapshotLogBytes: 1 << 20 },
+  });
   const leader = await run.led();
   for (let at = 0; at < 60; at++) await run.ok(leader, put(`key-${at}`, "v".repeat(200)));
   run.add(4).start();
@@ -147,7 +149,7 @@ test("[REP-11] a member that comes with nothing gets a snapshot in chunks and th
 });
 
 test("[REP-25] a watch goes on at a member whose state a snapshot replaces: no gap, no repeat (three members)", async () => {
-  const run = new Calm({ shape: { tailBytes: 1, snapshotLogBytes: 1 << 20 } });
+  const run = new FaultFreeCluster({ shape: { tailBytes: 1, snapshotLogBytes: 1 << 20 } });
   const leader = await run.led();
   const [behind] = run.others(leader) as [Node];
   const told: string[] = [];
@@ -174,7 +176,7 @@ test("[REP-25] a watch goes on at a member whose state a snapshot replaces: no g
 });
 
 test("[REP-12] a leader whose disk is stalled hands nothing out and is followed by another (three members)", async () => {
-  const run = new Calm();
+  const run = new FaultFreeCluster();
   const leader = await run.led();
   leader.disk.slowMs = 1e9;
   let early: Reply | undefined;
@@ -188,7 +190,7 @@ test("[REP-12] a leader whose disk is stalled hands nothing out and is followed 
 });
 
 test("[REP-12] a leader that was paused answers no read from what it knew (three members)", async () => {
-  const run = new Calm();
+  const run = new FaultFreeCluster();
   const leader = await run.led();
   await run.ok(leader, put("a", "old"));
   (leader.life as { pausedUntil: number }).pausedUntil = run.scheduler.nowMs + 5_000;
@@ -207,7 +209,7 @@ test("[REP-12] a leader that was paused answers no read from what it knew (three
 });
 
 test("[REP-13] a member that comes back under its id without its disk is refused, and does not count (three members)", async () => {
-  const run = new Calm();
+  const run = new FaultFreeCluster();
   const leader = await run.led();
   await run.ok(leader, put("a"));
   const [lost, other] = run.others(leader) as [Node, Node];
@@ -244,7 +246,7 @@ test("[REP-13] a member that comes back under its id without its disk is refused
 });
 
 test("[REP-13] a member that got a snapshot tells its network whom that names, and by which directories (three members)", async () => {
-  const run = new Calm({ shape: { tailBytes: 1, snapshotLogBytes: 1 << 20 } });
+  const run = new FaultFreeCluster({ shape: { tailBytes: 1, snapshotLogBytes: 1 << 20 } });
   const leader = await run.led();
   const [behind] = run.others(leader) as [Node];
   behind.crash();
@@ -282,11 +284,11 @@ test("[REP-15] three members become five and three again under load, and nothing
 });
 
 test("[REP-19] the store of a server by itself becomes that of a cluster, and is refused to be opened by itself then", async () => {
-  const run = new Calm({ members: 0 });
+  const run = new FaultFreeCluster({ members: 0 });
   const disk = new SimDisk({ random: prng(5) });
   /** Opens the directory by itself. */
   const alone = async (): Promise<Driver> => {
-    const clock = new Life(run.scheduler, 1, 0);
+    const clock = new Incarnation(run.scheduler, 1, 0);
     const options = { disk: disk.mount(clock), clock, entropy: prng(6), label: "alone" };
     return run.settled(
       openDriver({ ...options, procedures: procedureSet([]), segmentBytes: 64 * 512 }),
@@ -319,7 +321,7 @@ test("[REP-19] the store of a server by itself becomes that of a cluster, and is
 });
 
 /** The same with clients. */
-class Loaded extends Calm {
+class Loaded extends FaultFreeCluster {
   constructor(seed: number) {
     // What is written while a snapshot is on its way stays: else a learner under load never has all.
     super({ seed, shape: { tailBytes: 64 << 10 } });
@@ -328,7 +330,7 @@ class Loaded extends Calm {
 }
 
 test("[REP-16] leadership is handed over on request and by whoever closes, within a heartbeat or two (three members)", async () => {
-  const run = new Calm();
+  const run = new FaultFreeCluster();
   const leader = await run.led();
   const [to] = run.others(leader) as [Node];
   assert.ok((await run.ordered({ kind: "transfer", to: to.id })).ok);
@@ -348,7 +350,7 @@ test("[REP-16] leadership is handed over on request and by whoever closes, withi
 test("[REP-17] after the leader lost power something is acknowledged again within 600 ms in the median (three members, 40 times)", async () => {
   const times: number[] = [];
   for (let seed = 1; seed <= 40; seed++) {
-    const run = new Calm({ seed });
+    const run = new FaultFreeCluster({ seed });
     const leader = await run.led();
     await run.pass(run.random.below(500));
     const at = run.scheduler.nowMs;

@@ -1,7 +1,7 @@
 /** The swarms find injected bugs: every tenth, in long runs all. `npm run injected-bugs` measures how soon. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { TABLE } from "../../support/injected-bugs/table.ts";
+import { INJECTED_BUGS } from "../../support/injected-bugs/table.ts";
 import { isLong } from "../../support/effort.ts";
 import { OffThread } from "../../support/off-thread.ts";
 import type * as swarms from "./swarms.ts";
@@ -9,7 +9,7 @@ import type * as swarms from "./swarms.ts";
 /** More than any of them needs from where its search begins, while the swarm stays as it is. */
 const SEEDS_MAX = 150;
 
-const rows = TABLE.filter(({ swarm }) => swarm !== "none").filter(
+const rows = INJECTED_BUGS.filter(({ swarm }) => swarm !== "none").filter(
   (_, at) => isLong || at % 10 === 0,
 );
 
@@ -17,8 +17,8 @@ const hunts = new OffThread<typeof swarms>(import.meta.resolve("./swarms.js"));
 after(() => hunts.end());
 
 test("[PLANT-1] every row is planted, or says why not, and has an id of its own", () => {
-  assert.equal(new Set(TABLE.map(({ id }) => id)).size, TABLE.length);
-  for (const row of TABLE) assert.ok(row.swarm !== "none" || row.why.length > 40, row.id);
+  assert.equal(new Set(INJECTED_BUGS.map(({ id }) => id)).size, INJECTED_BUGS.length);
+  for (const row of INJECTED_BUGS) assert.ok(row.swarm !== "none" || row.why.length > 40, row.id);
 });
 
 for (const row of rows) {

@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FORMATS } from "../../../src/contract/formats.ts";
-import { Calm, must, put } from "../../support/cluster/fault-free.ts";
+import { FaultFreeCluster, must, put } from "../../support/cluster/fault-free.ts";
 import type { Node } from "../../support/cluster/node.ts";
 import { recordOf } from "../../support/cluster/node.ts";
 
 /** Power is lost everywhere, and comes back. */
-async function restart(run: Calm, nodes: readonly Node[]): Promise<Node> {
+async function restart(run: FaultFreeCluster, nodes: readonly Node[]): Promise<Node> {
   for (const node of nodes) node.crash();
   for (const node of nodes) node.start();
   return run.led();
@@ -15,7 +15,9 @@ async function restart(run: Calm, nodes: readonly Node[]): Promise<Node> {
 
 test("[REP-20] who was removed stays removed: with its old data or an empty disk it is refused, and its id is not given again (three members and one)", async () => {
   for (const snapshotLogBytes of [1 << 20, 4 << 10]) {
-    const run = new Calm({ shape: { tailBytes: 1, chunkBytes: 1_000, snapshotLogBytes } });
+    const run = new FaultFreeCluster({
+      shape: { tailBytes: 1, chunkBytes: 1_000, snapshotLogBytes },
+    });
     await run.led();
     const gone = run.add(4);
     gone.start();
@@ -48,7 +50,9 @@ test("[REP-20] who was removed stays removed: with its old data or an empty disk
 
 test("[REP-21] a learner that was promised a vote gets it, whoever leads by then and after a restart of all (three members and one)", async () => {
   for (const snapshotLogBytes of [1 << 20, 4 << 10]) {
-    const run = new Calm({ shape: { tailBytes: 1, chunkBytes: 1_000, snapshotLogBytes } });
+    const run = new FaultFreeCluster({
+      shape: { tailBytes: 1, chunkBytes: 1_000, snapshotLogBytes },
+    });
     const leader = await run.led();
     run.add(4);
     run.add(5);
@@ -70,7 +74,7 @@ test("[REP-21] a learner that was promised a vote gets it, whoever leads by then
 
 test("[FMT-2] what the format before cannot say is not written until every member reads the next one (three members)", async () => {
   const old = { oldest: FORMATS.newest - 1, newest: FORMATS.newest - 1 };
-  const run = new Calm({ formats: old });
+  const run = new FaultFreeCluster({ formats: old });
   for (const node of run.nodes) assert.equal(node.formats, old);
   const leader = await run.led();
   await run.ok(leader, put("a"));
@@ -110,7 +114,7 @@ test("[FMT-2] what the format before cannot say is not written until every membe
 
 test("[REP-21] in the format before the leader that promised a vote keeps its word for as long as it leads (three members and one)", async () => {
   const old = { oldest: FORMATS.newest - 1, newest: FORMATS.newest - 1 };
-  const run = new Calm({ formats: old });
+  const run = new FaultFreeCluster({ formats: old });
   const leader = await run.led();
   run.add(4).start();
   await run.orderedInTheEnd({ kind: "add", member: recordOf(4), toVote: true });

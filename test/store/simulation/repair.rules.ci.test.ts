@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { segmentName, segmentNumbers } from "../../../src/store/driver/log.ts";
 import { snapshotNames } from "../../../src/store/driver/snapshot-files.ts";
-import { Calm, must, put } from "../../support/cluster/fault-free.ts";
+import { FaultFreeCluster, must, put } from "../../support/cluster/fault-free.ts";
 import type { Node } from "../../support/cluster/node.ts";
 import type { Shape } from "../../support/cluster/run.ts";
 
@@ -14,8 +14,8 @@ const SHAPES: readonly Partial<Shape>[] = [
 ];
 
 /** A cluster of which all members hold ninety keys and are down. */
-async function filled(shape: Partial<Shape>): Promise<Calm> {
-  const run = new Calm({ shape });
+async function filled(shape: Partial<Shape>): Promise<FaultFreeCluster> {
+  const run = new FaultFreeCluster({ shape });
   for (let at = 0; at < 90; at++) await run.ok(await run.led(), put(`key-${at}`, "v".repeat(150)));
   await run.until("all are equal", () => run.isAgreed());
   for (const node of run.nodes) node.crash();
@@ -41,7 +41,7 @@ function spoil(node: Node, name: string, at: number): void {
 }
 
 /** Starts all and lets the harmed member come to what the others have. */
-async function mended(run: Calm, harmed: Node, keys: number): Promise<void> {
+async function mended(run: FaultFreeCluster, harmed: Node, keys: number): Promise<void> {
   for (const node of run.nodes) if (node.life === undefined) node.start();
   await run.led();
   await run.until("it is repaired", () => harmed.driver?.standing().isRepairing === false);
@@ -95,7 +95,7 @@ test("[REP-14] a member that loses power while it is repaired goes on with it (t
 });
 
 test("[REP-22] members that are being repaired vote by what they had: what a majority lost and one has not is not lost (three members)", async () => {
-  const run = new Calm();
+  const run = new FaultFreeCluster();
   const leader = await run.led();
   const [behind, other] = run.others(leader) as [Node, Node];
   await run.ok(leader, put("a"));
@@ -150,7 +150,7 @@ test("[REP-23] the same where its snapshot is damaged too: what to do is said of
 });
 
 test("[REP-23] who decides alone has nobody to get it from, and does not start (one member)", async () => {
-  const run = new Calm({ members: 1 });
+  const run = new FaultFreeCluster({ members: 1 });
   for (let at = 0; at < 20; at++)
     await run.ok(await run.led(), { kind: "put", key: utf8(`k${at}`), value: utf8("v") });
   const [node] = run.nodes as [Node];

@@ -3,9 +3,9 @@ import { DamagedRun } from "../../support/cluster/damaged-run.ts";
 import type { Node } from "../../support/cluster/node.ts";
 import type { RunReport } from "../../support/cluster/run.ts";
 import { runCluster } from "../../support/cluster/run.ts";
-import type { Hunted } from "../../support/injected-bugs/search.ts";
-import { hunt } from "../../support/injected-bugs/search.ts";
-import { TABLE } from "../../support/injected-bugs/table.ts";
+import type { SearchResult } from "../../support/injected-bugs/search.ts";
+import { searchForBug } from "../../support/injected-bugs/search.ts";
+import { INJECTED_BUGS } from "../../support/injected-bugs/table.ts";
 
 export async function cluster(seed: number): Promise<RunReport> {
   return await again(seed, () => runCluster({ seed }));
@@ -33,10 +33,10 @@ function wasRepaired({ disk }: Node): boolean {
 }
 
 /** Looks for the planted mistake `id`, from the seed of its row on. */
-export async function planted(id: string, most: number): Promise<Hunted> {
-  const row = TABLE.find((each) => each.id === id);
+export async function planted(id: string, most: number): Promise<SearchResult> {
+  const row = INJECTED_BUGS.find((each) => each.id === id);
   if (row === undefined || row.swarm === "none") throw new Error(`${id} is not planted`);
-  return await hunt(row, row.from ?? 1, most);
+  return await searchForBug(row, row.from ?? 1, most);
 }
 
 /** What `work` throws says how it is repeated. */

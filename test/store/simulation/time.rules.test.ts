@@ -1,7 +1,7 @@
 /** How keyspace time goes on after nobody counted it, under virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Calm, must, put } from "../../support/cluster/fault-free.ts";
+import { FaultFreeCluster, must, put } from "../../support/cluster/fault-free.ts";
 
 const HOUR = 3_600_000;
 
@@ -11,7 +11,7 @@ async function afterOff(
   wrongMs: readonly number[],
   seed = 1,
 ): Promise<{ readonly wentMs: number; readonly alarms: readonly string[] }> {
-  const run = new Calm({ members: wrongMs.length, seed });
+  const run = new FaultFreeCluster({ members: wrongMs.length, seed });
   await run.ok(await run.led(), put("a"));
   await run.pass(2_000);
   const before = must((await run.led()).driver).status().time;
@@ -48,7 +48,7 @@ test("[REP-24] after all were off time goes on from what a majority of the wall 
 });
 
 test("[REP-9] a new cluster begins with its first leader's wall clock, also if it was looked at before it had one (three members)", async () => {
-  const run = new Calm();
+  const run = new FaultFreeCluster();
   await run.pass(100);
   for (const { driver } of run.nodes) must(driver).status();
   const leader = await run.led();
@@ -58,7 +58,7 @@ test("[REP-9] a new cluster begins with its first leader's wall clock, also if i
 });
 
 test("[SEL-6] members agree on the token base, which stays when another one leads (three members)", async () => {
-  const run = new Calm();
+  const run = new FaultFreeCluster();
   const first = await run.led();
   await run.ok(first, put("a"));
   const { tokenBase } = must(first.driver).status();
@@ -84,7 +84,7 @@ test("[REP-24] after more than a day off time steps as well, and the alarm says 
 });
 
 test("[REP-24] while some member counts the time a change of leader steps nowhere, whatever all wall clocks say (three members)", async () => {
-  const run = new Calm();
+  const run = new FaultFreeCluster();
   const leader = await run.led();
   await run.ok(leader, put("a"));
   const before = must(leader.driver).status().time;
@@ -105,7 +105,7 @@ test("[REP-24] while some member counts the time a change of leader steps nowher
 });
 
 test("[REP-24] time approaches the median of the members' wall clocks, not the leader's (three members)", async () => {
-  const run = new Calm();
+  const run = new FaultFreeCluster();
   const leader = await run.led();
   await run.pass(1_000);
   leader.life?.jump(HOUR);

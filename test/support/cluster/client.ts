@@ -8,7 +8,7 @@ import { utf8 } from "../../../src/base/bytes.ts";
 import { argsText } from "../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
-import type { Asker } from "./retrying-client.ts";
+import type { RetryingClient } from "./retrying-client.ts";
 
 /** Adds one to a counter: done twice, it shows. */
 export const count: Procedure<{ readonly key: string }, number> = procedure(
@@ -24,7 +24,7 @@ export const count: Procedure<{ readonly key: string }, number> = procedure(
 const PAUSE_MS = 20;
 
 /** Writes and reads until it is stopped; what is begun then is brought to its end. */
-export async function work(asker: Asker): Promise<void> {
+export async function work(asker: RetryingClient): Promise<void> {
   const isReader = asker.id > 1 && asker.random.chance(1, 3);
   for (let number = 1; !asker.isStopped; number++) {
     // Nothing that a reader waits for keeps it from whoever led before.
@@ -34,7 +34,7 @@ export async function work(asker: Asker): Promise<void> {
   }
 }
 
-async function one(asker: Asker, number: number): Promise<void> {
+async function one(asker: RetryingClient, number: number): Promise<void> {
   const { facts } = asker.world;
   const value = utf8(String(number));
   const pair = `pair-${asker.id}/`;
@@ -73,7 +73,7 @@ async function one(asker: Asker, number: number): Promise<void> {
 }
 
 /** Reads what it has written itself, and the two that are written together. */
-async function read(asker: Asker, pair: string): Promise<void> {
+async function read(asker: RetryingClient, pair: string): Promise<void> {
   const key = `key-${asker.id}`;
   const expected = asker.world.facts.numbers.get(key) ?? 0;
   const own = await asker.ask({ kind: "range", key: utf8(key) });

@@ -5,7 +5,7 @@ import { SYSTEM } from "../../../src/contract/auth.ts";
 import type { Formats } from "../../../src/contract/formats.ts";
 import type { Reply, Request } from "../../../src/contract/requests.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
-import type { MemberOrder } from "../../../src/store/replica/members.ts";
+import type { MemberCommand } from "../../../src/store/replica/members.ts";
 import { NO_FAULTS } from "./faults.ts";
 import type { Node } from "./node.ts";
 import { ELECTION_MS } from "./node.ts";
@@ -19,7 +19,7 @@ export const put = (key: string, value = "x"): Request => ({
 });
 export const range = (key: string): Request => ({ kind: "range", key: utf8(key) });
 
-export class Calm extends ClusterRun {
+export class FaultFreeCluster extends ClusterRun {
   constructor(
     options: {
       readonly seed?: number;
@@ -89,7 +89,7 @@ export class Calm extends ClusterRun {
     return reply;
   }
 
-  async ordered(order: MemberOrder): Promise<Reply> {
+  async ordered(order: MemberCommand): Promise<Reply> {
     let reply: Reply | undefined;
     this.leader()?.driver?.order(order, (given) => (reply = given), SYSTEM);
     await this.until(`${order.kind} is answered`, () => reply !== undefined);
@@ -97,7 +97,7 @@ export class Calm extends ClusterRun {
   }
 
   /** Asks until the answer is good: what is to come may take its time. */
-  async orderedInTheEnd(order: MemberOrder): Promise<void> {
+  async orderedInTheEnd(order: MemberCommand): Promise<void> {
     for (let at = 0; at < 200; at++) {
       const reply = await this.ordered(order);
       if (reply.ok) return;

@@ -6,8 +6,8 @@
  */
 import type { Prng } from "../../../src/base/prng.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
-import type { Makers } from "../../../src/store/driver/factories.ts";
-import { MAKERS } from "../../../src/store/driver/factories.ts";
+import type { Factories } from "../../../src/store/driver/factories.ts";
+import { FACTORIES } from "../../../src/store/driver/factories.ts";
 import type { Peers } from "../../../src/store/driver/peers.ts";
 import type { Clock } from "../../../src/base/ports/clock.ts";
 import type { Disk } from "../../../src/base/ports/disk.ts";
@@ -19,7 +19,7 @@ import type { ReplicaParts } from "../../../src/store/replica/inputs.ts";
 import { Replica } from "../../../src/store/replica/replica.ts";
 import type { ReplicaRules } from "../../../src/store/replica/rules.ts";
 import { REPLICA_RULES } from "../../../src/store/replica/rules.ts";
-import type { Life } from "./scheduler.ts";
+import type { Incarnation } from "./scheduler.ts";
 
 /** How clients behave, and the resource that locks protect. */
 export interface ClientRules {
@@ -38,7 +38,7 @@ export const CLIENT_RULES: ClientRules = {
 };
 
 /** What a mistake changes; what is absent is as it should be. */
-export interface Plant {
+export interface Injection {
   readonly raft?: Partial<Rules>;
   readonly replica?: Partial<ReplicaRules>;
   readonly clients?: Partial<ClientRules>;
@@ -48,12 +48,12 @@ export interface Plant {
   disk?(disk: Disk, random: Prng): Disk;
   peers?(peers: Peers): Peers;
   driver?(driver: Driver, random: Prng): Driver;
-  clock?(life: Life): Clock;
+  clock?(life: Incarnation): Clock;
 }
 
 /** What makes the machines of members with this mistake. */
-export function makersOf(plant: Plant | undefined): Makers {
-  if (plant === undefined) return MAKERS;
+export function makersOf(plant: Injection | undefined): Factories {
+  if (plant === undefined) return FACTORIES;
   const { raft, replica } = plant;
   return {
     raft: (options, durable) =>

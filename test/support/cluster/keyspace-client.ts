@@ -12,7 +12,7 @@ import type {
   TxnOperation,
 } from "../../../src/contract/requests.ts";
 import type { KeyspaceCall } from "../../../src/testing/checker/history/calls.ts";
-import type { Asker } from "./retrying-client.ts";
+import type { RetryingClient } from "./retrying-client.ts";
 
 /** Of which the history tells every write. */
 export const SCOPE: { readonly key: Bytes; readonly end: Bytes } = {
@@ -26,7 +26,7 @@ const TTL_MIN_MS = 300;
 export const TTL_MAX_MS = 1_200;
 
 /** Asks until it is stopped. */
-export async function callKeyspace(asker: Asker): Promise<void> {
+export async function callKeyspace(asker: RetryingClient): Promise<void> {
   const { recording } = asker.world;
   const calls = new Calls(asker);
   while (!asker.isStopped) {
@@ -39,7 +39,7 @@ export async function callKeyspace(asker: Asker): Promise<void> {
 }
 
 /** Reads, and nothing else: whoever waits for no write stays with a leader of whom the others have let go. */
-export async function readOn(asker: Asker): Promise<void> {
+export async function readOn(asker: RetryingClient): Promise<void> {
   const { recording } = asker.world;
   asker.isFaithful = true;
   while (!asker.isStopped) {
@@ -52,12 +52,12 @@ export async function readOn(asker: Asker): Promise<void> {
 const READ_PAUSE_MS = 25;
 
 class Calls {
-  readonly #asker: Asker;
+  readonly #asker: RetryingClient;
   #number = 0;
   /** Its leases, the newest last. */
   readonly #leases: bigint[] = [];
 
-  constructor(asker: Asker) {
+  constructor(asker: RetryingClient) {
     this.#asker = asker;
   }
 

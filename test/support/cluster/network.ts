@@ -13,7 +13,7 @@ import type {
   PeerShown,
 } from "../../../src/store/driver/peers.ts";
 import type { MemberId, Message } from "../../../src/store/raft/messages.ts";
-import type { Life, Scheduler } from "./scheduler.ts";
+import type { Incarnation, Scheduler } from "./scheduler.ts";
 
 export interface NetworkFaults {
   /** In a hundred. */
@@ -24,7 +24,7 @@ export interface NetworkFaults {
 }
 
 interface Port {
-  readonly life: Life;
+  readonly life: Incarnation;
   readonly shown: PeerShown;
   handler: PeerHandler | undefined;
   members: readonly PeerAddress[];
@@ -50,7 +50,7 @@ export class SimNetwork {
   }
 
   /** The network as a member sees it for one life. */
-  peers(id: MemberId, life: Life, shown: PeerShown): Peers {
+  peers(id: MemberId, life: Incarnation, shown: PeerShown): Peers {
     const told = { handler: undefined, members: [], removed: [], met: new Set<MemberId>() };
     const port: Port = { life, shown, ...told };
     this.#ports.set(id, port);

@@ -12,16 +12,16 @@ import type { ProcedureSet } from "../../../src/contract/procedure.ts";
 import { openDriverMadeBy } from "../../../src/store/driver/driver.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
 import { readIdentity } from "../../../src/store/driver/identity.ts";
-import type { Makers } from "../../../src/store/driver/factories.ts";
+import type { Factories } from "../../../src/store/driver/factories.ts";
 import type { PeerAddress } from "../../../src/store/driver/peers.ts";
 import type { MemberId } from "../../../src/store/raft/messages.ts";
 import type { Raft } from "../../../src/store/raft/raft.ts";
 import { SimDisk } from "../../../src/testing/simulator/sim-disk.ts";
 import type { SimNetwork } from "./network.ts";
-import type { Plant } from "./injection.ts";
+import type { Injection } from "./injection.ts";
 import { makersOf } from "./injection.ts";
 import type { Scheduler } from "./scheduler.ts";
-import { Life } from "./scheduler.ts";
+import { Incarnation } from "./scheduler.ts";
 
 /** The longest time without a leader that is drawn, ms. */
 export const ELECTION_MS = 300;
@@ -52,13 +52,13 @@ export interface NodeOptions {
   /** Absent: that of all. */
   readonly clusterId?: bigint | undefined;
   /** A mistake that it makes. */
-  readonly plant?: Plant | undefined;
+  readonly plant?: Injection | undefined;
 }
 
 export class Node {
   readonly options: NodeOptions;
   disk: SimDisk;
-  life: Life | undefined;
+  life: Incarnation | undefined;
   driver: Driver | undefined;
   /** Its Raft machine, to be read only. */
   raft: Raft | undefined;
@@ -116,7 +116,7 @@ export class Node {
   start(): void {
     assert(this.life === undefined, "it is down");
     const { scheduler } = this.options;
-    const life = new Life(scheduler, this.rate, this.wallOffsetMs);
+    const life = new Incarnation(scheduler, this.rate, this.wallOffsetMs);
     this.life = life;
     this.failure = undefined;
     this.#open(life).then(
@@ -132,7 +132,7 @@ export class Node {
     );
   }
 
-  #serve(driver: Driver, life: Life): void {
+  #serve(driver: Driver, life: Incarnation): void {
     const { plant, random } = this.options;
     this.driver = plant?.driver?.(driver, prng(random.u32())) ?? driver;
     driver.onStopped((reason) => {
@@ -141,7 +141,7 @@ export class Node {
     });
   }
 
-  async #open(life: Life): Promise<Driver> {
+  async #open(life: Incarnation): Promise<Driver> {
     const { network, id, initial, procedures, random, plant } = this.options;
     const entropy = prng(random.u32() + ++this.#lives);
     const mounted = this.disk.mount(life);
@@ -159,7 +159,7 @@ export class Node {
     const shown = { identity: directoryId, name: `m${id}`, clientUrls, newest };
     const peers = network.peers(id, life, shown);
     const makers = makersOf(plant);
-    const raft: Makers["raft"] = (options, durable) => {
+    const raft: Factories["raft"] = (options, durable) => {
       this.raft = makers.raft(options, durable);
       return this.raft;
     };

@@ -11,10 +11,10 @@ import { argsText } from "../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { enter, leave, look } from "../../../src/mechanisms/selection/contention/procedures.ts";
-import type { Standing } from "../../../src/mechanisms/selection/contention/contenders.ts";
+import type { QueuePosition } from "../../../src/mechanisms/selection/contention/contenders.ts";
 import { accepts } from "../../../src/mechanisms/selection/guard/guard.ts";
 import type { Guarded } from "../../../src/mechanisms/selection/guard/guard.ts";
-import type { Asker } from "./retrying-client.ts";
+import type { RetryingClient } from "./retrying-client.ts";
 
 const LOCKS = 2;
 const TTL_MS = 700;
@@ -34,7 +34,7 @@ export class Resource {
   }
 }
 
-export async function own(asker: Asker, resources: Map<string, Resource>): Promise<void> {
+export async function own(asker: RetryingClient, resources: Map<string, Resource>): Promise<void> {
   for (let round = 1; !asker.isStopped; round++) {
     const lock = `lock-${asker.random.below(LOCKS)}`;
     let resource = resources.get(lock);
@@ -46,7 +46,7 @@ export async function own(asker: Asker, resources: Map<string, Resource>): Promi
 
 /** One attempt to own, from the lease to the release. */
 class Ownership {
-  readonly #asker: Asker;
+  readonly #asker: RetryingClient;
   readonly #lock: string;
   readonly #resource: Resource;
   readonly #round: number;
@@ -55,7 +55,7 @@ class Ownership {
   /** Until when it is sure to be there, ms. */
   #sureUntil = 0;
 
-  constructor(asker: Asker, lock: string, resource: Resource, round: number) {
+  constructor(asker: RetryingClient, lock: string, resource: Resource, round: number) {
     this.#asker = asker;
     this.#lock = lock;
     this.#resource = resource;
@@ -124,7 +124,7 @@ class Ownership {
       : undefined;
   }
 
-  async #enter(): Promise<Standing | undefined> {
+  async #enter(): Promise<QueuePosition | undefined> {
     const askedAt = this.#asker.nowMs;
     const entered = await this.#run(enter, {
       prefix: this.#prefix,
@@ -141,7 +141,7 @@ class Ownership {
   }
 
   /** Waits until it owns, is gone, or has had enough. */
-  async #wait({ created }: Standing): Promise<Standing | undefined> {
+  async #wait({ created }: QueuePosition): Promise<QueuePosition | undefined> {
     const { random, world } = this.#asker;
     for (let left = 2 + random.below(30); left > 0 && !this.#asker.isStopped; left--) {
       await this.#asker.sleep(10 + random.below(60));

@@ -52,7 +52,7 @@ export interface ClientWorld {
   readonly answerMs: number;
 }
 
-export class Asker {
+export class RetryingClient {
   readonly id: number;
   readonly world: ClientWorld;
   readonly random: Prng;

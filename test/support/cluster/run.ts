@@ -22,9 +22,9 @@ import type { Reply, Request } from "../../../src/contract/requests.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
 import type { PeerAddress } from "../../../src/store/driver/peers.ts";
 import { allProcedures } from "../../../src/mechanisms/procedures.ts";
-import type { MemberOrder } from "../../../src/store/replica/members.ts";
+import type { MemberCommand } from "../../../src/store/replica/members.ts";
 import type { ClientWorld } from "./retrying-client.ts";
-import { Asker, Facts } from "./retrying-client.ts";
+import { RetryingClient, Facts } from "./retrying-client.ts";
 import { count, work } from "./client.ts";
 import { Disturbances } from "./disturbances.ts";
 import type { ClusterFaults } from "./faults.ts";
@@ -36,7 +36,7 @@ import { ELECTION_MS, Node, recordOf } from "./node.ts";
 import { Outsiders } from "./outsiders.ts";
 import type { Resource } from "./owner.ts";
 import { own } from "./owner.ts";
-import type { Plant } from "./injection.ts";
+import type { Injection } from "./injection.ts";
 import { CLIENT_RULES } from "./injection.ts";
 import { checkHistory, checkKept, sameMembers, sameState } from "./final-checks.ts";
 import { Recording } from "./recording.ts";
@@ -67,7 +67,7 @@ export interface RunOptions {
   /** How long clients wait for answers, and how long these take; default: as the seed draws. */
   readonly answers?: Pick<ClientWorld, "timeoutMs" | "answerMs"> | undefined;
   /** A mistake that all members, or all clients, make. */
-  readonly plant?: Plant | undefined;
+  readonly plant?: Injection | undefined;
   /** Of the programs that begin. */
   readonly formats?: Formats | undefined;
 }
@@ -115,7 +115,7 @@ export class ClusterRun {
   readonly world: ClientWorld;
   readonly #options: RunOptions;
   readonly #faults: ClusterFaults;
-  readonly #askers: { readonly asker: Asker; isDone: boolean }[] = [];
+  readonly #askers: { readonly asker: RetryingClient; isDone: boolean }[] = [];
   readonly #resources = new Map<string, Resource>();
   readonly #failed: unknown[] = [];
   readonly #failures: string[] = [];
@@ -178,8 +178,8 @@ export class ClusterRun {
       this.#add((asker) => own(asker, this.#resources));
   }
 
-  #add(works: (asker: Asker) => Promise<void>): void {
-    const asker = new Asker(this.#askers.length + 1, this.world, prng(this.random.u32()));
+  #add(works: (asker: RetryingClient) => Promise<void>): void {
+    const asker = new RetryingClient(this.#askers.length + 1, this.world, prng(this.random.u32()));
     const seat = { asker, isDone: false };
     this.#askers.push(seat);
     works(asker).then(
@@ -250,7 +250,7 @@ export class ClusterRun {
       .sort((a, b) => (b.driver?.standing().term ?? 0) - (a.driver?.standing().term ?? 0))[0];
   }
 
-  order(order: MemberOrder): void {
+  order(order: MemberCommand): void {
     const leader = this.leader();
     const has = this.#logOf(order);
     const beforeMs = this.scheduler.nowMs - CAUGHT_UP_MS;
@@ -267,7 +267,7 @@ export class ClusterRun {
   }
 
   /** How many entries a member that is to vote has, as far as that can be seen. */
-  #logOf(order: MemberOrder): number {
+  #logOf(order: MemberCommand): number {
     const node = order.kind === "promote" && this.nodes.find(({ id }) => id === order.id);
     if (node === false || node?.raft === undefined || node.raft.isRepairing) return Infinity;
     return node.raft.log.last;

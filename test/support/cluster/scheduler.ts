@@ -10,7 +10,7 @@ import type { Cancel, Clock } from "../../../src/base/ports/clock.ts";
 interface Event {
   readonly at: number;
   readonly order: number;
-  readonly owner: Life | undefined;
+  readonly owner: Incarnation | undefined;
   readonly fire: () => void;
   cancelled: boolean;
 }
@@ -19,7 +19,7 @@ interface Event {
 const TURNS = 24;
 
 /** One life of a node, from its start to its death. */
-export class Life implements Clock {
+export class Incarnation implements Clock {
   readonly #scheduler: Scheduler;
   readonly #startMs: number;
   /** How fast its monotonic clock is. */
@@ -91,7 +91,7 @@ export class Scheduler {
   readonly #heap: Event[] = [];
 
   /** Runs `fire` at `atMs`, unless `owner` has died by then; later, if it is paused. */
-  at(atMs: number, fire: () => void, owner?: Life): Cancel {
+  at(atMs: number, fire: () => void, owner?: Incarnation): Cancel {
     const at = Math.max(this.nowMs, atMs);
     const event: Event = { at, order: this.#order++, owner, fire, cancelled: false };
     this.#push(event);
@@ -101,7 +101,7 @@ export class Scheduler {
   }
 
   /** How many events of `owner` are still to come. */
-  pending(owner: Life): number {
+  pending(owner: Incarnation): number {
     return this.#heap.filter((event) => event.owner === owner && !event.cancelled).length;
   }
 

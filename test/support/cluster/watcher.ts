@@ -8,22 +8,22 @@ import type { WatchBatch, WatchRequest } from "../../../src/contract/keyspace.ts
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { HubHandle } from "../../../src/store/keyspace/watcher.ts";
 import type { WatchSink } from "../../../src/contract/watch-stream.ts";
-import type { Asker } from "./retrying-client.ts";
+import type { RetryingClient } from "./retrying-client.ts";
 import { SCOPE } from "./keyspace-client.ts";
 import type { Node } from "./node.ts";
-import type { Life } from "./scheduler.ts";
+import type { Incarnation } from "./scheduler.ts";
 
 const LOOK_MS = 60;
 
 /** One watch at one member, for as long as both want. */
 interface Stand {
   readonly name: string;
-  readonly life: Life;
+  readonly life: Incarnation;
   handle: HubHandle | undefined;
   isOver: boolean;
 }
 
-export async function watchKeyspace(asker: Asker): Promise<void> {
+export async function watchKeyspace(asker: RetryingClient): Promise<void> {
   const watcher = new Watcher(asker);
   while (!asker.isStopped) {
     watcher.look();
@@ -33,14 +33,14 @@ export async function watchKeyspace(asker: Asker): Promise<void> {
 }
 
 class Watcher {
-  readonly #asker: Asker;
+  readonly #asker: RetryingClient;
   readonly #wants: Omit<WatchRequest, "startRevision">;
   /** The last one, and the revision up to which it had told everything; undefined: it begins anew. */
   #last: { readonly name: string; readonly complete: number } | undefined;
   #stand: Stand | undefined;
   #isSlow = false;
 
-  constructor(asker: Asker) {
+  constructor(asker: RetryingClient) {
     const { random } = asker;
     this.#asker = asker;
     const without = random.chance(1, 6) ? random.pick(["put", "delete"] as const) : undefined;
@@ -82,7 +82,7 @@ class Watcher {
     );
   }
 
-  #begin(node: Node, life: Life): void {
+  #begin(node: Node, life: Incarnation): void {
     const { recording, facts } = this.#asker.world;
     const { random } = this.#asker;
     const name = recording.watchName();

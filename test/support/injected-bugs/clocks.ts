@@ -1,8 +1,8 @@
 /** a clock that stops with its machine, as one that does not count a virtual machine's suspension. */
-import type { Life } from "../cluster/scheduler.ts";
+import type { Incarnation } from "../cluster/scheduler.ts";
 import type { Clock } from "../../../src/base/ports/clock.ts";
 
-export function stopsWhenPaused(life: Life): Clock {
+export function stopsWhenPaused(life: Incarnation): Clock {
   return {
     monotonicMs: () => life.ranMs(),
     wallMs: () => life.wallMs(),

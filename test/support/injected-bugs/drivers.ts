@@ -1,6 +1,6 @@
 /** Mistakes in how a member answers reads and watches, as drivers that do it so. */
 import type { WatchBatch, WatchRequest } from "../../../src/contract/keyspace.ts";
-import { altered } from "../../../src/store/driver/wrap.ts";
+import { wrapDriver } from "../../../src/store/driver/wrap.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
 import type { Base } from "../../../src/store/keyspace/base.ts";
 import type { Lease } from "../../../src/store/keyspace/leases.ts";
@@ -9,7 +9,7 @@ import type { ReplicaParts } from "../../../src/store/replica/inputs.ts";
 
 /** A member that does not lead answers reads as if it did. */
 export function readsAnywhere(driver: Driver): Driver {
-  return altered(driver, {
+  return wrapDriver(driver, {
     submit: (request, caller, done, identity) => {
       const asked =
         request.kind === "range" && driver.standing().role !== "leader"
@@ -27,7 +27,7 @@ function watching(
   sinks: Sinks,
   asks: (request: WatchRequest) => WatchRequest = (request) => request,
 ): Driver {
-  return altered(driver, {
+  return wrapDriver(driver, {
     watch: (request, sink, identity) => driver.watch(asks(request), sinks(sink, request), identity),
   });
 }

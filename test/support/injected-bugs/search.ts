@@ -7,7 +7,7 @@ import { Violation } from "../raft/safety.ts";
 import type { Row } from "./table.ts";
 
 /** What a search came to. */
-export interface Hunted {
+export interface SearchResult {
   /** How many seeds were needed, the one that found it included; undefined: it was not found. */
   readonly seeds: number | undefined;
   /** What was found. */
@@ -15,12 +15,12 @@ export interface Hunted {
 }
 
 /** Runs seeds from `from` on until one fails, at most `most`; `isOver` is asked between two. */
-export async function hunt(
+export async function searchForBug(
   row: Row,
   from: number,
   most: number,
   isOver: () => boolean = () => false,
-): Promise<Hunted> {
+): Promise<SearchResult> {
   for (let seeds = 1; seeds <= most && !isOver(); seeds++) {
     const what = await failureOf(row, from + seeds - 1);
     if (what !== undefined) return { seeds, what };
@@ -32,7 +32,7 @@ export async function hunt(
 async function failureOf(row: Row, seed: number): Promise<string | undefined> {
   try {
     if (row.swarm === "raft") simulate({ seed, rules: { ...RULES, ...row.rules } });
-    else await runCluster({ seed, plant: row.swarm === "clusters" ? row.plant : undefined });
+    else await runCluster({ seed, plant: row.swarm === "clusters" ? row.injection : undefined });
     return undefined;
   } catch (error) {
     // Anything else is a mistake of the search itself.

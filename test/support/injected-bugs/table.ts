@@ -6,7 +6,7 @@
  * clocks R, leases and locks K, watches W, storage D.
  */
 import type { Rules } from "../../../src/store/raft/rules.ts";
-import type { Plant } from "../cluster/injection.ts";
+import type { Injection } from "../cluster/injection.ts";
 import { stopsWhenPaused } from "./clocks.ts";
 import * as disks from "./disks.ts";
 import * as drivers from "./drivers.ts";
@@ -23,7 +23,7 @@ interface Named {
 /** How a row is found, or why no swarm finds it. */
 export type Row = Named &
   (
-    | { readonly swarm: "clusters"; readonly plant: Plant }
+    | { readonly swarm: "clusters"; readonly injection: Injection }
     /** Simulated Raft machines: for what no order to a server asks of them. */
     | { readonly swarm: "raft"; readonly rules: Partial<Rules> }
     | { readonly swarm: "none"; readonly why: string }
@@ -51,11 +51,11 @@ const FROM: Readonly<Record<string, number>> = {
   D11: 75,
 };
 
-const planted = (id: string, title: string, plant: Plant): Row => ({
+const planted = (id: string, title: string, plant: Injection): Row => ({
   id,
   title,
   swarm: "clusters",
-  plant,
+  injection: plant,
   from: FROM[id] ?? 1,
 });
 
@@ -67,7 +67,7 @@ const machines = (id: string, title: string, rules: Partial<Rules>, from = 1): R
   from,
 });
 
-export const TABLE: readonly Row[] = [
+export const INJECTED_BUGS: readonly Row[] = [
   planted("E1", "a second vote is given in a term", { raft: { freeToVote: () => true } }),
   machines("E2", "answers leave before term and vote are stable", { termAndVoteFirst: false }, 70),
   planted("E3", "a member that is cut off raises the term instead of asking first", {

@@ -6,7 +6,7 @@ import type { Rules } from "../../../src/store/raft/rules.ts";
 import { RULES } from "../../../src/store/raft/rules.ts";
 
 /** The mistakes by name; each says what a member does wrong. */
-export type Mistake =
+export type RaftBug =
   | "commits entries of an earlier term by counting"
   | "answers before term and vote are stable"
   | "counts entries before they are stable"
@@ -25,7 +25,7 @@ export type Mistake =
   | "stands without asking first"
   | "keeps its lease through a transfer";
 
-const PLANTED: Readonly<Record<Mistake, Partial<Rules>>> = {
+const PLANTED: Readonly<Record<RaftBug, Partial<Rules>>> = {
   "commits entries of an earlier term by counting": { countsTowardsCommit: () => true },
   "answers before term and vote are stable": { termAndVoteFirst: false },
   "counts entries before they are stable": {
@@ -52,6 +52,6 @@ const PLANTED: Readonly<Record<Mistake, Partial<Rules>>> = {
   "keeps its lease through a transfer": { transferEndsLease: false },
 };
 
-export function planted(mistake: Mistake): Rules {
+export function RAFT_BUGS(mistake: RaftBug): Rules {
   return { ...RULES, ...PLANTED[mistake] };
 }

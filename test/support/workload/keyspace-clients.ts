@@ -13,7 +13,7 @@ import type {
   TxnOperation,
 } from "../../../src/contract/requests.ts";
 import type { KeyspaceCall } from "../../../src/testing/checker/history/calls.ts";
-import { KeyspaceTwin } from "../reference-model.ts";
+import { ReferenceModel } from "../reference-model.ts";
 import { Watcher } from "./watcher.ts";
 import type { Effect, World } from "./world.ts";
 
@@ -22,7 +22,7 @@ const RANGE: { readonly key: Bytes; readonly end: Bytes } = { key: utf8("k"), en
 
 export class KeyspaceClients {
   readonly #world: World;
-  readonly #twin = new KeyspaceTwin(1);
+  readonly #twin = new ReferenceModel(1);
   readonly #keys: readonly Bytes[];
   readonly #deadlines = new Map<bigint, number>();
   /** Leases of which somebody knows. */

@@ -3,7 +3,7 @@
  */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { WatchEvent } from "../../../src/contract/keyspace.ts";
-import type { KeyspaceTwin } from "../reference-model.ts";
+import type { ReferenceModel } from "../reference-model.ts";
 import type { World } from "./world.ts";
 
 export interface WatcherOptions {
@@ -17,14 +17,14 @@ export interface WatcherOptions {
 
 export class Watcher {
   readonly #world: World;
-  readonly #twin: KeyspaceTwin;
+  readonly #twin: ReferenceModel;
   readonly #newName: () => string;
   readonly #options: WatcherOptions;
   #name = "";
   /** Everything up to here was delivered. */
   #at = 0;
 
-  constructor(world: World, twin: KeyspaceTwin, newName: () => string, options: WatcherOptions) {
+  constructor(world: World, twin: ReferenceModel, newName: () => string, options: WatcherOptions) {
     this.#world = world;
     this.#twin = twin;
     this.#newName = newName;

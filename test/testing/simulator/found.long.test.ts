@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { describe, test } from "node:test";
 import { isLong } from "../../support/effort.ts";
-import type { Life, Resource, SimulationError } from "../../../src/testing/index.ts";
+import type { Incarnation, Resource, SimulationError } from "../../../src/testing/index.ts";
 import { simulate } from "../../../src/testing/index.ts";
 import { workload } from "../../../src/testing/workload.ts";
 import { workers } from "./examples/report-job.ts";
@@ -50,7 +50,7 @@ describe("what is found", { timeout: 300_000 }, () => {
   });
 
   test("[SIM-RES-2] a client that ignores its signal is found, though the guard refuses what it writes (2 clients, server)", async () => {
-    const deaf = async ({ q, calm }: Life, report: Resource): Promise<void> => {
+    const deaf = async ({ q, calm }: Incarnation, report: Resource): Promise<void> => {
       while (!calm.aborted) {
         const held = await q.lock("report").acquire();
         for (let row = 0; row < 3; row++) {

@@ -6,10 +6,10 @@ import * as timers from "node:timers";
 import * as waits from "node:timers/promises";
 import { promisify } from "node:util";
 import { simulate } from "../../../src/testing/index.ts";
-import type { Life } from "../../../src/testing/index.ts";
+import type { Incarnation } from "../../../src/testing/index.ts";
 
 /** Runs `program` as one process of a world in which nothing goes wrong. */
-async function inWorld(program: (life: Life) => unknown, seed = 1): Promise<void> {
+async function inWorld(program: (life: Incarnation) => unknown, seed = 1): Promise<void> {
   await simulate({ seed, faults: [], faultsMs: 86_400_000 }, (world) => {
     world.process("a", program);
   });

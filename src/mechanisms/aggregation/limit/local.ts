@@ -6,7 +6,7 @@
  * I2 what is left of a share goes back with the next call.
  */
 import type { CommitmentLayer } from "../../../contract/layer.ts";
-import { remembered } from "../../kit/lru.ts";
+import { lru } from "../../kit/lru.ts";
 import type { State } from "./algorithms.ts";
 import type { LimitOptions } from "./policy.ts";
 import type { Ask, Reply, TakeStep } from "./procedures.ts";
@@ -54,7 +54,7 @@ class Share {
 }
 
 export function shareOf({ keyspace, prefix }: CommitmentLayer, step: TakeStep): Share {
-  return remembered(keyspace, `limit share ${prefix}${JSON.stringify(step)}`, new Share());
+  return lru(keyspace, `limit share ${prefix}${JSON.stringify(step)}`, new Share());
 }
 
 /** Decides during an outage. */
@@ -73,7 +73,7 @@ export function decideAlone(
     return { ...policy, algorithm: "token-bucket" as const, count, burst };
   });
   const held = step.keys.map((key) =>
-    remembered(keyspace, `limit outage ${prefix}${key}`, { state: [] as State }),
+    lru(keyspace, `limit outage ${prefix}${key}`, { state: [] as State }),
   );
   const found = held.map(({ state }) => state);
   const { reply, states = found } = decide(found, { ...step, policies }, clock.monotonicMs());

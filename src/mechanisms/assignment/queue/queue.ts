@@ -18,9 +18,15 @@ import { randomId } from "../../../base/ports/entropy.ts";
 import { summaries, until, type WaitOptions } from "../../kit/follow.ts";
 import { afterStaged, includingStaged, join, type TxOptions } from "../../kit/sql-transaction.ts";
 import { prefixEnd, type Name } from "../../kit/name.ts";
-import { objectOf, told, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import {
+  objectOf,
+  withObjectName,
+  type Kind,
+  type PrimitiveObject,
+  type Refused,
+} from "../../kit/object.ts";
 import { pages } from "../../kit/pages.ts";
-import { lineOf } from "../../kit/error-text.ts";
+import { errorText } from "../../kit/error-text.ts";
 import { addFlow, type JobOptions, partOf, prepareJob, prepareParts } from "./producer.ts";
 import { inBatches, type BatchHandler, type BatchOptions } from "./batches.ts";
 import { definitionOf, policyOf, QUEUE, type QueueDefinition } from "./definition.ts";
@@ -220,7 +226,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   async cancel(id: string, options: CancelOptions = {}): Promise<boolean> {
     requireCallOptions(this.#on.object, options, { reason: true });
     const { reason = "no reason given", signal, timeoutMs } = options;
-    const step = { do: "cancel", name: this.#nameOf(id), reason: lineOf(reason) } as const;
+    const step = { do: "cancel", name: this.#nameOf(id), reason: errorText(reason) } as const;
     return (await this.#step(step, { signal, timeoutMs })).is !== "none";
   }
 
@@ -294,7 +300,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
       return { kind: "range", key, end: prefixEnd(key), countOnly: true } as const;
     });
     const request = { kind: "txn", compare: [], success, failure: [] } as const;
-    const answers = (await told(on, on.layer.keyspace.call(request, options))).responses;
+    const answers = (await withObjectName(on, on.layer.keyspace.call(request, options))).responses;
     const counts = answers.map((each) => (each.kind === "range" ? each.count : 0));
     const [ready = 0, delayed = 0, parked = 0, blocked = 0, ...others] = counts;
     const [running = 0, failed = 0, workers = 0, pauses] = others;

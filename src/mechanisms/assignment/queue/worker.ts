@@ -22,7 +22,7 @@ import { follow } from "../../kit/follow.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { validated } from "../../kit/standard-schema.ts";
-import { lineOf, warn } from "../../kit/error-text.ts";
+import { errorText, warn } from "../../kit/error-text.ts";
 import { isDuration, policyOf, type QueueDefinition } from "./definition.ts";
 import { LOG_LINES_MAX, shownId } from "./layout.ts";
 import { queueSteps, type Claimed, type Report } from "./procedures.ts";
@@ -85,7 +85,7 @@ const RETRY_MS_MAX = 2_000;
 const GROWTH = 1.02;
 
 /** What a worker keeps when it goes on under a new name. */
-interface Crew<T> {
+interface WorkerState<T> {
   readonly on: PrimitiveObject;
   readonly definition: QueueDefinition<unknown, T>;
   readonly handler: Handler<T>;
@@ -108,13 +108,21 @@ export function startWorker<T>(
 ): Work {
   const { layer } = on;
   const { signal: stop, stop: unfollow } = layer.follow([signal, layer.closing]);
-  const crew: Crew<T> = { on, definition, handler, concurrency, stop, running: 0, most: TURN_MAX };
+  const worker: WorkerState<T> = {
+    on,
+    definition,
+    handler,
+    concurrency,
+    stop,
+    running: 0,
+    most: TURN_MAX,
+  };
   // Closing the connection waits for the last reports.
   const ends = [layer.working(), layer.busy(), unfollow];
   const live = async (): Promise<void> => {
     try {
-      while (!stop.aborted) await new Life(crew).run();
-      while (crew.running > 0) await new Promise<void>((resolve) => (crew.onRoom = resolve));
+      while (!stop.aborted) await new Incarnation(worker).run();
+      while (worker.running > 0) await new Promise<void>((resolve) => (worker.onRoom = resolve));
     } catch (error) {
       if (!stop.aborted) throw error;
     } finally {
@@ -125,8 +133,8 @@ export function startWorker<T>(
 }
 
 /** A worker under one name. */
-class Life<T> {
-  readonly #crew: Crew<T>;
+class Incarnation<T> {
+  readonly #crew: WorkerState<T>;
   readonly #name: string;
   readonly #lost = new AbortController();
   /** `own` aborts when this job alone has to stop. */
@@ -145,10 +153,10 @@ class Life<T> {
   /** The reply to a turn may have been lost. */
   #missed = false;
 
-  constructor(crew: Crew<T>) {
-    this.#crew = crew;
-    this.#name = id63(crew.on.layer.entropy).toString(36);
-    crew.onRoom = () => this.#ask();
+  constructor(worker: WorkerState<T>) {
+    this.#crew = worker;
+    this.#name = id63(worker.on.layer.entropy).toString(36);
+    worker.onRoom = () => this.#ask();
   }
 
   /** Works until it is stopped or has lost its claims. */
@@ -354,7 +362,8 @@ class Life<T> {
       plannedAt: job.plannedAt === undefined ? undefined : dateOf(job.plannedAt),
       token: (tokenBase + claim) as FencingToken,
       progress: (given) => note({ value: jsonCopy(given) }),
-      log: (line) => note({ lines: [...(notes.lines ?? []), lineOf(line)].slice(-LOG_LINES_MAX) }),
+      log: (line) =>
+        note({ lines: [...(notes.lines ?? []), errorText(line)].slice(-LOG_LINES_MAX) }),
       children: () => allChildren(on, name, signalOf()),
       get signal() {
         return signalOf();
@@ -416,7 +425,7 @@ type Update = Omit<Report, "job" | "claim">;
 function failureOf(thrown: unknown): Update {
   // By name: the ESM and the CommonJS build each have their own class.
   const { name, retry } = (thrown ?? {}) as Partial<JobError>;
-  const failure = { is: "failed", error: lineOf(thrown) } as const;
+  const failure = { is: "failed", error: errorText(thrown) } as const;
   if (name !== "JobError") return failure;
   if (retry === false) return { ...failure, final: true };
   return isDuration(retry?.afterMs) ? { ...failure, retryAfterMs: retry.afterMs } : failure;

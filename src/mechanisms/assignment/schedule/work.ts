@@ -12,7 +12,7 @@ import { dateOf } from "../../kit/date-of.ts";
 import { until } from "../../kit/follow.ts";
 import { liveSignal } from "../../membership/session/live-signal.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { lineOf, warn } from "../../kit/error-text.ts";
+import { errorText, warn } from "../../kit/error-text.ts";
 import { isTransient } from "../../kit/transient.ts";
 import type { FencingToken } from "../../selection/contention/held.ts";
 import type { ScheduleAnswer, ScheduleStep } from "./procedures.ts";
@@ -177,7 +177,7 @@ export class Worker {
       end = { how: "done" };
     } catch (error) {
       const isAsked = this.#stopping.signal.aborted;
-      end = isAsked ? { how: "back" } : { how: "failed", error: lineOf(error) };
+      end = isAsked ? { how: "back" } : { how: "failed", error: errorText(error) };
       if (!isAsked && this.#options.onError === undefined)
         warn(this.#on, `run of ${run.plannedAt.toISOString()}, attempt ${attempt}`, error);
       if (!isAsked) this.#options.onError?.(error, run);

@@ -8,18 +8,18 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { OnCommitment, Session } from "../../../contract/layer.ts";
-import { attended, until, whyStopped } from "../../kit/follow.ts";
+import { keepingAlive, until, whyStopped } from "../../kit/follow.ts";
 import { type Name, prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject } from "../../kit/object.ts";
-import { about, ask, objectOf, told } from "../../kit/object.ts";
+import { about, runProcedure, objectOf, withObjectName } from "../../kit/object.ts";
 import { endedBy } from "../../membership/session/ended-by.ts";
 import type { CallTime } from "../../kit/call-time.ts";
-import type { StandOptions } from "../contention/wait-loop.ts";
-import type { Ran, WatchEvent } from "../../../contract/keyspace.ts";
+import type { QueueingOptions } from "../contention/wait-loop.ts";
+import type { ProcedureResult, WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { contenderKey, decodeRecord, describe } from "../contention/layout.ts";
 import { inSessions } from "../contention/sessions.ts";
-import { tell, tellOfLate } from "../contention/retry-release.ts";
+import { retryRelease, tellOfLate } from "../contention/retry-release.ts";
 import type { Arrived, DepartArgs, Departed, Present } from "./procedures.ts";
 import {
   arrive,
@@ -41,7 +41,7 @@ export interface BarrierOptions {
 }
 
 /** Not enough came in time. */
-export interface NotMet {
+export interface BarrierRefused {
   readonly ok: false;
   readonly reason: "timeout";
   /** One line for a log. */
@@ -111,17 +111,24 @@ export function meeting(
 }
 
 /** Arrives and waits for the others. If its session is lost meanwhile, it arrives again in the next one. */
-export async function meet(on: Meeting, options: StandOptions = {}): Promise<Met | NotMet> {
+export async function meet(
+  on: Meeting,
+  options: QueueingOptions = {},
+): Promise<Met | BarrierRefused> {
   requireCallOptions(on.object, options, { waitMs: true });
   const { signal } = options;
   const done = on.layer.busy();
   let last: Met | undefined;
-  const arriveAgain = async (session: Session, time: CallTime): Promise<Met | NotMet | Error> => {
+  const arriveAgain = async (
+    session: Session,
+    time: CallTime,
+  ): Promise<Met | BarrierRefused | Error> => {
     if (last !== undefined) {
       // The lease may live on for a while: who arrives again must not count twice.
       const { generation, id } = last;
       const before = { prefix: on.prefix, id, generation };
-      if ((await told(on, takeOut(on, before, time.answerMs, signal))).result.passed) return last;
+      if ((await withObjectName(on, takeOut(on, before, time.answerMs, signal))).result.passed)
+        return last;
       last = undefined;
     }
     const arrived = await arriveIn(on, session, signal, time);
@@ -145,13 +152,13 @@ async function arriveIn(
   session: Session,
   signal: AbortSignal | undefined,
   time: CallTime,
-): Promise<(Ran<Arrived> & { readonly id: string }) | Error> {
+): Promise<(ProcedureResult<Arrived> & { readonly id: string }) | Error> {
   const { layer, prefix, parties, stays } = on;
   const id = contenderKey("" as Bytes, session.lease, session.nextHold());
   const record = { layout: 1 as const, ...layer.identity, label: on.label };
   const args = { prefix, id, lease: session.lease.toString(), record, parties, stays };
   try {
-    return { ...(await ask(on, arrive, args, { signal, timeoutMs: time.answerMs })), id };
+    return { ...(await runProcedure(on, arrive, args, { signal, timeoutMs: time.answerMs })), id };
   } catch (error) {
     const known = about(on, endedBy(session, error));
     if (!QuorateError.is(error) || error.outcome === "definite") throw known;
@@ -166,7 +173,7 @@ async function others(
   first: Arrived & { readonly revision: number },
   signal: AbortSignal | undefined,
   time: CallTime,
-): Promise<Met | NotMet> {
+): Promise<Met | BarrierRefused> {
   const { layer, prefix } = on;
   const { generation, id, session } = met;
   const following = layer.follow([signal, session.signal, layer.closing]);
@@ -206,12 +213,12 @@ async function giveUp(
   { generation, id, session }: Met,
   timeoutMs = session.ttlMs,
 ): Promise<Departed> {
-  const leave = (answerMs: number): Promise<Ran<Departed>> =>
+  const leave = (answerMs: number): Promise<ProcedureResult<Departed>> =>
     takeOut(on, { prefix: on.prefix, id, generation }, answerMs);
   try {
     return (await leave(timeoutMs)).result;
   } catch (error) {
-    void tell(on.layer, session, () => leave(session.ttlMs));
+    void retryRelease(on.layer, session, () => leave(session.ttlMs));
     throw about(on, error);
   }
 }
@@ -230,13 +237,13 @@ function takeOut(
   args: DepartArgs,
   timeoutMs: number,
   signal?: AbortSignal | undefined,
-): Promise<Ran<Departed>> {
+): Promise<ProcedureResult<Departed>> {
   return layer.keyspace.run(depart, args, { prefix: layer.prefix, timeoutMs, signal });
 }
 
 /** Reads who is there. Cost: one round trip, no flush. */
 export async function explainMeeting(on: Meeting): Promise<MeetingExplanation> {
-  const { result } = await ask(on, survey, { prefix: on.prefix });
+  const { result } = await runProcedure(on, survey, { prefix: on.prefix });
   const parties = (all: readonly Present[]): MeetingParty[] =>
     all.map(({ key, record }) => ({
       who: describe(record, key),
@@ -262,7 +269,7 @@ export function meetingChanges(
   options: { readonly signal?: AbortSignal | undefined } = {},
 ): AsyncGenerator<MeetingChange, void> {
   requireKnownOptions(on.object, options, { signal: true });
-  return attended(on.layer, follow(on, options.signal));
+  return keepingAlive(on.layer, follow(on, options.signal));
 }
 
 async function* follow(

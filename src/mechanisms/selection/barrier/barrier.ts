@@ -8,8 +8,13 @@
  */
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Kind } from "../../kit/object.ts";
-import type { StandOptions } from "../contention/wait-loop.ts";
-import type { BarrierOptions, MeetingChange, MeetingExplanation, NotMet } from "./arrival.ts";
+import type { QueueingOptions } from "../contention/wait-loop.ts";
+import type {
+  BarrierOptions,
+  MeetingChange,
+  MeetingExplanation,
+  BarrierRefused,
+} from "./arrival.ts";
 import { explainMeeting, meet, meeting, meetingChanges } from "./arrival.ts";
 import type { Name } from "../../kit/name.ts";
 
@@ -25,7 +30,7 @@ export interface AllArrived {
 export interface BarrierHandle {
   readonly name: string;
   /** Arrives and waits for the others, at most `waitMs` (default: for ever). Aborting rejects with ABORTED (definite). */
-  arrive(options?: StandOptions): Promise<AllArrived | NotMet>;
+  arrive(options?: QueueingOptions): Promise<AllArrived | BarrierRefused>;
   /** Follows who arrives and goes, and each completed generation. */
   watch(options?: {
     readonly signal?: AbortSignal | undefined;

@@ -6,7 +6,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import type { Ran } from "../../../contract/keyspace.ts";
+import type { ProcedureResult } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
 import type { CallTime } from "../../kit/call-time.ts";
 import type { Contended } from "./contended.ts";
@@ -16,18 +16,18 @@ import type { HeldParts } from "./held.ts";
 import { Held } from "./held.ts";
 import type { ContenderRecord } from "./layout.ts";
 import { contenderKey } from "./layout.ts";
-import type { Line, StandOptions } from "./wait-loop.ts";
-import { standInLine, withdraw } from "./wait-loop.ts";
+import type { Line, QueueingOptions } from "./wait-loop.ts";
+import { waitForTurn, withdraw } from "./wait-loop.ts";
 import type { NotHeld } from "./not-held.ts";
 import { notHeld } from "./not-held.ts";
 import { enter, leave, look, resize } from "./procedures.ts";
-import type { Standing } from "./contenders.ts";
+import type { QueuePosition } from "./contenders.ts";
 import { revocation } from "./revocation.ts";
 import { inSessions } from "./sessions.ts";
 import { waitsKey } from "./wait-graph.ts";
-import { ask } from "../../kit/object.ts";
+import { runProcedure } from "../../kit/object.ts";
 
-export interface AcquireOptions extends StandOptions {
+export interface AcquireOptions extends QueueingOptions {
   /**
    * What is held and will not be released before this is acquired. If waiting would then never end, because those in
    * front wait for it in the same way, the one who closed the circle gets DEADLOCK (definite) and has left the queue.
@@ -70,7 +70,7 @@ export async function acquireAs<H extends Held>(
     return await inSessions(on, options, async (session, time) => {
       const key = contenderKey(on.prefix, session.lease, session.nextHold());
       const line = lineOf(on, session, key, claim, options, time);
-      const stood = await standInLine(line, session);
+      const stood = await waitForTurn(line, session);
       if (stood.state !== "owns") return notHeld(on, stood.standing, stood.state);
       const { created, token, revision } = stood;
       const letGo = (): Promise<void> => withdraw(line, session, created);
@@ -127,7 +127,9 @@ function lineOf(
   const entering = { prefix, key, lease, record, rule, queue: waitMs > 0, raw, within, etcdName };
   // Whoever knows that the object is granted hands on when it leaves; else a waiter notices that it has gone.
   let granted = needsGrant(claim);
-  const noting = async (ran: Promise<Ran<Standing>>): Promise<Ran<Standing>> => {
+  const noting = async (
+    ran: Promise<ProcedureResult<QueuePosition>>,
+  ): Promise<ProcedureResult<QueuePosition>> => {
     const found = await ran;
     granted ||= found.result.granted === true;
     return found;
@@ -143,9 +145,11 @@ function lineOf(
     // For permits, anybody older may free what is missing, so all are watched.
     anybodyIn: rule.kind === "permits" ? prefix : undefined,
     join: async () => {
-      const found = await noting(ask(on, enter, entering, { signal, timeoutMs: time.answerMs }));
+      const found = await noting(
+        runProcedure(on, enter, entering, { signal, timeoutMs: time.answerMs }),
+      );
       if (found.result.outdated !== true || rule.kind !== "permits") return found;
-      await ask(
+      await runProcedure(
         on,
         resize,
         { prefix, permits: rule.permits },
@@ -153,12 +157,17 @@ function lineOf(
       );
       // Another call may have stored its number since: then that one is the latest.
       return await noting(
-        ask(on, enter, { ...entering, settled: true }, { signal, timeoutMs: time.answerMs }),
+        runProcedure(
+          on,
+          enter,
+          { ...entering, settled: true },
+          { signal, timeoutMs: time.answerMs },
+        ),
       );
     },
     look: (created, stop) =>
       noting(
-        ask(
+        runProcedure(
           on,
           look,
           { key, created, prefix, rule, held, etcdName },
@@ -166,11 +175,11 @@ function lineOf(
         ),
       ),
     promote: (stop) =>
-      ask(on, promote, { prefix, taker: key }, { signal: stop, timeoutMs: time.answerMs }),
+      runProcedure(on, promote, { prefix, taker: key }, { signal: stop, timeoutMs: time.answerMs }),
     leave: (created) =>
       granted
-        ? ask(on, release, { prefix, key, created, waits }, leaving)
-        : ask(on, leave, { key, created, waits, semaphore }, leaving),
+        ? runProcedure(on, release, { prefix, key, created, waits }, leaving)
+        : runProcedure(on, leave, { key, created, waits, semaphore }, leaving),
   };
 }
 

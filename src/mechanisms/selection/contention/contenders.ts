@@ -15,7 +15,7 @@ import type { Contender, Rule } from "./rules.ts";
 import { prefixEnd } from "../../kit/name.ts";
 
 /** Where a contender stands. */
-export interface Standing {
+export interface QueuePosition {
   /** "absent": its key is not there. */
   readonly state: "owns" | "waits" | "refused" | "absent";
   /** Revision at which its key was created. */

@@ -52,7 +52,7 @@ interface Visited {
 }
 
 /** Throws DEADLOCK (definite) if the asker is the youngest waiter of a circle that it stands in. */
-export function refuseCircle(tx: Tx, asker: Asker, readRule: ReadRule): void {
+export function refuseDeadlock(tx: Tx, asker: Asker, readRule: ReadRule): void {
   const graph = new Graph(tx, asker.created, readRule);
   for (const each of asker.places) graph.visit({ ...each, rule: asker.rule });
   graph.reduce();
@@ -91,7 +91,7 @@ class Graph {
   readonly #created: number;
   readonly #readRule: ReadRule;
   readonly #objects = new Map<string, Visited | undefined>();
-  readonly #letGo = new Set<string>();
+  readonly #released = new Set<string>();
 
   constructor(tx: Tx, created: number, readRule: ReadRule) {
     this.#tx = tx;
@@ -132,13 +132,13 @@ class Graph {
 
   /** Takes out whoever can be served and let go, until nobody is left who can. */
   reduce(): void {
-    for (let before = -1; before < this.#letGo.size;) {
-      before = this.#letGo.size;
+    for (let before = -1; before < this.#released.size;) {
+      before = this.#released.size;
       for (const object of this.#objects.values()) {
         for (const node of object?.byAge ?? []) {
-          if (this.#letGo.has(node.key) || !this.#isServed(object, node)) continue;
+          if (this.#released.has(node.key) || !this.#isServed(object, node)) continue;
           if (node.after.every((place) => this.#waiting(place) === undefined))
-            this.#letGo.add(node.key);
+            this.#released.add(node.key);
         }
       }
     }
@@ -146,7 +146,7 @@ class Graph {
 
   #isServed(object: Visited | undefined, node: Node): boolean {
     if (object === undefined) return true;
-    const left = object.byAge.filter((each) => each === node || !this.#letGo.has(each.key));
+    const left = object.byAge.filter((each) => each === node || !this.#released.has(each.key));
     return obstacle(object.rule, left, left.indexOf(node)) === undefined;
   }
 
@@ -164,7 +164,7 @@ class Graph {
     const older = byAge.slice(0, byAge.indexOf(waiting));
     const reads = rule?.kind === "phase" && waiting.shared;
     const last = reads ? older.findLastIndex((each) => !each.shared) : older.length - 1;
-    return older.slice(0, last + 1).filter((each) => !this.#letGo.has(each.key));
+    return older.slice(0, last + 1).filter((each) => !this.#released.has(each.key));
   }
 
   /** The shortest way of waiting from a place to a contender that `isEnd`: those who are waited for, in order. */

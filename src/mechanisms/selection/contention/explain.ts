@@ -7,7 +7,7 @@ import type { ListedGrant, Listing } from "./procedures.ts";
 import { list } from "./procedures.ts";
 import type { Contender } from "./rules.ts";
 import { obstacle } from "./rules.ts";
-import { ask } from "../../kit/object.ts";
+import { runProcedure } from "../../kit/object.ts";
 
 export interface Party {
   readonly who: string;
@@ -46,7 +46,7 @@ export interface Explanation {
 /** Reads the state of an object. Cost: one round trip, no flush. */
 export async function explain(on: Contended, options?: CallOptions): Promise<Explanation> {
   const args = { prefix: on.prefix, permits: on.rule.kind === "permits", etcdName: on.shared };
-  const { result } = await ask(on, list, args, options);
+  const { result } = await runProcedure(on, list, args, options);
   const rule = on.rule.kind === "permits" ? (result.permits ?? on.rule) : on.rule;
   const byAge = result.contenders.map(({ key, created, record }) => ({
     key,

@@ -11,7 +11,7 @@ import { byRank, grantTo, ownership, writeGrant } from "./grant.ts";
 import { delayPromotion, refuseSeveral, ringEldest } from "./granted.ts";
 import type { ContenderRecord } from "./layout.ts";
 import { decodeRecord } from "./layout.ts";
-import type { Queue, Standing } from "./contenders.ts";
+import type { Queue, QueuePosition } from "./contenders.ts";
 import { holderOf } from "./contenders.ts";
 
 export interface Entering {
@@ -24,7 +24,7 @@ export interface Entering {
   readonly join: () => number | undefined;
 }
 
-type Seen = Pick<Standing, "tokenBase" | "granted" | "holder" | "waiting">;
+type Seen = Pick<QueuePosition, "tokenBase" | "granted" | "holder" | "waiting">;
 
 function seen(tx: Tx, present: readonly KeyValue[], base: number, of?: Owner): Seen {
   const holder = holderOf(tx, of?.owner, base, of?.token);
@@ -38,7 +38,12 @@ interface Owner {
 }
 
 /** Joins a granted object, or one that this claim makes one. */
-export function enterGranted(tx: Tx, queue: Queue, base: number, entering: Entering): Standing {
+export function enterGranted(
+  tx: Tx,
+  queue: Queue,
+  base: number,
+  entering: Entering,
+): QueuePosition {
   const { prefix, key, record, join } = entering;
   const { present, grant } = queue;
   if (grant === undefined) return convert(tx, queue, base, entering);
@@ -62,7 +67,7 @@ export function enterGranted(tx: Tx, queue: Queue, base: number, entering: Enter
 }
 
 /** The first that needs a grant makes the object a granted one: its present owner is named, and keeps its token. */
-function convert(tx: Tx, { present }: Queue, base: number, entering: Entering): Standing {
+function convert(tx: Tx, { present }: Queue, base: number, entering: Entering): QueuePosition {
   const { prefix, key, record, join } = entering;
   const first = present[0];
   if (first === undefined) {
@@ -78,7 +83,7 @@ function convert(tx: Tx, { present }: Queue, base: number, entering: Entering): 
   return joins(tx, present, owner, seen(tx, present, base, owner), entering);
 }
 
-function owns(tx: Tx, standing: Seen & Pick<Standing, "expiresAt">): Standing {
+function owns(tx: Tx, standing: Seen & Pick<QueuePosition, "expiresAt">): QueuePosition {
   return { ...standing, state: "owns", created: tx.commitRevision, owned: tx.commitRevision };
 }
 
@@ -88,7 +93,7 @@ function joins(
   owner: Owner | undefined,
   known: Seen,
   { queue, join }: Entering,
-): Standing {
+): QueuePosition {
   if (!queue) return { ...known, state: "refused", created: 0 };
   const others = present.filter((kv) => kv.key !== owner?.owner.key);
   const behind = others.at(-1)?.key ?? owner?.owner.key;
@@ -102,7 +107,7 @@ export function standingGranted(
   grant: KeyValue,
   mine: KeyValue,
   base: number,
-): Standing {
+): QueuePosition {
   const whose = ownership(tx, grant, present);
   const owner = whose.kind === "owned" ? whose : undefined;
   const { expiresAt } = decodeRecord(mine);

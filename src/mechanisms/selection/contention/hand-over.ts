@@ -10,10 +10,10 @@ import { CallTime } from "../../kit/call-time.ts";
 import type { Holder } from "./acquire.ts";
 import type { Contended } from "./contended.ts";
 import { handOver, stay } from "./granted.ts";
-import { tell } from "./retry-release.ts";
+import { retryRelease } from "./retry-release.ts";
 import { Held } from "./held.ts";
 import type { HeldParts } from "./held.ts";
-import { ask } from "../../kit/object.ts";
+import { runProcedure } from "../../kit/object.ts";
 import { prefixEnd } from "../../kit/name.ts";
 
 export interface HandOverOptions extends CallOptions {
@@ -32,7 +32,7 @@ export type HandedOver =
   | { readonly ok: false; readonly reason: "nobody"; readonly why: string };
 
 /** A hold with one owner, which can be handed over. */
-export class HeldAlone extends Held {
+export class HeldExclusive extends Held {
   readonly #on: Contended;
   /** Hand-overs that it has asked for, and how many of them may be carried out unnoticed. */
   #asked = 0;
@@ -60,7 +60,7 @@ export class HeldAlone extends Held {
     for (;;) {
       this.assertHeld();
       const { result, revision } = await this.#asks((number) =>
-        ask(this.#on, handOver, { ...args, number }, { signal, timeoutMs: time.answerMs }),
+        runProcedure(this.#on, handOver, { ...args, number }, { signal, timeoutMs: time.answerMs }),
       );
       if (result.state === "done") {
         await this.end(`was handed over to ${result.to}`);
@@ -87,7 +87,7 @@ export class HeldAlone extends Held {
       return await ask(number);
     } catch (error) {
       if (QuorateError.is(error) && error.outcome === "definite") this.#answered();
-      else void tell(this.#on.layer, this.session, () => this.#findOut(number));
+      else void retryRelease(this.#on.layer, this.session, () => this.#findOut(number));
       throw error;
     }
   }
@@ -102,7 +102,7 @@ export class HeldAlone extends Held {
   async #findOut(number: number): Promise<void> {
     if (this.ending.aborted) return;
     const { key, created } = this;
-    const { result } = await ask(this.#on, stay, { key, created, number });
+    const { result } = await runProcedure(this.#on, stay, { key, created, number });
     if (result.owns) this.#answered();
     else await this.end("was handed over, or taken away, while nobody knew");
   }
@@ -141,4 +141,4 @@ export class HeldAlone extends Held {
   }
 }
 
-export const alone: Holder<HeldAlone> = (parts, on) => new HeldAlone(parts, on);
+export const alone: Holder<HeldExclusive> = (parts, on) => new HeldExclusive(parts, on);

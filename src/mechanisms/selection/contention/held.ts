@@ -118,8 +118,8 @@ export class Held implements AsyncDisposable {
   }
 
   /** Ends the hold; `letGo` tells the backend, unless it knows. Only the first end counts. */
-  protected end(what: string, letGo?: () => Promise<void>): Promise<void> {
-    this.#releasing ??= this.#end(what, letGo);
+  protected end(what: string, release?: () => Promise<void>): Promise<void> {
+    this.#releasing ??= this.#end(what, release);
     return this.#releasing;
   }
 
@@ -196,12 +196,12 @@ export class Held implements AsyncDisposable {
     if (asked !== undefined) Held.askToStop(this, asked);
   }
 
-  async #end(what: string, letGo: (() => Promise<void>) | undefined): Promise<void> {
+  async #end(what: string, release: (() => Promise<void>) | undefined): Promise<void> {
     this.#over = what;
     if (this.#following !== undefined) this.#following.abort(this.#ended(what));
     this.#ending?.abort();
     try {
-      await letGo?.();
+      await release?.();
     } finally {
       this.#following?.stop();
       this.#done();

@@ -1,6 +1,6 @@
 /** The answer of who did not get it: who is in the way, for how long, and how many wait. */
 import { describe } from "./layout.ts";
-import type { Holder, Standing } from "./contenders.ts";
+import type { Holder, QueuePosition } from "./contenders.ts";
 
 /** Not acquired. Disposable like its counterpart, so that `await using` takes either. */
 export interface NotHeld {
@@ -15,7 +15,7 @@ export interface NotHeld {
 
 export function notHeld(
   on: { readonly object: string },
-  standing: Standing,
+  standing: QueuePosition,
   reason: "held" | "timeout",
 ): NotHeld {
   const { holder } = standing;

@@ -11,7 +11,7 @@ import { procedure } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import type { ContenderRecord, SeenRecord } from "./layout.ts";
 import { changedRecord, decodeRecord, encodeRecord, isNewer, newerLayout } from "./layout.ts";
-import type { Queue, Standing } from "./contenders.ts";
+import type { Queue, QueuePosition } from "./contenders.ts";
 import {
   contendersOf,
   contenders,
@@ -23,7 +23,7 @@ import {
 import type { Ownership } from "./grant.ts";
 import { byRank, needsGrant, ownership } from "./grant.ts";
 import { enterGranted, standingGranted } from "./grant-position.ts";
-import { refuseCircle } from "./deadlock.ts";
+import { refuseDeadlock } from "./deadlock.ts";
 import type { Contender, Rule } from "./rules.ts";
 import { forgetPermits, permitsKey, storedPermits, storePermits } from "./permits.ts";
 import { obstacle, resized } from "./rules.ts";
@@ -51,7 +51,7 @@ export interface EnterArgs {
   readonly etcdName?: boolean | undefined;
 }
 
-export const enter: Procedure<EnterArgs, Standing> = procedure(
+export const enter: Procedure<EnterArgs, QueuePosition> = procedure(
   "selection/contention/enter@3",
   (tx, args) => {
     const prefix = args.prefix as Bytes;
@@ -110,7 +110,7 @@ export const enter: Procedure<EnterArgs, Standing> = procedure(
 );
 
 /** Who holds something meanwhile looks before it waits: only then all who wait are there to be seen. */
-function lookFirst(args: EnterArgs, standing: Standing): Standing {
+function lookFirst(args: EnterArgs, standing: QueuePosition): QueuePosition {
   if (args.within === undefined) return standing;
   return { ...standing, behind: undefined, granted: undefined };
 }
@@ -161,7 +161,7 @@ function standing(
   given: Rule,
   base: number,
   prefix: Bytes,
-): Standing {
+): QueuePosition {
   const mine = present[at] as KeyValue;
   if (grant !== undefined) return standingGranted(tx, present, grant, mine, base);
   const rule = readRule(tx, prefix, given);
@@ -196,7 +196,7 @@ export interface LookArgs {
   readonly etcdName?: boolean | undefined;
 }
 
-export const look: Procedure<LookArgs, Standing> = procedure(
+export const look: Procedure<LookArgs, QueuePosition> = procedure(
   "selection/contention/look@2",
   (tx, args) => {
     const queue = wholeQueue(tx, args.prefix as Bytes);
@@ -207,7 +207,7 @@ export const look: Procedure<LookArgs, Standing> = procedure(
       const base = tokenBase(tx, args.etcdName);
       const found = standing(tx, queue, at, rule, base, prefix as Bytes);
       if (found.state === "waits" && held !== undefined)
-        refuseCircle(tx, { places: [{ prefix, key }], rule, held, created }, readRule);
+        refuseDeadlock(tx, { places: [{ prefix, key }], rule, held, created }, readRule);
       return found;
     }
     return { state: "absent", created: 0, tokenBase: 0, waiting: present.length };

@@ -29,7 +29,7 @@ function tellerOf({ clock }: CommitmentLayer, { signal, ttlMs }: Session): Telle
  * Retries a release until the backend confirms it or the session has ended. Resolves after the first attempt, or after a second if that
  * takes longer. Never throws.
  */
-export function tell(
+export function retryRelease(
   layer: CommitmentLayer,
   session: Session,
   attempt: () => Promise<unknown>,

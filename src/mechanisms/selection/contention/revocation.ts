@@ -5,7 +5,7 @@ import { fail } from "../../../base/errors.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { follow } from "../../kit/follow.ts";
-import { ask } from "../../kit/object.ts";
+import { runProcedure } from "../../kit/object.ts";
 import type { Contended } from "./contended.ts";
 import { revoke } from "./granted.ts";
 import { decodeRecord } from "./layout.ts";
@@ -48,7 +48,7 @@ export type Revoked =
     };
 
 /** Asks the owner to let go. Cost: one round trip and flush. */
-export async function askBack(on: Contended, options: RevokeOptions): Promise<Revoked> {
+export async function revokeHolder(on: Contended, options: RevokeOptions): Promise<Revoked> {
   requireCallOptions(on.object, options, { reason: true });
   const { reason, signal, timeoutMs } = { ...options };
   if (typeof reason !== "string") {
@@ -57,7 +57,7 @@ export async function askBack(on: Contended, options: RevokeOptions): Promise<Re
   }
   const { service, host } = on.layer.identity;
   const args = { prefix: on.prefix, reason, by: `${service}@${host}` };
-  const { state, holder } = (await ask(on, revoke, args, { signal, timeoutMs })).result;
+  const { state, holder } = (await runProcedure(on, revoke, args, { signal, timeoutMs })).result;
   if (state === "asked") return { ok: true, holder: holder ?? "" };
   const why = state === "free" ? "nobody owns it" : `${holder} did not acquire it as revocable`;
   return { ok: false, reason: state, why, holder };

@@ -7,7 +7,7 @@ import type { FencingToken } from "./held.ts";
 import { Held } from "./held.ts";
 
 /** `lost`: it ran, and stopped because the lock was lost or revoked. */
-export type Ran<T> =
+export type RunResult<T> =
   | { readonly ok: true; readonly value: T; readonly token: FencingToken }
   | NotHeld
   | (Omit<NotHeld, "reason"> & { readonly reason: "lost" });
@@ -25,7 +25,7 @@ export interface Acquirable<H extends Held = Held, C = unknown> {
    * Acquires as `tryAcquire`, calls `work` with what is held, and releases. Returns `ok: false` if it is taken, or if `work` stopped
    * because of its own signal. Throws what else `work` throws.
    */
-  tryRun<T>(work: (held: H) => T | Promise<T>, options?: AcquireOptions & C): Promise<Ran<T>>;
+  tryRun<T>(work: (held: H) => T | Promise<T>, options?: AcquireOptions & C): Promise<RunResult<T>>;
   /**
    * Acquires as `acquire`, calls `work` with what is held, and releases. Returns and throws what `work` does; if `work` stopped because of
    * its own signal, throws the reason of it.
@@ -74,7 +74,7 @@ export function acquirable<H extends Held, C>(
 async function tryWork<H extends Held, T>(
   held: H,
   work: (held: H) => T | Promise<T>,
-): Promise<Ran<T>> {
+): Promise<RunResult<T>> {
   const { signal, token } = held;
   try {
     signal.throwIfAborted();

@@ -5,8 +5,8 @@
 import type { Session } from "../../../contract/layer.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import type { Contended } from "./contended.ts";
-import type { StandOptions } from "./wait-loop.ts";
-import { told } from "../../kit/object.ts";
+import type { QueueingOptions } from "./wait-loop.ts";
+import { withObjectName } from "../../kit/object.ts";
 
 /**
  * Calls `queue` with the connection's session, and again with the next one if it fails because that session was lost, until
@@ -14,7 +14,7 @@ import { told } from "../../kit/object.ts";
  */
 export async function inSessions<T>(
   on: Pick<Contended, "layer" | "object">,
-  options: StandOptions,
+  options: QueueingOptions,
   queue: (session: Session, time: CallTime) => Promise<T>,
   waitMs = 0,
 ): Promise<T> {
@@ -22,7 +22,7 @@ export async function inSessions<T>(
   const { signal } = options;
   const time = new CallTime(layer.clock, options, waitMs);
   for (;;) {
-    const session = await told(on, layer.session(signal, time.answerMs));
+    const session = await withObjectName(on, layer.session(signal, time.answerMs));
     try {
       return await queue(session, time);
     } catch (error) {

@@ -9,7 +9,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
-import type { Ran, WatchEvent } from "../../../contract/keyspace.ts";
+import type { ProcedureResult, WatchEvent } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer, Session } from "../../../contract/layer.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import type { CallTime } from "../../kit/call-time.ts";
@@ -17,13 +17,13 @@ import { endedBy } from "../../membership/session/ended-by.ts";
 import { decodeRecord } from "./layout.ts";
 import { whyNot } from "./not-held.ts";
 import { permitsKey } from "./permits.ts";
-import type { Standing } from "./contenders.ts";
-import { tell, tellOfLate } from "./retry-release.ts";
+import type { QueuePosition } from "./contenders.ts";
+import { retryRelease, tellOfLate } from "./retry-release.ts";
 import { about } from "../../kit/object.ts";
 import { prefixEnd } from "../../kit/name.ts";
 
 /** What every call that stands in line takes. */
-export interface StandOptions {
+export interface QueueingOptions {
   /** How long to stand in line, ms; default 0: own at once or not at all. Infinity: until aborted. */
   readonly waitMs?: number | undefined;
   /** Aborting while waiting rejects with ABORTED (definite) and leaves the queue; before the first answer of the backend, indefinite. */
@@ -51,8 +51,8 @@ export interface Line {
   readonly time: CallTime;
   /** Aborts the call. */
   readonly signal: AbortSignal | undefined;
-  join(): Promise<Ran<Standing>>;
-  look(created: number, signal: AbortSignal): Promise<Ran<Standing>>;
+  join(): Promise<ProcedureResult<QueuePosition>>;
+  look(created: number, signal: AbortSignal): Promise<ProcedureResult<QueuePosition>>;
   /** Has an object that is nobody's granted to whoever is next. */
   promote?(signal: AbortSignal): Promise<unknown>;
   /** Leaves the place created then; 0: whatever is there. */
@@ -68,13 +68,13 @@ export type Stood =
       /** At which it owned. */
       readonly revision: number;
     }
-  | { readonly state: "held" | "timeout"; readonly standing: Standing };
+  | { readonly state: "held" | "timeout"; readonly standing: QueuePosition };
 
 /**
  * Joins and waits. Throws what the backend throws, and ABORTED when `signal` aborts: definite once the backend has said where it
  * stands; before that it may have joined, and is taken out in the background.
  */
-export async function standInLine(line: Line, session: Session): Promise<Stood> {
+export async function waitForTurn(line: Line, session: Session): Promise<Stood> {
   const first = await join(line, session);
   if (first.result.state === "refused") return { state: "held", standing: first.result };
   const created = Number(first.result.created);
@@ -102,7 +102,7 @@ export async function standInLine(line: Line, session: Session): Promise<Stood> 
 }
 
 /** A call that may have joined though it failed is taken out again as far as possible. */
-async function join(line: Line, session: Session): Promise<Ran<Standing>> {
+async function join(line: Line, session: Session): Promise<ProcedureResult<QueuePosition>> {
   try {
     return await line.join();
   } catch (error) {
@@ -117,8 +117,8 @@ async function untilNext(
   line: Line,
   session: Session,
   created: number,
-  first: Ran<Standing>,
-): Promise<Ran<Standing>> {
+  first: ProcedureResult<QueuePosition>,
+): Promise<ProcedureResult<QueuePosition>> {
   const { layer, time } = line;
   const following = layer.follow([line.signal, session.signal, layer.closing]);
   const { signal } = following;
@@ -168,7 +168,7 @@ function lostPlace(line: Line): QuorateError {
  */
 async function changed(
   line: Line,
-  { result, revision }: Ran<Standing>,
+  { result, revision }: ProcedureResult<QueuePosition>,
   leftMs: number,
   stop: AbortSignal,
 ): Promise<void> {
@@ -201,7 +201,7 @@ interface Watching {
   readonly wakes: (event: WatchEvent) => boolean;
 }
 
-function* watches(line: Line, { behind, granted }: Standing): Generator<Watching> {
+function* watches(line: Line, { behind, granted }: QueuePosition): Generator<Watching> {
   const { prefix } = line.layer;
   if (granted === true) yield { key: (prefix + line.key) as Bytes, wakes: () => true };
   if (line.anybodyIn !== undefined) {
@@ -222,5 +222,5 @@ function isWord({ kind, kv }: WatchEvent): boolean {
 
 /** Leaves the queue or releases; the backend is told until it knows, or the session ends. */
 export async function withdraw(line: Line, session: Session, created: number): Promise<void> {
-  await tell(line.layer, session, () => line.leave(created));
+  await retryRelease(line.layer, session, () => line.leave(created));
 }

@@ -5,7 +5,7 @@ import type { WatchEvent } from "../../../contract/keyspace.ts";
 import type { Contended } from "./contended.ts";
 import type { SeenRecord } from "./layout.ts";
 import { decodeRecord, describe, isContender } from "./layout.ts";
-import { attended } from "../../kit/follow.ts";
+import { keepingAlive } from "../../kit/follow.ts";
 import { prefixEnd } from "../../kit/name.ts";
 
 export interface Transition {
@@ -22,7 +22,7 @@ export function transitions(
   options: { readonly signal?: AbortSignal | undefined } = {},
 ): AsyncGenerator<Transition, void> {
   requireKnownOptions(on.object, options, { signal: true });
-  return attended(on.layer, follow(on, options.signal));
+  return keepingAlive(on.layer, follow(on, options.signal));
 }
 
 async function* follow(

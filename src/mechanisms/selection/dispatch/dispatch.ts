@@ -10,11 +10,11 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { attended, follow, summaries } from "../../kit/follow.ts";
+import { keepingAlive, follow, summaries } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
-import { objectOf, told } from "../../kit/object.ts";
+import { objectOf, withObjectName } from "../../kit/object.ts";
 import type { OfferOptions, OfferResult } from "./offering.ts";
 import { offer } from "./offering.ts";
 import type { DispatchState } from "./procedures.ts";
@@ -119,7 +119,7 @@ export function dispatch<T = unknown>(
   function watch(job: string, call?: CallOptions): AsyncGenerator<DispatchedJob<T>, void>;
   function watch(call?: CallOptions): AsyncGenerator<DispatchExplanation, void>;
   function watch(first?: string | CallOptions, call?: CallOptions): AsyncGenerator<object, void> {
-    if (typeof first === "string") return attended(layer, watchJob(object, first, call));
+    if (typeof first === "string") return keepingAlive(layer, watchJob(object, first, call));
     requireCallOptions(object.object, first, {});
     return summaries(object, first?.signal, () => explain(object, first), JSON.stringify);
   }
@@ -134,7 +134,7 @@ export function dispatch<T = unknown>(
         ? { ok, taker }
         : { ok, reason: "completed", why: `${job} was completed by ${taker}`, taker };
     },
-    offersFor: (taker, call) => attended(layer, offersFor<T>(object, taker, call)),
+    offersFor: (taker, call) => keepingAlive(layer, offersFor<T>(object, taker, call)),
     current: (taker, call) => offerFor(object, taker, call),
     accept: (job, taker, call) => respond(object, "accept", job, taker, call),
     decline: (job, taker, call) => respond(object, "decline", job, taker, call),
@@ -189,7 +189,7 @@ async function explain(on: PrimitiveObject, call?: CallOptions): Promise<Dispatc
   const first = on.inStore(takerKey(on.prefix, ""));
   for (let key = first; ;) {
     const range = { kind: "range", key, end: prefixEnd(first), limit: KEYS_PER_READ } as const;
-    const { kvs, more } = await told(on, on.layer.keyspace.call(range, call));
+    const { kvs, more } = await withObjectName(on, on.layer.keyspace.call(range, call));
     for (const kv of kvs) counts[takerRecord.decode(kv).accepted ? "taken" : "offered"]++;
     const last = kvs.at(-1);
     if (!more || last === undefined) return counts;

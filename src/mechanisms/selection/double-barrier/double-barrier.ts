@@ -8,7 +8,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
-import type { Ran } from "../../../contract/keyspace.ts";
+import type { ProcedureResult } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { until, whyStopped } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
@@ -19,13 +19,13 @@ import type {
   MeetingChange,
   MeetingExplanation,
   Met,
-  NotMet,
+  BarrierRefused,
 } from "../barrier/arrival.ts";
 import { explainMeeting, meet, meeting, meetingChanges } from "../barrier/arrival.ts";
 import type { Inside } from "../barrier/procedures.ts";
 import { leaveMeeting } from "../barrier/procedures.ts";
-import type { StandOptions } from "../contention/wait-loop.ts";
-import { tell } from "../contention/retry-release.ts";
+import type { QueueingOptions } from "../contention/wait-loop.ts";
+import { retryRelease } from "../contention/retry-release.ts";
 
 export const DOUBLE_BARRIER: Kind = {
   name: "double-barrier",
@@ -43,19 +43,19 @@ export type AllLeft =
     };
 
 /** Being inside, together with the others of a generation. Disposal leaves without waiting for them. */
-export interface Membership extends AsyncDisposable {
+export interface BarrierEntry extends AsyncDisposable {
   readonly ok: true;
   readonly generation: number;
   /** Aborts when the session is lost: the others may take this party for gone. */
   readonly signal: AbortSignal;
   /** Leaves and waits for the others, at most `waitMs` (default: for ever). Aborting rejects with ABORTED (definite). */
-  leave(options?: Omit<StandOptions, "timeoutMs">): Promise<AllLeft>;
+  leave(options?: Omit<QueueingOptions, "timeoutMs">): Promise<AllLeft>;
 }
 
 export interface DoubleBarrierHandle {
   readonly name: string;
   /** Comes and waits for the others, at most `waitMs` (default: for ever). Aborting rejects with ABORTED (definite). */
-  enter(options?: StandOptions): Promise<Membership | NotMet>;
+  enter(options?: QueueingOptions): Promise<BarrierEntry | BarrierRefused>;
   /** Follows who comes and goes, and each completed generation. */
   watch(options?: {
     readonly signal?: AbortSignal | undefined;
@@ -81,7 +81,7 @@ export function doubleBarrier(
   };
 }
 
-function membership(on: Meeting, met: Met): Membership {
+function membership(on: Meeting, met: Met): BarrierEntry {
   const { session, generation } = met;
   let done: (() => void) | undefined = on.layer.busy();
   const left = (): void => {
@@ -104,13 +104,13 @@ function membership(on: Meeting, met: Met): Membership {
 
 /** One step out; told until the backend knows. */
 async function depart(on: Meeting, met: Met): Promise<void> {
-  await tell(on.layer, met.session, () => goneFrom(on, met));
+  await retryRelease(on.layer, met.session, () => goneFrom(on, met));
 }
 
 function goneFrom(
   { layer, prefix }: Meeting,
   { generation, id, session }: Met,
-): Promise<Ran<Inside>> {
+): Promise<ProcedureResult<Inside>> {
   const args = { prefix, id, generation };
   const how = { prefix: layer.prefix, timeoutMs: session.ttlMs };
   return layer.keyspace.run(leaveMeeting, args, how);
@@ -119,7 +119,7 @@ function goneFrom(
 async function leave(
   on: Meeting,
   met: Met,
-  { waitMs = Infinity, signal }: Omit<StandOptions, "timeoutMs">,
+  { waitMs = Infinity, signal }: Omit<QueueingOptions, "timeoutMs">,
 ): Promise<AllLeft> {
   const { layer } = on;
   const endsAt = layer.clock.monotonicMs() + waitMs;

@@ -12,7 +12,7 @@ import {
   requireWork,
 } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { isPassedBy } from "../../../contract/keyspace.ts";
+import { hasMissedEvents } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Kind } from "../../kit/object.ts";
 import { acquireWaitingAs } from "../contention/acquire.ts";
@@ -20,18 +20,18 @@ import type { Contended } from "../contention/contended.ts";
 import { contended } from "../contention/contended.ts";
 import type { Explanation, Party } from "../contention/explain.ts";
 import { explain } from "../contention/explain.ts";
-import type { HandedOver, HandOverOptions, HeldAlone } from "../contention/hand-over.ts";
+import type { HandedOver, HandOverOptions, HeldExclusive } from "../contention/hand-over.ts";
 import { alone } from "../contention/hand-over.ts";
 import type { FencingToken } from "../contention/held.ts";
 import { Held } from "../contention/held.ts";
-import type { StandOptions } from "../contention/wait-loop.ts";
+import type { QueueingOptions } from "../contention/wait-loop.ts";
 import { proclaim } from "../contention/procedures.ts";
 import { cameOf, thenRelease } from "../contention/run.ts";
 import type { Transition } from "../contention/watch.ts";
 import { transitions } from "../contention/watch.ts";
 import { sleep } from "../../../base/ports/clock.ts";
-import { attended } from "../../kit/follow.ts";
-import { ask } from "../../kit/object.ts";
+import { keepingAlive } from "../../kit/follow.ts";
+import { runProcedure } from "../../kit/object.ts";
 import type { Name } from "../../kit/name.ts";
 import { prefixEnd } from "../../kit/name.ts";
 
@@ -51,7 +51,7 @@ export interface ElectionOptions {
   readonly etcdName?: boolean | undefined;
 }
 
-export interface CampaignOptions extends Omit<StandOptions, "waitMs"> {
+export interface CampaignOptions extends Omit<QueueingOptions, "waitMs"> {
   /** What observers see of this leader. */
   readonly value?: string | undefined;
   /** Leads before lower ones, among equals by age; default 0. It never takes from a leader. See `LockClaim`. */
@@ -123,7 +123,7 @@ export function election(
   requireKnownOptions("election", options, { label: true, etcdName: true });
   const { label, etcdName: raw = false } = options;
   const object = contended(on, ELECTION, name, { kind: "first" }, raw);
-  const campaign = async (given: CampaignOptions = {}): Promise<HeldAlone> => {
+  const campaign = async (given: CampaignOptions = {}): Promise<HeldExclusive> => {
     requireCallOptions(object.object, given, { value: true, priority: true });
     const { value, priority, signal, timeoutMs } = given;
     requirePriority(object.object, raw, priority);
@@ -142,7 +142,7 @@ export function election(
     leader,
     observe: (given) => {
       requireKnownOptions(object.object, given ?? {}, { signal: true });
-      return attended(object.layer, observe(object, leader, given?.signal));
+      return keepingAlive(object.layer, observe(object, leader, given?.signal));
     },
     watch: (given) => transitions(object, given),
     explain: (given) => explain(object, given),
@@ -159,7 +159,7 @@ function requirePriority(object: string, raw: boolean, priority = 0): void {
   throw fail("INVALID", { object, what, remedy: "Give a whole number." });
 }
 
-function leadership(on: Contended, held: HeldAlone, raw: boolean): Leadership {
+function leadership(on: Contended, held: HeldExclusive, raw: boolean): Leadership {
   return {
     token: held.token,
     key: held.key,
@@ -172,7 +172,7 @@ function leadership(on: Contended, held: HeldAlone, raw: boolean): Leadership {
       held.assertHeld();
       const said = raw ? utf8(value) : value;
       const args = { key: held.key, created: held.created, value: said, raw };
-      const { result } = await ask(on, proclaim, args, options);
+      const { result } = await runProcedure(on, proclaim, args, options);
       if (result.done) return;
       throw fail("LOST", {
         object: on.object,
@@ -186,11 +186,11 @@ function leadership(on: Contended, held: HeldAlone, raw: boolean): Leadership {
   };
 }
 
-type Work = (held: HeldAlone) => void | Promise<void>;
+type Work = (held: HeldExclusive) => void | Promise<void>;
 
 async function lead(
   on: Contended,
-  campaign: (given: CampaignOptions) => Promise<HeldAlone>,
+  campaign: (given: CampaignOptions) => Promise<HeldExclusive>,
   work: Work,
   given: LeadOptions,
 ): Promise<void> {
@@ -230,7 +230,7 @@ function requireLead(object: string, work: unknown, given: LeadOptions | undefin
 /** Whether `work` came to its end while it led. */
 async function leadOnce(
   on: Contended,
-  held: HeldAlone,
+  held: HeldExclusive,
   work: Work,
   signal: AbortSignal,
 ): Promise<boolean> {
@@ -286,7 +286,7 @@ async function* observe(
       // An aborted loop simply ends.
       if (signal?.aborted === true) return;
       // What was missed does not matter: who leads now can be seen.
-      if (!QuorateError.is(error) || !isPassedBy(error.failure)) throw error;
+      if (!QuorateError.is(error) || !hasMissedEvents(error.failure)) throw error;
     }
   }
 }

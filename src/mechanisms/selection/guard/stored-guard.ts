@@ -11,7 +11,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { join, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
-import { type Kind, objectOf, told } from "../../kit/object.ts";
+import { type Kind, objectOf, withObjectName } from "../../kit/object.ts";
 import type { Guarded, Owner } from "./guard.ts";
 import { accepts, ownerOf, staleToken } from "./guard.ts";
 import { admit, guarded } from "./procedures.ts";
@@ -54,7 +54,7 @@ export function storedGuard(on: OnCommitment, name: Name): GuardHandle {
   const last: GuardHandle["last"] = async (given) => {
     requireCallOptions(object, given, {});
     const table = await keyspace.guardTable?.();
-    if (table !== undefined) return await told(it, table.last(it.inStore(key), given));
+    if (table !== undefined) return await withObjectName(it, table.last(it.inStore(key), given));
     const { kv } = await it.read(key, given);
     if (kv === undefined) return undefined;
     const { token, holder } = guarded.decode(kv);
@@ -70,7 +70,10 @@ export function storedGuard(on: OnCommitment, name: Name): GuardHandle {
         const table = await keyspace.guardTable?.();
         if (table === undefined)
           return void (await it.run(admit, { key, object, token, holder }, given));
-        const stored = await told(it, table.raise(it.inStore(key), { token, holder }, given));
+        const stored = await withObjectName(
+          it,
+          table.raise(it.inStore(key), { token, holder }, given),
+        );
         if (accepts(stored, token, holder)) return;
         throw staleToken(object, token, holder, stored);
       }
@@ -84,7 +87,7 @@ export function storedGuard(on: OnCommitment, name: Name): GuardHandle {
       requireCallOptions(object, given, {});
       const table = await keyspace.guardTable?.();
       if (table === undefined) return await it.delete(key, given);
-      return await told(it, table.clear(it.inStore(key), given));
+      return await withObjectName(it, table.clear(it.inStore(key), given));
     },
     explain: async (given) => ({ object, ...(await last(given)) }),
   };

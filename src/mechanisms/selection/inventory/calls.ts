@@ -18,7 +18,7 @@ import { until } from "../../kit/follow.ts";
 import type { TxOptions } from "../../kit/sql-transaction.ts";
 import { join } from "../../kit/sql-transaction.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { told } from "../../kit/object.ts";
+import { withObjectName } from "../../kit/object.ts";
 import { isTransient } from "../../kit/transient.ts";
 import type { Portion } from "./layout.ts";
 import { freeOf, holdRecord, stateOf, totalsRecord, unitRecord } from "./layout.ts";
@@ -78,7 +78,7 @@ export async function confirmInTransaction(
     );
     return resultOf(outcome);
   };
-  return await told(on, send(on, first, options, attempt));
+  return await withObjectName(on, send(on, first, options, attempt));
 }
 
 /** Tries to hold until `waitMs` is over, or until sales have made it impossible. */

@@ -11,7 +11,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { requireId } from "../../kit/arguments.ts";
-import { attended, summaries } from "../../kit/follow.ts";
+import { keepingAlive, summaries } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
@@ -171,7 +171,7 @@ class Inventory implements Api.InventoryHandle {
 
   watchUnits(options: CallOptions = {}): AsyncGenerator<readonly Api.UnitState[], void> {
     requireCallOptions(this.#on.object, options, {});
-    return attended(this.#on.layer, followUnits(this.#on, options));
+    return keepingAlive(this.#on.layer, followUnits(this.#on, options));
   }
 
   explain(unit: string, options?: CallOptions): Promise<Api.UnitExplanation>;

@@ -3,7 +3,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { isPassedBy } from "../../../contract/keyspace.ts";
+import { hasMissedEvents } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { prefixEnd } from "../../kit/name.ts";
@@ -63,7 +63,7 @@ export async function* followUnits(
     } catch (error) {
       if (isStopped()) return;
       if (closing.aborted || !QuorateError.is(error)) throw error;
-      if (!isPassedBy(error.failure) && (isFirst || error.retry === "never")) throw error;
+      if (!hasMissedEvents(error.failure) && (isFirst || error.retry === "never")) throw error;
     }
   }
 }

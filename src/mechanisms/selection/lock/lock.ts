@@ -17,12 +17,12 @@ import { acquireAs, acquireWaitingAs } from "../contention/acquire.ts";
 import { requireTtl } from "../contention/arguments.ts";
 import type { Contended } from "../contention/contended.ts";
 import { contended } from "../contention/contended.ts";
-import type { HeldAlone } from "../contention/hand-over.ts";
+import type { HeldExclusive } from "../contention/hand-over.ts";
 import { alone } from "../contention/hand-over.ts";
 import type { NotHeld } from "../contention/not-held.ts";
 import { notHeld } from "../contention/not-held.ts";
 import type { Revoked, RevokeOptions } from "../contention/revocation.ts";
-import { askBack } from "../contention/revocation.ts";
+import { revokeHolder } from "../contention/revocation.ts";
 import type { Explanation } from "../contention/explain.ts";
 import { explain } from "../contention/explain.ts";
 import type { FencingToken } from "../contention/held.ts";
@@ -33,7 +33,7 @@ import type { Acquirable } from "../contention/run.ts";
 import { acquirable } from "../contention/run.ts";
 import type { Transition } from "../contention/watch.ts";
 import { transitions } from "../contention/watch.ts";
-import { ask } from "../../kit/object.ts";
+import { runProcedure } from "../../kit/object.ts";
 import type { Name } from "../../kit/name.ts";
 
 export const LOCK: Kind = {
@@ -93,7 +93,7 @@ export interface LockLease {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-export interface LockHandle extends Acquirable<HeldAlone, LockClaim> {
+export interface LockHandle extends Acquirable<HeldExclusive, LockClaim> {
   readonly name: string;
   /** Asks the owner to let go. It owns until it releases, and listens only if it acquired as `revocable`. */
   revoke(options: RevokeOptions): Promise<Revoked>;
@@ -128,18 +128,19 @@ export function lock(on: OnCommitment, name: Name, options: LockOptions = {}): L
   };
   return {
     name: object.name,
-    ...acquirable<HeldAlone, LockClaim>(object.object, CLAIM, {
+    ...acquirable<HeldExclusive, LockClaim>(object.object, CLAIM, {
       tryAcquire: async (given) => await acquireAs(alone, object, claim(given), given),
       acquire: async (given) => await acquireWaitingAs(alone, object, claim(given), given),
     }),
-    revoke: (given) => askBack(object, given),
+    revoke: (given) => revokeHolder(object, given),
     lease: (given) => lease(object, label, given),
     extendLease: async (id, ttlMs, given) => {
       requireTtl(object.object, ttlMs);
-      return (await ask(object, extend, { key: object.prefix + id, ttlMs }, given)).result;
+      return (await runProcedure(object, extend, { key: object.prefix + id, ttlMs }, given)).result;
     },
     releaseLease: async (id, given) =>
-      (await ask(object, leave, { key: object.prefix + id, created: 0 }, given)).result.left,
+      (await runProcedure(object, leave, { key: object.prefix + id, created: 0 }, given)).result
+        .left,
     watch: (given) => transitions(object, given),
     explain: (given) => explain(object, given),
   };
@@ -174,30 +175,34 @@ async function lease(
   const record = { layout: 1 as const, ...layer.identity, label };
   const etcdName = on.shared;
   const args = { prefix, key, lease: "0", record, rule, queue: false, ttlMs, etcdName };
-  const letGo = (): Promise<void> => briefly(layer.clock, ask(on, leave, { key, created: 0 }));
-  const { result } = await ask(on, enter, args, { signal, timeoutMs }).catch((error: unknown) => {
-    if (QuorateError.is(error) && error.outcome === "indefinite") void letGoOfLate(on, key, ttlMs);
-    throw error;
-  });
+  const release = (): Promise<void> =>
+    briefly(layer.clock, runProcedure(on, leave, { key, created: 0 }));
+  const { result } = await runProcedure(on, enter, args, { signal, timeoutMs }).catch(
+    (error: unknown) => {
+      if (QuorateError.is(error) && error.outcome === "indefinite")
+        void releaseLate(on, key, ttlMs);
+      throw error;
+    },
+  );
   if (result.state !== "owns") return notHeld(on, result, "held");
   return {
     ok: true,
     id,
     token: (result.tokenBase + Number(result.created)) as FencingToken,
     expiresAt: result.expiresAt ?? 0,
-    [Symbol.asyncDispose]: letGo,
+    [Symbol.asyncDispose]: release,
   };
 }
 
 /** Nobody knows the id of a lease that may have begun, or may yet begin: it is let go of, unless it ends by itself before. */
-async function letGoOfLate(on: Contended, key: Bytes, ttlMs: number): Promise<void> {
+async function releaseLate(on: Contended, key: Bytes, ttlMs: number): Promise<void> {
   const clock = idle(on.layer.clock);
   const ended = new AbortController();
   const following = on.layer.follow([on.layer.closing, ended.signal]);
   const cancel = clock.after(ttlMs, () => ended.abort());
   const { signal } = following;
   const teller = { clock, signal, delayMsMax: LET_GO_AGAIN_MS_MAX };
-  await tellLate(teller, () => ask(on, leave, { key, created: 0 }));
+  await tellLate(teller, () => runProcedure(on, leave, { key, created: 0 }));
   cancel();
   following.stop();
 }

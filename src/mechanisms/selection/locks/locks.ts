@@ -13,7 +13,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment, CommitmentLayer, Session } from "../../../contract/layer.ts";
 import type { CallTime } from "../../kit/call-time.ts";
 import type { Kind } from "../../kit/object.ts";
-import { ask, strongEnough } from "../../kit/object.ts";
+import { runProcedure, strongEnough } from "../../kit/object.ts";
 import type { AcquireOptions } from "../contention/acquire.ts";
 import { heldWithin, served } from "../contention/acquire.ts";
 import type { NotHeld } from "../contention/not-held.ts";
@@ -22,7 +22,7 @@ import type { Explanation } from "../contention/explain.ts";
 import { Held } from "../contention/held.ts";
 import { contenderKey } from "../contention/layout.ts";
 import type { Line } from "../contention/wait-loop.ts";
-import { standInLine, withdraw } from "../contention/wait-loop.ts";
+import { waitForTurn, withdraw } from "../contention/wait-loop.ts";
 import type { Acquirable } from "../contention/run.ts";
 import { acquirable } from "../contention/run.ts";
 import { inSessions } from "../contention/sessions.ts";
@@ -112,7 +112,7 @@ async function acquireAll(on: Several, options: AcquireOptions = {}): Promise<He
     return await inSessions(on, options, async (session, time) => {
       const suffix = contenderKey("" as Bytes, session.lease, session.nextHold());
       const line = lineOf(on, session, suffix, options, time);
-      const stood = await standInLine(line, session);
+      const stood = await waitForTurn(line, session);
       if (stood.state !== "owns") return notHeldAll(on, stood.standing, stood.state);
       const { created, token } = stood;
       const release = (): Promise<void> => withdraw(line, session, created);
@@ -155,14 +155,15 @@ function lineOf(
     key: (keys[0] ?? suffix) as Bytes,
     time,
     signal,
-    join: () => ask(on, enterAll, entering, { signal, timeoutMs: time.answerMs }),
+    join: () => runProcedure(on, enterAll, entering, { signal, timeoutMs: time.answerMs }),
     look: (created, stop) =>
-      ask(
+      runProcedure(
         on,
         lookAll,
         { prefixes, suffix, created, held },
         { signal: stop, timeoutMs: time.answerMs },
       ),
-    leave: (created) => ask(on, leaveAll, { keys, created, waits }, { timeoutMs: session.ttlMs }),
+    leave: (created) =>
+      runProcedure(on, leaveAll, { keys, created, waits }, { timeoutMs: session.ttlMs }),
   };
 }

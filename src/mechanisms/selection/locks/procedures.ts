@@ -16,8 +16,8 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { grantKey } from "../contention/grant.ts";
 import type { ContenderRecord } from "../contention/layout.ts";
 import { encodeRecord } from "../contention/layout.ts";
-import type { Standing } from "../contention/contenders.ts";
-import { refuseCircle } from "../contention/deadlock.ts";
+import type { QueuePosition } from "../contention/contenders.ts";
+import { refuseDeadlock } from "../contention/deadlock.ts";
 import type { Within } from "../contention/wait-graph.ts";
 import { noteWaits } from "../contention/wait-graph.ts";
 import { CROWD, holderOf, inFront, tokenBase, wholeQueue } from "../contention/contenders.ts";
@@ -26,7 +26,7 @@ import { CROWD, holderOf, inFront, tokenBase, wholeQueue } from "../contention/c
 export const NAMES_MAX = 16;
 
 /** Where a claim on several names stands: as in the first queue in which it waits. */
-export interface StandingInAll extends Standing {
+export interface StandingInAll extends QueuePosition {
   /** Which of the names that is. */
   readonly at?: number | undefined;
 }
@@ -133,7 +133,7 @@ export const lookAll: Procedure<LookAllArgs, StandingInAll> = procedure(
       if (standing.state === "waits" && held !== undefined) {
         const places = prefixes.map((prefix) => ({ prefix, key: prefix + suffix }));
         const rule = { kind: "first" } as const;
-        refuseCircle(tx, { places, rule, held, created }, (_tx, _prefix, stored) => stored);
+        refuseDeadlock(tx, { places, rule, held, created }, (_tx, _prefix, stored) => stored);
       }
       return standing;
     }

@@ -26,7 +26,7 @@ import { join, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
-import { objectOf, told } from "../../kit/object.ts";
+import { objectOf, withObjectName } from "../../kit/object.ts";
 import { fingerprint } from "./fingerprint.ts";
 import { onceIn } from "./in-transaction.ts";
 import type { OnceStep } from "./procedures.ts";
@@ -312,7 +312,7 @@ async function* list(
   const end = prefixEnd(on.inStore(on.prefix));
   for (let key = after(on.inStore(on.prefix)); ;) {
     const request = { kind: "range", key, end, limit: LISTED_AT_ONCE } as const;
-    const page = await told(on, keyspace.call(request, { signal, timeoutMs }));
+    const page = await withObjectName(on, keyspace.call(request, { signal, timeoutMs }));
     const time = await now(on, { signal, timeoutMs });
     for (const kv of page.kvs) {
       const record = shownRecord(on, kv, time);
@@ -341,7 +341,7 @@ async function resolve(
 async function now(on: PrimitiveObject, options: CallOptions = {}): Promise<number> {
   const { signal, timeoutMs } = options;
   const status = on.layer.keyspace.call({ kind: "status" }, { signal, timeoutMs });
-  return (await told(on, status)).time;
+  return (await withObjectName(on, status)).time;
 }
 
 function shownRecord(on: PrimitiveObject, kv: KeyValue, time: number): OnceRecord {

@@ -21,7 +21,7 @@ export interface Credentials {
   readonly peerName?: string | undefined;
 }
 
-export class Gate {
+export class Authenticator {
   readonly #driver: Driver;
   readonly #tokens: Tokens;
   readonly passwords: Passwords;

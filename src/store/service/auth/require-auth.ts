@@ -1,11 +1,11 @@
 /** A replica whose users stay enabled, whoever asks and however. */
-import { altered } from "../../driver/wrap.ts";
+import { wrapDriver } from "../../driver/wrap.ts";
 import type { Driver } from "../../driver/api.ts";
 import { authRefused } from "../../keyspace/auth/refusals.ts";
 
 /** `driver`, which refuses to disable users: AUTH_REFUSED, definite. */
-export function withUsersKept(driver: Driver): Driver {
-  return altered(driver, {
+export function requireAuth(driver: Driver): Driver {
+  return wrapDriver(driver, {
     submit: (request, caller, done, identity) => {
       const disabling = request.kind === "auth" && request.order.kind === "disable";
       if (!disabling) return driver.submit(request, caller, done, identity);

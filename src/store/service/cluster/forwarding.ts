@@ -3,13 +3,13 @@
  * leaders, as those of etcd. What it can answer by itself (status, watches, serializable reads) it does.
  */
 import type { Reply } from "../../../contract/requests.ts";
-import { altered } from "../../driver/wrap.ts";
+import { wrapDriver } from "../../driver/wrap.ts";
 import type { Driver } from "../../driver/api.ts";
 import type { Forwarder } from "../peers/forwarder.ts";
 
 export function forwarding(driver: Driver, forwarder: Forwarder | undefined): Driver {
   if (forwarder === undefined) return driver;
-  return altered(driver, {
+  return wrapDriver(driver, {
     submit: (request, caller, done, identity = { kind: "nobody" }) => {
       const here = (reply: Reply): void => {
         if (isElsewhere(reply)) forwarder.submit({ request, caller, identity }, done);

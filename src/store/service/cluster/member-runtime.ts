@@ -9,7 +9,7 @@ import type { PeerPorts } from "../peers/peer-dial.ts";
 import type { PeerLinks } from "../peers/peer-links.ts";
 import { Cluster } from "./cluster.ts";
 
-export interface Belonging {
+export interface MemberRuntime {
   readonly cluster: Cluster;
   readonly forwarder: Forwarder;
 }
@@ -20,7 +20,7 @@ export function belong(
   links: PeerLinks,
   self: Omit<Self, "identity">,
   ports: PeerPorts,
-): Belonging {
+): MemberRuntime {
   const { identity } = driver.standing();
   const { name, clientUrls, peerUrls } = self;
   const { dial, clock, entropy } = ports;

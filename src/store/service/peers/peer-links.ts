@@ -130,7 +130,7 @@ export class PeerLinks implements Peers, Acquaintance {
     const ids = new Set(members.map(({ id }) => id));
     for (const [id, peer] of this.#peers) {
       if (ids.has(id) || !peer.isNamed) continue;
-      if (this.#supposed.has(id)) this.#letGo(id, peer);
+      if (this.#supposed.has(id)) this.#release(id, peer);
       else this.#remove(id, peer);
     }
     for (const address of members) {
@@ -223,7 +223,7 @@ export class PeerLinks implements Peers, Acquaintance {
   }
 
   /** Nobody says any more that it is a member: it is kept while it stays. */
-  #letGo(id: MemberId, peer: Peer): void {
+  #release(id: MemberId, peer: Peer): void {
     peer.isNamed = false;
     if (peer.incoming.size > 0) return;
     this.#peers.delete(id);
@@ -293,7 +293,7 @@ export class PeerLinks implements Peers, Acquaintance {
     if (hello === undefined || peer?.incoming.get(hello.lane) !== incoming) return;
     peer.incoming.delete(hello.lane);
     this.#lost(hello.from, hello.lane);
-    if (!peer.isNamed) this.#letGo(hello.from, peer);
+    if (!peer.isNamed) this.#release(hello.from, peer);
   }
 
   #seen(member: MemberId, identity: string): void {

@@ -8,9 +8,9 @@ import { connect } from "../../../../src/sdk/index.ts";
 import { startPostgres } from "../postgres-process.ts";
 import { until } from "../../../support/until.ts";
 
-export type Site = Awaited<ReturnType<typeof openSite>>;
+export type Fixture = Awaited<ReturnType<typeof openFixture>>;
 
-export async function openSite() {
+export async function openFixture() {
   const server = await startPostgres();
   const { url } = server;
   const urlOf = (database: string): string => url.replace(/postgres$/, database);

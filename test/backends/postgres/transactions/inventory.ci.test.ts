@@ -4,11 +4,11 @@ import { after, before, describe, test } from "node:test";
 import { audit, ok, reasonOf } from "../../../mechanisms/selection/inventory/audit.ts";
 import { postgresMissing } from "../postgres-process.ts";
 import { until } from "../../../support/until.ts";
-import { openSite, type Site } from "./fixture.ts";
+import { openFixture, type Fixture } from "./fixture.ts";
 
 describe("confirm with tx", { skip: postgresMissing, timeout: 300_000 }, () => {
-  let site: Site;
-  before(async () => void (site = await openSite()));
+  let site: Fixture;
+  before(async () => void (site = await openFixture()));
   after(() => site.close());
 
   const held = async (name: string, holdMs?: number) => {

@@ -7,12 +7,12 @@ import { freePort } from "../../../support/free-ports.ts";
 import { Recipe } from "../../../docs/guide/recipe.ts";
 import { postgresMissing } from "../postgres-process.ts";
 import { libraries } from "./libraries.ts";
-import { openSite, type Site } from "./fixture.ts";
+import { openFixture, type Fixture } from "./fixture.ts";
 
 describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
-  let site: Site;
+  let site: Fixture;
   before(async () => {
-    site = await openSite();
+    site = await openFixture();
     await site.admin.query(
       `create table docs (id text primary key, "pageCount" int); ${guardColumnsSql("docs")}`,
     );

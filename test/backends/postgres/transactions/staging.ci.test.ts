@@ -16,13 +16,13 @@ import { listening } from "../../../sdk/http/servers.ts";
 import { postgresMissing } from "../postgres-process.ts";
 import { until } from "../../../support/until.ts";
 import { withPg } from "./libraries.ts";
-import { openSite, type Site } from "./fixture.ts";
+import { openFixture, type Fixture } from "./fixture.ts";
 
 const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
 
 describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () => {
-  let site: Site;
-  before(async () => void (site = await openSite()));
+  let site: Fixture;
+  before(async () => void (site = await openFixture()));
   after(() => site.close());
 
   test("[UTX-3] [UTX-6] a message whose transaction commits after a later one arrives too", async () => {

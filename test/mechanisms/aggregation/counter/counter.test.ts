@@ -6,7 +6,7 @@ import { hostClock } from "../../../../src/host/clock.ts";
 import { hostEntropy } from "../../../../src/host/entropy.ts";
 import { connect } from "../../../../src/sdk/index.ts";
 import { Quorate } from "../../../../src/sdk/quorate.ts";
-import { slowTwin } from "../../../support/optimistic-keyspace.ts";
+import { optimisticKeyspace } from "../../../support/optimistic-keyspace.ts";
 import { startServer } from "../../../../src/server/index.ts";
 import { Proxy } from "../../../sdk/api/error-cases/proxy.ts";
 import { until } from "../../../support/until.ts";
@@ -55,7 +55,7 @@ test("[CNT-1] where the backend cannot recognise a repeated request, a lost repl
   t.after(() => owner.close());
   let isLosing = false;
   const { keyspace } = owner.commitment;
-  const lossy = slowTwin(keyspace, {
+  const lossy = optimisticKeyspace(keyspace, {
     clock: hostClock,
     entropy: hostEntropy,
     loses: ({ kind }) => isLosing && kind === "txn",

@@ -77,7 +77,7 @@ class Compared {
   readonly store = new ProcedureStore();
   readonly model: Modelled[] = [];
   /** What each worker thinks it has; a dead one is never told otherwise. */
-  readonly workers = new Map<number, Life>();
+  readonly workers = new Map<number, Incarnation>();
   #lives = 0;
 
   step(step: object): QueueAnswer {
@@ -164,7 +164,7 @@ class Compared {
 
   turn(worker: number, want: number, says: readonly string[]): void {
     const fresh = { name: `w${++this.#lives}`, turn: 0, until: 0, isLost: false, has: [] };
-    const life: Life = this.workers.get(worker) ?? fresh;
+    const life: Incarnation = this.workers.get(worker) ?? fresh;
     this.workers.set(worker, life);
     const reports = says.flatMap((is, at): Report[] => {
       const has = life.has[at];
@@ -267,7 +267,7 @@ class Compared {
   }
 }
 
-interface Life {
+interface Incarnation {
   readonly name: string;
   turn: number;
   until: number;

@@ -6,7 +6,7 @@ import { isLong } from "../../../support/effort.ts";
 import { jobName } from "../../../../src/mechanisms/assignment/queue/layout.ts";
 import { queueSteps, RULES } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 import { define } from "../../../../src/sdk/define.ts";
-import type { Life, Scenario } from "../../../../src/testing/index.ts";
+import type { Incarnation, Scenario } from "../../../../src/testing/index.ts";
 import { simulate } from "../../../../src/testing/index.ts";
 import { anyClaim } from "./injected-bugs.ts";
 import { checkQueue } from "./invariants.ts";
@@ -37,7 +37,7 @@ class Receiver {
 }
 
 /** What a careless client does after its claim has expired: it reports the job as done, under a new name and without a claim. */
-async function acknowledgeLate(q: Life["q"], id: string, token: number): Promise<void> {
+async function acknowledgeLate(q: Incarnation["q"], id: string, token: number): Promise<void> {
   const job = jobName(Number(id.slice(1)));
   const reports = [{ job, claim: 0, is: "done", value: "expired" } as const];
   const turn = { worker: `late${token}`, turn: 1, claimMs: 100, want: 0, leaves: true, reports };
@@ -50,7 +50,7 @@ async function acknowledgeLate(q: Life["q"], id: string, token: number): Promise
 const scenario: Scenario = (world) => {
   const receiver = new Receiver();
   const added = new Set<string>();
-  const live = async ({ q, calm }: Life): Promise<void> => {
+  const live = async ({ q, calm }: Incarnation): Promise<void> => {
     const stop = new AbortController();
     const { done } = q.queue(Jobs).work(
       async ({ id, payload, token, signal }) => {

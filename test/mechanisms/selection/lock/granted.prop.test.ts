@@ -20,7 +20,7 @@ import {
   list,
   look,
 } from "../../../../src/mechanisms/selection/contention/procedures.ts";
-import type { Standing } from "../../../../src/mechanisms/selection/contention/contenders.ts";
+import type { QueuePosition } from "../../../../src/mechanisms/selection/contention/contenders.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 
 const prefix = "lock/p/";
@@ -38,7 +38,7 @@ interface Client {
   readonly claim: Claim;
   created: number;
   granted: boolean;
-  standing: Standing;
+  standing: QueuePosition;
   /** What it watches, as it was when it looked. */
   watched: ReadonlyMap<Bytes, number>;
 }
@@ -78,7 +78,7 @@ class World {
     this.#saw(client, standing);
   }
 
-  #saw(client: Client, standing: Standing): void {
+  #saw(client: Client, standing: QueuePosition): void {
     client.standing = standing;
     client.granted ||= standing.granted === true;
     const keys = [

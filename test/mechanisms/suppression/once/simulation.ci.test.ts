@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 import { test } from "node:test";
 import { isLong } from "../../../support/effort.ts";
-import type { Life } from "../../../../src/testing/index.ts";
+import type { Incarnation } from "../../../../src/testing/index.ts";
 import { simulate } from "../../../../src/testing/index.ts";
 
 const RUNS = isLong ? 200 : 3;
@@ -15,7 +15,7 @@ test(`[ONC-15] each key has one effect and one result, whoever is killed or paus
     const effects = new Map<string, Set<string>>();
     const results = new Map<string, unknown>();
     let next = 0;
-    const live = async ({ q, calm }: Life): Promise<void> => {
+    const live = async ({ q, calm }: Incarnation): Promise<void> => {
       const pay = q.once("pay", { keepMs: 3_600_000, onUnknown: "rerun", claimMs: 2_000 });
       while (!calm.aborted) {
         // All processes ask for the same key at about the same time.

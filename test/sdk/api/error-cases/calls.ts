@@ -34,8 +34,8 @@ export const calls = {
       what: /^was aborted while it waited, and has left the queue$/,
       remedy: /^Nothing is held\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const q = await stage.connect();
+      provoke: async (fixture) => {
+        const q = await fixture.connect();
         await q.lock("held").acquire();
         const given = new AbortController();
         const waiting = q.lock("held").acquire({ signal: given.signal });
@@ -51,9 +51,9 @@ export const calls = {
       what: /^was aborted after it was sent$/,
       remedy: /^Read the state before repeating it\.$/,
       exit: 4,
-      provoke: async (stage) => {
-        const proxy = await stage.proxy();
-        const { keyspace } = (await stage.connect(proxy.url)).commitment;
+      provoke: async (fixture) => {
+        const proxy = await fixture.proxy();
+        const { keyspace } = (await fixture.connect(proxy.url)).commitment;
         proxy.stall();
         return thrown(() => keyspace.call(put, { signal: AbortSignal.timeout(20) }));
       },
@@ -65,10 +65,10 @@ export const calls = {
       what: /^connecting was aborted$/,
       remedy: /^Nothing was begun\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const proxy = await stage.proxy();
+      provoke: async (fixture) => {
+        const proxy = await fixture.proxy();
         proxy.stall();
-        return thrown(() => stage.connect(proxy.url, { signal: AbortSignal.timeout(20) }));
+        return thrown(() => fixture.connect(proxy.url, { signal: AbortSignal.timeout(20) }));
       },
     },
   ],
@@ -80,9 +80,9 @@ export const calls = {
       what: /^had no answer within \d+ ms$/,
       remedy: /raise timeoutMs/,
       exit: 4,
-      provoke: async (stage) => {
-        const proxy = await stage.proxy();
-        const q = await stage.connect(proxy.url);
+      provoke: async (fixture) => {
+        const proxy = await fixture.proxy();
+        const q = await fixture.connect(proxy.url);
         await q.commitment.session();
         proxy.stall();
         return thrown(() => q.lock("a").tryAcquire({ timeoutMs: 30 }));
@@ -95,9 +95,9 @@ export const calls = {
       what: /^no session was opened within \d+ ms$/,
       remedy: /^Nothing is held/,
       exit: 3,
-      provoke: async (stage) => {
-        const proxy = await stage.proxy();
-        const q = await stage.connect(proxy.url);
+      provoke: async (fixture) => {
+        const proxy = await fixture.proxy();
+        const q = await fixture.connect(proxy.url);
         proxy.stall();
         return thrown(() => q.lock("a").acquire({ timeoutMs: 30 }));
       },
@@ -109,10 +109,10 @@ export const calls = {
       what: /300 ms/,
       remedy: /--timeout-ms/,
       exit: 3,
-      provoke: async (stage) => {
-        const proxy = await stage.proxy();
+      provoke: async (fixture) => {
+        const proxy = await fixture.proxy();
         proxy.stall();
-        return printed(stage.shell(proxy.url), "quorate put a 1 --timeout-ms 300");
+        return printed(fixture.shell(proxy.url), "quorate put a 1 --timeout-ms 300");
       },
     },
   ],
@@ -124,7 +124,7 @@ export const calls = {
       what: /ECONNREFUSED/,
       remedy: /^Check that a Quorate server listens there\.$/,
       exit: 3,
-      provoke: (stage) => printed(stage.shell(), "quorate get a"),
+      provoke: (fixture) => printed(fixture.shell(), "quorate get a"),
     },
   ],
   CLOSED: [
@@ -134,8 +134,8 @@ export const calls = {
       object: /^memory:$/,
       remedy: /^Connect again, or close it later\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const q = await stage.connect();
+      provoke: async (fixture) => {
+        const q = await fixture.connect();
         await q.close();
         return thrown(() => q.lock("a").tryAcquire());
       },
@@ -148,8 +148,8 @@ export const calls = {
       object: /^lock$/,
       remedy: /orders\/42/,
       exit: 2,
-      provoke: async (stage) => {
-        const q = await stage.connect();
+      provoke: async (fixture) => {
+        const q = await fixture.connect();
         return thrown(() => q.lock(""));
       },
     },
@@ -159,8 +159,8 @@ export const calls = {
       object: /^range at memory:$/,
       remedy: /above 0/,
       exit: 2,
-      provoke: async (stage) => {
-        const { keyspace } = (await stage.connect()).commitment;
+      provoke: async (fixture) => {
+        const { keyspace } = (await fixture.connect()).commitment;
         return thrown(() => keyspace.call({ kind: "range", key: utf8("k") }, { timeoutMs: 0 }));
       },
     },
@@ -171,7 +171,7 @@ export const calls = {
       what: /unknown option '--limt'/,
       remedy: /Did you mean --limit\?/,
       exit: 2,
-      provoke: (stage) => printed(stage.shell(), "quorate get a --limt 3"),
+      provoke: (fixture) => printed(fixture.shell(), "quorate get a --limt 3"),
     },
   ],
   STALE_TOKEN: [
@@ -196,8 +196,8 @@ export const calls = {
       object: /^procedure test\/disturbed@1 at memory:$/,
       remedy: /^Try again later/,
       exit: 3,
-      provoke: async (stage) => {
-        const { keyspace } = (await stage.connect()).commitment;
+      provoke: async (fixture) => {
+        const { keyspace } = (await fixture.connect()).commitment;
         const disturb = (): void => void keyspace.call(put);
         return thrown(() => keyspace.run(disturbed(disturb), null));
       },
@@ -211,8 +211,8 @@ export const calls = {
       what: /bytes of changes wait for the disk$/,
       remedy: /^Send less at a time/,
       exit: 3,
-      provoke: async (stage) => {
-        const { keyspace } = (await stage.connect()).commitment;
+      provoke: async (fixture) => {
+        const { keyspace } = (await fixture.connect()).commitment;
         const big = utf8("v".repeat(MIB));
         const all = Array.from({ length: 80 }, (_, at) =>
           keyspace.call({ kind: "put", key: utf8(`big/${at}`), value: big }),
@@ -227,9 +227,9 @@ export const calls = {
       what: /^has 163\d\d requests without an answer/,
       remedy: /^Await answers before sending more\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const proxy = await stage.proxy();
-        const q = await stage.connect(proxy.url);
+      provoke: async (fixture) => {
+        const proxy = await fixture.proxy();
+        const q = await fixture.connect(proxy.url);
         const { keyspace } = q.commitment;
         proxy.stall();
         const calling: Promise<unknown>[] = [];
@@ -249,8 +249,8 @@ export const calls = {
       object: /^procedure mechanism\/thing\/verb@9$/,
       remedy: /^Upgrade the server/,
       exit: 3,
-      provoke: async (stage) => {
-        const { keyspace } = (await stage.connect((await stage.server()).url)).commitment;
+      provoke: async (fixture) => {
+        const { keyspace } = (await fixture.connect((await fixture.server()).url)).commitment;
         const request: RunRequest = {
           kind: "run",
           procedure: "mechanism/thing/verb@9",
@@ -268,14 +268,14 @@ export const calls = {
       what: /whether command 2 has happened cannot be told$/,
       remedy: /^Read the state, then decide/,
       exit: 4,
-      provoke: async (stage) => {
-        const proxy = await stage.proxy();
-        const { keyspace } = (await stage.connect(proxy.url)).commitment;
+      provoke: async (fixture) => {
+        const proxy = await fixture.proxy();
+        const { keyspace } = (await fixture.connect(proxy.url)).commitment;
         await keyspace.call(put);
         proxy.stall();
         const writing = thrown(() => keyspace.call(put));
         await new Promise((resolve) => setImmediate(resolve));
-        proxy.cutOver((await stage.server()).url);
+        proxy.cutOver((await fixture.server()).url);
         return writing;
       },
     },
@@ -287,8 +287,8 @@ export const calls = {
       object: /^lock a$/,
       remedy: /^Connect again/,
       exit: 3,
-      provoke: async (stage) => {
-        const q = await stage.connect();
+      provoke: async (fixture) => {
+        const q = await fixture.connect();
         const held = await q.lock("a").acquire();
         await q.close();
         return met(held.signal.reason);
@@ -300,8 +300,8 @@ export const calls = {
       object: /^memory server$/,
       remedy: /^Connect to another one/,
       exit: 3,
-      provoke: async (stage) => {
-        const { driver } = await stage.server();
+      provoke: async (fixture) => {
+        const { driver } = await fixture.server();
         void driver.close();
         return refused(await new Promise((done) => driver.submit(put, undefined, done)));
       },

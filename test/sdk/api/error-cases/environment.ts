@@ -18,7 +18,7 @@ import { hostClock } from "../../../../src/host/clock.ts";
 import { hostDisk } from "../../../../src/host/disk.ts";
 import { hostEntropy } from "../../../../src/host/entropy.ts";
 import { SimDisk } from "../../../../src/testing/simulator/sim-disk.ts";
-import type { Met, Row, Stage } from "./fixture.ts";
+import type { Met, Row, Fixture } from "./fixture.ts";
 import { met, printed, thrown } from "./fixture.ts";
 
 const ROOT = join(import.meta.dirname, "../../../../..");
@@ -46,8 +46,12 @@ function write(driver: Driver, key: string, value: string): Promise<Reply> {
 }
 
 /** A data directory that a server has used and left. */
-async function used(stage: Stage, options: Partial<DriverOptions> = {}, keys = 1): Promise<string> {
-  const directory = stage.directory();
+async function used(
+  fixture: Fixture,
+  options: Partial<DriverOptions> = {},
+  keys = 1,
+): Promise<string> {
+  const directory = fixture.directory();
   const driver = await open({ disk: hostDisk(directory), ...options });
   for (let at = 0; at < keys; at++) await write(driver, `key-${at}`, "v".repeat(2_000));
   await driver.close();
@@ -62,8 +66,8 @@ function spoil(directory: string, name: RegExp, change: (bytes: Buffer) => Buffe
 }
 
 /** The program without the packages that are optional. */
-function withoutPeers(stage: Stage): string {
-  const directory = stage.directory();
+function withoutPeers(fixture: Fixture): string {
+  const directory = fixture.directory();
   cpSync(join(ROOT, "dist", "src"), join(directory, "src"), { recursive: true });
   writeFileSync(join(directory, "package.json"), '{"type": "module"}');
   mkdirSync(join(directory, "node_modules"));
@@ -80,7 +84,7 @@ export const placeErrors = {
       object: /^url nats:\/\/x$/,
       remedy: /quorate:\/\/.*file:.*memory:/,
       exit: 2,
-      provoke: (stage) => thrown(() => stage.connect("nats://x")),
+      provoke: (fixture) => thrown(() => fixture.connect("nats://x")),
     },
     {
       how: "the configuration file has a key that does not exist",
@@ -89,8 +93,8 @@ export const placeErrors = {
       what: /quotaByte/,
       remedy: /quotaBytes/,
       exit: 2,
-      provoke: (stage) => {
-        const shell = stage.shell();
+      provoke: (fixture) => {
+        const shell = fixture.shell();
         writeFileSync(join(shell.directory, "bad.json"), '{"quotaByte": 1}');
         return printed(shell, "quorate serve --config bad.json");
       },
@@ -101,7 +105,7 @@ export const placeErrors = {
       object: /^listen 0\.0\.0\.0:0$/,
       remedy: /--insecure-bind/,
       exit: 2,
-      provoke: (stage) => printed(stage.shell(), "quorate serve --listen 0.0.0.0:0"),
+      provoke: (fixture) => printed(fixture.shell(), "quorate serve --listen 0.0.0.0:0"),
     },
   ],
   BACKEND_MISSING: [
@@ -112,10 +116,10 @@ export const placeErrors = {
       what: /@grpc\/grpc-js, which is not installed$/,
       remedy: /^Run npm install @grpc\/grpc-js\.$/,
       exit: 3,
-      provoke: (stage) =>
+      provoke: (fixture) =>
         printed(
-          stage.shell("etcd://127.0.0.1:1"),
-          `${process.execPath} ${withoutPeers(stage)} get a`,
+          fixture.shell("etcd://127.0.0.1:1"),
+          `${process.execPath} ${withoutPeers(fixture)} get a`,
         ),
     },
   ],
@@ -127,12 +131,12 @@ export const placeErrors = {
       what: /^answers in another protocol/,
       remedy: /^Check that a Quorate server listens there\.$/,
       exit: 3,
-      provoke: async (stage) => {
+      provoke: async (fixture) => {
         const web = createServer();
         await once(web.listen(0, "127.0.0.1"), "listening");
-        stage.later(() => web.close());
+        fixture.later(() => web.close());
         const { port } = web.address() as AddressInfo;
-        return printed(stage.shell(`quorate://127.0.0.1:${port}`), "quorate get a");
+        return printed(fixture.shell(`quorate://127.0.0.1:${port}`), "quorate get a");
       },
     },
   ],
@@ -144,8 +148,8 @@ export const placeErrors = {
       remedy: /^Connect to quorate:\/\/127\.0\.0\.1:\d+, or use another directory\.$/,
       holder: /^pid \d+ \(.+\) at quorate:\/\/127\.0\.0\.1:\d+$/,
       exit: 3,
-      provoke: async (stage) => {
-        const shell = stage.shell();
+      provoke: async (fixture) => {
+        const shell = fixture.shell();
         await shell.serve("--data-dir ./data");
         return printed(shell, "quorate serve --data-dir ./data");
       },
@@ -159,13 +163,13 @@ export const placeErrors = {
       what: /does not verify/,
       remedy: /nothing here was changed\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const directory = await used(stage);
+      provoke: async (fixture) => {
+        const directory = await used(fixture);
         spoil(directory, /\.snap$/, (bytes) => {
           bytes.writeUInt8(bytes.readUInt8(60) ^ 0x10, 60);
           return bytes;
         });
-        return printed(stage.shell(), `quorate serve --data-dir ${directory}`);
+        return printed(fixture.shell(), `quorate serve --data-dir ${directory}`);
       },
     },
   ],
@@ -177,8 +181,8 @@ export const placeErrors = {
       what: /ENOTDIR/,
       remedy: /quorate doctor/,
       exit: 3,
-      provoke: (stage) => {
-        const shell = stage.shell();
+      provoke: (fixture) => {
+        const shell = fixture.shell();
         writeFileSync(join(shell.directory, "file"), "");
         return printed(shell, "quorate serve --data-dir ./file/data");
       },
@@ -208,9 +212,9 @@ export const placeErrors = {
       what: /EFBIG/,
       remedy: /^Free space, or write it elsewhere\.$/,
       exit: 4,
-      provoke: async (stage) => {
-        const directory = await used(stage, { segmentBytes: 8_192 }, 60);
-        const shell = stage.shell();
+      provoke: async (fixture) => {
+        const directory = await used(fixture, { segmentBytes: 8_192 }, 60);
+        const shell = fixture.shell();
         writeFileSync(
           join(shell.directory, "limited"),
           `#!/bin/sh\nulimit -f 100\nexec quorate snapshot save all.snap --data-dir ${directory}\n`,
@@ -227,12 +231,12 @@ export const placeErrors = {
       what: /^is of format 4, and this version reads formats 2 to 3$/,
       remedy: /^Run the version that wrote it, or a newer one; nothing here was changed\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const directory = await used(stage);
+      provoke: async (fixture) => {
+        const directory = await used(fixture);
         spoil(directory, /^identity\.json$/, (bytes) =>
           Buffer.from(bytes.toString().replace('"format": 3', '"format": 4')),
         );
-        return printed(stage.shell(), `quorate serve --data-dir ${directory}`);
+        return printed(fixture.shell(), `quorate serve --data-dir ${directory}`);
       },
     },
   ],
@@ -245,9 +249,9 @@ export const placeErrors = {
       remedy: /--listen another port\.$/,
       holder: /^a server that answers .*"quorate":/,
       exit: 3,
-      provoke: async (stage) => {
-        const { host } = new URL((await stage.server()).url);
-        return printed(stage.shell(), `quorate serve --listen ${host} --data-dir ./data`);
+      provoke: async (fixture) => {
+        const { host } = new URL((await fixture.server()).url);
+        return printed(fixture.shell(), `quorate serve --listen ${host} --data-dir ./data`);
       },
     },
     {
@@ -257,12 +261,12 @@ export const placeErrors = {
       remedy: /--listen another port\.$/,
       holder: /^a process that does not say what it is$/,
       exit: 3,
-      provoke: async (stage) => {
-        const silent = createListener((socket) => stage.later(() => socket.destroy()));
+      provoke: async (fixture) => {
+        const silent = createListener((socket) => fixture.later(() => socket.destroy()));
         await once(silent.listen(0, "127.0.0.1"), "listening");
-        stage.later(() => silent.close());
+        fixture.later(() => silent.close());
         const { port } = silent.address() as AddressInfo;
-        return thrown(() => stage.server({ listen: `127.0.0.1:${port}` }));
+        return thrown(() => fixture.server({ listen: `127.0.0.1:${port}` }));
       },
     },
   ],

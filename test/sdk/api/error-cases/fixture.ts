@@ -33,10 +33,10 @@ export interface Row {
   /** Who is in the way; absent: nobody is named. */
   readonly holder?: RegExp;
   readonly exit: number;
-  provoke(stage: Stage): Promise<Met>;
+  provoke(fixture: Fixture): Promise<Met>;
 }
 
-export class Stage {
+export class Fixture {
   readonly #closing: (() => unknown)[] = [];
 
   /** Closes everything, the last opened first. */

@@ -4,7 +4,7 @@ import { utf8 } from "../../../../src/base/bytes.ts";
 import type { ErrorCode } from "../../../../src/base/errors.ts";
 import type { Guarantee } from "../../../../src/contract/guarantee.ts";
 import type { Backend, Quorate } from "../../../../src/sdk/index.ts";
-import type { Row, Stage } from "./fixture.ts";
+import type { Row, Fixture } from "./fixture.ts";
 import { met, printed, thrown } from "./fixture.ts";
 
 async function aborted(signal: AbortSignal): Promise<unknown> {
@@ -13,8 +13,8 @@ async function aborted(signal: AbortSignal): Promise<unknown> {
 }
 
 /** A backend that gives less than its own. */
-async function weaker(stage: Stage, given: Partial<Guarantee>): Promise<Backend> {
-  const { keyspace } = (await stage.connect()).commitment;
+async function weaker(fixture: Fixture, given: Partial<Guarantee>): Promise<Backend> {
+  const { keyspace } = (await fixture.connect()).commitment;
   const weak = { ...keyspace, label: "weak:", guarantee: { ...keyspace.guarantee, ...given } };
   return { label: "weak:", foreign: false, open: () => Promise.resolve(weak) };
 }
@@ -33,8 +33,8 @@ export const heldErrors = {
       what: /^durability is process, majority is asked for$/,
       remedy: /ask for less\.$/,
       exit: 3,
-      provoke: (stage) =>
-        thrown(() => stage.connect("memory:", { atLeast: { durability: "majority" } })),
+      provoke: (fixture) =>
+        thrown(() => fixture.connect("memory:", { atLeast: { durability: "majority" } })),
     },
     {
       how: "a lock is made on a backend that is too weak for it",
@@ -43,8 +43,8 @@ export const heldErrors = {
       what: /^weak: gives best-effort, it needs linearizable$/,
       remedy: /accept: "best-effort" .* guard the resource with the token\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const q = await stage.connect(await weaker(stage, { consistency: "best-effort" }));
+      provoke: async (fixture) => {
+        const q = await fixture.connect(await weaker(fixture, { consistency: "best-effort" }));
         return thrown(() => q.lock("a"));
       },
     },
@@ -57,9 +57,9 @@ export const heldErrors = {
       what: /^renewal stopped for \d+\.\d s, the lease was 1\.0 s; its token was \d+$/,
       remedy: /raise sessionTtlMs \(1000\)\.$/,
       exit: 5,
-      provoke: async (stage) => {
-        const proxy = await stage.proxy();
-        const q = await stage.connect(proxy.url, { sessionTtlMs: 1_000 });
+      provoke: async (fixture) => {
+        const proxy = await fixture.proxy();
+        const q = await fixture.connect(proxy.url, { sessionTtlMs: 1_000 });
         const held = await q.lock("a").acquire();
         proxy.stall();
         return met(await aborted(held.signal));
@@ -74,8 +74,8 @@ export const heldErrors = {
       what: /expired or was revoked; its token was \d+$/,
       remedy: /^Acquire again; what was guarded by the token is refused\.$/,
       exit: 5,
-      provoke: async (stage) => {
-        const q = await stage.connect("memory:", { sessionTtlMs: 3_000 });
+      provoke: async (fixture) => {
+        const q = await fixture.connect("memory:", { sessionTtlMs: 3_000 });
         const held = await q.lock("a").acquire();
         await revokeSession(q);
         return met(await aborted(held.signal));
@@ -88,8 +88,8 @@ export const heldErrors = {
       what: /^has ended$/,
       remedy: /^Acquire again/,
       exit: 5,
-      provoke: async (stage) => {
-        const q = await stage.connect();
+      provoke: async (fixture) => {
+        const q = await fixture.connect();
         return thrown(() => q.lock("a").extendLease("feed", 1_000));
       },
     },
@@ -99,11 +99,11 @@ export const heldErrors = {
       object: /^lock a$/,
       remedy: /^Acquire again/,
       exit: 5,
-      provoke: async (stage) => {
-        const { url } = await stage.server();
-        const { keyspace } = (await stage.connect(url)).commitment;
+      provoke: async (fixture) => {
+        const { url } = await fixture.server();
+        const { keyspace } = (await fixture.connect(url)).commitment;
         const met = printed(
-          stage.shell(url),
+          fixture.shell(url),
           "quorate lock a --ttl-ms 3000 -- sh -c 'exec sleep 60'",
         );
         for (;;) {
@@ -129,8 +129,8 @@ export const heldErrors = {
       remedy: /^Release what is held and begin again/,
       holder: /^provoked@.* \(pid \d+\)$/,
       exit: 3,
-      provoke: async (stage) => {
-        const q = await stage.connect();
+      provoke: async (fixture) => {
+        const q = await fixture.connect();
         const a = await q.lock("a").acquire();
         const b = await q.lock("b").acquire();
         const waiting = q.lock("a").acquire({ within: b });
@@ -148,8 +148,8 @@ export const heldErrors = {
       what: /^was revoked by provoked@.*: deploy$/,
       remedy: /^Finish and release it; until then it is still owned\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const q = await stage.connect();
+      provoke: async (fixture) => {
+        const q = await fixture.connect();
         const held = await q.lock("a").acquire({ revocable: true });
         await q.lock("a").revoke({ reason: "deploy" });
         return met(await aborted(held.signal));
@@ -164,8 +164,8 @@ export const heldErrors = {
       what: /^was released$/,
       remedy: /^Acquire it again to go on\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const leadership = await (await stage.connect()).election("e").campaign();
+      provoke: async (fixture) => {
+        const leadership = await (await fixture.connect()).election("e").campaign();
         await leadership.resign();
         return thrown(() => leadership.proclaim("x"));
       },
@@ -179,8 +179,8 @@ export const heldErrors = {
       what: /^is stored in memory:, which cannot/,
       remedy: /postgres:\/\//,
       exit: 3,
-      provoke: async (stage) => {
-        const q = await stage.connect();
+      provoke: async (fixture) => {
+        const q = await fixture.connect();
         return thrown(() => q.queue("emails").add({}, { tx: new pg.Client() }));
       },
     },
@@ -193,8 +193,8 @@ export const heldErrors = {
       what: /layout that this version does not know$/,
       remedy: /the version that wrote it, or a newer one\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const q = await stage.connect();
+      provoke: async (fixture) => {
+        const q = await fixture.connect();
         const value = utf8(JSON.stringify({ layout: 2, expiresAt: 1e15 }));
         await q.commitment.keyspace.call({ kind: "put", key: utf8("lock/a/feed"), value });
         return thrown(() => q.lock("a").extendLease("feed", 1_000));

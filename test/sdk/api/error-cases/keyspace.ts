@@ -3,7 +3,7 @@ import { utf8 } from "../../../../src/base/bytes.ts";
 import type { ErrorCode } from "../../../../src/base/errors.ts";
 import type { Request } from "../../../../src/contract/requests.ts";
 import { procedure } from "../../../../src/contract/procedure.ts";
-import type { Row, Stage } from "./fixture.ts";
+import type { Row, Fixture } from "./fixture.ts";
 import { printed, thrown } from "./fixture.ts";
 
 const key = utf8("a");
@@ -11,17 +11,17 @@ const value = utf8("1");
 const put: Request = { kind: "put", key, value };
 
 /** What a fresh keyspace in memory says to `requests`, the last of which it refuses. */
-async function asked(stage: Stage, ...requests: readonly Request[]): ReturnType<typeof thrown> {
-  const { keyspace } = (await stage.connect()).commitment;
+async function asked(fixture: Fixture, ...requests: readonly Request[]): ReturnType<typeof thrown> {
+  const { keyspace } = (await fixture.connect()).commitment;
   for (const request of requests.slice(0, -1)) await keyspace.call(request);
   return thrown(() => keyspace.call(requests.at(-1) as Request));
 }
 
 /** What `quorate` prints for `line` against a server that has `a`. */
-async function typed(stage: Stage, line: string, input = ""): ReturnType<typeof printed> {
-  const { url } = await stage.server();
-  await (await stage.connect(url)).commitment.keyspace.call(put);
-  return printed(stage.shell(url), line, input);
+async function typed(fixture: Fixture, line: string, input = ""): ReturnType<typeof printed> {
+  const { url } = await fixture.server();
+  await (await fixture.connect(url)).commitment.keyspace.call(put);
+  return printed(fixture.shell(url), line, input);
 }
 
 /** Writes more keys than one procedure may. */
@@ -43,9 +43,9 @@ export const keyspaceErrors = {
       what: /^the quota of 65536 bytes is used up$/,
       remedy: /^Delete keys, compact, then clear the alarm NOSPACE; or raise --quota-bytes\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const { url } = await stage.server({ quotaBytes: 65_536 });
-        return printed(stage.shell(url), "quorate put big -", "v".repeat(70_000));
+      provoke: async (fixture) => {
+        const { url } = await fixture.server({ quotaBytes: 65_536 });
+        return printed(fixture.shell(url), "quorate put big -", "v".repeat(70_000));
       },
     },
   ],
@@ -57,9 +57,9 @@ export const keyspaceErrors = {
       what: /compacted/,
       remedy: /./,
       exit: 3,
-      provoke: (stage) =>
+      provoke: (fixture) =>
         asked(
-          stage,
+          fixture,
           put,
           put,
           put,
@@ -74,8 +74,8 @@ export const keyspaceErrors = {
       what: /have been compacted/,
       remedy: /watch from the revision after it\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const { keyspace } = (await stage.connect()).commitment;
+      provoke: async (fixture) => {
+        const { keyspace } = (await fixture.connect()).commitment;
         for (let at = 0; at < 3; at++) await keyspace.call(put);
         await keyspace.call({ kind: "compact", revision: 3 });
         return thrown(async () => {
@@ -92,7 +92,7 @@ export const keyspaceErrors = {
       what: /99/,
       remedy: /./,
       exit: 3,
-      provoke: (stage) => typed(stage, "quorate get a --rev 99"),
+      provoke: (fixture) => typed(fixture, "quorate get a --rev 99"),
     },
   ],
   TOO_LARGE: [
@@ -103,7 +103,7 @@ export const keyspaceErrors = {
       what: /^holds more than 1572864 bytes/,
       remedy: /keep a reference here/,
       exit: 3,
-      provoke: (stage) => typed(stage, "quorate put big -", "v".repeat(1_600_000)),
+      provoke: (fixture) => typed(fixture, "quorate put big -", "v".repeat(1_600_000)),
     },
     {
       how: "a request is larger than a frame",
@@ -112,7 +112,7 @@ export const keyspaceErrors = {
       what: /^is longer than 4194304 bytes$/,
       remedy: /^Send less at once\.$/,
       exit: 3,
-      provoke: (stage) => typed(stage, "quorate put big -", "v".repeat(4_500_000)),
+      provoke: (fixture) => typed(fixture, "quorate put big -", "v".repeat(4_500_000)),
     },
   ],
   TOO_MANY_OPERATIONS: [
@@ -123,9 +123,9 @@ export const keyspaceErrors = {
       what: /more than 128 operations/,
       remedy: /^Split the transaction\.$/,
       exit: 3,
-      provoke: (stage) => {
+      provoke: (fixture) => {
         const success = Array.from({ length: 129 }, () => ({ kind: "range" as const, key }));
-        return asked(stage, { kind: "txn", compare: [], success, failure: [] });
+        return asked(fixture, { kind: "txn", compare: [], success, failure: [] });
       },
     },
     {
@@ -135,8 +135,8 @@ export const keyspaceErrors = {
       what: /more than 96 writes/,
       remedy: /^Page the work/,
       exit: 3,
-      provoke: async (stage) => {
-        const { keyspace } = (await stage.connect()).commitment;
+      provoke: async (fixture) => {
+        const { keyspace } = (await fixture.connect()).commitment;
         return thrown(() => keyspace.run(many, null));
       },
     },
@@ -149,8 +149,8 @@ export const keyspaceErrors = {
       what: /./,
       remedy: /./,
       exit: 3,
-      provoke: (stage) =>
-        asked(stage, { kind: "txn", compare: [], success: [put, put], failure: [] }),
+      provoke: (fixture) =>
+        asked(fixture, { kind: "txn", compare: [], success: [put, put], failure: [] }),
     },
   ],
   KEY_NOT_FOUND: [
@@ -160,8 +160,8 @@ export const keyspaceErrors = {
       object: /^key a$/,
       remedy: /./,
       exit: 3,
-      provoke: (stage) =>
-        asked(stage, { kind: "put", key, value: utf8(""), ignoreValue: true, lease: 0n }),
+      provoke: (fixture) =>
+        asked(fixture, { kind: "put", key, value: utf8(""), ignoreValue: true, lease: 0n }),
     },
   ],
   LEASE_NOT_FOUND: [
@@ -171,7 +171,7 @@ export const keyspaceErrors = {
       object: /^lease 999$/,
       remedy: /./,
       exit: 3,
-      provoke: (stage) => typed(stage, "quorate put a 1 --lease 999"),
+      provoke: (fixture) => typed(fixture, "quorate put a 1 --lease 999"),
     },
   ],
   LEASE_EXISTS: [
@@ -182,8 +182,8 @@ export const keyspaceErrors = {
       what: /^is granted already$/,
       remedy: /revoke it first\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const shell = stage.shell((await stage.server()).url);
+      provoke: async (fixture) => {
+        const shell = fixture.shell((await fixture.server()).url);
         await shell.run("quorate lease grant 60 --id 1000");
         return printed(shell, "quorate lease grant 60 --id 1000");
       },
@@ -197,7 +197,7 @@ export const keyspaceErrors = {
       what: /too large/,
       remedy: /keep the lease alive\.$/,
       exit: 3,
-      provoke: (stage) => typed(stage, "quorate lease grant 9000000001"),
+      provoke: (fixture) => typed(fixture, "quorate lease grant 9000000001"),
     },
   ],
   SLOW_CONSUMER: [
@@ -208,8 +208,8 @@ export const keyspaceErrors = {
       what: /^changes from revision \d+ on have been compacted, the oldest is \d+$/,
       remedy: /watch from the revision after it\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const { keyspace } = (await stage.connect()).commitment;
+      provoke: async (fixture) => {
+        const { keyspace } = (await fixture.connect()).commitment;
         const watch = keyspace.watch({ key });
         await watch.ready;
         let revision = 0;

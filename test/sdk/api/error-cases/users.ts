@@ -6,7 +6,7 @@ import { SYSTEM } from "../../../../src/contract/auth.ts";
 import type { Reply, Request } from "../../../../src/contract/requests.ts";
 import type { Driver } from "../../../../src/store/driver/api.ts";
 import { SOME_HASH } from "../../../store/keyspace/auth-plan.ts";
-import type { Row, Stage } from "./fixture.ts";
+import type { Row, Fixture } from "./fixture.ts";
 import { refused, thrown } from "./fixture.ts";
 
 const read: Request = { kind: "range", key: utf8("a") };
@@ -16,8 +16,10 @@ function ask(driver: Driver, request: Request, identity: Identity): Promise<Repl
 }
 
 /** A server with users root and ann, who may do nothing. */
-async function guarded(stage: Stage): Promise<{ readonly driver: Driver; readonly url: string }> {
-  const server = await stage.server();
+async function guarded(
+  fixture: Fixture,
+): Promise<{ readonly driver: Driver; readonly url: string }> {
+  const server = await fixture.server();
   const orders: readonly AuthOrder[] = [
     { kind: "addUser", name: "root", password: SOME_HASH },
     { kind: "grantRole", name: "root", role: "root" },
@@ -37,9 +39,9 @@ export const userErrors = {
       what: /says of none who it is/,
       remedy: /^Give a user and password\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const { url } = await guarded(stage);
-        const { keyspace } = (await stage.connect(url)).commitment;
+      provoke: async (fixture) => {
+        const { url } = await guarded(fixture);
+        const { keyspace } = (await fixture.connect(url)).commitment;
         return thrown(() => keyspace.call(read));
       },
     },
@@ -52,8 +54,8 @@ export const userErrors = {
       what: /^may not be read by user ann$/,
       remedy: /^Grant one of the user's roles/,
       exit: 3,
-      provoke: async (stage) => {
-        const { driver } = await guarded(stage);
+      provoke: async (fixture) => {
+        const { driver } = await guarded(fixture);
         const { revision } = driver.users.state;
         return refused(await ask(driver, read, { kind: "user", name: "ann", revision }));
       },
@@ -67,8 +69,8 @@ export const userErrors = {
       what: /have changed since/,
       remedy: /^Ask again;/,
       exit: 3,
-      provoke: async (stage) => {
-        const { driver } = await guarded(stage);
+      provoke: async (fixture) => {
+        const { driver } = await guarded(fixture);
         const { revision } = driver.users.state;
         await ask(driver, { kind: "auth", order: { kind: "addRole", name: "r" } }, SYSTEM);
         return refused(await ask(driver, read, { kind: "user", name: "ann", revision }));
@@ -83,8 +85,8 @@ export const userErrors = {
       what: /without a user root$/,
       remedy: /^Add the user root first\.$/,
       exit: 3,
-      provoke: async (stage) => {
-        const { keyspace } = (await stage.connect()).commitment;
+      provoke: async (fixture) => {
+        const { keyspace } = (await fixture.connect()).commitment;
         return thrown(() => keyspace.call({ kind: "auth", order: { kind: "enable" } }));
       },
     },

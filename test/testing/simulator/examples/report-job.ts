@@ -1,10 +1,10 @@
 /** The second example of docs/guide/simulation.md: a job under a lock, in worlds where things go wrong. */
 import { setTimeout } from "node:timers/promises";
-import type { Life, Resource, Simulated } from "quorate/testing";
+import type { Incarnation, Resource, Simulated } from "quorate/testing";
 import { simulate } from "quorate/testing";
 
 /** Yours: adds rows to a report, one worker at a time. */
-async function addRows({ q, calm }: Life, report: Resource): Promise<void> {
+async function addRows({ q, calm }: Incarnation, report: Resource): Promise<void> {
   while (!calm.aborted) {
     const held = await q.lock("report").acquire();
     for (let row = 0; row < 3; row++) {
