@@ -1,11 +1,11 @@
 /**
- * Runs the compiled tests with Node's own runner and ends with the totals on one line.
+ * Runs the compiled tests, one process per file, and prints the totals on the last line. Exits with
+ * 1 if a test failed or none ran.
  *
- * There are three tiers. `short`: what every change runs, without any service. `ci`: also what needs etcd, or starts many
- * processes. `long`: also storms, and every random test at its full count (test/support/effort.ts). Each line says how long its file took.
- * Of a file that failed, the tests that failed are told with their errors, and what it printed outside of the report; they
- * are named once more at the end. Those that were never begun because another failed are named only there. Exits with 1 if a
- * test failed or none ran.
+ * Tiers:
+ * - `short` needs no service. It has every file without a tier in its name.
+ * - `ci` adds to `short`: `*.ci.test.ts`, and the conformance suites on etcd and PostgreSQL.
+ * - `long` has all files, including `*.long.test.ts`, on all backends, with larger time budgets.
  */
 import { spawn } from "node:child_process";
 import { readdirSync } from "node:fs";
@@ -17,20 +17,26 @@ const TIERS = ["short", "ci", "long"] as const;
 const USAGE = `npm test -- [options]
 
   --tier TIER    short (default), ci or long
-  --match TEXT   only files whose path contains it
-  --except TEXTS no files whose path contains one of these, comma between them
-  --at-once N    files that run beside each other, default 3
-  --rewrite      recorded files that tests compare with are written anew`;
+  --match TEXT   run only files whose path contains TEXT; without --tier, from every tier
+  --except LIST  skip files whose path contains one of these comma-separated texts
+  --effort N     multiply the budget of each randomized test by N; default 1, or 10 with --tier long
+  --at-once N    number of files that run in parallel; default 3
+  --rewrite      regenerate the recorded files that tests compare with`;
 
 const { values } = commandLine(USAGE, {
   match: { type: "string", default: "" },
   except: { type: "string", default: "" },
-  tier: { type: "string", default: "short" },
+  tier: { type: "string" },
+  effort: { type: "string" },
   "at-once": { type: "string", default: "3" },
   rewrite: { type: "boolean", default: false },
 });
 
-const tier = TIERS.find((each) => each === values.tier) ?? refuse(`--tier is ${TIERS.join()}`);
+const tier =
+  TIERS.find((each) => each === (values.tier ?? "short")) ??
+  refuse(`--tier must be one of ${TIERS.join(", ")}`);
+const isAnyTier = values.tier === undefined && values.match !== "";
+const effort = wholeNumber("effort", values.effort ?? (tier === "long" ? "10" : "1"));
 const root = join(import.meta.dirname, "..", "..");
 
 /** Lists the sources, because `dist` may still hold a test that was moved or deleted. */
@@ -80,7 +86,8 @@ function runFile(path: string): Promise<Result> {
     const env = {
       ...process.env,
       ...(values.rewrite ? { QUORATE_REWRITE: "1" } : {}),
-      ...(tier === "short" && values.match !== "" ? {} : { QUORATE_TESTS: tier }),
+      ...(isAnyTier ? {} : { QUORATE_TESTS: tier }),
+      QUORATE_EFFORT: String(effort),
     };
     const child = spawn(process.execPath, ["--test-reporter=tap", path], { cwd: root, env });
     const started = performance.now();
@@ -114,10 +121,11 @@ function runFile(path: string): Promise<Result> {
   });
 }
 
-/** A file names its lowest tier: `*.ci.test.ts` or `*.long.test.ts`. Other files are in every tier. */
-function isIn(path: string): boolean {
-  const lowest = TIERS.findIndex((each) => path.endsWith(`.${each}.test.js`));
-  return lowest <= TIERS.indexOf(tier);
+function isInTier(path: string): boolean {
+  if (tier === "long") return true;
+  const named = TIERS.find((each) => path.endsWith(`.${each}.test.js`)) ?? "short";
+  const isConformance = path.startsWith(join(root, "dist", "test", "conformance"));
+  return named === tier || (named === "short" && isConformance);
 }
 
 async function main(): Promise<void> {
@@ -127,7 +135,7 @@ async function main(): Promise<void> {
     .flatMap(testFiles)
     .filter((path) => relative(root, path).includes(values.match))
     .filter((path) => !excepted.some((text) => relative(root, path).includes(text)))
-    .filter((path) => isIn(path) || values.match !== "")
+    .filter((path) => isAnyTier || isInTier(path))
     .sort();
   const sum = { passed: 0, failed: 0, skipped: 0 };
   const failed: string[] = [];

@@ -14,7 +14,7 @@ import { hostEntropy } from "../../src/host/entropy.ts";
 import { optimisticKeyspace } from "../support/optimistic-keyspace.ts";
 import { etcdMissing, startEtcd } from "../backends/etcd/etcd-process.ts";
 import { postgresMissing, startPostgres } from "../backends/postgres/postgres-process.ts";
-import { isLong, isShort } from "../support/effort.ts";
+import { TIER } from "../support/effort.ts";
 import { startServer } from "../../src/server/index.ts";
 
 export interface OpenVariant {
@@ -154,12 +154,14 @@ export const postgresVariant: Variant = {
 
 const own = [strictVariant, fileVariant, serverVariant];
 const all = [...own, optimisticVariant, etcdVariant, etcdApiVariant, postgresVariant];
-/** The short tier needs no service: there the slow reference backend stands in for etcd and PostgreSQL. */
-const ofTier = isLong
-  ? all
-  : isShort
-    ? [...own, optimisticVariant]
-    : [...own, etcdVariant, postgresVariant];
+const services = [etcdVariant, postgresVariant];
+const byTier: Readonly<Record<string, readonly Variant[]>> = {
+  // This tier starts no service: the optimistic keyspace stands in for etcd and PostgreSQL.
+  short: [...own, optimisticVariant],
+  ci: services,
+  long: all,
+};
+const ofTier = byTier[TIER ?? ""] ?? [...own, ...services];
 
 /** QUORATE_BACKEND=postgres:// runs the suites on the backend of that name alone. */
 const only = process.env["QUORATE_BACKEND"];
@@ -169,5 +171,5 @@ const named = only === undefined ? undefined : all.filter(({ name }) => name ===
 export const variants: readonly Variant[] = named ?? ofTier;
 /** For the suite of the keyspace, which also checks the server's etcd API in every tier. */
 export const keyspaceVariants: readonly Variant[] = named ?? [
-  ...new Set([...ofTier, optimisticVariant, etcdApiVariant]),
+  ...new Set([...ofTier, etcdApiVariant]),
 ];

@@ -1,7 +1,7 @@
 /** Each algorithm is safe, makes progress, needs its safeguard and costs what its source says. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isLong, SEED } from "../support/effort.ts";
+import { EFFORT_FACTOR, isLong, SEED } from "../support/effort.ts";
 import type { Algorithm, Run } from "../../src/lab/index.ts";
 import { algorithm, algorithms, check, explore, run } from "../../src/lab/index.ts";
 import { countMessages } from "./message-counts.ts";
@@ -46,7 +46,7 @@ function assertCorrect(each: Algorithm, nodes: number | undefined, seeds: number
   const { shortest, unfinished } = check(each, {
     nodes,
     seed: SEED,
-    seeds: isLong ? seeds * 50 : seeds,
+    seeds: seeds * EFFORT_FACTOR,
   });
   assert.equal(shortest?.violation, undefined, `seed ${shortest?.seed}: ${shortest?.violation}`);
   assert.deepEqual(unfinished, []);

@@ -1,34 +1,37 @@
 /**
- * How long random tests go on.
+ * Time budgets and seeds of randomized tests.
  *
- * By default each has a budget of time: a slow machine does less and does not fail. `npm run test:long` sets
- * QUORATE_TESTS=long, and each does its full count. QUORATE_SEED=7 repeats a failure: it runs that seed alone.
+ * A test stops when its budget is spent, so a slow machine runs fewer rounds and does not fail.
+ * `QUORATE_SEED=7` runs only that seed, to reproduce a failure.
  */
-export const isLong: boolean = process.env["QUORATE_TESTS"] === "long";
-/** The tier of `npm test`, which starts no PostgreSQL. */
-export const isShort: boolean = process.env["QUORATE_TESTS"] === "short";
+
+/** The tier that is running. Undefined when files were chosen by `--match` alone. */
+export const TIER: string | undefined = process.env["QUORATE_TESTS"];
+export const isLong: boolean = TIER === "long";
+/** Multiplies every budget. The test runner sets it from `--effort`. */
+export const EFFORT_FACTOR: number = Number(process.env["QUORATE_EFFORT"] ?? 1);
 
 const given = process.env["QUORATE_SEED"];
-/** The seed of a test that has only one. */
+/** The seed of a test that uses only one. */
 export const SEED: number = Number(given ?? 1);
 
 export interface Effort {
-  /** Rounds of a long run, and at most of a short one. */
+  /** The maximum number of rounds. */
   readonly count: number;
-  /** How long a short run goes on, ms. It does at least one round. */
+  /** The time budget at effort 1. At least one round always runs. */
   readonly ms: number;
 }
 
-/** Counts rounds, from 0. */
+/** Yields 0, 1, 2, … until the count is reached or the budget is spent. */
 export function* rounds({ count, ms }: Effort): Generator<number, void> {
-  const began = performance.now();
+  const deadline = performance.now() + ms * EFFORT_FACTOR;
   for (let round = 0; round < count; round++) {
-    if (!isLong && round > 0 && performance.now() - began > ms) return;
+    if (round > 0 && performance.now() > deadline) return;
     yield round;
   }
 }
 
-/** A seed for each round, from `first` on. */
+/** Yields one seed per round, starting at `first`. */
 export function* seeds(effort: Effort, first = 1): Generator<number, void> {
   if (given !== undefined) return yield SEED;
   for (const round of rounds(effort)) yield first + round;

@@ -1,10 +1,12 @@
-/** Property tests: fast-check with a budget of time for each property, so that a slow machine tries fewer cases. */
+/** fast-check with a time budget per property, so that a slow machine tries fewer cases. */
 import fc from "fast-check";
-import { isLong } from "./effort.ts";
+import { EFFORT_FACTOR } from "./effort.ts";
 
 const PROPERTY_MS = 1_500;
 
-if (!isLong)
-  fc.configureGlobal({ interruptAfterTimeLimit: PROPERTY_MS, markInterruptAsFailure: false });
+fc.configureGlobal({
+  interruptAfterTimeLimit: PROPERTY_MS * EFFORT_FACTOR,
+  markInterruptAsFailure: false,
+});
 
 export { fc };

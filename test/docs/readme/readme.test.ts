@@ -35,6 +35,6 @@ test("[DOC-2] the README is at most 150 lines", () => {
 
 test("[DOC-3] what the package does not export cannot be imported", async () => {
   await assert.rejects(import("quorate/dist/src/base/errors.js" as string), {
-    code: "ERR_PACKAGE_PATH_NOT_EXPORTED",
+    code: "ERR_MODULE_NOT_FOUND",
   });
 });

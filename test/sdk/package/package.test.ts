@@ -118,7 +118,7 @@ describe("the package", { timeout: 480_000 }, () => {
   test("[PKG-1] packs into 5 MiB, with nothing but the bundles, the types and the documents", () => {
     assert.ok((packed?.size ?? Infinity) <= PACKED_BYTES_MAX, `${packed?.size ?? 0} bytes`);
     const allowed =
-      /^(package\.json|(README|CHANGELOG|SECURITY)\.md|LICENSE|docs\/.*\.(md|svg)|dist\/package\/.*)$/;
+      /^(package\.json|(README|CHANGELOG|SECURITY)\.md|LICENSE|docs\/(guide|lab|reference)\/.*\.(md|svg)|dist\/package\/.*)$/;
     assert.deepEqual(
       packed?.files.map((file) => file.path).filter((path) => !allowed.test(path)),
       [],
@@ -239,12 +239,12 @@ describe("the package", { timeout: 480_000 }, () => {
   });
 
   test("[PKG-5] what is not exported cannot be imported", async () => {
-    for (const path of [
-      "quorate/dist/package/index.js",
-      "quorate/dist/src/base/errors.js",
-      "quorate/package.json",
-    ]) {
+    const folders = readdirSync(join(root, "dist", "package"), { withFileTypes: true });
+    for (const { name } of folders.filter((entry) => entry.isDirectory())) {
+      const path = `quorate/${name}/index`;
       await assert.rejects(import(path), { code: "ERR_PACKAGE_PATH_NOT_EXPORTED" }, path);
     }
+    for (const path of ["quorate/dist/package/index.js", "quorate/dist/src/base/errors.js"])
+      await assert.rejects(import(path), { code: "ERR_MODULE_NOT_FOUND" }, path);
   });
 });

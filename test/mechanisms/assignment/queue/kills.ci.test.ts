@@ -4,13 +4,13 @@ import type { ChildProcess } from "node:child_process";
 import { fork } from "node:child_process";
 import { join } from "node:path";
 import { test } from "node:test";
-import { isLong } from "../../../support/effort.ts";
+import { EFFORT_FACTOR, isLong } from "../../../support/effort.ts";
 import { connect, define } from "../../../../src/sdk/index.ts";
 import { startServer } from "../../../../src/server/index.ts";
 import { until } from "../../../support/until.ts";
 import type { Effect, Entry } from "./kills-worker.ts";
 
-const JOBS = isLong ? 200_000 : 3_000;
+const JOBS = 3_000 * EFFORT_FACTOR;
 const KEYS = 500;
 const KILL_EVERY_MS = 2_000;
 

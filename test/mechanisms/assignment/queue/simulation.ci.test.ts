@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 import { test } from "node:test";
-import { isLong } from "../../../support/effort.ts";
+import { EFFORT_FACTOR, isLong } from "../../../support/effort.ts";
 import { jobName } from "../../../../src/mechanisms/assignment/queue/layout.ts";
 import { queueSteps, RULES } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 import { define } from "../../../../src/sdk/define.ts";
@@ -11,7 +11,7 @@ import { simulate } from "../../../../src/testing/index.ts";
 import { anyClaim } from "./injected-bugs.ts";
 import { checkQueue } from "./invariants.ts";
 
-const RUNS = isLong ? 200 : 3;
+const RUNS = 3 * EFFORT_FACTOR;
 
 const Jobs = define.queue<{ key: string }>("jobs", {
   key: ({ key }) => key,

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../../src/base/bytes.ts";
 import type { Tx } from "../../../../src/contract/procedure.ts";
-import { isLong } from "../../../support/effort.ts";
+import { EFFORT_FACTOR } from "../../../support/effort.ts";
 import type { ScheduleStep } from "../../../../src/mechanisms/assignment/schedule/procedures.ts";
 import { scheduleSteps } from "../../../../src/mechanisms/assignment/schedule/procedures.ts";
 import type { ScheduleState } from "../../../../src/mechanisms/assignment/schedule/state.ts";
@@ -51,7 +51,7 @@ function scenario(world: World): void {
 }
 
 test("[SCH-1] [SCH-18] each planned time fires once through crashes and changes of leader (3 servers)", async () => {
-  const { leaderChanges } = await simulate({ ...WORLDS, runs: isLong ? 200 : 3 }, scenario);
+  const { leaderChanges } = await simulate({ ...WORLDS, runs: 3 * EFFORT_FACTOR }, scenario);
   assert.ok(leaderChanges > 0);
 });
 

@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 import { test } from "node:test";
-import { isLong } from "../../../support/effort.ts";
+import { EFFORT_FACTOR } from "../../../support/effort.ts";
 import type { Incarnation } from "../../../../src/testing/index.ts";
 import { simulate } from "../../../../src/testing/index.ts";
 
-const RUNS = isLong ? 200 : 3;
+const RUNS = 3 * EFFORT_FACTOR;
 const CALLERS = 50;
 
 test(`[ONC-15] each key has one effect and one result, whoever is killed or paused (4 clients with ${CALLERS} callers each, 1 to 5 servers, ${RUNS} worlds)`, async () => {

@@ -1,0 +1,19 @@
+/** Compiles the benchmarks. First installs the libraries they compare with, if these are missing. */
+import { execSync, spawnSync } from "node:child_process";
+import { rmSync, symlinkSync } from "node:fs";
+import { join } from "node:path";
+
+const root = join(import.meta.dirname, "..", "..");
+const bench = join(root, "bench");
+
+const isInstalled = spawnSync("npm ls", { cwd: bench, shell: true }).status === 0;
+if (!isInstalled) {
+  console.error("Installing the libraries of bench/package.json. This happens once.");
+  execSync("npm ci --no-audit --no-fund --loglevel error", { cwd: bench, stdio: "inherit" });
+}
+execSync("npx tsc -b bench", { cwd: root, stdio: "inherit" });
+
+// Node resolves imports from the compiled files, which are not below `bench`.
+const link = join(root, "dist", "bench", "node_modules");
+rmSync(link, { force: true });
+symlinkSync(join(bench, "node_modules"), link, "junction");
