@@ -9,9 +9,9 @@
 import type { Bytes } from "../base/bytes.ts";
 import type { Failure, QuorateError } from "../base/errors.ts";
 import type { Guarantee } from "./guarantee.ts";
-import type { Admitted, Joined, JoinOptions } from "./joined.ts";
 import type { Procedure } from "./procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "./requests.ts";
+import type { SqlSupport } from "./sql.ts";
 
 /** How long a backend may take for an answer unless the call says otherwise. */
 export const TIMEOUT_MS = 10_000;
@@ -80,15 +80,11 @@ export interface Keyspace {
   run<A, R>(procedure: Procedure<A, R>, args: A, options?: RunOptions): Promise<ProcedureResult<R>>;
   /** It commits many calls of this process together by itself, so that callers need not collect their steps. */
   readonly foldsCalls?: true | undefined;
-  /** Takes part in a user's SQL transaction. Throws INVALID if `tx` is not one. */
-  join?(tx: unknown, options: JoinOptions): Promise<Joined>;
   /**
-   * Waits until the staged calls of all committed transactions have run. Returns false if the backend stages nothing.
-   * Callers go on in the order of their calls. Errors: TIMEOUT, ABORTED (both definite).
+   * Returns the features of a backend that lives in the user's SQL database. Other backends omit this member. A lazy connection
+   * opens its backend first, and resolves with undefined if that backend has no SQL.
    */
-  awaitStaged?(options?: CallOptions): Promise<boolean>;
-  /** Where a backend with `join` keeps all guards. Undefined: they are keys. */
-  guardTable?(): Promise<GuardTable | undefined>;
+  sql?(): Promise<SqlSupport | undefined>;
   /** Whether this wire is well; a first call of `listener` comes at once. Returns how to stop listening. */
   observe(listener: (state: WireState) => void): () => void;
   /** Why the backend has not answered lately, if that is known: the cause of a timeout. */
@@ -108,12 +104,3 @@ export interface ProcedureResult<R> {
 
 /** `suspended`: trying to reach the backend; nothing is lost yet. */
 export type WireState = "connected" | "suspended" | "closed";
-
-/** The guards of `Joined.raise`, from outside a transaction. Keys include the namespace. A change waits while the guard is locked. */
-export interface GuardTable {
-  last(key: Bytes, options?: CallOptions): Promise<Admitted | undefined>;
-  /** Stores the token if it is higher, and returns what the guard has now. */
-  raise(key: Bytes, given: Admitted, options?: CallOptions): Promise<Admitted>;
-  /** False if nothing was stored. */
-  clear(key: Bytes, options?: CallOptions): Promise<boolean>;
-}

@@ -8,7 +8,7 @@ export { Quorate } from "./quorate.ts";
 export { QuorateError } from "../base/errors.ts";
 export type { ErrorCode, Failure, Outcome, Retry } from "../base/errors.ts";
 export type { Guarantee } from "../contract/guarantee.ts";
-export type { SqlTransaction } from "../contract/joined.ts";
+export type { SqlTransaction } from "../contract/sql.ts";
 export { JobError } from "../mechanisms/assignment/queue/worker.ts";
 export { define } from "./define.ts";
 export type { Explained, ExplainOptions, Primitive } from "../mechanisms/explain.ts";

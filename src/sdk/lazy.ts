@@ -4,7 +4,6 @@
  */
 import { fail } from "../base/errors.ts";
 import type { Guarantee } from "../contract/guarantee.ts";
-import { cannotJoin } from "../contract/joined.ts";
 import type { Keyspace, Watch, WatchBatch, WireState } from "../contract/keyspace.ts";
 
 /** `hoped` is what the backend is taken to give until it is open. */
@@ -54,10 +53,7 @@ export function lazyKeyspace(
     ready: async () => void (await get()),
     call: async (request, options) => (await get()).call(request, options),
     run: async (procedure, args, options) => (await get()).run(procedure, args, options),
-    join: async (tx, options) =>
-      (await get()).join?.(tx, options) ?? Promise.reject(cannotJoin(options.object, label)),
-    awaitStaged: async (options) => (await get()).awaitStaged?.(options) ?? false,
-    guardTable: async () => (await get()).guardTable?.(),
+    sql: async () => (await get()).sql?.(),
     watch: (request, options) =>
       opened?.watch(request, options) ??
       laterWatch(get().then((keyspace) => keyspace.watch(request, options))),

@@ -11,7 +11,7 @@
 import type { Failure } from "../../base/errors.ts";
 import { asFailure, failure, QuorateError } from "../../base/errors.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
-import type { Joined, JoinOptions } from "../../contract/joined.ts";
+import type { Joined, JoinOptions, SqlSupport } from "../../contract/sql.ts";
 import type * as keyspace from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { abandoned, pending } from "../../contract/pending.ts";
@@ -237,24 +237,22 @@ class Postgres implements PostgresKeyspace {
     return this.#reading.query(text, values);
   }
 
-  join(tx: unknown, options: JoinOptions): Promise<Joined> {
+  sql(): Promise<SqlSupport> {
+    return Promise.resolve({
+      join: (tx, options) => this.#join(tx, options),
+      awaitStaged: (options = {}) => this.#mover.awaitMoved(options, this.#closing.signal),
+      guardTable: new Guards(
+        this.#options.clock,
+        async (like, command, options) =>
+          (await this.#ask(like, command, (done) => done, options)) as Done,
+      ),
+    });
+  }
+
+  #join(tx: unknown, options: JoinOptions): Promise<Joined> {
     if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closed()));
     const { entropy } = this.#options;
     return join({ keyspace: this, store: this.#store, mover: this.#mover, entropy }, tx, options);
-  }
-
-  async awaitStaged(options: keyspace.CallOptions = {}): Promise<boolean> {
-    await this.#mover.awaitMoved(options, this.#closing.signal);
-    return true;
-  }
-
-  guardTable(): Promise<keyspace.GuardTable> {
-    const table = new Guards(
-      this.#options.clock,
-      async (like, command, options) =>
-        (await this.#ask(like, command, (done) => done, options)) as Done,
-    );
-    return Promise.resolve(table);
   }
 
   observe(listener: (state: keyspace.WireState) => void): () => void {

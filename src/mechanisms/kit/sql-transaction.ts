@@ -1,7 +1,6 @@
 /** How a primitive takes part in a user's SQL transaction. */
 import { fail } from "../../base/errors.ts";
-import type { Joined, SqlTransaction } from "../../contract/joined.ts";
-import { cannotJoin } from "../../contract/joined.ts";
+import type { Joined, SqlTransaction } from "../../contract/sql.ts";
 import { type CallOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
 import { type PrimitiveObject, withObjectName } from "./object.ts";
 
@@ -19,7 +18,6 @@ export async function join(on: PrimitiveObject, options: TxOptions): Promise<Joi
   const { object, layer } = on;
   const { keyspace, prefix } = layer;
   const { tx, signal, timeoutMs } = options;
-  if (keyspace.join === undefined) throw cannotJoin(object, keyspace.label);
   if (timeoutMs !== undefined)
     throw on.invalid("timeoutMs cannot end a statement of tx", "Set statement_timeout in tx.");
   if (signal?.aborted === true) {
@@ -27,15 +25,22 @@ export async function join(on: PrimitiveObject, options: TxOptions): Promise<Joi
     const about = { object, what: "was aborted", remedy, outcome: "definite" } as const;
     throw fail("ABORTED", about, signal.reason);
   }
-  return await keyspace.join(tx, { prefix, object });
+  const sql = await keyspace.sql?.();
+  if (sql !== undefined) return await sql.join(tx, { prefix, object });
+  throw fail("TX_ELSEWHERE", {
+    object,
+    what: `is stored in ${keyspace.label}, which cannot take part in an SQL transaction`,
+    remedy: "Connect to the database of the transaction with postgres://, or leave out tx.",
+  });
 }
 
 /** Waits for the calls that committed transactions have staged. Returns the options for the next call, with the time that is left. */
 export async function afterStaged(on: PrimitiveObject, call: CallOptions): Promise<CallOptions> {
   const { keyspace, clock } = on.layer;
-  if (keyspace.awaitStaged === undefined) return call;
+  if (keyspace.sql === undefined) return call;
   const endsAt = clock.monotonicMs() + (call.timeoutMs ?? TIMEOUT_MS);
-  await withObjectName(on, keyspace.awaitStaged(call));
+  const sql = await withObjectName(on, keyspace.sql());
+  if (sql !== undefined) await withObjectName(on, sql.awaitStaged(call));
   return { ...call, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
 }
 
@@ -47,5 +52,8 @@ export async function includingStaged<A extends { readonly is: string }>(
 ): Promise<A> {
   const answer = await ask();
   if (answer.is !== "none") return answer;
-  return (await on.layer.keyspace.awaitStaged?.(options)) === true ? await ask() : answer;
+  const sql = await on.layer.keyspace.sql?.();
+  if (sql === undefined) return answer;
+  await sql.awaitStaged(options);
+  return await ask();
 }

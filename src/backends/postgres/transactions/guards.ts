@@ -8,8 +8,8 @@
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import type { Admitted } from "../../../contract/joined.ts";
-import { type CallOptions, type GuardTable, TIMEOUT_MS } from "../../../contract/keyspace.ts";
+import type { Admitted, GuardTable } from "../../../contract/sql.ts";
+import { type CallOptions, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import type { Request } from "../../../contract/requests.ts";
 import { type Clock, sleep } from "../../../base/ports/clock.ts";
 import { Command, type Done, int64 } from "../commands.ts";

@@ -5,7 +5,7 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { text } from "../../../base/bytes.ts";
 import { fail, type QuorateError } from "../../../base/errors.ts";
-import type * as joined from "../../../contract/joined.ts";
+import type * as joined from "../../../contract/sql.ts";
 import { argsText } from "../../../contract/json-data.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
 import { REQUEST_BYTES_MAX } from "../../../contract/validate.ts";

@@ -8,7 +8,7 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, type Failure, QuorateError } from "../../../base/errors.ts";
 import { prefixed } from "../../../contract/due.ts";
-import type { LaterCall, Settlement } from "../../../contract/joined.ts";
+import type { LaterCall, Settlement } from "../../../contract/sql.ts";
 import type { Procedure, ProcedureSet, Tx } from "../../../contract/procedure.ts";
 import { Suspension } from "../../../contract/suspension.ts";
 import { stagedKey } from "../commands.ts";

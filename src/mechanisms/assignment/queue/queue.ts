@@ -11,7 +11,7 @@ import {
   requireWork,
   shownValue,
 } from "../../../contract/call-options.ts";
-import { later } from "../../../contract/joined.ts";
+import { later } from "../../../contract/sql.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";

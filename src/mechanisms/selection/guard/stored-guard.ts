@@ -53,7 +53,7 @@ export function storedGuard(on: OnCommitment, name: Name): GuardHandle {
   const { keyspace } = it.layer;
   const last: GuardHandle["last"] = async (given) => {
     requireCallOptions(object, given, {});
-    const table = await keyspace.guardTable?.();
+    const table = (await keyspace.sql?.())?.guardTable;
     if (table !== undefined) return await withObjectName(it, table.last(it.inStore(key), given));
     const { kv } = await it.read(key, given);
     if (kv === undefined) return undefined;
@@ -67,7 +67,7 @@ export function storedGuard(on: OnCommitment, name: Name): GuardHandle {
       const { token, holder } = ownerOf(object, owner);
       requireCallOptions(object, given, { tx: true });
       if (given?.tx === undefined) {
-        const table = await keyspace.guardTable?.();
+        const table = (await keyspace.sql?.())?.guardTable;
         if (table === undefined)
           return void (await it.run(admit, { key, object, token, holder }, given));
         const stored = await withObjectName(
@@ -85,7 +85,7 @@ export function storedGuard(on: OnCommitment, name: Name): GuardHandle {
     },
     clear: async (given) => {
       requireCallOptions(object, given, {});
-      const table = await keyspace.guardTable?.();
+      const table = (await keyspace.sql?.())?.guardTable;
       if (table === undefined) return await it.delete(key, given);
       return await withObjectName(it, table.clear(it.inStore(key), given));
     },

@@ -4,8 +4,8 @@
  * Invariant: after an attempt with an unknown outcome, no error of the same call is definite until the backend has replied again.
  */
 import { QuorateError } from "../../../base/errors.ts";
-import type { LaterCall } from "../../../contract/joined.ts";
-import { later } from "../../../contract/joined.ts";
+import type { LaterCall } from "../../../contract/sql.ts";
+import { later } from "../../../contract/sql.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";

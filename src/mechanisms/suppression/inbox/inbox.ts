@@ -3,7 +3,7 @@
  * a result. It stores nothing in the keyspace.
  */
 import { requireKnownOptions, requireWork, shownValue } from "../../../contract/call-options.ts";
-import type { SqlTransaction } from "../../../contract/joined.ts";
+import type { SqlTransaction } from "../../../contract/sql.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { join } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";

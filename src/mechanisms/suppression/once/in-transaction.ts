@@ -6,7 +6,7 @@
  * I2 after the work has thrown, the transaction cannot commit.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import type { Joined, OnceClaim } from "../../../contract/joined.ts";
+import type { Joined, OnceClaim } from "../../../contract/sql.ts";
 
 interface Wanted {
   readonly key: Bytes;

@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import { createServer } from "node:http";
 import { after, before, describe, test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
-import { later } from "../../../../src/contract/joined.ts";
+import { later } from "../../../../src/contract/sql.ts";
 import { COUNTER } from "../../../../src/mechanisms/aggregation/counter/counter.ts";
 import { add } from "../../../../src/mechanisms/aggregation/counter/procedures.ts";
 import { join } from "../../../../src/mechanisms/kit/sql-transaction.ts";

@@ -8,8 +8,21 @@
  * I4 an open transaction delays only calls that use the same idempotency key or guard.
  */
 import type { Bytes } from "../base/bytes.ts";
-import { fail, type QuorateError } from "../base/errors.ts";
+import type { CallOptions } from "./keyspace.ts";
 import type { Procedure } from "./procedure.ts";
+
+/** The features that `Keyspace.sql` returns. */
+export interface SqlSupport {
+  /** Takes part in a user's SQL transaction. Throws INVALID if `tx` is not a transaction. */
+  join(tx: unknown, options: JoinOptions): Promise<Joined>;
+  /**
+   * Waits until the staged calls of all committed transactions have run. Callers resume in the order of their calls.
+   * Errors: TIMEOUT, ABORTED (both definite).
+   */
+  awaitStaged(options?: CallOptions): Promise<void>;
+  /** Holds all guards. Backends without SQL store guards as keys. */
+  readonly guardTable: GuardTable;
+}
 
 type Method = (...args: never[]) => unknown;
 
@@ -86,11 +99,11 @@ export interface JoinOptions {
   readonly object: string;
 }
 
-/** The error of a backend that is not in an SQL database. */
-export function cannotJoin(object: string, label: string): QuorateError {
-  return fail("TX_ELSEWHERE", {
-    object,
-    what: `is stored in ${label}, which cannot take part in an SQL transaction`,
-    remedy: "Connect to the database of the transaction with postgres://, or leave out tx.",
-  });
+/** The guards of `Joined.raise`, from outside a transaction. Keys include the namespace. A change waits while the guard is locked. */
+export interface GuardTable {
+  last(key: Bytes, options?: CallOptions): Promise<Admitted | undefined>;
+  /** Stores the token if it is higher, and returns what the guard has now. */
+  raise(key: Bytes, given: Admitted, options?: CallOptions): Promise<Admitted>;
+  /** False if nothing was stored. */
+  clear(key: Bytes, options?: CallOptions): Promise<boolean>;
 }
