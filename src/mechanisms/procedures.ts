@@ -6,7 +6,7 @@ import { fire as fireSchedule } from "./assignment/schedule/fire.ts";
 import * as schedule from "./assignment/schedule/procedures.ts";
 import * as queue from "./assignment/queue/procedures.ts";
 import * as barrier from "./selection/barrier/procedures.ts";
-import * as granted from "./selection/contention/granted.ts";
+import * as granted from "./selection/contention/grant-procedures.ts";
 import * as contention from "./selection/contention/procedures.ts";
 import * as dispatch from "./selection/dispatch/procedures.ts";
 import * as guard from "./selection/guard/procedures.ts";

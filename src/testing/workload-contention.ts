@@ -52,7 +52,7 @@ function sometimes(): boolean {
   return Math.random() < 0.5;
 }
 
-/** A lock whose owners are granted: by rank, after a delay when one died, revoked, handed over. */
+/** A lock whose owners are granted: by rank, revoked, handed over. */
 async function ranked(
   { ranked: place }: Places,
   q: Quorate,
@@ -61,9 +61,7 @@ async function ranked(
   await using held = await q.lock("ranked").tryAcquire({
     waitMs: 6_000,
     priority: Math.floor(Math.random() * 3),
-    barging: sometimes(),
     revocable: sometimes(),
-    ...(sometimes() ? { lockDelayMs: 1_000 } : {}),
   });
   if (!held.ok) return;
   await writes(place, held, calm);

@@ -1,9 +1,8 @@
-/** What priorities, barging, lock delay, revocation and hand-over promise, over any backend. */
+/** What priorities, revocation and hand-over promise, over any backend. */
 import assert from "node:assert/strict";
 import { text, utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
-import type { HeldExclusive } from "../../../src/sdk/selection.ts";
 import { lock } from "../../../src/sdk/selection.ts";
 import type { Variant } from "../variants.ts";
 import { REVOKED_TTL_MS, onVariant, owned, refused, untilWaiting } from "./fixture.ts";
@@ -88,61 +87,6 @@ export function grantedConformance(variant: Variant): void {
       await (await low).release();
       assert.deepEqual(await stored(a, "lock/dies/"), []);
       await c.close();
-    });
-
-    test("[GNT-4] barging leaves the lock to whoever comes next; nobody is forgotten (2 sessions)", async ({
-      a,
-      b,
-    }) => {
-      let held: HeldExclusive = await a.lock("barge").acquire({ barging: true });
-      let done = 0;
-      const waiting = Array.from({ length: 4 }, async () => {
-        const mine = await b.lock("barge").acquire({ barging: true });
-        done++;
-        await mine.release();
-      });
-      await untilWaiting(a.lock("barge"), 4);
-      let barged = 0;
-      for (let at = 0; at < 8; at++) {
-        await held.release();
-        const next = await a.lock("barge").tryAcquire({ barging: true });
-        if (next.ok) barged++;
-        held = next.ok ? next : await a.lock("barge").acquire({ barging: true });
-      }
-      await held.release();
-      await Promise.all(waiting);
-      assert.equal(done, 4);
-      assert.ok(barged >= 0);
-      assert.deepEqual(await stored(a, "lock/barge/"), []);
-    });
-
-    test("[GNT-5] after an owner that died nobody is granted for the lock delay; a release has none (3 sessions)", async ({
-      a,
-      b,
-      open,
-    }) => {
-      const c = await open.client("cat");
-      const released = await c.lock("delay").acquire({ lockDelayMs: 60_000 });
-      await released.release();
-      await c.lock("delay").acquire({ lockDelayMs: 400 });
-      const waiting = a.lock("delay").acquire();
-      await untilWaiting(a.lock("delay"), 1);
-      const { lease } = await c.commitment.session();
-      const died = performance.now();
-      await a.commitment.keyspace.call({ kind: "leaseRevoke", id: lease });
-      for (;;) {
-        const { holders, waiters } = await b.lock("delay").explain();
-        if (/lock delay/.test(waiters[0]?.why ?? "")) break;
-        assert.equal(holders[0]?.service ?? "cat", "cat");
-        await new Promise((resolve) => setImmediate(resolve));
-      }
-      const not = refused(await b.lock("delay").tryAcquire());
-      assert.match(not.why, /^not owned yet/);
-      const held = await waiting;
-      assert.ok(performance.now() - died >= 350, `after ${performance.now() - died} ms`);
-      await held.release();
-      await c.close();
-      assert.deepEqual(await stored(a, "lock/delay/"), []);
     });
 
     test("[GNT-6] revoking asks a revocable owner, which owns until it releases (2 sessions)", async ({
@@ -317,7 +261,7 @@ export function grantedConformance(variant: Variant): void {
         const { kvs } = await a.commitment.keyspace.call({ kind: "range", key: utf8(key) });
         return JSON.parse(text(kvs[0]?.value ?? utf8("null")));
       };
-      const odd = { layout: 1, service: "x", priority: "9", barging: 1, delayMs: -5, revoked: 1 };
+      const odd = { layout: 1, service: "x", priority: "9", weight: -5, revoked: 1 };
       await put("lock/odd/feed", { ...odd, with: [7, ""], revocable: true, colour: "red" });
       assert.equal((await b.lock("odd").revoke({ reason: "deploy" })).ok, true);
       const by = `bob@${b.commitment.identity.host}`;
@@ -376,12 +320,7 @@ export function grantedConformance(variant: Variant): void {
       b,
     }) => {
       const shared = a.lock("raw", { etcdName: true });
-      for (const claim of [
-        { priority: 1 },
-        { barging: true },
-        { lockDelayMs: 5 },
-        { revocable: true },
-      ])
+      for (const claim of [{ priority: 1 }, { revocable: true }])
         await assert.rejects(shared.tryAcquire(claim), isCode("INVALID"));
       const held = await shared.acquire();
       await assert.rejects(held.handover(), isCode("INVALID"));

@@ -78,7 +78,8 @@ test("[API-13] an unknown option is INVALID in every method, with the accepted n
       const given = names.map((name) => values[name] ?? name);
       await refuses(on, method, method === "locks" ? [["a"]] : given, "timeoutMS");
     }
-  await refuses(lock, "run", [work], "waitMs");
+  for (const option of ["waitMs", "barging", "lockDelayMs"])
+    await refuses(lock, "run", [work], option);
   await refuses(q.limit("m", { rate: "9/s", onOutage: "open" }), "allow", ["k"], "waitMs");
   await q.close();
 });

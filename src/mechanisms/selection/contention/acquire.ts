@@ -11,7 +11,7 @@ import type { Session } from "../../../contract/layer.ts";
 import type { CallTime } from "../../kit/call-time.ts";
 import type { Contended } from "./contended.ts";
 import { needsGrant } from "./grant.ts";
-import { promote, release } from "./granted.ts";
+import { promote, release } from "./grant-procedures.ts";
 import type { HeldParts } from "./held.ts";
 import { Held } from "./held.ts";
 import type { ContenderRecord } from "./layout.ts";
@@ -42,7 +42,7 @@ export type WaitOptions = Omit<AcquireOptions, "waitMs">;
 /** What a contender says of itself beyond who it is. */
 export type Claim = Pick<
   ContenderRecord,
-  "label" | "mode" | "weight" | "value" | "priority" | "barging" | "delayMs" | "revocable"
+  "label" | "mode" | "weight" | "value" | "priority" | "revocable"
 > & { readonly raw?: string | undefined };
 
 /** How what is acquired is held: some can do more with it than release it. */
@@ -175,7 +175,7 @@ function lineOf(
         ),
       ),
     promote: (stop) =>
-      runProcedure(on, promote, { prefix, taker: key }, { signal: stop, timeoutMs: time.answerMs }),
+      runProcedure(on, promote, { prefix }, { signal: stop, timeoutMs: time.answerMs }),
     leave: (created) =>
       granted
         ? runProcedure(on, release, { prefix, key, created, waits }, leaving)

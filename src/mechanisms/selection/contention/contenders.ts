@@ -8,11 +8,16 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { CommitRevision, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { grantKey } from "./grant.ts";
-import type { SeenRecord } from "./layout.ts";
-import { decodeRecord, isContender, isNewer, newerLayout } from "./layout.ts";
-import type { Contender, Rule } from "./rules.ts";
 import { prefixEnd } from "../../kit/name.ts";
+import {
+  decodeRecord,
+  grantKey,
+  isContender,
+  isNewer,
+  newerLayout,
+  type SeenRecord,
+} from "./layout.ts";
+import type { Contender, Rule } from "./rules.ts";
 
 /** Where a contender stands. */
 export interface QueuePosition {

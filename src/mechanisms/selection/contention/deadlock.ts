@@ -10,18 +10,15 @@
  * Bound: 28 objects, 256 contenders in front; beyond, nothing is reported and `waitMs` is what ends a wait.
  * Source: Holt, Some Deadlock Properties of Computer Systems (Computing Surveys 1972), reduction of general resource graphs.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { text } from "../../../base/bytes.ts";
+import { type Bytes, text } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { byRank, ownership } from "./grant.ts";
-import { decodeRecord, describe } from "./layout.ts";
 import { contenderOf, tokenBase, wholeQueue } from "./contenders.ts";
-import type { Contender, Rule } from "./rules.ts";
-import { obstacle } from "./rules.ts";
-import type { Place } from "./wait-graph.ts";
-import { waitsOf } from "./wait-graph.ts";
+import { byPriority, currentHolder } from "./grant.ts";
+import { decodeRecord, describe } from "./layout.ts";
+import { type Contender, obstacle, type Rule } from "./rules.ts";
+import { type Place, waitsOf } from "./wait-graph.ts";
 
 const OBJECTS_MAX = 28;
 const IN_FRONT_MAX = 256;
@@ -191,10 +188,9 @@ class Graph {
 
 /** The owner by grant, then those who wait, in the order in which they will be granted. */
 function inOrder(tx: Tx, grant: KeyValue, present: readonly KeyValue[]): readonly KeyValue[] {
-  const whose = ownership(tx, grant, present);
-  const ranked = byRank(present);
-  if (whose.kind !== "owned") return ranked;
-  return [whose.owner, ...ranked.filter((kv) => kv.key !== whose.owner.key)];
+  const holder = currentHolder(tx, { present, grant })?.kv;
+  const waiters = byPriority(present).filter((kv) => kv.key !== holder?.key);
+  return holder === undefined ? waiters : [holder, ...waiters];
 }
 
 /** Of a claim on several names: its places in the other queues. */

@@ -92,12 +92,8 @@ function behindGranted(
   return better?.key ?? key ?? "";
 }
 
-function whyWaits({ contenders, granted, now }: Listing, behind: string): string {
-  if (behind !== "") return `behind ${nameOf(contenders, behind)}`;
-  const { until } = granted ?? {};
-  return until === undefined
-    ? "is about to be granted"
-    : `the lock delay of an owner that died ends in ${Math.max(0, Math.ceil(until - now))} ms`;
+function whyWaits({ contenders }: Listing, behind: string): string {
+  return behind === "" ? "is about to be granted" : `behind ${nameOf(contenders, behind)}`;
 }
 
 function nameOf(

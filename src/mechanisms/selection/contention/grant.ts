@@ -1,150 +1,163 @@
 /**
- * The grant: the record that says who owns where age alone does not decide (priorities, barging, lock delay, hand-over).
+ * The grant: a record that names the holder when arrival order does not decide, because of a priority or a hand-over.
  *
- * An object is granted while its grant exists, else queued. The grant lies in the range that is read anyway, so a queued
- * object pays nothing for it. It names a contender by key and create revision and is void when that contender is gone.
- * Invariants: I1 a token is the revision at which ownership was granted, unless the grant names it: what was owned by age
- * keeps the token that it had. So tokens grow, though a younger contender may own before an older one. I2 a queued object is
- * converted by naming its present owner: nobody loses anything. I3 a grant is removed only when nobody contends, or
- * when what it says is what age says.
+ * The grant lies in the range that procedures read anyway, so a lock without a grant pays nothing for it. It names a contender by
+ * key and create revision, and becomes stale when that key is deleted.
+ *
+ * Each waiter watches its own key, which is touched when it receives the grant. It also watches the previous waiter, and the oldest
+ * waiter watches the holder. So one waiter always notices a dead holder and runs `promote`.
+ *
+ * Invariants:
+ * - I1 A new holder's token is the revision of its grant. So tokens grow even if a contender overtakes an older one.
+ * - I2 A grant that is added to a held lock names the current holder, which keeps its token.
+ * - I3 A grant is deleted only if the queue is empty, or if arrival order gives the same holder and token.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { text, utf8 } from "../../../base/bytes.ts";
+import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
+import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { fieldsOf, flagIn, integerIn, numberIn, stringIn } from "../../kit/fields.ts";
-import type { SeenRecord } from "./layout.ts";
-import { changedRecord, decodeRecord, newerLayout } from "./layout.ts";
+import { fieldsOf, integerIn, numberIn, stringIn } from "../../kit/fields.ts";
+import { holderOf, type Queue, type QueuePosition } from "./contenders.ts";
+import { changedRecord, decodeRecord, describe, grantKey, newerLayout, type SeenRecord } from "./layout.ts";
 
-/** What the grant of an object says. */
-export interface Grant {
+interface Grant {
   readonly layout: 1;
-  /** The owner; empty: nobody, whoever comes next takes it. */
+  /** The holder's key. */
   readonly key: string;
-  /** Create revision of the owner's key; 0: it was created together with this record. */
+  /** The create revision of the holder's key, or 0 if the key was created together with this record. */
   readonly created: number;
-  /** Keyspace time of the grant, ms. */
+  /** Keyspace time of the grant, in ms. */
   readonly since: number;
-  /** The owner's token without the token base; absent: the revision of this record. */
+  /** The holder's token without the token base. Default: the revision of this record. */
   readonly token?: number | undefined;
-  /** If the owner dies: how long nobody is granted after that was noticed. */
-  readonly delayMs?: number | undefined;
-  /** If the owner dies: whoever comes next takes it. */
-  readonly barging?: boolean | undefined;
-  /** Nobody is granted before this keyspace time. */
-  readonly until?: number | undefined;
 }
 
-/** Whose a granted object is. */
-export type Ownership =
-  | { readonly kind: "owned"; readonly owner: KeyValue; readonly token: number }
-  /** Its owner has died, and the delay that it wanted has not begun. */
-  | { readonly kind: "dead"; readonly delayMs: number }
-  | { readonly kind: "delayed"; readonly until: number }
-  /**
-   * Nobody's. `free`: whoever comes next takes it, else the best of those who wait. `delayed`: a delay has ended, during which
-   * the eldest that waits had no owner to watch.
-   */
-  | { readonly kind: "open"; readonly free: boolean; readonly delayed: boolean };
-
-/** A further `/`, so it does not contend. */
-export function grantKey(prefix: string): Bytes {
-  return `${prefix}policy/grant` as Bytes;
+export interface CurrentHolder {
+  readonly kv: KeyValue;
+  /** The holder's token without the token base. */
+  readonly token: number;
 }
 
-function decodeGrant(kv: KeyValue): Grant {
-  const given = fieldsOf(kv.value);
-  const key = stringIn(given, "key");
-  const created = integerIn(given, "created");
-  const since = numberIn(given, "since");
-  const known = given.get("layout") === 1;
-  if (!known || key === undefined || created === undefined || since === undefined)
-    throw newerLayout(`grant ${text(kv.key)}`);
+/** Returns the contender that the grant names, or the oldest if there is no grant. Returns undefined if the grant is stale. */
+export function currentHolder(
+  tx: Tx,
+  { present, grant }: Pick<Queue, "present" | "grant">,
+): CurrentHolder | undefined {
+  if (grant === undefined) {
+    const [oldest] = present;
+    return oldest && { kv: oldest, token: oldest.createRevision };
+  }
+  const { key, created, token = grant.modRevision } = decodeGrant(grant);
+  const kv = present.find((each) => each.key === key) ?? tx.get(key as Bytes);
+  const createRevision = created === 0 ? grant.modRevision : created;
+  return kv?.createRevision === createRevision ? { kv, token } : undefined;
+}
+
+interface Arrival {
+  readonly prefix: string;
+  readonly key: string;
+  readonly record: Pick<SeenRecord, "priority">;
+  /** Whether the contender waits if the lock is taken. */
+  readonly queue: boolean;
+}
+
+/** Returns the position of a new contender, and writes the grant if it is missing or stale. The caller stores the contender. */
+export function enterByGrant(tx: Tx, queue: Queue, base: number, arrival: Arrival): QueuePosition {
+  const { prefix, key, record } = arrival;
+  const { present, grant } = queue;
+  const holder = currentHolder(tx, queue);
+  const summary = summarize(tx, queue, base, holder);
+  const created = tx.commitRevision;
+  const first = holder?.kv ?? byPriority(present)[0];
+  if (first === undefined || (holder === undefined && (record.priority ?? 0) > priorityOf(first))) {
+    writeGrant(tx, prefix, { key, created: 0 });
+    return { ...summary, state: "owns", created, owned: created };
+  }
+  if (!arrival.queue) return { ...summary, state: "refused", created: 0 };
+  if (holder === undefined) grantTo(tx, prefix, first);
+  else if (grant === undefined) {
+    refuseMultiLock(prefix, present);
+    writeGrant(tx, prefix, { key: first.key, created: first.createRevision, token: holder.token });
+  }
+  const previous = present.findLast((kv) => kv.key !== first.key) ?? first;
+  return { ...summary, state: "waits", created, behind: previous.key };
+}
+
+/** Returns the position of the contender `own` in a queue that has a grant. */
+export function positionByGrant(tx: Tx, queue: Queue, base: number, own: KeyValue): QueuePosition {
+  const holder = currentHolder(tx, queue);
+  const { expiresAt } = decodeRecord(own);
+  const summary = { ...summarize(tx, queue, base, holder), created: own.createRevision, expiresAt };
+  if (holder?.kv.key === own.key) return { ...summary, state: "owns", owned: holder.token };
+  const waiters = queue.present.filter((kv) => kv.key !== holder?.kv.key);
+  const previous = waiters[waiters.indexOf(own) - 1] ?? holder?.kv;
+  return { ...summary, state: "waits", behind: previous?.key, promote: holder === undefined };
+}
+
+function summarize(
+  tx: Tx,
+  { present }: Queue,
+  base: number,
+  holder: CurrentHolder | undefined,
+): Pick<QueuePosition, "tokenBase" | "granted" | "holder" | "waiting"> {
   return {
-    layout: 1,
-    key,
-    created,
-    since,
-    token: integerIn(given, "token"),
-    delayMs: numberIn(given, "delayMs"),
-    barging: flagIn(given, "barging"),
-    until: numberIn(given, "until"),
+    tokenBase: base,
+    granted: true,
+    holder: holderOf(tx, holder?.kv, base, holder?.token),
+    waiting: Math.max(0, present.length - (holder === undefined ? 0 : 1)),
   };
 }
 
-/** Whose the object is, by its grant. `present`: contenders that have been read; another owner is looked up. */
-export function ownership(
-  tx: Pick<Tx, "get" | "now">,
-  kv: KeyValue,
-  present: readonly KeyValue[],
-): Ownership {
-  const grant = decodeGrant(kv);
-  const created = grant.created === 0 ? kv.modRevision : grant.created;
-  if (grant.key !== "") {
-    const key = grant.key as Bytes;
-    const owner = present.find((each) => each.key === key) ?? tx.get(key);
-    if (owner !== undefined && owner.createRevision === created)
-      return { kind: "owned", owner, token: grant.token ?? kv.modRevision };
-    if ((grant.delayMs ?? 0) > 0) return { kind: "dead", delayMs: grant.delayMs ?? 0 };
-  }
-  if (grant.until !== undefined && grant.until > tx.now)
-    return { kind: "delayed", until: grant.until };
-  const delayed = grant.until !== undefined;
-  const free = grant.barging === true || (grant.key === "" && !delayed);
-  return { kind: "open", free, delayed };
+/** Reports whether a contender may be served out of arrival order. */
+export function needsGrant({ priority = 0 }: Pick<SeenRecord, "priority">): boolean {
+  return priority !== 0;
 }
 
-/** Whether a claim is served in another order than by age, so that its object must be granted. */
-export function needsGrant(record: Pick<SeenRecord, "priority" | "barging" | "delayMs">): boolean {
-  return (record.priority ?? 0) !== 0 || record.barging === true || (record.delayMs ?? 0) > 0;
+/** Sorts contenders by priority, highest first. Equal priorities keep their arrival order. */
+export function byPriority(byAge: readonly KeyValue[]): readonly KeyValue[] {
+  return byAge.toSorted((a, b) => priorityOf(b) - priorityOf(a));
 }
 
-/** Contenders in the order in which they are served: by priority, then by age. */
-export function byRank(byAge: readonly KeyValue[]): readonly KeyValue[] {
-  const rank = (kv: KeyValue): number => decodeRecord(kv).priority ?? 0;
-  return byAge.toSorted((one, two) => rank(two) - rank(one));
+function priorityOf(kv: KeyValue): number {
+  return decodeRecord(kv).priority ?? 0;
 }
 
-/** Grants to a contender that is there and wakes it. */
-export function grantTo(tx: Tx, prefix: string, kv: KeyValue): void {
-  writeGrant(tx, prefix, { key: kv.key, created: kv.createRevision, record: decodeRecord(kv) });
-  touch(tx, kv);
+/** Makes a waiter the holder and wakes it. */
+export function grantTo(tx: Tx, prefix: string, waiter: KeyValue): void {
+  writeGrant(tx, prefix, { key: waiter.key, created: waiter.createRevision });
+  touch(tx, waiter);
 }
 
-/** Writes the grant; `created` 0 for one that this transaction creates. */
-export function writeGrant(
-  tx: Tx,
-  prefix: string,
-  to: {
-    readonly key: string;
-    readonly created: number;
-    readonly record: SeenRecord;
-    readonly token?: number | undefined;
-  },
-): void {
-  const { key, created, token, record } = to;
-  const { delayMs, barging } = record;
-  const grant: Grant = { layout: 1, key, created, since: tx.now, token, delayMs, barging };
-  tx.put(grantKey(prefix), utf8(JSON.stringify(grant)));
-}
-
-/** Leaves the object to whoever comes next. */
-export function leaveFree(tx: Tx, prefix: string): void {
-  writeGrant(tx, prefix, { key: "", created: 0, record: {} });
-}
-
-/** Begins the time in which nobody is granted; gives its end. */
-export function beginDelay(tx: Tx, prefix: string, delayMs: number): number {
-  // Whole milliseconds: the due index cuts fractions, and a delay must not end before it has passed.
-  const until = Math.ceil(tx.now + delayMs);
-  const grant: Grant = { layout: 1, key: "", created: 0, since: tx.now, until };
-  tx.put(grantKey(prefix), utf8(JSON.stringify(grant)));
-  return until;
-}
-
-/** Rewrites a contender's key, which wakes whoever watches it. A foreign value stays as it is. */
+/** Rewrites a contender's key to wake its watchers. A value written by another program stays unchanged. */
 export function touch(tx: Tx, kv: KeyValue): void {
   const { layout, bell = 0 } = decodeRecord(kv);
   const value = layout === 1 ? changedRecord(kv, { bell: bell + 1 }) : kv.value;
   tx.put(kv.key, value, { lease: kv.lease });
+}
+
+/** Throws INVALID if a `q.locks` call is in the queue. Such calls rely on arrival order to avoid deadlocks. */
+export function refuseMultiLock(prefix: string, present: readonly KeyValue[]): void {
+  const found = present.find((each) => decodeRecord(each).with !== undefined);
+  if (found === undefined) return;
+  throw fail("INVALID", {
+    object: text(prefix as Bytes),
+    what: "is in use by q.locks, which requires arrival order",
+    holder: describe(decodeRecord(found), found.key),
+    remedy: "Use no priority or hand-over on names that q.locks takes.",
+  });
+}
+
+function writeGrant(tx: Tx, prefix: string, holder: Omit<Grant, "layout" | "since">): void {
+  const grant: Grant = { layout: 1, ...holder, since: tx.now };
+  tx.put(grantKey(prefix), utf8(JSON.stringify(grant)));
+}
+
+function decodeGrant(kv: KeyValue): Grant {
+  const fields = fieldsOf(kv.value);
+  const key = stringIn(fields, "key");
+  const created = integerIn(fields, "created");
+  const since = numberIn(fields, "since");
+  if (fields.get("layout") !== 1 || !key || created === undefined || since === undefined)
+    throw newerLayout(`grant ${text(kv.key)}`);
+  return { layout: 1, key, created, since, token: integerIn(fields, "token") };
 }

@@ -9,7 +9,7 @@ import { sleep } from "../../../base/ports/clock.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import type { Holder } from "./acquire.ts";
 import type { Contended } from "./contended.ts";
-import { handOver, stay } from "./granted.ts";
+import { handOver, stay } from "./grant-procedures.ts";
 import { retryRelease } from "./retry-release.ts";
 import { Held } from "./held.ts";
 import type { HeldParts } from "./held.ts";

@@ -20,6 +20,11 @@ export function contenderKey(prefix: Bytes, lease: bigint, hold: number): Bytes 
   return (prefix + (hold === 0 ? hex : `${hex}-${hold}`)) as Bytes;
 }
 
+/** Returns the key of the grant. The extra `/` keeps it from counting as a contender. */
+export function grantKey(prefix: string): Bytes {
+  return `${prefix}policy/grant` as Bytes;
+}
+
 export function isContender(prefix: Bytes, key: Bytes): boolean {
   return !key.slice(prefix.length).includes("/");
 }
@@ -41,10 +46,6 @@ export interface ContenderRecord {
   readonly with?: readonly string[] | undefined;
   /** Served before lower ones and after higher ones; absent: 0. */
   readonly priority?: number | undefined;
-  /** It leaves the object to whoever comes next. */
-  readonly barging?: boolean | undefined;
-  /** If it dies while it owns: how long nobody is granted, ms. */
-  readonly delayMs?: number | undefined;
   /** It listens to being asked to let go. */
   readonly revocable?: boolean | undefined;
   /** It has been asked to let go. */
@@ -86,8 +87,6 @@ export function decodeRecord(kv: Pick<KeyValue, "value">): SeenRecord {
     expiresAt: numberIn(given, "expiresAt"),
     with: prefixesIn(given, "with"),
     priority: integerIn(given, "priority"),
-    barging: flagIn(given, "barging"),
-    delayMs: positive(numberIn(given, "delayMs")),
     revocable: flagIn(given, "revocable"),
     revoked: revokedIn(given),
     bell: integerIn(given, "bell"),

@@ -3,32 +3,34 @@
  *
  * Cost: `enter` reads one range and one key and writes one key; `look` the same reads; `leave` one read, one write.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { text, utf8 } from "../../../base/bytes.ts";
+import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { procedure } from "../../../contract/procedure.ts";
+import { type Procedure, procedure, type Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import type { ContenderRecord, SeenRecord } from "./layout.ts";
-import { changedRecord, decodeRecord, encodeRecord, isNewer, newerLayout } from "./layout.ts";
-import type { Queue, QueuePosition } from "./contenders.ts";
 import {
-  contendersOf,
   contenders,
+  contendersOf,
   holderOf,
   inFront,
+  type Queue,
+  type QueuePosition,
   tokenBase,
   wholeQueue,
 } from "./contenders.ts";
-import type { Ownership } from "./grant.ts";
-import { byRank, needsGrant, ownership } from "./grant.ts";
-import { enterGranted, standingGranted } from "./grant-position.ts";
 import { refuseDeadlock } from "./deadlock.ts";
-import type { Contender, Rule } from "./rules.ts";
+import { byPriority, currentHolder, enterByGrant, needsGrant, positionByGrant } from "./grant.ts";
+import {
+  changedRecord,
+  type ContenderRecord,
+  decodeRecord,
+  encodeRecord,
+  isNewer,
+  newerLayout,
+  type SeenRecord,
+} from "./layout.ts";
 import { forgetPermits, permitsKey, storedPermits, storePermits } from "./permits.ts";
-import { obstacle, resized } from "./rules.ts";
-import type { Within } from "./wait-graph.ts";
-import { noteWaits } from "./wait-graph.ts";
+import { type Contender, obstacle, resized, type Rule } from "./rules.ts";
+import { noteWaits, type Within } from "./wait-graph.ts";
 
 export interface EnterArgs {
   readonly prefix: string;
@@ -52,7 +54,7 @@ export interface EnterArgs {
 }
 
 export const enter: Procedure<EnterArgs, QueuePosition> = procedure(
-  "selection/contention/enter@3",
+  "selection/contention/enter@4",
   (tx, args) => {
     const prefix = args.prefix as Bytes;
     const key = args.key as Bytes;
@@ -64,55 +66,46 @@ export const enter: Procedure<EnterArgs, QueuePosition> = procedure(
     // A repeated request must not create the contender anew: its age is its place.
     const existing = present.findIndex((kv) => kv.key === key);
     if (existing >= 0) return standing(tx, queue, existing, args.rule, base, prefix);
-    if (all && (byGrant || queue.grant !== undefined))
-      return lookFirst(
-        args,
-        enterGranted(tx, queue, base, {
-          prefix,
-          key,
-          record: args.record,
-          queue: args.queue,
-          join: () => join(tx, args),
-        }),
-      );
-    const mine: Contender = {
-      key,
-      shared: args.record.mode === "read",
-      weight: args.record.weight ?? 1,
-      created: Infinity,
-    };
-    const rule = settledRule(tx, args, all && present.length === 0);
-    if (rule === undefined)
-      return { state: "refused", outdated: true, created: 0, tokenBase: base, waiting: 0 };
-    refuseTooHeavy(prefix, rule, mine);
-    const behind = all
-      ? obstacle(rule, [...contendersOf(rule, present), mine], present.length)
-      : undefined;
-    const owns = all && behind === undefined;
-    const seen = {
-      tokenBase: base,
-      holder: owns ? undefined : holderOf(tx, present[0], base),
-      permits: rule.kind === "permits" ? rule.permits : undefined,
-    };
-    if (!owns && !args.queue) {
-      return { ...seen, state: "refused", created: 0, waiting: Math.max(0, present.length - 1) };
-    }
-    return lookFirst(args, {
-      ...seen,
-      state: owns ? "owns" : "waits",
-      created: tx.commitRevision,
-      expiresAt: join(tx, args),
-      behind: behind?.key,
-      waiting: present.length,
-    });
+    const position =
+      all && (byGrant || queue.grant !== undefined)
+        ? enterByGrant(tx, queue, base, args)
+        : enterByAge(tx, queue, base, args);
+    if (position.state === "refused") return position;
+    const joined = { ...position, expiresAt: join(tx, args) };
+    // A waiter that holds other locks gets no key to watch. It then checks its position at once, which detects deadlocks.
+    return args.within === undefined
+      ? joined
+      : { ...joined, behind: undefined, granted: undefined };
   },
   (args) => args.prefix,
 );
 
-/** Who holds something meanwhile looks before it waits: only then all who wait are there to be seen. */
-function lookFirst(args: EnterArgs, standing: QueuePosition): QueuePosition {
-  if (args.within === undefined) return standing;
-  return { ...standing, behind: undefined, granted: undefined };
+/** Returns the position of a new contender at the end of the queue. The caller stores the contender. */
+function enterByAge(tx: Tx, { present, all }: Queue, base: number, args: EnterArgs): QueuePosition {
+  const { mode, weight = 1 } = args.record;
+  const mine: Contender = { key: args.key, shared: mode === "read", weight, created: Infinity };
+  const rule = settledRule(tx, args, all && present.length === 0);
+  if (rule === undefined)
+    return { state: "refused", outdated: true, created: 0, tokenBase: base, waiting: 0 };
+  refuseTooHeavy(args.prefix as Bytes, rule, mine);
+  const behind = all
+    ? obstacle(rule, [...contendersOf(rule, present), mine], present.length)
+    : undefined;
+  const owns = all && behind === undefined;
+  const summary = {
+    tokenBase: base,
+    holder: owns ? undefined : holderOf(tx, present[0], base),
+    permits: rule.kind === "permits" ? rule.permits : undefined,
+  };
+  if (!owns && !args.queue)
+    return { ...summary, state: "refused", created: 0, waiting: Math.max(0, present.length - 1) };
+  return {
+    ...summary,
+    state: owns ? "owns" : "waits",
+    created: tx.commitRevision,
+    behind: behind?.key,
+    waiting: present.length,
+  };
 }
 
 /** Stores the contender; when it ends, if it does by itself. */
@@ -156,14 +149,15 @@ function refuseTooHeavy(prefix: Bytes, rule: Rule, mine: Contender): void {
 
 function standing(
   tx: Tx,
-  { present, grant }: Queue,
+  queue: Queue,
   at: number,
   given: Rule,
   base: number,
   prefix: Bytes,
 ): QueuePosition {
+  const { present, grant } = queue;
   const mine = present[at] as KeyValue;
-  if (grant !== undefined) return standingGranted(tx, present, grant, mine, base);
+  if (grant !== undefined) return positionByGrant(tx, queue, base, mine);
   const rule = readRule(tx, prefix, given);
   const byAge = contendersOf(rule, present);
   const behind = obstacle(rule, byAge, at);
@@ -326,8 +320,6 @@ export interface ListedGrant {
   /** The owner, if there is one. */
   readonly key?: string | undefined;
   readonly token?: number | undefined;
-  /** Nobody is granted before this keyspace time. */
-  readonly until?: number | undefined;
 }
 
 export interface ListArgs {
@@ -337,16 +329,16 @@ export interface ListArgs {
 }
 
 export const list: Procedure<ListArgs, Listing> = procedure(
-  "selection/contention/list@2",
+  "selection/contention/list@3",
   (tx, args) => {
     const { present, grant } = wholeQueue(tx, args.prefix as Bytes);
-    const whose = grant === undefined ? undefined : ownership(tx, grant, present);
+    const holder = currentHolder(tx, { present, grant });
     return {
       tokenBase: tokenBase(tx, args.etcdName),
       now: tx.now,
       permits: args.permits ? storedPermits(tx, args.prefix as Bytes) : undefined,
-      granted: whose === undefined ? undefined : listed(whose),
-      contenders: (grant === undefined ? present : byRank(present)).map((kv) => ({
+      granted: grant && { key: holder?.kv.key, token: holder?.token },
+      contenders: (grant === undefined ? present : byPriority(present)).map((kv) => ({
         key: kv.key,
         created: kv.createRevision,
         record: decodeRecord(kv),
@@ -355,11 +347,6 @@ export const list: Procedure<ListArgs, Listing> = procedure(
   },
   (args) => args.prefix,
 );
-
-function listed(whose: Ownership): ListedGrant {
-  if (whose.kind === "owned") return { key: whose.owner.key, token: whose.token };
-  return whose.kind === "delayed" ? { until: whose.until } : {};
-}
 
 export interface ResizeArgs {
   readonly prefix: string;

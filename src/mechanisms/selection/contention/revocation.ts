@@ -7,7 +7,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { follow } from "../../kit/follow.ts";
 import { runProcedure } from "../../kit/object.ts";
 import type { Contended } from "./contended.ts";
-import { revoke } from "./granted.ts";
+import { revoke } from "./grant-procedures.ts";
 import { decodeRecord } from "./layout.ts";
 
 /** Gives, once it is called, what to abort with when the owner of `key` has been asked; undefined when `stop` aborts. */

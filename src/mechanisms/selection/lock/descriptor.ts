@@ -15,16 +15,16 @@ export const lockDescriptor: Descriptor = {
   answers: {
     ...CONTENDED,
     what: "which one of several may act",
-    how: "the contender with the lowest create revision is the holder; each one waits for the one before it. With priority, barging or lockDelayMs, and after handover, a stored grant names the holder",
+    how: "the contender with the lowest create revision is the holder; each one waits for the one before it. With priority, and after handover, a stored grant names the holder",
     speed: "one round trip and one shared flush when free; one wake-up for each release",
   },
   guarantee: "at most one holder by the backend's order; tokens grow with every holder",
   failureModes: HOLDER_FAILURES,
   layout: [
     "lock/<name>/<lease in hex>[-<n>]",
-    'value: JSON {"layout":1,"service","host","pid","label","since","priority","barging","delayMs","revocable","revoked","bell"}',
+    'value: JSON {"layout":1,"service","host","pid","label","since","priority","revocable","revoked","bell"}',
     "lock/<name>/policy/grant, while a grant names the holder",
-    'value: JSON {"layout":1,"key","created","since","token","delayMs","barging","until"}',
+    'value: JSON {"layout":1,"key","created","since","token"}',
     "selection/waits/<held key>/<place>, of those who wait while they hold something else",
   ],
   options: shape({ label: optional(text), etcdName: optional(flag) }),
@@ -32,8 +32,6 @@ export const lockDescriptor: Descriptor = {
     ...acquiring(
       shape({
         priority: optional(integer),
-        barging: optional(flag),
-        lockDelayMs: optional(number),
         revocable: optional(flag),
       }),
       "1 round trip more",

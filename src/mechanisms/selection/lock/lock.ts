@@ -49,13 +49,6 @@ export const LOCK: Kind = {
 export interface LockClaim {
   /** Served before lower ones and after higher ones, among equals by age; default 0. It never takes from an owner. */
   readonly priority?: number | undefined;
-  /** Its release leaves the lock to whoever comes next, new or woken, which is faster under load and unfair. */
-  readonly barging?: boolean | undefined;
-  /**
-   * If this owner dies: nobody is granted for so long, ms, after somebody noticed, so that what it had under way can end
-   * where no guard refuses its token.
-   */
-  readonly lockDelayMs?: number | undefined;
   /** `revoke` aborts its signal with REVOKED; it owns until it releases. Costs one watch, and no grant. */
   readonly revocable?: boolean | undefined;
 }
@@ -78,10 +71,7 @@ export interface LeaseOptions extends CallOptions {
 /** The longest time between two attempts to let go of a lease that nobody knows, ms. */
 const LET_GO_AGAIN_MS_MAX = 5_000;
 
-const CLAIM = { priority: true, barging: true, lockDelayMs: true, revocable: true };
-
-/** A day: who means more wants somebody to look at it. */
-const DELAY_MAX_MS = 86_400_000;
+const CLAIM = { priority: true, revocable: true };
 
 /** A hold that outlives the process: it ends at `expiresAt` by the backend's clock, with nobody connected. */
 export interface LockLease {
@@ -122,9 +112,9 @@ export function lock(on: OnCommitment, name: Name, options: LockOptions = {}): L
   const { label, etcdName = false } = options;
   const object = contended(on, LOCK, name, { kind: "first" }, etcdName);
   const claim = (given: LockClaim = {}): Claim => {
-    const { priority, barging, lockDelayMs: delayMs, revocable } = given;
+    const { priority, revocable } = given;
     requireClaim(object.object, etcdName, given);
-    return { label, priority, barging, delayMs, revocable };
+    return { label, priority, revocable };
   };
   return {
     name: object.name,
@@ -148,16 +138,14 @@ export function lock(on: OnCommitment, name: Name, options: LockOptions = {}): L
 
 /** Throws INVALID for what no lock, or no lock that etcd programs share, can do. */
 function requireClaim(object: string, etcdName: boolean, given: LockClaim): void {
-  const { priority = 0, barging = false, lockDelayMs = 0, revocable = false } = given;
+  const { priority = 0, revocable = false } = given;
   const invalid = (what: string, remedy: string): Error =>
     fail("INVALID", { object, what, remedy });
   if (!Number.isSafeInteger(priority))
     throw invalid(`priority is ${priority}`, "Give a whole number.");
-  if (!(lockDelayMs >= 0 && lockDelayMs <= DELAY_MAX_MS))
-    throw invalid(`lockDelayMs is ${lockDelayMs}`, `Give 0 to ${DELAY_MAX_MS} ms.`);
-  if (etcdName && (priority !== 0 || barging || lockDelayMs > 0 || revocable)) {
+  if (etcdName && (priority !== 0 || revocable)) {
     const what = "is shared with etcd programs, which go by age alone and do not listen";
-    throw invalid(what, "Use no priority, barging, lockDelayMs or revocable with etcdName.");
+    throw invalid(what, "Use no priority or revocable with etcdName.");
   }
 }
 

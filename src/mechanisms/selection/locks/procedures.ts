@@ -7,20 +7,21 @@
  * Cost: one range for each name to enter and to look, one key written for each name; `CROWD` is shared by the names, so that
  * joining fits in one transaction of any backend.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { text } from "../../../base/bytes.ts";
+import { type Bytes, text } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { procedure } from "../../../contract/procedure.ts";
+import { type Procedure, procedure, type Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { grantKey } from "../contention/grant.ts";
-import type { ContenderRecord } from "../contention/layout.ts";
-import { encodeRecord } from "../contention/layout.ts";
-import type { QueuePosition } from "../contention/contenders.ts";
+import {
+  CROWD,
+  holderOf,
+  inFront,
+  type QueuePosition,
+  tokenBase,
+  wholeQueue,
+} from "../contention/contenders.ts";
 import { refuseDeadlock } from "../contention/deadlock.ts";
-import type { Within } from "../contention/wait-graph.ts";
-import { noteWaits } from "../contention/wait-graph.ts";
-import { CROWD, holderOf, inFront, tokenBase, wholeQueue } from "../contention/contenders.ts";
+import { type ContenderRecord, encodeRecord, grantKey } from "../contention/layout.ts";
+import { noteWaits, type Within } from "../contention/wait-graph.ts";
 
 /** How many names one claim may have: what a transaction of any backend can look at and write. */
 export const NAMES_MAX = 16;
@@ -82,7 +83,7 @@ export const enterAll: Procedure<EnterAllArgs, StandingInAll> = procedure(
 function granted(prefix: string): Error {
   return fail("INVALID", {
     object: text(prefix as Bytes),
-    what: "is in use with a priority, barging, a lock delay or a hand-over",
+    what: "is in use with a priority or a hand-over",
     remedy: "Take it by itself, or use none of these on names that q.locks takes.",
   });
 }

@@ -12,7 +12,7 @@ import {
   handOver,
   promote,
   release,
-} from "../../../../src/mechanisms/selection/contention/granted.ts";
+} from "../../../../src/mechanisms/selection/contention/grant-procedures.ts";
 import { decodeRecord } from "../../../../src/mechanisms/selection/contention/layout.ts";
 import {
   enter,
@@ -28,8 +28,6 @@ const rule = { kind: "first" } as const;
 
 interface Claim {
   readonly priority: number;
-  readonly barging: boolean;
-  readonly delayMs: number;
   readonly queue: boolean;
 }
 
@@ -52,15 +50,13 @@ class World {
 
   arrive(claim: Claim): void {
     const key = `${prefix}${this.#next++}` as Bytes;
-    const { priority, barging, delayMs, queue } = claim;
+    const { priority, queue } = claim;
     const record = {
       layout: 1 as const,
       service: "s",
       host: "h",
       pid: 1,
       priority,
-      barging,
-      delayMs,
     };
     const standing = this.store.run(enter, { prefix, key, lease: "0", record, rule, queue });
     this.#check(undefined);
@@ -112,7 +108,7 @@ class World {
     const client = woken[which % Math.max(1, woken.length)];
     if (client === undefined) return false;
     const { key, created } = client;
-    if (client.standing.promote === true) this.store.run(promote, { prefix, taker: key });
+    if (client.standing.promote === true) this.store.run(promote, { prefix });
     this.#check(undefined);
     this.#saw(client, this.store.run(look, { prefix, key, created, rule }));
     this.#check(undefined);
@@ -188,12 +184,7 @@ class World {
 
   /** Everybody takes the steps that are due; then who owns knows it. */
   settle(): void {
-    for (let steps = 0; steps < 1_000; steps++) {
-      if (this.wake(0)) continue;
-      if (![...this.store.kvs.keys()].some((key) => key.startsWith("due/"))) break;
-      this.store.tick(10);
-      this.#check(undefined);
-    }
+    for (let steps = 0; steps < 1_000; steps++) if (!this.wake(0)) break;
     const own = this.clients.find(({ standing }) => standing.state === "owns");
     assert.equal(own === undefined, this.clients.length === 0, "nobody owns though somebody asks");
     if (own === undefined) return;
@@ -204,11 +195,9 @@ class World {
 
 const claim = fc.record({
   priority: fc.constantFrom(0, 0, 0, 1, 2),
-  barging: fc.constantFrom(false, false, true),
-  delayMs: fc.constantFrom(0, 0, 25),
   queue: fc.constantFrom(true, true, true, false),
 });
-const plain = fc.constant({ priority: 0, barging: false, delayMs: 0, queue: true });
+const plain = fc.constant({ priority: 0, queue: true });
 const which = fc.nat({ max: 9 });
 const step = fc.oneof(
   { weight: 4, arbitrary: fc.record({ arrive: fc.oneof(claim, plain) }) },
@@ -217,7 +206,6 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ giveUp: which }) },
   { weight: 1, arbitrary: fc.record({ die: which }) },
   { weight: 1, arbitrary: fc.record({ from: which, to: which }) },
-  { weight: 1, arbitrary: fc.record({ tick: fc.constant(10) }) },
 );
 type Step = typeof step extends fc.Arbitrary<infer S> ? S : never;
 
@@ -227,17 +215,8 @@ function take(world: World, given: Step): void {
   else if ("release" in given) world.depart(given.release, "owns");
   else if ("giveUp" in given) world.depart(given.giveUp, "waits");
   else if ("die" in given) world.die(given.die);
-  else if ("from" in given) world.handOver(given.from, given.to);
-  else world.store.tick(given.tick);
+  else world.handOver(given.from, given.to);
 }
-
-/** The eldest waiter saw a lock delay, another one was granted, and left the lock free. */
-const afterDelay: Step[] = [
-  { arrive: { priority: 0, barging: false, delayMs: 25, queue: true } },
-  { arrive: { priority: 0, barging: false, delayMs: 0, queue: true } },
-  { die: 0 },
-  { arrive: { priority: 1, barging: true, delayMs: 0, queue: true } },
-];
 
 test("[GNT-1] [GNT-2] [GNT-3] one owner, never deprived; tokens grow; somebody owns unless nobody asks (any sequence, both classes)", () => {
   fc.assert(
@@ -249,19 +228,15 @@ test("[GNT-1] [GNT-2] [GNT-3] one owner, never deprived; tokens grow; somebody o
         world.depart(0, "owns");
         world.settle();
       }
-      assert.deepEqual(
-        [...world.store.kvs.keys()].filter((key) => key.startsWith("due/")),
-        [],
-      );
     }),
-    { numRuns: 1_500, examples: [[afterDelay]] },
+    { numRuns: 1_500 },
   );
 });
 
 test("[GNT-10] a queue longer than one step reads is served to the end (140 contenders, both classes)", () => {
   const world = new World();
   for (let at = 0; at < 140; at++) {
-    world.arrive({ priority: at % 50 === 49 ? 1 : 0, barging: false, delayMs: 0, queue: true });
+    world.arrive({ priority: at % 50 === 49 ? 1 : 0, queue: true });
     if (at % 3 === 0) world.wake(at);
   }
   let served = 0;
