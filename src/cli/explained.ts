@@ -7,8 +7,8 @@ import { shown } from "./output.ts";
 interface Party {
   readonly who: string;
   readonly sinceMs?: number | undefined;
-  /** When a hold with a deadline ends, ms since 1970 by the backend's clock. */
-  readonly expiresAtMs?: number | undefined;
+  /** When a hold with a deadline ends, by the backend's clock. */
+  readonly expiresAt?: Date | undefined;
   readonly token?: number | undefined;
   readonly mode?: string | undefined;
   readonly weight?: number | undefined;
@@ -182,8 +182,8 @@ function spanOr(ms: number | undefined): string {
   return ms === undefined ? "" : span(ms);
 }
 
-function leftOf({ expiresAtMs }: Party, now: number): string {
-  return expiresAtMs === undefined ? "" : span(expiresAtMs - now);
+function leftOf({ expiresAt }: Party, now: number): string {
+  return expiresAt === undefined ? "" : span(expiresAt.getTime() - now);
 }
 
 /** A value of a result: text as it stands, instants in ISO 8601, anything else as JSON. */

@@ -6,7 +6,7 @@ import { fire as fireSchedule } from "./assignment/schedule/fire.ts";
 import * as schedule from "./assignment/schedule/procedures.ts";
 import * as queue from "./assignment/queue/procedures.ts";
 import * as barrier from "./selection/barrier/procedures.ts";
-import * as granted from "./selection/contention/grant-procedures.ts";
+import * as grant from "./selection/contention/grant-procedures.ts";
 import * as contention from "./selection/contention/procedures.ts";
 import * as dispatch from "./selection/dispatch/procedures.ts";
 import * as guard from "./selection/guard/procedures.ts";
@@ -18,20 +18,20 @@ import * as once from "./suppression/once/procedures.ts";
 
 export const allProcedures: readonly Procedure<never, unknown>[] = [
   contention.enter,
-  contention.look,
+  contention.check,
   contention.leave,
   contention.expire,
   contention.extend,
   contention.proclaim,
   contention.list,
   contention.resize,
-  granted.promote,
-  granted.release,
-  granted.handOver,
-  granted.stay,
-  granted.revoke,
+  grant.promote,
+  grant.release,
+  grant.handOver,
+  grant.cancelHandOver,
+  grant.markRevoked,
   locks.enterAll,
-  locks.lookAll,
+  locks.checkAll,
   locks.leaveAll,
   guard.admit,
   inventory.inventorySteps,

@@ -14,7 +14,7 @@ import type { Cancel, Clock } from "../base/ports/clock.ts";
 import { sleep } from "../base/ports/clock.ts";
 import type { Entropy } from "../base/ports/entropy.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
-import { briefly } from "../mechanisms/selection/contention/retry-release.ts";
+import { waitBounded } from "../mechanisms/kit/retry-release.ts";
 import type { OwnedSession } from "../mechanisms/membership/session/session.ts";
 import { openSession } from "../mechanisms/membership/session/session.ts";
 
@@ -108,7 +108,7 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
       // What they hold is theirs until they have released it, or the session ends.
       await callbacks.ended();
       // One that is still being opened holds nothing.
-      if (opening !== undefined) await briefly(clock, opening);
+      if (opening !== undefined) await waitBounded(clock, opening);
       const session = current;
       await session?.end();
       alive.release();

@@ -1,12 +1,12 @@
 /** What `import … from "quorate/selection"` gives. */
 export { lock } from "../mechanisms/selection/lock/lock.ts";
+export type { LockClaim, LockHandle, LockOptions } from "../mechanisms/selection/lock/lock.ts";
 export type {
+  ExtendLeaseResult,
   LeaseOptions,
-  LockClaim,
-  LockHandle,
   LockLease,
-  LockOptions,
-} from "../mechanisms/selection/lock/lock.ts";
+  ReleaseLeaseResult,
+} from "../mechanisms/selection/lock/lease.ts";
 export { locks } from "../mechanisms/selection/locks/locks.ts";
 export type { LocksHandle, LocksOptions } from "../mechanisms/selection/locks/locks.ts";
 export { rwlock } from "../mechanisms/selection/rwlock/rwlock.ts";
@@ -106,13 +106,19 @@ export type {
   HandedOver,
   HandOverOptions,
   HeldExclusive,
-} from "../mechanisms/selection/contention/hand-over.ts";
-export type { Revoked, RevokeOptions } from "../mechanisms/selection/contention/revocation.ts";
-export type { FencingToken, Held } from "../mechanisms/selection/contention/held.ts";
-export type { AcquireOptions, WaitOptions } from "../mechanisms/selection/contention/acquire.ts";
-export type { NotHeld } from "../mechanisms/selection/contention/not-held.ts";
-export type { QueueingOptions } from "../mechanisms/selection/contention/wait-loop.ts";
-export type { Explanation, Party, Waiter } from "../mechanisms/selection/contention/explain.ts";
+} from "../mechanisms/selection/contention/held-exclusive.ts";
+export type { Revoked, RevokeOptions } from "../mechanisms/selection/lock/lock.ts";
+export type { FencingToken } from "../mechanisms/kit/token.ts";
+export type { Held } from "../mechanisms/kit/session-hold.ts";
+export type { AcquireOptions, WaitOptions } from "../mechanisms/selection/contention/api.ts";
+export type { NotHeld } from "../mechanisms/selection/contention/api.ts";
+export type { QueueingOptions } from "../mechanisms/kit/sessions.ts";
+export type {
+  ContenderInfo,
+  Explanation,
+  Party,
+  Waiter,
+} from "../mechanisms/selection/contention/explain.ts";
 export type { Name } from "../mechanisms/kit/name.ts";
-export type { Acquirable, RunResult } from "../mechanisms/selection/contention/run.ts";
-export type { Transition } from "../mechanisms/selection/contention/watch.ts";
+export type { Acquirable, RunResult } from "../mechanisms/selection/contention/api.ts";
+export type { LockEvent, QueueEntry } from "../mechanisms/selection/contention/watch.ts";

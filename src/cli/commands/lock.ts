@@ -4,9 +4,9 @@
  * Invariants: I1 the command never starts before it is held. I2 it is released only after the command has ended.
  */
 import { fail } from "../../base/errors.ts";
-import type { AcquireOptions } from "../../mechanisms/selection/contention/acquire.ts";
-import type { Held as Acquired } from "../../mechanisms/selection/contention/held.ts";
-import type { NotHeld } from "../../mechanisms/selection/contention/not-held.ts";
+import type { AcquireOptions } from "../../mechanisms/selection/contention/api.ts";
+import type { Held as Acquired } from "../../mechanisms/kit/session-hold.ts";
+import type { NotHeld } from "../../mechanisms/selection/contention/api.ts";
 import { connected, type Context, operand, sessionTtl } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
@@ -32,8 +32,8 @@ export async function run(
   flags: Flags,
 ): Promise<ExitCode> {
   const name = operand(operands, 0, "name");
-  const keepMs = flags.durationMs("keep");
-  if (keepMs !== undefined) return await keep(context, operands, flags, keepMs);
+  const ttlMs = flags.durationMs("keep");
+  if (ttlMs !== undefined) return await keep(context, operands, flags, ttlMs);
   return await under(context, operands, flags, {
     primitive: "lock",
     acquire: (q, label, options) => q.lock(name, { label }).tryAcquire(options),
@@ -93,7 +93,7 @@ async function keep(
   context: Context,
   operands: readonly string[],
   flags: Flags,
-  keepMs: number,
+  ttlMs: number,
 ): Promise<ExitCode> {
   if ((flags.integer("wait-ms") ?? 0) > 0 || flags.text("ttl-ms") !== undefined)
     throw fail("INVALID", {
@@ -107,11 +107,11 @@ async function keep(
     const { interrupt: signal, timeoutMs } = context;
     const sentAt = performance.now();
     const lock = q.lock(name, { label: labelOf(command, flags) });
-    const lease = await lock.lease({ ttlMs: keepMs, signal, timeoutMs });
+    const lease = await lock.lease({ ttlMs, signal, timeoutMs });
     if (!lease.ok) return notAcquired(context, lease);
     const { token, expiresAt } = lease;
     if (command.length === 0) {
-      const until = new Date(expiresAt).toISOString();
+      const until = expiresAt.toISOString();
       if (context.terminal.format === "json")
         context.terminal.json({ acquired: true, lock: name, token, expiresAt: until });
       else context.terminal.line(`${name} is locked until ${until}, token ${token}`);
@@ -119,7 +119,7 @@ async function keep(
     }
     const over = new AbortController();
     // Counted from before the request, so that it is never later than the end of the lease.
-    const leftMs = sentAt + keepMs - performance.now();
+    const leftMs = sentAt + ttlMs - performance.now();
     const timer = setTimeout(() => over.abort(outlasted(name)), leftMs);
     try {
       return await runHolding(context, name, { token, signal: over.signal }, command, killAfterMs);

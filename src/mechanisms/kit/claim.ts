@@ -9,7 +9,7 @@
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import { liveSignal } from "../membership/session/live-signal.ts";
+import { liveSignal } from "./live-signal.ts";
 import type { PrimitiveObject } from "./object.ts";
 
 /** Share of its time after which a claim is extended, and share in which the work may still rely on it. */

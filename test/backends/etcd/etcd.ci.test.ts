@@ -172,7 +172,7 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     await maker.close();
     assert.equal((await keeper.lock("deadline").tryAcquire()).ok, false);
     const held = await keeper.lock("deadline").acquire();
-    assert.ok(Date.now() >= (lease.ok ? lease.expiresAt : 0));
+    assert.ok(Date.now() >= (lease.ok ? lease.expiresAt.getTime() : 0));
     await held.release();
     await keeper.close();
   });

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Explanation } from "../../../src/mechanisms/selection/contention/explain.ts";
-import type { Held } from "../../../src/mechanisms/selection/contention/held.ts";
-import type { NotHeld } from "../../../src/mechanisms/selection/contention/not-held.ts";
+import type { Held } from "../../../src/mechanisms/kit/session-hold.ts";
+import type { NotHeld } from "../../../src/mechanisms/selection/contention/api.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import type { Variant, OpenVariant } from "../variants.ts";
 

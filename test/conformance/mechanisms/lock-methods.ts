@@ -1,7 +1,7 @@
 /** What each verb of the selection primitives answers, refuses and survives, over any backend. */
 import assert from "node:assert/strict";
 import { text, utf8 } from "../../../src/base/bytes.ts";
-import type { Held } from "../../../src/mechanisms/selection/contention/held.ts";
+import type { Held } from "../../../src/mechanisms/kit/session-hold.ts";
 import type { ErrorCode } from "../../../src/base/errors.ts";
 import { fail, QuorateError } from "../../../src/base/errors.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
@@ -236,10 +236,12 @@ export function lockMethodConformance(variant: Variant): void {
         return JSON.parse(text(kvs[0]?.value ?? utf8("{}"))) as Record<string, unknown>;
       };
       await put(a, key, JSON.stringify({ ...(await read()), colour: "red" }));
-      const { expiresAt } = await b.lock("kept").extendLease(lease.id, 120_000);
+      const extended = await b.lock("kept").extendLease(lease.id, 120_000);
+      assert.ok(extended.ok);
+      const expiresAt = extended.expiresAt.getTime();
       const record = await read();
       assert.deepEqual([record["colour"], record["expiresAt"]], ["red", expiresAt]);
-      assert.equal(await b.lock("kept").releaseLease(lease.id), true);
+      assert.deepEqual(await b.lock("kept").releaseLease(lease.id), { ok: true });
     });
 
     test("[SEL-31] invalid times and names are INVALID before anything is sent (one session)", async ({
@@ -265,14 +267,15 @@ export function lockMethodConformance(variant: Variant): void {
     }) => {
       const stop = new AbortController();
       const seen: string[] = [];
+      const events = a.election("w").watch({ signal: stop.signal });
+      assert.equal((await events.next()).value?.kind, "current");
       const following = (async (): Promise<void> => {
-        for await (const { kind, record } of a.election("w").watch({ signal: stop.signal })) {
-          seen.push(`${kind} ${record.service ?? ""} ${record.value ?? ""}`);
+        for await (const event of events) {
+          assert.ok(event.kind !== "current");
+          seen.push(`${event.kind} ${event.contender.service} ${event.contender.value}`);
           if (seen.at(-1) === "left bob 2") stop.abort();
         }
       })();
-      // The watch stands when it tells of what is done until then.
-      while (seen.length === 0) await (await b.election("w").campaign({ value: "0" })).resign();
       const leadership = await b.election("w").campaign({ value: "1" });
       leadership.assertHeld();
       assert.ok(leadership.remainingMs() > 0);
@@ -280,7 +283,7 @@ export function lockMethodConformance(variant: Variant): void {
       await leadership.resign();
       assert.throws(() => leadership.assertHeld(), definite("CANCELLED", "election w"));
       await following;
-      assert.deepEqual(seen.slice(-3), ["joined bob 1", "changed bob 2", "left bob 2"]);
+      assert.deepEqual(seen, ["joined bob 1", "changed bob 2", "left bob 2"]);
     });
 
     test("[ELE-3] lead goes on when the backend comes back, and ends with its connection (backend away at first)", async ({

@@ -2,16 +2,9 @@
 import assert from "node:assert/strict";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
-import type { Held } from "../../../src/mechanisms/selection/contention/held.ts";
+import type { Held } from "../../../src/mechanisms/kit/session-hold.ts";
 import type { Test } from "./fixture.ts";
-import {
-  REVOKED_TTL_MS,
-  owned,
-  refused,
-  untilLast,
-  untilWaiting,
-  untilWatching,
-} from "./fixture.ts";
+import { REVOKED_TTL_MS, owned, refused, untilWaiting } from "./fixture.ts";
 
 export function lockCases(test: Test): void {
   test("[SEL-10] one owner; the other is told who (two sessions)", async ({ a, b }) => {
@@ -275,33 +268,37 @@ export function lockCases(test: Test): void {
     assert.ok(lease.ok);
     await c.close();
     assert.match(refused(await b.lock("lease").tryAcquire()).holder ?? "", /^cat@/);
-    const { expiresAt } = await b.lock("lease").extendLease(lease.id, 120_000);
-    assert.ok(expiresAt > lease.expiresAt);
-    assert.equal(await b.lock("lease").releaseLease(lease.id), true);
-    assert.equal(await b.lock("lease").releaseLease(lease.id), false);
-    await assert.rejects(b.lock("lease").extendLease(lease.id, 1_000), (error: unknown) =>
-      QuorateError.is(error, "EXPIRED"),
-    );
+    const extended = await b.lock("lease").extendLease(lease.id, 120_000);
+    assert.ok(extended.ok && extended.expiresAt.getTime() > lease.expiresAt.getTime());
+    assert.deepEqual((await b.lock("lease").explain()).holders[0]?.expiresAt, extended.expiresAt);
+    assert.deepEqual(await b.lock("lease").releaseLease(lease.id), { ok: true });
+    const again = await b.lock("lease").releaseLease(lease.id);
+    assert.equal(again.ok || again.reason, "not-found");
     const short = await a.lock("lease").lease({ ttlMs: 150 });
     assert.ok(short.ok);
     const next = owned(await b.lock("lease").tryAcquire({ waitMs: 20_000 }));
     assert.ok(next.token > short.token);
+    for (const { id } of [lease, short]) {
+      const ended = await b.lock("lease").extendLease(id, 1_000);
+      assert.equal(ended.ok || ended.reason, "not-found");
+    }
     await next.release();
   });
 
-  test("[SEL-20] watch tells who joins and leaves, in order (two sessions)", async ({ a, b }) => {
+  test("[SEL-20] watch yields the current queue, then every change in order", async ({ a, b }) => {
+    const held = await a.lock("watched").acquire();
     const stop = new AbortController();
-    const events = a.lock("watched").watch({ signal: stop.signal });
     const seen: string[] = [];
-    const following = (async (): Promise<void> => {
-      for await (const { kind, record } of events) seen.push(`${kind} ${record.service ?? ""}`);
-    })();
-    await untilWatching(seen, () => a.lock("watched").run(() => {}));
-    await b.lock("watched").run(() => {});
-    await untilLast(seen, "left bob");
-    stop.abort();
-    await following;
-    assert.deepEqual(seen.slice(-4), ["joined ann", "left ann", "joined bob", "left bob"]);
+    for await (const event of a.lock("watched").watch({ signal: stop.signal })) {
+      if (event.kind === "current") {
+        seen.push(`current ${event.contenders.map(({ key }) => key).join()}`);
+        await held.release();
+        await b.lock("watched").run(() => {});
+      } else seen.push(`${event.kind} ${event.contender.service}`);
+      if (seen.at(-1) === "left bob") stop.abort();
+    }
+    assert.deepEqual(seen, [`current ${held.key}`, "left ann", "joined bob", "left bob"]);
+    assert.equal((await a.lock("watched").watch({ signal: stop.signal }).next()).done, true);
   });
 
   test("[SEL-21] one release wakes one waiter (6 waiters)", async ({ a }) => {
@@ -332,7 +329,7 @@ export function lockCases(test: Test): void {
       await held.release();
       held = await each;
     }
-    const looks = keyspaceCalls.filter((name) => name.includes("look"));
+    const looks = keyspaceCalls.filter((name) => name.includes("/check@"));
     assert.equal(looks.length, 6, keyspaceCalls.join(" "));
     await held.release();
   });

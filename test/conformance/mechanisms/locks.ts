@@ -181,7 +181,7 @@ export function locksConformance(variant: Variant): void {
           const member: unknown = Reflect.get(target, name);
           if (typeof member !== "function") return member;
           return (...given: [{ readonly name?: string }, ...unknown[]]): unknown => {
-            if (name !== "run" || given[0].name?.includes("look") !== true)
+            if (name !== "run" || given[0].name?.includes("/check@") !== true)
               return Reflect.apply(member, target, given);
             const { signal } = given[2] as { readonly signal?: AbortSignal };
             assert.ok(signal !== undefined, "a look can be given up");

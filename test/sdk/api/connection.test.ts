@@ -95,11 +95,6 @@ describe("connection", { timeout: 120_000 }, () => {
       object: /^semaphore s$/,
       remedy: /1 to 2/,
     });
-    await throws("EXPIRED", () => q.lock("a").extendLease("feed", 1_000), {
-      outcome: definite,
-      object: /^lock a$/,
-      remedy: /Acquire again/,
-    });
     const resource = guard("report.csv");
     resource.admit(7, "new");
     await throws("STALE_TOKEN", () => resource.admit(6, "old"), {

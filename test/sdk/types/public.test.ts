@@ -43,7 +43,7 @@ import type {
   RwLockHandle,
   SemaphoreHandle,
   SemaphoreOptions,
-  Transition,
+  LockEvent,
   WaitOptions,
   Weighted,
 } from "quorate/selection";
@@ -182,7 +182,7 @@ test("[API-10] errors narrow, codes are closed, and nothing is any (types)", () 
     proof<Equal<AnyIn<GuardHandle>, never>>(),
     proof<Equal<AnyIn<Held>, never>>(),
     proof<Equal<AnyIn<Explanation>, never>>(),
-    proof<Equal<AnyIn<Transition>, never>>(),
+    proof<Equal<AnyIn<LockEvent>, never>>(),
     proof<Equal<AnyIn<QuorateError>, never>>(),
   );
   assert.equal(count, 17);

@@ -166,7 +166,7 @@ test("[GNT-7] while one hand-over may still come, the answer to another does not
   const slow = LATE_HAND_OVER["knows hand-overs"](keyspace, machine);
   const end = machine.clock.monotonicMs() + 2 * LATE_MS;
   const run: Keyspace["run"] = (procedure, args, given) =>
-    procedure.name.includes("/stay@") && machine.clock.monotonicMs() < end
+    procedure.name.includes("/cancel-hand-over@") && machine.clock.monotonicMs() < end
       ? Promise.reject(unanswered("UNAVAILABLE"))
       : slow.run(procedure, args, given);
   const ann = machine.client({ ...slow, run }, "ann", 600_000);

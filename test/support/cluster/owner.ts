@@ -10,7 +10,7 @@ import { dataOf } from "../../../src/contract/json-data.ts";
 import { argsText } from "../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
-import { enter, leave, look } from "../../../src/mechanisms/selection/contention/procedures.ts";
+import { enter, leave, check } from "../../../src/mechanisms/selection/contention/procedures.ts";
 import type { QueuePosition } from "../../../src/mechanisms/selection/contention/contenders.ts";
 import { accepts } from "../../../src/mechanisms/selection/guard/guard.ts";
 import type { Guarded } from "../../../src/mechanisms/selection/guard/guard.ts";
@@ -147,7 +147,7 @@ class Ownership {
       await this.#asker.sleep(10 + random.below(60));
       if (random.chance(2, 3)) await this.#keep();
       const args = { prefix: this.#prefix, key: this.#key, created: Number(created), rule: RULE };
-      const found = await this.#run(look, args);
+      const found = await this.#run(check, args);
       if (found === undefined || found.state === "owns") return found;
       if (found.state !== "absent") continue;
       if (world.rules.looksAgain || found.waiting > 0) return found;

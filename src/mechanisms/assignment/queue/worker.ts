@@ -15,8 +15,8 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
-import { liveSignal } from "../../membership/session/live-signal.ts";
-import type { FencingToken } from "../../selection/contention/held.ts";
+import { liveSignal } from "../../kit/live-signal.ts";
+import { type FencingToken, fencingToken } from "../../kit/token.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { follow } from "../../kit/follow.ts";
 import { prefixEnd } from "../../kit/name.ts";
@@ -360,7 +360,7 @@ class Incarnation<T> {
       id: shownId(name, job),
       attempt,
       plannedAt: job.plannedAt === undefined ? undefined : dateOf(job.plannedAt),
-      token: (tokenBase + claim) as FencingToken,
+      token: fencingToken(tokenBase, claim),
       progress: (given) => note({ value: jsonCopy(given) }),
       log: (line) =>
         note({ lines: [...(notes.lines ?? []), errorText(line)].slice(-LOG_LINES_MAX) }),

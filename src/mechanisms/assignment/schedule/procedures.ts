@@ -12,7 +12,7 @@ import type { ProcedureName, Tx } from "../../../contract/procedure.ts";
 import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
 import { prefixOf } from "../../kit/name.ts";
-import { tokenBase } from "../../selection/contention/contenders.ts";
+import { tokenBase } from "../../kit/token.ts";
 import { QUEUE } from "../queue/definition.ts";
 import type { Plan, ScheduleState, Skipped } from "./state.ts";
 import { planSchema, scheduleState } from "./state.ts";

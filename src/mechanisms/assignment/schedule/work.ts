@@ -10,11 +10,11 @@ import { onAbort } from "../../../base/ports/on-abort.ts";
 import { whileClaimed } from "../../kit/claim.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { until } from "../../kit/follow.ts";
-import { liveSignal } from "../../membership/session/live-signal.ts";
+import { liveSignal } from "../../kit/live-signal.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
 import { isTransient } from "../../kit/transient.ts";
-import type { FencingToken } from "../../selection/contention/held.ts";
+import { type FencingToken, fencingToken } from "../../kit/token.ts";
 import type { ScheduleAnswer, ScheduleStep } from "./procedures.ts";
 import { scheduleSteps } from "./procedures.ts";
 import type { Plan, ScheduleState } from "./state.ts";
@@ -165,7 +165,7 @@ export class Worker {
 
   async #workOn({ state, ...claimed }: ScheduleAnswer, held: AbortSignal): Promise<void> {
     const { at = 0, attempt = 0 } = state?.run ?? {};
-    const token = (claimed.tokenBase + claimed.revision) as FencingToken;
+    const token = fencingToken(claimed.tokenBase, claimed.revision);
     const { signal: followed, stop } = this.#on.layer.follow([this.#stopping.signal, held]);
     // Right also for the first look after the process was paused.
     const signal = liveSignal(followed, () => void held.aborted);

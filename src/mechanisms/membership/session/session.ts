@@ -13,7 +13,7 @@ import { fail } from "../../../base/errors.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
 import type { Cancel, Clock } from "../../../base/ports/clock.ts";
-import { liveSignal } from "./live-signal.ts";
+import { liveSignal } from "../../kit/live-signal.ts";
 
 /** Share of the time to live after which a renewal is sent, and share kept as a margin for clock rates. */
 const RENEW_SHARE = 1 / 3;

@@ -14,12 +14,12 @@ import type { Kind, PrimitiveObject } from "../../kit/object.ts";
 import { about, runProcedure, objectOf, withObjectName } from "../../kit/object.ts";
 import { endedBy } from "../../membership/session/ended-by.ts";
 import type { CallTime } from "../../kit/call-time.ts";
-import type { QueueingOptions } from "../contention/wait-loop.ts";
+import type { QueueingOptions } from "../../kit/sessions.ts";
 import type { ProcedureResult, WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { contenderKey, decodeRecord, describe } from "../contention/layout.ts";
-import { inSessions } from "../contention/sessions.ts";
-import { retryRelease, tellOfLate } from "../contention/retry-release.ts";
+import { inSessions } from "../../kit/sessions.ts";
+import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
 import type { Arrived, DepartArgs, Departed, Present } from "./procedures.ts";
 import {
   arrive,
@@ -162,7 +162,7 @@ async function arriveIn(
   } catch (error) {
     const known = about(on, endedBy(session, error));
     if (!QuorateError.is(error) || error.outcome === "definite") throw known;
-    tellOfLate(layer, session, () => takeOut(on, { prefix, id, generation: 0 }, session.ttlMs));
+    undoLateJoin(layer, session, () => takeOut(on, { prefix, id, generation: 0 }, session.ttlMs));
     return known as Error;
   }
 }

@@ -8,7 +8,7 @@
  */
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Kind } from "../../kit/object.ts";
-import type { QueueingOptions } from "../contention/wait-loop.ts";
+import type { QueueingOptions } from "../../kit/sessions.ts";
 import type {
   BarrierOptions,
   MeetingChange,

@@ -1,194 +1,255 @@
 /**
- * Acquiring one object, by age or by grant.
+ * The client side of every lock: join the queue, wait, hold, release. Start at `run` and read down.
  *
- * Invariants: I1 a waiter watches one key, or two where ownership is granted: one release wakes one waiter, there at most
- * two. Cost: see `line.ts`.
+ * Invariants:
+ * - I1 The session is checked again after the wait, because a wait can outlast the lease (Jepsen, etcd 3.4.3, 2020).
+ * - I2 A call that stops waiting leaves the queue. That request is retried until the backend confirms it or the session ends.
+ * - I3 A join with an unknown outcome is undone, even if the backend applies it late.
+ *
+ * Cost: one round trip and one flush if the lock is free, plus one round trip per wake-up.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { fail } from "../../../base/errors.ts";
-import type { ProcedureResult } from "../../../contract/keyspace.ts";
-import type { Session } from "../../../contract/layer.ts";
-import type { CallTime } from "../../kit/call-time.ts";
-import type { Contended } from "./contended.ts";
-import { needsGrant } from "./grant.ts";
-import { promote, release } from "./grant-procedures.ts";
-import type { HeldParts } from "./held.ts";
-import { Held } from "./held.ts";
-import type { ContenderRecord } from "./layout.ts";
-import { contenderKey } from "./layout.ts";
-import type { Line, QueueingOptions } from "./wait-loop.ts";
-import { waitForTurn, withdraw } from "./wait-loop.ts";
-import type { NotHeld } from "./not-held.ts";
-import { notHeld } from "./not-held.ts";
-import { enter, leave, look, resize } from "./procedures.ts";
-import type { QueuePosition } from "./contenders.ts";
-import { revocation } from "./revocation.ts";
-import { inSessions } from "./sessions.ts";
-import { waitsKey } from "./wait-graph.ts";
-import { runProcedure } from "../../kit/object.ts";
+import { fail, QuorateError } from "../../../base/errors.ts";
+import {
+  type OptionNames,
+  requireCallOptions,
+  requireWork,
+} from "../../../contract/call-options.ts";
+import { CallTime } from "../../kit/call-time.ts";
+import type { Name } from "../../kit/name.ts";
+import { about, withObjectName } from "../../kit/object.ts";
+import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
+import { Held, isCausedByAbort } from "../../kit/session-hold.ts";
+import { shouldRejoin } from "../../kit/sessions.ts";
+import { fencingToken } from "../../kit/token.ts";
+import { endedBy } from "../../membership/session/ended-by.ts";
+import {
+  type Acquirable,
+  type AcquireOptions,
+  type NotHeld,
+  notHeld,
+  type RunResult,
+  type WaitOptions,
+} from "./api.ts";
+import type { Acquired, Attempt, Claim, PositionReply, Ticket } from "./ticket.ts";
+import { waitForEvent } from "./wake-up.ts";
 
-export interface AcquireOptions extends QueueingOptions {
-  /**
-   * What is held and will not be released before this is acquired. If waiting would then never end, because those in
-   * front wait for it in the same way, the one who closed the circle gets DEADLOCK (definite) and has left the queue.
-   * Cost: one more key for each, and one more round trip when it has to wait.
-   */
-  readonly within?: Held | readonly Held[] | undefined;
+/** The parts that differ between lock, locks, rwlock, semaphore and election. None of these functions does I/O. */
+export interface Recipe<H extends Held, C> {
+  readonly on: Attempt["on"];
+  /** The names of the primitive's own options. */
+  readonly claimOptions: OptionNames<C>;
+  /** Validates the primitive's own options. Throws INVALID. */
+  parseClaim(options: C | undefined): Claim;
+  newTicket(attempt: Attempt): Ticket;
+  newHold(acquired: Acquired): H;
 }
 
-/** Of a call that waits until it owns. */
-export type WaitOptions = Omit<AcquireOptions, "waitMs">;
-
-/** What a contender says of itself beyond who it is. */
-export type Claim = Pick<
-  ContenderRecord,
-  "label" | "mode" | "weight" | "value" | "priority" | "revocable"
-> & { readonly raw?: string | undefined };
-
-/** How what is acquired is held: some can do more with it than release it. */
-export type Holder<H extends Held> = (parts: HeldParts, on: Contended) => H;
-
-const plainly: Holder<Held> = (parts) => new Held(parts);
-
-export function acquire(
-  on: Contended,
-  claim: Claim,
-  options?: AcquireOptions,
-): Promise<Held | NotHeld> {
-  return acquireAs(plainly, on, claim, options);
+/** Returns the four methods that acquire, for a primitive's handle. */
+export function acquirable<H extends Held, C>(recipe: Recipe<H, C>): Acquirable<H, C> {
+  return {
+    run: (work, options) => run(recipe, work, options),
+    tryRun: (work, options) => tryRun(recipe, work, options),
+    acquire: (options) => acquire(recipe, options),
+    tryAcquire: (options) => tryAcquire(recipe, options),
+  };
 }
 
-export async function acquireAs<H extends Held>(
-  hold: Holder<H>,
-  on: Contended,
-  claim: Claim,
-  options: AcquireOptions = {},
-): Promise<H | NotHeld> {
-  const { layer, object } = on;
-  const done = layer.busy();
+async function run<H extends Held, C, T>(
+  recipe: Recipe<H, C>,
+  work: (held: H) => T | Promise<T>,
+  options?: WaitOptions & C,
+): Promise<T> {
+  requireWork(recipe.on.object, work);
+  const held = await acquire(recipe, options);
+  // Makes close() wait for the work and the release.
+  const done = recipe.on.layer.working();
   try {
-    return await inSessions(on, options, async (session, time) => {
-      const key = contenderKey(on.prefix, session.lease, session.nextHold());
-      const line = lineOf(on, session, key, claim, options, time);
-      const stood = await waitForTurn(line, session);
-      if (stood.state !== "owns") return notHeld(on, stood.standing, stood.state);
-      const { created, token, revision } = stood;
-      const letGo = (): Promise<void> => withdraw(line, session, created);
-      const revoked = claim.revocable === true ? revocation(on, key, revision) : undefined;
-      const parts = { keys: [key] as const, created, token, object, session, layer };
-      return hold({ ...parts, release: letGo, revoked }, on);
-    });
+    held.signal.throwIfAborted();
+    return await work(held);
+  } catch (error) {
+    throw isCausedByAbort(error, held.signal) ? held.signal.reason : error;
+  } finally {
+    await held.release();
+    done();
+  }
+}
+
+async function tryRun<H extends Held, C, T>(
+  recipe: Recipe<H, C>,
+  work: (held: H) => T | Promise<T>,
+  options?: AcquireOptions & C,
+): Promise<RunResult<T>> {
+  requireWork(recipe.on.object, work);
+  const held = await tryAcquire(recipe, options);
+  if (!held.ok) return held;
+  const { signal, token } = held;
+  const done = recipe.on.layer.working();
+  try {
+    signal.throwIfAborted();
+    return { ok: true, value: await work(held), token };
+  } catch (error) {
+    if (!isCausedByAbort(error, signal)) throw error;
+    return notHeld(
+      "lost",
+      signal.reason instanceof Error ? signal.reason.message : String(signal.reason),
+    );
+  } finally {
+    await held.release();
+    done();
+  }
+}
+
+export async function acquire<H extends Held, C>(
+  recipe: Recipe<H, C>,
+  options?: WaitOptions & C,
+): Promise<H> {
+  const { object } = recipe.on;
+  requireCallOptions<WaitOptions>(object, options, { within: true, ...recipe.claimOptions });
+  const held = await contend(recipe, recipe.parseClaim(options), { ...options, waitMs: Infinity });
+  if (held.ok) return held;
+  throw fail("BUG", { object, what: "an endless wait ended", remedy: "Report this." });
+}
+
+async function tryAcquire<H extends Held, C>(
+  recipe: Recipe<H, C>,
+  options?: AcquireOptions & C,
+): Promise<H | NotHeld> {
+  const names = { waitMs: true, within: true, ...recipe.claimOptions };
+  requireCallOptions<AcquireOptions>(recipe.on.object, options, names);
+  return await contend(recipe, recipe.parseClaim(options), options ?? {});
+}
+
+/** Makes one attempt per session. If the session is lost during the wait, joins the queue again with a new session. */
+async function contend<H extends Held, C>(
+  recipe: Recipe<H, C>,
+  claim: Claim,
+  options: AcquireOptions,
+): Promise<H | NotHeld> {
+  const { on } = recipe;
+  const { signal, waitMs = 0 } = options;
+  const mayWait = waitMs > 0;
+  const time = new CallTime(on.layer.clock, options, 0);
+  const done = on.layer.busy();
+  try {
+    for (;;) {
+      const session = await withObjectName(on, on.layer.session(signal, time.answerMs));
+      try {
+        const held = heldKeys(on, options.within);
+        return await joinAndWait(recipe, { on, session, claim, held, mayWait, time, signal });
+      } catch (error) {
+        if (!shouldRejoin(on.layer, session, time, signal)) throw error;
+      }
+    }
   } finally {
     done();
   }
 }
 
-/** Acquires, however long that takes. Throws ABORTED when `signal` aborts first: definite, but before the backend has answered. */
-export function acquireWaiting(on: Contended, claim: Claim, options?: WaitOptions): Promise<Held> {
-  return acquireWaitingAs(plainly, on, claim, options);
+async function joinAndWait<H extends Held, C>(
+  recipe: Recipe<H, C>,
+  attempt: Attempt,
+): Promise<H | NotHeld> {
+  const { on, session, claim, time } = attempt;
+  const { layer, object } = on;
+  const ticket = recipe.newTicket(attempt);
+
+  // 1. Join the queue.
+  const joined = await join(ticket, attempt);
+  if (joined.result.state === "refused")
+    return notHeld("held", ticket.whyBlocked(joined.result), joined.result.holder);
+  const created = Number(joined.result.created);
+  const release = (): Promise<unknown> => ticket.leave(created);
+
+  try {
+    // 2. Wait for the contenders ahead.
+    const { result: position, revision } = await waitForTurn(ticket, attempt, joined);
+    if (position.state === "waits") {
+      const why = ticket.whyBlocked(position);
+      // Reaching timeoutMs is an error. Reaching waitMs is a result.
+      if (time.isOver) throw time.timeout(object, why, layer.keyspace);
+      await retryRelease(layer, session, release);
+      return notHeld("timeout", why, position.holder);
+    }
+
+    // 3. Hold the lock, if the session and the key still exist (I1).
+    throwIfStopped(attempt);
+    if (position.state === "absent") throw removedFromQueue(object);
+    const token = fencingToken(position.tokenBase, Number(position.owned ?? created));
+    const init = { layer, object, session, keys: ticket.keys, created, token, release };
+    return recipe.newHold({ ...init, claim, revision });
+  } catch (error) {
+    // Leave the queue (I2). Once timeoutMs has passed, the caller does not wait for the reply.
+    const left = retryRelease(layer, session, release);
+    if (!time.isOver) await left;
+    throw error;
+  }
 }
 
-export async function acquireWaitingAs<H extends Held>(
-  hold: Holder<H>,
-  on: Contended,
-  claim: Claim,
-  options: WaitOptions = {},
-): Promise<H> {
-  return served(on, await acquireAs(hold, on, claim, { ...options, waitMs: Infinity }));
+/** Joins the queue. After an indefinite error the key may exist or appear later, so it is deleted in the background (I3). */
+async function join(ticket: Ticket, { on, session }: Attempt): Promise<PositionReply> {
+  try {
+    return await ticket.join();
+  } catch (error) {
+    if (QuorateError.is(error) && error.outcome === "indefinite")
+      undoLateJoin(on.layer, session, () => ticket.leave(0));
+    throw about(on, endedBy(session, error));
+  }
 }
 
-/** What an endless wait has ended with. */
-export function served<T extends { readonly ok: true }>(
-  on: Pick<Contended, "object">,
-  held: T | NotHeld,
-): T {
-  if (held.ok) return held;
-  const what = "an endless wait ended";
-  throw fail("BUG", { object: on.object, what, remedy: "Report this." });
+/** Checks the position after each wake-up, and returns the last one. Its state is still `waits` if the time ran out. */
+async function waitForTurn(
+  ticket: Ticket,
+  attempt: Attempt,
+  joined: PositionReply,
+): Promise<PositionReply> {
+  if (joined.result.state !== "waits") return joined;
+  const { on, session, time } = attempt;
+  const { signal, stop } = on.layer.follow([attempt.signal, session.signal, on.layer.closing]);
+  let last = joined;
+  try {
+    while (last.result.state === "waits" && time.waitMs > 0) {
+      if (last.result.promote === true) await ticket.promote?.(signal);
+      else
+        await waitForEvent(on.layer, ticket.triggers(last.result), last.revision, time, [signal]);
+      throwIfStopped(attempt);
+      if (time.isOver) break;
+      last = await ticket.check(Number(joined.result.created), signal);
+    }
+    return last;
+  } catch (error) {
+    // If an abort or the timeout interrupted a request, report that cause instead of the request's error.
+    throwIfStopped(attempt);
+    if (time.isOver) return last;
+    throw about(on, error);
+  } finally {
+    stop();
+  }
 }
 
-function lineOf(
-  on: Contended,
-  session: Session,
-  key: Bytes,
-  claim: Claim,
-  options: AcquireOptions,
-  time: CallTime,
-): Line {
-  const { layer, prefix, rule, object } = on;
-  const { signal, waitMs = 0 } = options;
-  const { raw, ...said } = claim;
-  const record = { layout: 1 as const, ...layer.identity, ...said };
-  const lease = session.lease.toString();
-  const held = heldWithin(on, options.within);
-  const within = held === undefined ? undefined : { held, places: [{ prefix, key }], rule };
-  const waits = held?.map((each) => waitsKey(each, key.slice(prefix.length)));
-  const etcdName = on.shared;
-  const entering = { prefix, key, lease, record, rule, queue: waitMs > 0, raw, within, etcdName };
-  // Whoever knows that the object is granted hands on when it leaves; else a waiter notices that it has gone.
-  let granted = needsGrant(claim);
-  const noting = async (
-    ran: Promise<ProcedureResult<QueuePosition>>,
-  ): Promise<ProcedureResult<QueuePosition>> => {
-    const found = await ran;
-    granted ||= found.result.granted === true;
-    return found;
-  };
-  const leaving = { timeoutMs: session.ttlMs };
-  const semaphore = rule.kind === "permits" ? prefix : undefined;
-  return {
-    layer,
+/** Throws if the session is lost, the caller has aborted, or the connection is closing. */
+function throwIfStopped({ on, session, signal }: Attempt): void {
+  if (session.signal.aborted) throw session.signal.reason;
+  const stop = signal?.aborted === true ? signal : on.layer.closing;
+  if (!stop.aborted) return;
+  const what = "was aborted while it waited, and has left the queue";
+  const remedy = "Nothing is held.";
+  throw fail("ABORTED", { object: on.object, what, remedy, outcome: "definite" }, stop.reason);
+}
+
+function removedFromQueue(object: string): QuorateError {
+  return fail("LOST", {
     object,
-    key,
-    time,
-    signal,
-    // For permits, anybody older may free what is missing, so all are watched.
-    anybodyIn: rule.kind === "permits" ? prefix : undefined,
-    join: async () => {
-      const found = await noting(
-        runProcedure(on, enter, entering, { signal, timeoutMs: time.answerMs }),
-      );
-      if (found.result.outdated !== true || rule.kind !== "permits") return found;
-      await runProcedure(
-        on,
-        resize,
-        { prefix, permits: rule.permits },
-        { signal, timeoutMs: time.answerMs },
-      );
-      // Another call may have stored its number since: then that one is the latest.
-      return await noting(
-        runProcedure(
-          on,
-          enter,
-          { ...entering, settled: true },
-          { signal, timeoutMs: time.answerMs },
-        ),
-      );
-    },
-    look: (created, stop) =>
-      noting(
-        runProcedure(
-          on,
-          look,
-          { key, created, prefix, rule, held, etcdName },
-          { signal: stop, timeoutMs: time.answerMs },
-        ),
-      ),
-    promote: (stop) =>
-      runProcedure(on, promote, { prefix }, { signal: stop, timeoutMs: time.answerMs }),
-    leave: (created) =>
-      granted
-        ? runProcedure(on, release, { prefix, key, created, waits }, leaving)
-        : runProcedure(on, leave, { key, created, waits, semaphore }, leaving),
-  };
+    what: "the place in the queue was taken away while it waited",
+    remedy: "Acquire again; somebody deleted the contender's key or revoked the lease.",
+  });
 }
 
 /** Keys in the wait graph that one claim may add: what fits in one transaction beside the rest. */
 const WITHIN_MAX = 32;
 
 /** The keys of what is held meanwhile. Throws its loss if it no longer is, INVALID if it cannot be seen from here. */
-export function heldWithin(
-  on: Pick<Contended, "object" | "layer">,
+function heldKeys(
+  on: Attempt["on"],
   within: AcquireOptions["within"],
 ): readonly string[] | undefined {
   const all: readonly Held[] = within === undefined ? [] : [within].flat();
@@ -198,7 +259,7 @@ export function heldWithin(
       throw fail("INVALID", { object: on.object, what, remedy: "Give what acquiring gave." });
     }
     each.assertHeld();
-    if (each.isOf(on.layer)) continue;
+    if (each.belongsTo(on.layer)) continue;
     const what = "within names what is held through another connection or namespace";
     const remedy = "Acquire both through one connection and namespace.";
     throw fail("INVALID", { object: on.object, what, remedy });

@@ -86,11 +86,6 @@ export function inFront(tx: Tx, prefix: Bytes, key: Bytes, crowd: number = CROWD
   return wholeQueue(tx, prefix);
 }
 
-/** What a token is above its revision. With `etcdName` nothing: other programs see the revision. */
-export function tokenBase(tx: Tx, etcdName = false): number {
-  return etcdName ? 0 : tx.tokenBase;
-}
-
 export function contenderOf(kv: KeyValue): Contender {
   const { mode, weight = 1 } = decodeRecord(kv);
   return { key: kv.key, shared: mode === "read", weight, created: kv.createRevision };

@@ -1,27 +1,30 @@
 /** Who holds a contended object and who waits, as data. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import type { Contended } from "./contended.ts";
-import { describe } from "./layout.ts";
-import type { ContenderRecord, SeenRecord } from "./layout.ts";
-import type { ListedGrant, Listing } from "./procedures.ts";
-import { list } from "./procedures.ts";
-import type { Contender } from "./rules.ts";
-import { obstacle } from "./rules.ts";
+import { dateOf } from "../../kit/date-of.ts";
 import { runProcedure } from "../../kit/object.ts";
+import { type ContenderRecord, describe, type SeenRecord } from "./layout.ts";
+import type { LockObject } from "./lock-object.ts";
+import { list, type ListedGrant, type Listing } from "./procedures.ts";
+import { type Contender, obstacle } from "./rules.ts";
 
-export interface Party {
+/** A holder or waiter, as its record describes it. A contender from another program has only `who`. */
+export interface ContenderInfo {
   readonly who: string;
   readonly service: string | undefined;
   readonly host: string | undefined;
   readonly pid: number | undefined;
   readonly label: string | undefined;
-  readonly token: number;
-  readonly sinceMs: number | undefined;
-  /** Of a deadline-held one: when it ends, ms since 1970 by the backend's clock. */
-  readonly expiresAtMs: number | undefined;
+  /** For a lease: when it ends, by the backend's clock. */
+  readonly expiresAt: Date | undefined;
   readonly mode: ContenderRecord["mode"];
   readonly weight: number | undefined;
   readonly value: string | undefined;
+}
+
+export interface Party extends ContenderInfo {
+  readonly token: number;
+  /** The time since the contender joined the queue, in ms. */
+  readonly sinceMs: number | undefined;
 }
 
 export interface Waiter extends Party {
@@ -44,8 +47,8 @@ export interface Explanation {
 }
 
 /** Reads the state of an object. Cost: one round trip, no flush. */
-export async function explain(on: Contended, options?: CallOptions): Promise<Explanation> {
-  const args = { prefix: on.prefix, permits: on.rule.kind === "permits", etcdName: on.shared };
+export async function explain(on: LockObject, options?: CallOptions): Promise<Explanation> {
+  const args = { prefix: on.prefix, permits: on.rule.kind === "permits", etcdName: on.etcdName };
   const { result } = await runProcedure(on, list, args, options);
   const rule = on.rule.kind === "permits" ? (result.permits ?? on.rule) : on.rule;
   const byAge = result.contenders.map(({ key, created, record }) => ({
@@ -105,17 +108,13 @@ function nameOf(
 }
 
 function partyOf(key: string, token: number, record: SeenRecord, now: number): Party {
-  return {
-    who: describe(record, key),
-    service: record.service,
-    host: record.host,
-    pid: record.pid,
-    label: record.label,
-    token,
-    sinceMs: record.since === undefined ? undefined : Math.max(0, Math.round(now - record.since)),
-    expiresAtMs: record.expiresAt,
-    mode: record.mode,
-    weight: record.weight,
-    value: record.value,
-  };
+  const { since } = record;
+  const sinceMs = since === undefined ? undefined : Math.max(0, Math.round(now - since));
+  return { ...contenderInfo(key, record), token, sinceMs };
+}
+
+export function contenderInfo(key: string, record: SeenRecord): ContenderInfo {
+  const { service, host, pid, label, mode, weight, value } = record;
+  const expiresAt = record.expiresAt === undefined ? undefined : dateOf(record.expiresAt);
+  return { who: describe(record, key), service, host, pid, label, expiresAt, mode, weight, value };
 }

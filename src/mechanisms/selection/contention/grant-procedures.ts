@@ -126,7 +126,7 @@ export const handOver: Procedure<HandOverArgs, HandOverResult> = procedure(
   ({ key }) => key,
 );
 
-export interface StayArgs {
+export interface CancelHandOverArgs {
   readonly key: string;
   readonly created: number;
   /** The last hand-over that may still come. */
@@ -134,8 +134,8 @@ export interface StayArgs {
 }
 
 /** Whether an owner still owns; if so, no hand-over up to `number` is carried out any more, however late it comes. */
-export const stay: Procedure<StayArgs, { readonly owns: boolean }> = procedure(
-  "selection/contention/stay@1",
+export const cancelHandOver: Procedure<CancelHandOverArgs, { readonly owns: boolean }> = procedure(
+  "selection/contention/cancel-hand-over@1",
   (tx, { key, created, number }) => {
     const own = tx.get(key as Bytes);
     // Nobody takes from an owner: it owns as long as it is there.
@@ -165,7 +165,7 @@ export interface RevokeResult {
 }
 
 /** Asks the owner to let go, if it said that it would listen. */
-export const revoke: Procedure<RevokeArgs, RevokeResult> = procedure(
+export const markRevoked: Procedure<RevokeArgs, RevokeResult> = procedure(
   "selection/contention/revoke@1",
   (tx, { prefix, reason, by }) => {
     const owner = currentHolder(tx, readHead(tx, prefix))?.kv;

@@ -6,13 +6,18 @@
  * of the same session. SEL-3 a key with a further `/` is not a contender. SEL-4 whatever a contender's value is, it
  * contends.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { utf8 } from "../../../base/bytes.ts";
-import type { QuorateError } from "../../../base/errors.ts";
-import { fail } from "../../../base/errors.ts";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
+import { fail, type QuorateError } from "../../../base/errors.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import type { Fields } from "../../kit/fields.ts";
-import { fieldsIn, fieldsOf, flagIn, integerIn, numberIn, stringIn } from "../../kit/fields.ts";
+import {
+  type Fields,
+  fieldsIn,
+  fieldsOf,
+  flagIn,
+  integerIn,
+  numberIn,
+  stringIn,
+} from "../../kit/fields.ts";
 
 /** The contender key of the `hold`-th hold of a session. */
 export function contenderKey(prefix: Bytes, lease: bigint, hold: number): Bytes {

@@ -3,13 +3,12 @@
  *
  * A plain number until it is changed while somebody owns; then JSON that names the youngest of those who did.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { text, utf8 } from "../../../base/bytes.ts";
+import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import { fieldsOf, integerIn } from "../../kit/fields.ts";
+import { prefixEnd } from "../../kit/name.ts";
 import { isContender, isNewer, newerLayout } from "./layout.ts";
 import type { Rule } from "./rules.ts";
-import { prefixEnd } from "../../kit/name.ts";
 
 type Permits = Rule & { readonly kind: "permits" };
 

@@ -7,6 +7,7 @@ import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { type Procedure, procedure, type Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
+import { tokenBase } from "../../kit/token.ts";
 import {
   contenders,
   contendersOf,
@@ -14,7 +15,6 @@ import {
   inFront,
   type Queue,
   type QueuePosition,
-  tokenBase,
   wholeQueue,
 } from "./contenders.ts";
 import { refuseDeadlock } from "./deadlock.ts";
@@ -180,7 +180,7 @@ export function readRule(tx: Tx, prefix: Bytes, rule: Rule): Rule {
   return storedPermits(tx, prefix) ?? rule;
 }
 
-export interface LookArgs {
+export interface CheckArgs {
   readonly prefix: string;
   readonly key: string;
   readonly created: number;
@@ -190,8 +190,8 @@ export interface LookArgs {
   readonly etcdName?: boolean | undefined;
 }
 
-export const look: Procedure<LookArgs, QueuePosition> = procedure(
-  "selection/contention/look@2",
+export const check: Procedure<CheckArgs, QueuePosition> = procedure(
+  "selection/contention/check@1",
   (tx, args) => {
     const queue = wholeQueue(tx, args.prefix as Bytes);
     const { present } = queue;
@@ -259,19 +259,13 @@ export interface ExtendArgs {
 }
 
 /** Moves the end of a deadline-held contender to `ttlMs` from now. */
-export const extend: Procedure<ExtendArgs, { readonly expiresAt: number }> = procedure(
-  "selection/contention/extend@1",
+export const extend: Procedure<ExtendArgs, { readonly expiresAt?: number }> = procedure(
+  "selection/contention/extend@2",
   (tx, args) => {
     const kv = tx.get(args.key as Bytes);
     if (kv !== undefined && isNewer(kv)) throw newerLayout(`hold ${args.key}`);
     const record = kv === undefined ? {} : decodeRecord(kv);
-    if (kv === undefined || record.expiresAt === undefined || record.layout !== 1) {
-      throw fail("EXPIRED", {
-        object: `hold ${args.key}`,
-        what: "has ended",
-        remedy: "Acquire again; what was guarded by the token is refused.",
-      });
-    }
+    if (kv === undefined || record.expiresAt === undefined || record.layout !== 1) return {};
     const expiresAt = Math.ceil(tx.now + args.ttlMs);
     tx.undue(record.expiresAt, args.key);
     tx.put(kv.key, changedRecord(kv, { expiresAt }), { lease: kv.lease });

@@ -5,13 +5,11 @@
  * the waiter's lease and is removed when the place is left. One that stays after its place is served says nothing: a
  * place that is served waits for nobody.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { utf8 } from "../../../base/bytes.ts";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
-import type { Fields } from "../../kit/fields.ts";
-import { fieldsIn, fieldsOf, integerIn, stringIn } from "../../kit/fields.ts";
-import type { Rule } from "./rules.ts";
+import { type Fields, fieldsIn, fieldsOf, integerIn, stringIn } from "../../kit/fields.ts";
 import { prefixEnd } from "../../kit/name.ts";
+import type { Rule } from "./rules.ts";
 
 const WAITS = "selection/waits/";
 

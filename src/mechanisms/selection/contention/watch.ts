@@ -1,50 +1,71 @@
-/** The transitions of a contended object as typed events, in commit order. */
-import type { Bytes } from "../../../base/bytes.ts";
+/** Implements `watch()`: the current queue, then every change in commit order. */
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { WatchEvent } from "../../../contract/keyspace.ts";
-import type { Contended } from "./contended.ts";
-import type { SeenRecord } from "./layout.ts";
-import { decodeRecord, describe, isContender } from "./layout.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
 import { keepingAlive } from "../../kit/follow.ts";
 import { prefixEnd } from "../../kit/name.ts";
+import { about } from "../../kit/object.ts";
+import { type ContenderInfo, contenderInfo } from "./explain.ts";
+import { decodeRecord, isContender } from "./layout.ts";
+import type { LockObject } from "./lock-object.ts";
 
-export interface Transition {
-  readonly kind: "joined" | "changed" | "left";
-  readonly revision: number;
+export interface QueueEntry extends ContenderInfo {
   readonly key: string;
-  readonly who: string;
-  readonly record: SeenRecord;
 }
 
-/** Follows the object until `signal` aborts. Bound: as `Keyspace.watch`; nothing is dropped. */
-export function transitions(
-  on: Contended,
-  options: { readonly signal?: AbortSignal | undefined } = {},
-): AsyncGenerator<Transition, void> {
-  requireKnownOptions(on.object, options, { signal: true });
-  return keepingAlive(on.layer, follow(on, options.signal));
-}
-
-async function* follow(
-  on: Contended,
-  signal: AbortSignal | undefined,
-): AsyncGenerator<Transition, void> {
-  const { keyspace, prefix } = on.layer;
-  const from = (prefix + on.prefix) as Bytes;
-  for await (const batch of keyspace.watch(
-    { key: from, end: prefixEnd(from), prevKv: true },
-    { signal },
-  )) {
-    for (const event of batch.events) {
-      const key = event.kv.key.slice(prefix.length) as Bytes;
-      if (isContender(on.prefix, key)) yield transitionOf(event, key);
+/** An event of `watch()`. The first event is always `current`. */
+export type LockEvent =
+  | {
+      readonly kind: "current";
+      readonly revision: number;
+      /** All holders and waiters, in arrival order. */
+      readonly contenders: readonly QueueEntry[];
     }
+  | {
+      readonly kind: "joined" | "changed" | "left";
+      readonly revision: number;
+      readonly contender: QueueEntry;
+    };
+
+/** Yields events until `signal` aborts. Throws COMPACTED or SLOW_CONSUMER instead of skipping events. Cost: one read and one watch. */
+export function watch(
+  on: LockObject,
+  options: { readonly signal?: AbortSignal | undefined } = {},
+): AsyncGenerator<LockEvent, void> {
+  requireKnownOptions(on.object, options, { signal: true });
+  return keepingAlive(on.layer, readEvents(on, options.signal));
+}
+
+async function* readEvents(
+  on: LockObject,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<LockEvent, void> {
+  const { keyspace } = on.layer;
+  const prefix = on.inStore(on.prefix);
+  const range = { key: prefix, end: prefixEnd(prefix) };
+  try {
+    const { kvs, revision } = await keyspace.call({ kind: "range", ...range }, { signal });
+    const contenders = kvs
+      .filter((kv) => isContender(prefix, kv.key))
+      .toSorted((a, b) => a.createRevision - b.createRevision)
+      .map((kv) => entryOf(on, kv));
+    yield { kind: "current", revision, contenders };
+
+    const request = { ...range, startRevision: revision + 1, prevKv: true };
+    for await (const { events } of keyspace.watch(request, { signal }))
+      for (const event of events) if (isContender(prefix, event.kv.key)) yield eventOf(on, event);
+  } catch (error) {
+    if (signal?.aborted !== true) throw about(on, error);
   }
 }
 
-function transitionOf(event: WatchEvent, key: string): Transition {
-  const kv = event.kind === "put" ? event.kv : (event.prevKv ?? event.kv);
-  const record = decodeRecord(kv);
-  const kind = event.kind === "delete" ? "left" : event.kv.version === 1 ? "joined" : "changed";
-  return { kind, revision: event.kv.modRevision, key, who: describe(record, key), record };
+function eventOf(on: LockObject, { kind, kv, prevKv = kv }: WatchEvent): LockEvent {
+  const revision = kv.modRevision;
+  if (kind === "delete") return { kind: "left", revision, contender: entryOf(on, prevKv) };
+  return { kind: kv.version === 1 ? "joined" : "changed", revision, contender: entryOf(on, kv) };
+}
+
+function entryOf(on: LockObject, kv: KeyValue): QueueEntry {
+  const key = kv.key.slice(on.layer.prefix.length);
+  return { key, ...contenderInfo(key, decodeRecord(kv)) };
 }

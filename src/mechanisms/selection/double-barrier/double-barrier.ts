@@ -24,8 +24,8 @@ import type {
 import { explainMeeting, meet, meeting, meetingChanges } from "../barrier/arrival.ts";
 import type { Inside } from "../barrier/procedures.ts";
 import { leaveMeeting } from "../barrier/procedures.ts";
-import type { QueueingOptions } from "../contention/wait-loop.ts";
-import { retryRelease } from "../contention/retry-release.ts";
+import type { QueueingOptions } from "../../kit/sessions.ts";
+import { retryRelease } from "../../kit/retry-release.ts";
 
 export const DOUBLE_BARRIER: Kind = {
   name: "double-barrier",

@@ -3,37 +3,33 @@
  * Source: the etcd concurrency recipe. Guarantee and caveat as for the lock: give the token to whatever the leader
  * writes to.
  */
-import { utf8 } from "../../../base/bytes.ts";
-import type { Bytes } from "../../../base/bytes.ts";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
+import { sleep } from "../../../base/ports/clock.ts";
 import {
   requireCallOptions,
   requireKnownOptions,
   requireWork,
 } from "../../../contract/call-options.ts";
-import type { CallOptions } from "../../../contract/keyspace.ts";
-import { hasMissedEvents } from "../../../contract/keyspace.ts";
+import { type CallOptions, hasMissedEvents } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import type { Kind } from "../../kit/object.ts";
-import { acquireWaitingAs } from "../contention/acquire.ts";
-import type { Contended } from "../contention/contended.ts";
-import { contended } from "../contention/contended.ts";
-import type { Explanation, Party } from "../contention/explain.ts";
-import { explain } from "../contention/explain.ts";
-import type { HandedOver, HandOverOptions, HeldExclusive } from "../contention/hand-over.ts";
-import { alone } from "../contention/hand-over.ts";
-import type { FencingToken } from "../contention/held.ts";
-import { Held } from "../contention/held.ts";
-import type { QueueingOptions } from "../contention/wait-loop.ts";
-import { proclaim } from "../contention/procedures.ts";
-import { cameOf, thenRelease } from "../contention/run.ts";
-import type { Transition } from "../contention/watch.ts";
-import { transitions } from "../contention/watch.ts";
-import { sleep } from "../../../base/ports/clock.ts";
 import { keepingAlive } from "../../kit/follow.ts";
-import { runProcedure } from "../../kit/object.ts";
-import type { Name } from "../../kit/name.ts";
-import { prefixEnd } from "../../kit/name.ts";
+import { type Name, prefixEnd } from "../../kit/name.ts";
+import { type Kind, runProcedure } from "../../kit/object.ts";
+import { Held, isCausedByAbort } from "../../kit/session-hold.ts";
+import type { QueueingOptions } from "../../kit/sessions.ts";
+import type { FencingToken } from "../../kit/token.ts";
+import { acquire, type Recipe } from "../contention/acquire.ts";
+import { explain, type Explanation, type Party } from "../contention/explain.ts";
+import {
+  type HandedOver,
+  type HandOverOptions,
+  HeldExclusive,
+} from "../contention/held-exclusive.ts";
+import { type LockObject, lockObject, requirePriority } from "../contention/lock-object.ts";
+import { proclaim } from "../contention/procedures.ts";
+import { SingleTicket } from "../contention/ticket.ts";
+import { type LockEvent, watch } from "../contention/watch.ts";
 
 export const ELECTION: Kind = {
   name: "election",
@@ -109,7 +105,7 @@ export interface ElectionHandle {
     readonly signal?: AbortSignal | undefined;
   }): AsyncGenerator<Party | undefined, void>;
   /** Follows who joins, proclaims and leaves, candidates included. */
-  watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<Transition, void>;
+  watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<LockEvent, void>;
   /** Who leads, who waits and why. */
   explain(options?: CallOptions): Promise<Explanation>;
 }
@@ -121,45 +117,38 @@ export function election(
   options: ElectionOptions = {},
 ): ElectionHandle {
   requireKnownOptions("election", options, { label: true, etcdName: true });
-  const { label, etcdName: raw = false } = options;
-  const object = contended(on, ELECTION, name, { kind: "first" }, raw);
-  const campaign = async (given: CampaignOptions = {}): Promise<HeldExclusive> => {
-    requireCallOptions(object.object, given, { value: true, priority: true });
-    const { value, priority, signal, timeoutMs } = given;
-    requirePriority(object.object, raw, priority);
-    const said = { label, value, priority, raw: raw ? utf8(value ?? "") : undefined };
-    return await acquireWaitingAs(alone, object, said, { signal, timeoutMs });
+  const { label, etcdName = false } = options;
+  const object = lockObject(on, ELECTION, name, { kind: "first" }, etcdName);
+  const recipe: ElectionRecipe = {
+    on: object,
+    claimOptions: { value: true, priority: true },
+    parseClaim: ({ value, priority } = {}) => {
+      requirePriority(object, priority);
+      return { label, value, priority, raw: etcdName ? utf8(value ?? "") : undefined };
+    },
+    newTicket: (attempt) => new SingleTicket(object, attempt),
+    newHold: (acquired) => new HeldExclusive(object, acquired),
   };
-  const leader = async (given?: CallOptions): Promise<Party | undefined> =>
-    (await explain(object, given)).holders[0];
   return {
     name: object.name,
-    campaign: async (given) => leadership(object, await campaign(given), raw),
-    lead: async (work, given) => {
-      requireLead(object.object, work, given);
-      await lead(object, campaign, (held) => work(leadership(object, held, raw)), given);
+    campaign: async (given) => {
+      requireCallOptions(object.object, given, recipe.claimOptions);
+      return leadership(object, await acquire(recipe, given));
     },
-    leader,
+    lead: (work, given) => lead(object, recipe, work, given),
+    leader: (given) => leader(object, given),
     observe: (given) => {
       requireKnownOptions(object.object, given ?? {}, { signal: true });
-      return keepingAlive(object.layer, observe(object, leader, given?.signal));
+      return keepingAlive(object.layer, observe(object, given?.signal));
     },
-    watch: (given) => transitions(object, given),
+    watch: (given) => watch(object, given),
     explain: (given) => explain(object, given),
   };
 }
 
-function requirePriority(object: string, raw: boolean, priority = 0): void {
-  if (raw && priority !== 0) {
-    const what = "is shared with etcd programs, which go by age alone";
-    throw fail("INVALID", { object, what, remedy: "Use no priority with etcdName." });
-  }
-  if (Number.isSafeInteger(priority)) return;
-  const what = `priority is ${priority}`;
-  throw fail("INVALID", { object, what, remedy: "Give a whole number." });
-}
+type ElectionRecipe = Recipe<HeldExclusive, Pick<CampaignOptions, "value" | "priority">>;
 
-function leadership(on: Contended, held: HeldExclusive, raw: boolean): Leadership {
+function leadership(on: LockObject, held: HeldExclusive): Leadership {
   return {
     token: held.token,
     key: held.key,
@@ -170,8 +159,8 @@ function leadership(on: Contended, held: HeldExclusive, raw: boolean): Leadershi
     assertHeld: () => held.assertHeld(),
     proclaim: async (value, options) => {
       held.assertHeld();
-      const said = raw ? utf8(value) : value;
-      const args = { key: held.key, created: held.created, value: said, raw };
+      const raw = on.etcdName;
+      const args = { key: held.key, created: held.created, value: raw ? utf8(value) : value, raw };
       const { result } = await runProcedure(on, proclaim, args, options);
       if (result.done) return;
       throw fail("LOST", {
@@ -186,14 +175,15 @@ function leadership(on: Contended, held: HeldExclusive, raw: boolean): Leadershi
   };
 }
 
-type Work = (held: HeldExclusive) => void | Promise<void>;
+type Work = (leadership: Leadership) => void | Promise<void>;
 
 async function lead(
-  on: Contended,
-  campaign: (given: CampaignOptions) => Promise<HeldExclusive>,
+  on: LockObject,
+  recipe: ElectionRecipe,
   work: Work,
   given: LeadOptions,
 ): Promise<void> {
+  requireLead(on.object, work, given);
   const { closing, clock } = on.layer;
   if (closing.aborted) throw closing.reason;
   // Who closes the connection, or aborts, wants it to end: that is no error.
@@ -201,7 +191,7 @@ async function lead(
   let delayMs = RETRY_MS;
   try {
     while (!stopping.aborted) {
-      const held = await campaign(given).catch((error: unknown) => {
+      const held = await acquire(recipe, given).catch((error: unknown) => {
         if (stopping.aborted || (QuorateError.is(error) && isPassing(error))) return undefined;
         throw error;
       });
@@ -211,7 +201,7 @@ async function lead(
         continue;
       }
       delayMs = RETRY_MS;
-      if (await thenRelease(held, () => leadOnce(on, held, work, given.signal))) return;
+      if (await leadOnce(on, held, work, given.signal)) return;
     }
   } finally {
     stop();
@@ -229,26 +219,33 @@ function requireLead(object: string, work: unknown, given: LeadOptions | undefin
 
 /** Whether `work` came to its end while it led. */
 async function leadOnce(
-  on: Contended,
+  on: LockObject,
   held: HeldExclusive,
   work: Work,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const onAbort = (): void => Held.askToStop(held, stopped(on.object, signal.reason));
+  const onAbort = (): void => Held.requestStop(held, stopped(on.object, signal.reason));
   signal.addEventListener("abort", onAbort, { once: true });
   // It may have aborted after it was elected and before anybody listened.
   if (signal.aborted) onAbort();
+  const done = on.layer.working();
   try {
     if (held.signal.aborted) return false;
-    await work(held);
+    await work(leadership(on, held));
     return !held.signal.aborted;
   } catch (error) {
     // What fails after a loss comes of the loss; what comes of being asked to stop is no error.
-    if (held.remainingMs() === 0 || cameOf(error, held.signal) || cameOf(error, signal))
+    if (
+      held.remainingMs() === 0 ||
+      isCausedByAbort(error, held.signal) ||
+      isCausedByAbort(error, signal)
+    )
       return false;
     throw error;
   } finally {
     signal.removeEventListener("abort", onAbort);
+    await held.release();
+    done();
   }
 }
 
@@ -263,18 +260,19 @@ function isPassing({ code, retry }: QuorateError): boolean {
   return code === "LOST" || code === "EXPIRED" || retry !== "never";
 }
 
-type Look = (options: CallOptions) => Promise<Party | undefined>;
+async function leader(on: LockObject, options?: CallOptions): Promise<Party | undefined> {
+  return (await explain(on, options)).holders[0];
+}
 
 /** The leader at first, and each one that differs from the last; what happens between two looks may be left out. */
 async function* observe(
-  on: Contended,
-  leader: Look,
+  on: LockObject,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Party | undefined, void> {
   let shown: { readonly leader: Party | undefined } | undefined;
   for (;;) {
     try {
-      for await (const now of looks(on, leader, signal)) {
+      for await (const now of looks(on, signal)) {
         const last = shown?.leader;
         if (shown !== undefined && now?.token === last?.token && now?.value === last?.value)
           continue;
@@ -293,8 +291,7 @@ async function* observe(
 
 /** Who leads, at first and whenever something has happened. */
 async function* looks(
-  on: Contended,
-  leader: Look,
+  on: LockObject,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Party | undefined, void> {
   const { keyspace, prefix } = on.layer;
@@ -303,10 +300,11 @@ async function* looks(
   const following = on.layer.follow([signal, over.signal]);
   try {
     const range = { key: from, end: prefixEnd(from) };
-    const watch = keyspace.watch(range, { signal: following.signal });
-    if (!(await begun(watch.ready, following.signal))) return;
-    yield await leader({ signal });
-    for await (const { events } of watch) if (events.length > 0) yield await leader({ signal });
+    const changes = keyspace.watch(range, { signal: following.signal });
+    if (!(await begun(changes.ready, following.signal))) return;
+    yield await leader(on, { signal });
+    for await (const { events } of changes)
+      if (events.length > 0) yield await leader(on, { signal });
   } finally {
     // A loop that is left before its first event has not ended the watch.
     over.abort();

@@ -1,10 +1,10 @@
 /** The lock as data: for docs, the command line and `explain`. */
 import { type Descriptor, writes } from "../../kit/descriptor.ts";
-import { flag, integer, number, optional, shape, text } from "../../kit/schema.ts";
+import { flag, integer, json, number, optional, shape, text } from "../../kit/schema.ts";
 import { acquiring, CONTENDED, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { lock, LOCK } from "./lock.ts";
 
-const lease = shape({ id: text, token: integer, expiresAt: number });
+const lease = shape({ id: text, token: integer, expiresAt: json });
 
 export const lockDescriptor: Descriptor = {
   ...LOCK,
@@ -40,11 +40,11 @@ export const lockDescriptor: Descriptor = {
     lease: writes("hold it until a deadline, without a session", lease, { ttlMs: number }),
     extendLease: writes(
       "move the deadline of a lease",
-      shape({ expiresAt: number }),
+      shape({ expiresAt: json }),
       { id: text, ttlMs: number },
       { positional: ["id", "ttlMs"] },
     ),
-    releaseLease: writes("end a lease", flag, { id: text }, { positional: ["id"] }),
+    releaseLease: writes("end a lease", shape({}), { id: text }, { positional: ["id"] }),
   },
   handle: lock,
   looking: {},

@@ -5,36 +5,33 @@
  * paused owner from writing late: give `token` to the resource and have it refuse lower ones.
  * Source: the etcd concurrency recipe; Burrows, Chubby (OSDI 2006) §2.4 for tokens.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { fail, QuorateError } from "../../../base/errors.ts";
-import { requireKnownOptions } from "../../../contract/call-options.ts";
+import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { id63 } from "../../../base/ports/entropy.ts";
-import type { Kind } from "../../kit/object.ts";
-import type { Claim } from "../contention/acquire.ts";
-import { acquireAs, acquireWaitingAs } from "../contention/acquire.ts";
-import { requireTtl } from "../contention/arguments.ts";
-import type { Contended } from "../contention/contended.ts";
-import { contended } from "../contention/contended.ts";
-import type { HeldExclusive } from "../contention/hand-over.ts";
-import { alone } from "../contention/hand-over.ts";
-import type { NotHeld } from "../contention/not-held.ts";
-import { notHeld } from "../contention/not-held.ts";
-import type { Revoked, RevokeOptions } from "../contention/revocation.ts";
-import { revokeHolder } from "../contention/revocation.ts";
-import type { Explanation } from "../contention/explain.ts";
-import { explain } from "../contention/explain.ts";
-import type { FencingToken } from "../contention/held.ts";
-import { briefly, tellLate } from "../contention/retry-release.ts";
-import { idle } from "../../../base/ports/clock.ts";
-import { enter, extend, leave } from "../contention/procedures.ts";
-import type { Acquirable } from "../contention/run.ts";
-import { acquirable } from "../contention/run.ts";
-import type { Transition } from "../contention/watch.ts";
-import { transitions } from "../contention/watch.ts";
-import { runProcedure } from "../../kit/object.ts";
 import type { Name } from "../../kit/name.ts";
+import type { Kind, Refused } from "../../kit/object.ts";
+import { acquirable } from "../contention/acquire.ts";
+import type { Acquirable, NotHeld } from "../contention/api.ts";
+import { explain, type Explanation } from "../contention/explain.ts";
+import { markRevoked } from "../contention/grant-procedures.ts";
+import { HeldExclusive } from "../contention/held-exclusive.ts";
+import {
+  type LockObject,
+  lockObject,
+  refuseIfShared,
+  requirePriority,
+} from "../contention/lock-object.ts";
+import { SingleTicket } from "../contention/ticket.ts";
+import { type LockEvent, watch } from "../contention/watch.ts";
+import {
+  extendLease,
+  type ExtendLeaseResult,
+  lease,
+  type LeaseOptions,
+  type LockLease,
+  releaseLease,
+  type ReleaseLeaseResult,
+} from "./lease.ts";
 
 export const LOCK: Kind = {
   name: "lock",
@@ -63,25 +60,15 @@ export interface LockOptions {
   readonly etcdName?: boolean | undefined;
 }
 
-export interface LeaseOptions extends CallOptions {
-  /** How long it is held, ms. Shorter frees sooner after a crash, longer needs fewer extensions. */
-  readonly ttlMs: number;
+export interface RevokeOptions extends CallOptions {
+  /** Shown to the holder. */
+  readonly reason: string;
 }
 
-/** The longest time between two attempts to let go of a lease that nobody knows, ms. */
-const LET_GO_AGAIN_MS_MAX = 5_000;
-
-const CLAIM = { priority: true, revocable: true };
-
-/** A hold that outlives the process: it ends at `expiresAt` by the backend's clock, with nobody connected. */
-export interface LockLease {
-  readonly ok: true;
-  readonly id: string;
-  readonly token: FencingToken;
-  /** Ms since 1970 by the backend's clock. */
-  readonly expiresAt: number;
-  [Symbol.asyncDispose](): Promise<void>;
-}
+/** The result of `revoke`. `ok: true` means that the holder was asked to release, not that it has released. */
+export type Revoked =
+  | { readonly ok: true; readonly holder: string }
+  | (Refused<"free" | "not-revocable"> & { readonly holder: string | undefined });
 
 export interface LockHandle extends Acquirable<HeldExclusive, LockClaim> {
   readonly name: string;
@@ -89,16 +76,12 @@ export interface LockHandle extends Acquirable<HeldExclusive, LockClaim> {
   revoke(options: RevokeOptions): Promise<Revoked>;
   /** Holds for `ttlMs` without a session; `id` lets any process extend or release it. Answers why not if it is held. */
   lease(options: LeaseOptions): Promise<LockLease | NotHeld>;
-  /** Moves a lease's end to `ttlMs` from now. Throws EXPIRED (definite) if it has ended. */
-  extendLease(
-    id: string,
-    ttlMs: number,
-    options?: CallOptions,
-  ): Promise<{ readonly expiresAt: number }>;
-  /** Ends a lease; false if it had ended. */
-  releaseLease(id: string, options?: CallOptions): Promise<boolean>;
+  /** Moves a lease's end to `ttlMs` from now. Returns `not-found` if the lease has ended. */
+  extendLease(id: string, ttlMs: number, options?: CallOptions): Promise<ExtendLeaseResult>;
+  /** Releases a lease. Returns `not-found` if the lease has already ended. */
+  releaseLease(id: string, options?: CallOptions): Promise<ReleaseLeaseResult>;
   /** Follows who joins and leaves. */
-  watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<Transition, void>;
+  watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<LockEvent, void>;
   /** Who holds, who waits and why. */
   explain(options?: CallOptions): Promise<Explanation>;
 }
@@ -110,87 +93,38 @@ export interface LockHandle extends Acquirable<HeldExclusive, LockClaim> {
 export function lock(on: OnCommitment, name: Name, options: LockOptions = {}): LockHandle {
   requireKnownOptions("lock", options, { label: true, etcdName: true });
   const { label, etcdName = false } = options;
-  const object = contended(on, LOCK, name, { kind: "first" }, etcdName);
-  const claim = (given: LockClaim = {}): Claim => {
-    const { priority, revocable } = given;
-    requireClaim(object.object, etcdName, given);
-    return { label, priority, revocable };
-  };
+  const object = lockObject(on, LOCK, name, { kind: "first" }, etcdName);
   return {
     name: object.name,
-    ...acquirable<HeldExclusive, LockClaim>(object.object, CLAIM, {
-      tryAcquire: async (given) => await acquireAs(alone, object, claim(given), given),
-      acquire: async (given) => await acquireWaitingAs(alone, object, claim(given), given),
+    ...acquirable<HeldExclusive, LockClaim>({
+      on: object,
+      claimOptions: { priority: true, revocable: true },
+      parseClaim: ({ priority, revocable } = {}) => {
+        requirePriority(object, priority);
+        if (revocable) refuseIfShared(object, "revocable");
+        return { label, priority, revocable };
+      },
+      newTicket: (attempt) => new SingleTicket(object, attempt),
+      newHold: (acquired) => new HeldExclusive(object, acquired),
     }),
-    revoke: (given) => revokeHolder(object, given),
+    revoke: (given) => revoke(object, given),
     lease: (given) => lease(object, label, given),
-    extendLease: async (id, ttlMs, given) => {
-      requireTtl(object.object, ttlMs);
-      return (await runProcedure(object, extend, { key: object.prefix + id, ttlMs }, given)).result;
-    },
-    releaseLease: async (id, given) =>
-      (await runProcedure(object, leave, { key: object.prefix + id, created: 0 }, given)).result
-        .left,
-    watch: (given) => transitions(object, given),
+    extendLease: (id, ttlMs, given) => extendLease(object, id, ttlMs, given),
+    releaseLease: (id, given) => releaseLease(object, id, given),
+    watch: (given) => watch(object, given),
     explain: (given) => explain(object, given),
   };
 }
 
-/** Throws INVALID for what no lock, or no lock that etcd programs share, can do. */
-function requireClaim(object: string, etcdName: boolean, given: LockClaim): void {
-  const { priority = 0, revocable = false } = given;
-  const invalid = (what: string, remedy: string): Error =>
-    fail("INVALID", { object, what, remedy });
-  if (!Number.isSafeInteger(priority))
-    throw invalid(`priority is ${priority}`, "Give a whole number.");
-  if (etcdName && (priority !== 0 || revocable)) {
-    const what = "is shared with etcd programs, which go by age alone and do not listen";
-    throw invalid(what, "Use no priority or revocable with etcdName.");
-  }
-}
-
-async function lease(
-  on: Contended,
-  label: string | undefined,
-  options: LeaseOptions,
-): Promise<LockLease | NotHeld> {
-  requireKnownOptions(on.object, options, { ttlMs: true, signal: true, timeoutMs: true });
-  const { ttlMs, signal, timeoutMs } = options;
-  requireTtl(on.object, ttlMs);
-  const { layer, prefix, rule } = on;
-  const id = id63(layer.entropy).toString(16);
-  const key = (prefix + id) as Bytes;
-  const record = { layout: 1 as const, ...layer.identity, label };
-  const etcdName = on.shared;
-  const args = { prefix, key, lease: "0", record, rule, queue: false, ttlMs, etcdName };
-  const release = (): Promise<void> =>
-    briefly(layer.clock, runProcedure(on, leave, { key, created: 0 }));
-  const { result } = await runProcedure(on, enter, args, { signal, timeoutMs }).catch(
-    (error: unknown) => {
-      if (QuorateError.is(error) && error.outcome === "indefinite")
-        void releaseLate(on, key, ttlMs);
-      throw error;
-    },
-  );
-  if (result.state !== "owns") return notHeld(on, result, "held");
-  return {
-    ok: true,
-    id,
-    token: (result.tokenBase + Number(result.created)) as FencingToken,
-    expiresAt: result.expiresAt ?? 0,
-    [Symbol.asyncDispose]: release,
-  };
-}
-
-/** Nobody knows the id of a lease that may have begun, or may yet begin: it is let go of, unless it ends by itself before. */
-async function releaseLate(on: Contended, key: Bytes, ttlMs: number): Promise<void> {
-  const clock = idle(on.layer.clock);
-  const ended = new AbortController();
-  const following = on.layer.follow([on.layer.closing, ended.signal]);
-  const cancel = clock.after(ttlMs, () => ended.abort());
-  const { signal } = following;
-  const teller = { clock, signal, delayMsMax: LET_GO_AGAIN_MS_MAX };
-  await tellLate(teller, () => runProcedure(on, leave, { key, created: 0 }));
-  cancel();
-  following.stop();
+async function revoke(on: LockObject, options: RevokeOptions): Promise<Revoked> {
+  requireCallOptions(on.object, options, { reason: true });
+  const { reason, signal, timeoutMs } = { ...options };
+  if (typeof reason !== "string")
+    throw on.invalid(`reason is ${String(reason)}`, "Give the reason as a string.");
+  const { service, host } = on.layer.identity;
+  const args = { prefix: on.prefix, reason, by: `${service}@${host}` };
+  const { state, holder } = await on.run(markRevoked, args, { signal, timeoutMs });
+  if (state === "asked") return { ok: true, holder: holder ?? "" };
+  const why = state === "free" ? "the lock is free" : `${holder} did not acquire it as revocable`;
+  return { ok: false, reason: state, why, holder };
 }

@@ -6,32 +6,25 @@
  * holds in between, see `within`.
  * Cost: one round trip and flush whatever the number of names; one key for each.
  */
+import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import type { OnCommitment, CommitmentLayer, Session } from "../../../contract/layer.ts";
-import type { CallTime } from "../../kit/call-time.ts";
-import type { Kind } from "../../kit/object.ts";
-import { runProcedure, strongEnough } from "../../kit/object.ts";
-import type { AcquireOptions } from "../contention/acquire.ts";
-import { heldWithin, served } from "../contention/acquire.ts";
-import type { NotHeld } from "../contention/not-held.ts";
-import { notHeld } from "../contention/not-held.ts";
+import type { OnCommitment } from "../../../contract/layer.ts";
+import { type Name, nameText, prefixOf } from "../../kit/name.ts";
+import { type Kind, runProcedure, strongEnough } from "../../kit/object.ts";
+import { Held } from "../../kit/session-hold.ts";
+import { acquirable } from "../contention/acquire.ts";
+import { type Acquirable, whyBlocked } from "../contention/api.ts";
+import type { QueuePosition } from "../contention/contenders.ts";
 import type { Explanation } from "../contention/explain.ts";
-import { Held } from "../contention/held.ts";
 import { contenderKey } from "../contention/layout.ts";
-import type { Line } from "../contention/wait-loop.ts";
-import { waitForTurn, withdraw } from "../contention/wait-loop.ts";
-import type { Acquirable } from "../contention/run.ts";
-import { acquirable } from "../contention/run.ts";
-import { inSessions } from "../contention/sessions.ts";
+import type { Attempt, PositionReply, Ticket } from "../contention/ticket.ts";
 import { waitsKey } from "../contention/wait-graph.ts";
+import { predecessorTrigger, type Trigger } from "../contention/wake-up.ts";
 import { lock } from "../lock/lock.ts";
-import type { StandingInAll } from "./procedures.ts";
-import { enterAll, leaveAll, lookAll, NAMES_MAX } from "./procedures.ts";
-import type { Name } from "../../kit/name.ts";
-import { nameText, prefixOf } from "../../kit/name.ts";
+import { checkAll, enterAll, leaveAll, type MultiPosition, NAMES_MAX } from "./procedures.ts";
 
 export const LOCKS: Kind = {
   name: "locks",
@@ -51,14 +44,6 @@ export interface LocksHandle extends Acquirable {
   explain(options?: CallOptions): Promise<readonly Explanation[]>;
 }
 
-interface Several {
-  readonly layer: CommitmentLayer;
-  readonly object: string;
-  readonly names: readonly string[];
-  readonly prefixes: readonly Bytes[];
-  readonly label: string | undefined;
-}
-
 /**
  * The locks called `names`. No I/O. Throws INVALID for none, too many, a repeated one or a name that cannot be, GUARANTEE
  * for a backend that is too weak.
@@ -72,18 +57,16 @@ export function locks(
   const called = namesText(names);
   const object = `locks ${called.join(", ")}`;
   const layer = strongEnough(on.commitment, LOCKS.requires, object);
-  const prefixes = called.map((each) => prefixOf("lock", each));
-  const it: Several = { layer, object, names: called, prefixes, label: options.label };
+  const { label } = options;
   return {
     names: called,
-    ...acquirable<Held, unknown>(
-      object,
-      {},
-      {
-        tryAcquire: (given) => acquireAll(it, given),
-        acquire: async (given) => served(it, await acquireAll(it, { ...given, waitMs: Infinity })),
-      },
-    ),
+    ...acquirable<Held, unknown>({
+      on: { layer, object },
+      claimOptions: {},
+      parseClaim: () => ({ label }),
+      newTicket: (attempt) => new MultiTicket(called, attempt),
+      newHold: (acquired) => new Held(acquired),
+    }),
     explain: (given) => Promise.all(called.map((each) => lock(on, each).explain(given))),
   };
 }
@@ -105,65 +88,54 @@ function invalid(object: string, what: string, remedy: string): Error {
   return fail("INVALID", { object, what, remedy });
 }
 
-async function acquireAll(on: Several, options: AcquireOptions = {}): Promise<Held | NotHeld> {
-  const { layer, object, prefixes } = on;
-  const done = layer.busy();
-  try {
-    return await inSessions(on, options, async (session, time) => {
-      const suffix = contenderKey("" as Bytes, session.lease, session.nextHold());
-      const line = lineOf(on, session, suffix, options, time);
-      const stood = await waitForTurn(line, session);
-      if (stood.state !== "owns") return notHeldAll(on, stood.standing, stood.state);
-      const { created, token } = stood;
-      const release = (): Promise<void> => withdraw(line, session, created);
-      const [first = suffix, ...rest] = prefixes.map((each) => each + suffix);
-      return new Held({ keys: [first, ...rest], created, token, object, session, layer, release });
-    });
-  } finally {
-    done();
+/** A place in the queues of several locks. Each request covers all queues in one transaction. */
+class MultiTicket implements Ticket {
+  readonly keys: Ticket["keys"];
+  readonly #names: readonly string[];
+  readonly #attempt: Attempt;
+  /** Each key is a lock's prefix followed by the common suffix. */
+  readonly #keyParts: { readonly prefixes: readonly string[]; readonly suffix: string };
+
+  constructor(names: readonly string[], attempt: Attempt) {
+    const { session } = attempt;
+    const prefixes = names.map((name) => prefixOf("lock", name));
+    const suffix = contenderKey("" as Bytes, session.lease, session.nextHold());
+    const [first, ...rest] = prefixes.map((prefix) => prefix + suffix);
+    this.keys = [must(first, "there is at least one name"), ...rest];
+    this.#names = names;
+    this.#attempt = attempt;
+    this.#keyParts = { prefixes, suffix };
   }
-}
 
-/** Says in which of the queues it would have had to wait. */
-function notHeldAll(on: Several, standing: StandingInAll, reason: "held" | "timeout"): NotHeld {
-  const answer = notHeld(on, standing, reason);
-  const name = on.names[standing.at ?? 0] ?? "";
-  return { ...answer, why: `${name}: ${answer.why}` };
-}
+  join(): Promise<PositionReply> {
+    const { prefixes, suffix } = this.#keyParts;
+    const { on, session, claim, held, mayWait, time, signal } = this.#attempt;
+    const record = { layout: 1 as const, ...on.layer.identity, label: claim.label, with: prefixes };
+    const lease = session.lease.toString();
+    const places = prefixes.map((prefix) => ({ prefix, key: prefix + suffix }));
+    const within = held && { held, places, rule: { kind: "first" } as const };
+    const args = { prefixes, suffix, lease, record, queue: mayWait, within };
+    return runProcedure(on, enterAll, args, { signal, timeoutMs: time.answerMs });
+  }
 
-function lineOf(
-  on: Several,
-  session: Session,
-  suffix: Bytes,
-  options: AcquireOptions,
-  time: CallTime,
-): Line {
-  const { layer, object, prefixes, label } = on;
-  const { signal, waitMs = 0 } = options;
-  const record = { layout: 1 as const, ...layer.identity, label, with: prefixes };
-  const lease = session.lease.toString();
-  const keys = prefixes.map((each) => each + suffix);
-  const held = heldWithin(on, options.within);
-  const places = prefixes.map((each) => ({ prefix: each, key: each + suffix }));
-  const rule = { kind: "first" } as const;
-  const within = held === undefined ? undefined : { held, places, rule };
-  const waits = (held ?? []).map((each) => waitsKey(each, suffix));
-  const entering = { prefixes, suffix, lease, record, queue: waitMs > 0, within };
-  return {
-    layer,
-    object,
-    key: (keys[0] ?? suffix) as Bytes,
-    time,
-    signal,
-    join: () => runProcedure(on, enterAll, entering, { signal, timeoutMs: time.answerMs }),
-    look: (created, stop) =>
-      runProcedure(
-        on,
-        lookAll,
-        { prefixes, suffix, created, held },
-        { signal: stop, timeoutMs: time.answerMs },
-      ),
-    leave: (created) =>
-      runProcedure(on, leaveAll, { keys, created, waits }, { timeoutMs: session.ttlMs }),
-  };
+  triggers({ behind }: QueuePosition): readonly Trigger[] {
+    return behind === undefined ? [] : [predecessorTrigger(behind)];
+  }
+
+  check(created: number, signal: AbortSignal): Promise<PositionReply> {
+    const { on, held, time } = this.#attempt;
+    const args = { ...this.#keyParts, created, held };
+    return runProcedure(on, checkAll, args, { signal, timeoutMs: time.answerMs });
+  }
+
+  leave(created: number): Promise<unknown> {
+    const { on, session, held = [] } = this.#attempt;
+    const waits = held.map((each) => waitsKey(each, this.#keyParts.suffix));
+    const args = { keys: this.keys, created, waits };
+    return runProcedure(on, leaveAll, args, { timeoutMs: session.ttlMs });
+  }
+
+  whyBlocked(position: MultiPosition): string {
+    return `${this.#names[position.at ?? 0]}: ${whyBlocked(position)}`;
+  }
 }

@@ -11,12 +11,12 @@ import { type Bytes, text } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { type Procedure, procedure, type Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
+import { tokenBase } from "../../kit/token.ts";
 import {
   CROWD,
   holderOf,
   inFront,
   type QueuePosition,
-  tokenBase,
   wholeQueue,
 } from "../contention/contenders.ts";
 import { refuseDeadlock } from "../contention/deadlock.ts";
@@ -27,7 +27,7 @@ import { noteWaits, type Within } from "../contention/wait-graph.ts";
 export const NAMES_MAX = 16;
 
 /** Where a claim on several names stands: as in the first queue in which it waits. */
-export interface StandingInAll extends QueuePosition {
+export interface MultiPosition extends QueuePosition {
   /** Which of the names that is. */
   readonly at?: number | undefined;
 }
@@ -50,7 +50,7 @@ interface Queue {
   readonly all: boolean;
 }
 
-export const enterAll: Procedure<EnterAllArgs, StandingInAll> = procedure(
+export const enterAll: Procedure<EnterAllArgs, MultiPosition> = procedure(
   "selection/locks/enter@1",
   (tx, { prefixes, suffix, lease, record, queue, within }) => {
     const crowd = Math.floor(CROWD / prefixes.length);
@@ -93,7 +93,7 @@ function seenAt(
   tx: Tx,
   queues: readonly Queue[],
   at: number,
-): Pick<StandingInAll, "tokenBase" | "holder" | "waiting" | "at"> {
+): Pick<MultiPosition, "tokenBase" | "holder" | "waiting" | "at"> {
   const base = tokenBase(tx);
   if (at < 0) return { tokenBase: base, waiting: 0 };
   const present = queues[at]?.present ?? [];
@@ -101,7 +101,7 @@ function seenAt(
   return { tokenBase: base, holder: holderOf(tx, present[0], base), waiting, at };
 }
 
-function standingInAll(tx: Tx, queues: readonly Queue[]): StandingInAll {
+function standingInAll(tx: Tx, queues: readonly Queue[]): MultiPosition {
   const at = queues.findIndex(({ own }) => own > 0);
   const behind = at < 0 ? undefined : queues[at]?.present[(queues[at]?.own ?? 0) - 1]?.key;
   const first = queues[0];
@@ -109,7 +109,7 @@ function standingInAll(tx: Tx, queues: readonly Queue[]): StandingInAll {
   return { ...seenAt(tx, queues, at), state: at < 0 ? "owns" : "waits", created, behind };
 }
 
-export interface LookAllArgs {
+export interface CheckAllArgs {
   readonly prefixes: readonly string[];
   readonly suffix: string;
   readonly created: number;
@@ -117,8 +117,8 @@ export interface LookAllArgs {
   readonly held?: readonly string[] | undefined;
 }
 
-export const lookAll: Procedure<LookAllArgs, StandingInAll> = procedure(
-  "selection/locks/look@2",
+export const checkAll: Procedure<CheckAllArgs, MultiPosition> = procedure(
+  "selection/locks/check@1",
   (tx, { prefixes, suffix, created, held }) => {
     const queues = prefixes.map((each): Queue => {
       const { present, grant } = wholeQueue(tx, each as Bytes);

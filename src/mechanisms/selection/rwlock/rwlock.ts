@@ -4,22 +4,18 @@
  * Source: Brandenburg and Anderson, "Reader-Writer Synchronization for Shared-Memory Multiprocessor Real-Time Systems"
  * (ECRTS 2009), phase-fairness; here by create revision.
  */
-import { fail } from "../../../base/errors.ts";
 import { requireKnownOptions, shownValue } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import type { Claim } from "../contention/acquire.ts";
-import type { Kind } from "../../kit/object.ts";
-import { acquire, acquireWaiting } from "../contention/acquire.ts";
-import { contended } from "../contention/contended.ts";
-import type { Explanation } from "../contention/explain.ts";
-import { explain } from "../contention/explain.ts";
-import type { Held } from "../contention/held.ts";
-import type { Acquirable } from "../contention/run.ts";
-import { acquirable } from "../contention/run.ts";
-import type { Transition } from "../contention/watch.ts";
-import { transitions } from "../contention/watch.ts";
 import type { Name } from "../../kit/name.ts";
+import type { Kind } from "../../kit/object.ts";
+import { Held } from "../../kit/session-hold.ts";
+import { acquirable } from "../contention/acquire.ts";
+import type { Acquirable } from "../contention/api.ts";
+import { explain, type Explanation } from "../contention/explain.ts";
+import { lockObject } from "../contention/lock-object.ts";
+import { SingleTicket } from "../contention/ticket.ts";
+import { type LockEvent, watch } from "../contention/watch.ts";
 
 export const RWLOCK: Kind = {
   name: "rwlock",
@@ -39,7 +35,7 @@ export interface RwLockClaim {
 export interface RwLockHandle extends Acquirable<Held, RwLockClaim> {
   readonly name: string;
   /** Follows who joins and leaves. */
-  watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<Transition, void>;
+  watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<LockEvent, void>;
   /** Who holds, who waits and why. */
   explain(options?: CallOptions): Promise<Explanation>;
 }
@@ -47,24 +43,21 @@ export interface RwLockHandle extends Acquirable<Held, RwLockClaim> {
 /** The read/write lock called `name`. No I/O. Throws INVALID for a name that cannot be, GUARANTEE for a weak backend. */
 export function rwlock(on: OnCommitment, name: Name, options: RwLockOptions = {}): RwLockHandle {
   requireKnownOptions("rwlock", options, { label: true });
-  const object = contended(on, RWLOCK, name, { kind: "phase" });
+  const object = lockObject(on, RWLOCK, name, { kind: "phase" });
   const { label } = options;
-  const claim = ({ mode = "write" }: RwLockClaim = {}): Claim => {
-    if (mode === "read" || mode === "write") return { label, mode };
-    const what = `mode is ${shownValue(mode)}`;
-    throw fail("INVALID", { object: object.object, what, remedy: 'Give "read" or "write".' });
-  };
   return {
     name: object.name,
-    ...acquirable<Held, RwLockClaim>(
-      object.object,
-      { mode: true },
-      {
-        tryAcquire: async (given) => await acquire(object, claim(given), given),
-        acquire: async (given) => await acquireWaiting(object, claim(given), given),
+    ...acquirable<Held, RwLockClaim>({
+      on: object,
+      claimOptions: { mode: true },
+      parseClaim: ({ mode = "write" } = {}) => {
+        if (mode === "read" || mode === "write") return { label, mode };
+        throw object.invalid(`mode is ${shownValue(mode)}`, 'Give "read" or "write".');
       },
-    ),
-    watch: (given) => transitions(object, given),
+      newTicket: (attempt) => new SingleTicket(object, attempt),
+      newHold: (acquired) => new Held(acquired),
+    }),
+    watch: (given) => watch(object, given),
     explain: (given) => explain(object, given),
   };
 }

@@ -4,22 +4,18 @@
  *
  * Cost beside that of a lock: a release wakes every waiter, because any owner may free what the first one lacks.
  */
-import { fail } from "../../../base/errors.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import type { Kind } from "../../kit/object.ts";
-import { acquire, acquireWaiting } from "../contention/acquire.ts";
-import { requirePermits } from "../contention/arguments.ts";
-import { contended } from "../contention/contended.ts";
-import type { Explanation } from "../contention/explain.ts";
-import { explain } from "../contention/explain.ts";
-import type { Held } from "../contention/held.ts";
-import type { Acquirable } from "../contention/run.ts";
-import { acquirable } from "../contention/run.ts";
-import type { Transition } from "../contention/watch.ts";
-import { transitions } from "../contention/watch.ts";
 import type { Name } from "../../kit/name.ts";
+import type { Kind } from "../../kit/object.ts";
+import { Held } from "../../kit/session-hold.ts";
+import { acquirable } from "../contention/acquire.ts";
+import type { Acquirable } from "../contention/api.ts";
+import { explain, type Explanation } from "../contention/explain.ts";
+import { lockObject } from "../contention/lock-object.ts";
+import { SingleTicket } from "../contention/ticket.ts";
+import { type LockEvent, watch } from "../contention/watch.ts";
 
 export const SEMAPHORE: Kind = {
   name: "semaphore",
@@ -45,7 +41,7 @@ export interface Weighted {
 export interface SemaphoreHandle extends Acquirable<Held, Weighted> {
   readonly name: string;
   /** Follows who joins and leaves. */
-  watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<Transition, void>;
+  watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<LockEvent, void>;
   /** Who holds, who waits and why. */
   explain(options?: CallOptions): Promise<Explanation>;
 }
@@ -61,29 +57,22 @@ export function semaphore(
 ): SemaphoreHandle {
   requireKnownOptions("semaphore", options, { permits: true, label: true });
   const { permits, label } = options;
-  const object = contended(on, SEMAPHORE, name, { kind: "permits", permits });
-  requirePermits(object.object, permits);
-  const claim = ({
-    weight = 1,
-  }: Weighted): { readonly label: typeof label; readonly weight: number } => {
-    if (Number.isSafeInteger(weight) && weight >= 1 && weight <= permits) return { label, weight };
-    throw fail("INVALID", {
-      object: object.object,
-      what: `weight is ${weight}`,
-      remedy: `Give a whole number from 1 to ${permits}.`,
-    });
-  };
+  const object = lockObject(on, SEMAPHORE, name, { kind: "permits", permits });
+  object.requireCount("permits", permits);
   return {
     name: object.name,
-    ...acquirable<Held, Weighted>(
-      object.object,
-      { weight: true },
-      {
-        tryAcquire: async (given = {}) => await acquire(object, claim(given), given),
-        acquire: async (given = {}) => await acquireWaiting(object, claim(given), given),
+    ...acquirable<Held, Weighted>({
+      on: object,
+      claimOptions: { weight: true },
+      parseClaim: ({ weight = 1 } = {}) => {
+        if (Number.isSafeInteger(weight) && weight >= 1 && weight <= permits)
+          return { label, weight };
+        throw object.invalid(`weight is ${weight}`, `Give a whole number from 1 to ${permits}.`);
       },
-    ),
-    watch: (given) => transitions(object, given),
+      newTicket: (attempt) => new SingleTicket(object, attempt),
+      newHold: (acquired) => new Held(acquired),
+    }),
+    watch: (given) => watch(object, given),
     explain: (given) => explain(object, given),
   };
 }

@@ -18,7 +18,7 @@ import {
   enter,
   leave,
   list,
-  look,
+  check,
 } from "../../../../src/mechanisms/selection/contention/procedures.ts";
 import type { QueuePosition } from "../../../../src/mechanisms/selection/contention/contenders.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
@@ -110,7 +110,7 @@ class World {
     const { key, created } = client;
     if (client.standing.promote === true) this.store.run(promote, { prefix });
     this.#check(undefined);
-    this.#saw(client, this.store.run(look, { prefix, key, created, rule }));
+    this.#saw(client, this.store.run(check, { prefix, key, created, rule }));
     this.#check(undefined);
     assert.notEqual(client.standing.state, "absent");
     return true;

@@ -82,18 +82,6 @@ export const heldErrors = {
       },
     },
     {
-      how: "a lease is extended that has ended",
-      outcome: "definite",
-      object: /^lock a$/,
-      what: /^has ended$/,
-      remedy: /^Acquire again/,
-      exit: 5,
-      provoke: async (fixture) => {
-        const q = await fixture.connect();
-        return thrown(() => q.lock("a").extendLease("feed", 1_000));
-      },
-    },
-    {
       how: "the lock of a command that runs is revoked",
       outcome: "definite",
       object: /^lock a$/,

@@ -1,19 +1,18 @@
 /** Telling the backend of a departure until it knows: a heartbeat would keep what was let go. */
-import type { CommitmentLayer, Session } from "../../../contract/layer.ts";
-import type { Clock } from "../../../base/ports/clock.ts";
-import { idle, sleep } from "../../../base/ports/clock.ts";
+import { type Clock, idle, sleep } from "../../base/ports/clock.ts";
+import type { CommitmentLayer, Session } from "../../contract/layer.ts";
 
-const AWAITED_MS = 1_000;
+const WAIT_MS_MAX = 1_000;
 /** Delay before the backend is told again, ms; doubles. */
 const RETRY_MS = 50;
 /**
  * How long a backend may still carry out a request that it gave no answer to, ms. etcd lets go of one after 5 s and two
  * election time-outs: 7 s, unless it is set up for slower elections.
  */
-const UNDER_WAY_MS = 10_000;
+const IN_FLIGHT_MS_MAX = 10_000;
 
 /** What tells: its time, and until when there is something to tell. */
-export interface Teller {
+export interface RetryPolicy {
   readonly clock: Clock;
   /** Aborts when what is told of has ended by itself. */
   readonly signal: AbortSignal;
@@ -21,7 +20,7 @@ export interface Teller {
   readonly delayMsMax: number;
 }
 
-function tellerOf({ clock }: CommitmentLayer, { signal, ttlMs }: Session): Teller {
+function sessionPolicy({ clock }: CommitmentLayer, { signal, ttlMs }: Session): RetryPolicy {
   return { clock, signal, delayMsMax: ttlMs / 3 };
 }
 
@@ -34,49 +33,55 @@ export function retryRelease(
   session: Session,
   attempt: () => Promise<unknown>,
 ): Promise<void> {
-  const first = succeeds(attempt).then((isTold) => {
-    if (!isTold) void keepTelling(tellerOf(layer, session), attempt);
+  const first = succeeds(attempt).then((isConfirmed) => {
+    if (!isConfirmed) void retryWithBackoff(sessionPolicy(layer, session), attempt);
   });
-  return briefly(layer.clock, first);
+  return waitBounded(layer.clock, first);
 }
 
 /** Waits for a release, at most a second: the result of the work that was done must not wait for a backend that is away. */
-export function briefly(clock: Clock, released: Promise<unknown>): Promise<void> {
+export function waitBounded(clock: Clock, promise: Promise<unknown>): Promise<void> {
   return new Promise((resolve) => {
-    const cancel = clock.after(AWAITED_MS, resolve);
+    const cancel = clock.after(WAIT_MS_MAX, resolve);
     const end = (): void => {
       cancel();
       resolve();
     };
-    released.then(end, end);
+    promise.then(end, end);
   });
 }
 
 /** Telling it of the departure of what may not have come yet: at once, and again when it can come no more. */
-export function tellOfLate(
+export function undoLateJoin(
   layer: CommitmentLayer,
   session: Session,
   attempt: () => Promise<unknown>,
 ): void {
   // With the session goes whatever came of it.
-  void tellLate(tellerOf(layer, session), attempt);
+  void undoLateRequest(sessionPolicy(layer, session), attempt);
 }
 
 /** Resolves when it has been told both times, or there is nothing to tell any more. Never rejects. */
-export async function tellLate(teller: Teller, attempt: () => Promise<unknown>): Promise<void> {
-  const { clock, signal } = teller;
-  const told = untilTold(teller, attempt);
-  await sleep(idle(clock), UNDER_WAY_MS, signal);
-  if (!signal.aborted) await untilTold(teller, attempt);
-  await told;
+export async function undoLateRequest(
+  policy: RetryPolicy,
+  attempt: () => Promise<unknown>,
+): Promise<void> {
+  const { clock, signal } = policy;
+  const first = repeatUntilConfirmed(policy, attempt);
+  await sleep(idle(clock), IN_FLIGHT_MS_MAX, signal);
+  if (!signal.aborted) await repeatUntilConfirmed(policy, attempt);
+  await first;
 }
 
-async function untilTold(teller: Teller, attempt: () => Promise<unknown>): Promise<void> {
-  if (!(await succeeds(attempt))) await keepTelling(teller, attempt);
+async function repeatUntilConfirmed(
+  policy: RetryPolicy,
+  attempt: () => Promise<unknown>,
+): Promise<void> {
+  if (!(await succeeds(attempt))) await retryWithBackoff(policy, attempt);
 }
 
-async function keepTelling(
-  { clock, signal, delayMsMax }: Teller,
+async function retryWithBackoff(
+  { clock, signal, delayMsMax }: RetryPolicy,
   attempt: () => Promise<unknown>,
 ): Promise<void> {
   let delayMs = RETRY_MS;

@@ -1,0 +1,53 @@
+/**
+ * Lets a waiting call outlast its session. A waiter holds nothing yet, so a lost session costs only its place in the queue. The call
+ * opens a new session and joins again.
+ */
+import type { CommitmentLayer, Session } from "../../contract/layer.ts";
+import { CallTime } from "./call-time.ts";
+import { type PrimitiveObject, withObjectName } from "./object.ts";
+
+/** Options of a call that waits in a queue. */
+export interface QueueingOptions {
+  /** How long to wait in the queue, in ms. `Infinity` waits until `signal` aborts. The default for locks is 0. */
+  readonly waitMs?: number | undefined;
+  /** Aborting leaves the queue and rejects with ABORTED. The error is indefinite until the backend's first reply, then definite. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * Limits the whole call except the callback of `run`, in ms. Default: 10 s if the call does not wait, otherwise no limit.
+   *
+   * At the limit, the call throws TIMEOUT and leaves the queue in the background. If the backend has replied before, the error is
+   * definite and names the holder. Otherwise it is indefinite.
+   */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** Reports whether a failed call has lost its session and may still wait, so that it should join again. */
+export function shouldRejoin(
+  layer: CommitmentLayer,
+  session: Session,
+  time: CallTime,
+  signal: AbortSignal | undefined,
+): boolean {
+  const mayWait = time.waitMs > 0 && signal?.aborted !== true && !layer.closing.aborted;
+  return mayWait && session.signal.aborted;
+}
+
+/** Calls `attempt` with the connection's session. Repeats it with a new session while `shouldRejoin` is true. */
+export async function inSessions<T>(
+  on: Pick<PrimitiveObject, "layer" | "object">,
+  options: QueueingOptions,
+  attempt: (session: Session, time: CallTime) => Promise<T>,
+  defaultWaitMs: number,
+): Promise<T> {
+  const { layer } = on;
+  const { signal } = options;
+  const time = new CallTime(layer.clock, options, defaultWaitMs);
+  for (;;) {
+    const session = await withObjectName(on, layer.session(signal, time.answerMs));
+    try {
+      return await attempt(session, time);
+    } catch (error) {
+      if (!shouldRejoin(layer, session, time, signal)) throw error;
+    }
+  }
+}

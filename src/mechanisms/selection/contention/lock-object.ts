@@ -1,0 +1,40 @@
+/** A named lock, read/write lock, semaphore or election: a queue of contenders, and the rule that decides which of them hold it. */
+import { utf8 } from "../../../base/bytes.ts";
+import type { OnCommitment } from "../../../contract/layer.ts";
+import type { Name } from "../../kit/name.ts";
+import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object.ts";
+import type { Rule } from "./rules.ts";
+
+export interface LockObject extends PrimitiveObject {
+  readonly primitive: string;
+  readonly rule: Rule;
+  /** Whether etcd programs share the queue. They support only arrival order. */
+  readonly etcdName: boolean;
+}
+
+/** Returns the object, without I/O. Throws INVALID for an invalid name and GUARANTEE if the backend is too weak. */
+export function lockObject(
+  on: OnCommitment,
+  kind: Kind,
+  name: Name,
+  rule: Rule,
+  etcdName = false,
+): LockObject {
+  const object = objectOf(on, kind, name);
+  const prefix = etcdName ? utf8(`${object.name}/`) : object.prefix;
+  return Object.assign(object, { primitive: kind.name, prefix, rule, etcdName });
+}
+
+/** Throws INVALID unless `priority` is a whole number that the object supports. */
+export function requirePriority(on: LockObject, priority = 0): void {
+  if (!Number.isSafeInteger(priority))
+    throw on.invalid(`priority is ${priority}`, "Give a whole number.");
+  if (priority !== 0) refuseIfShared(on, "priority");
+}
+
+/** Throws INVALID if the object is shared with etcd programs, because they would ignore `feature`. */
+export function refuseIfShared(on: LockObject, feature: string): void {
+  if (!on.etcdName) return;
+  const what = `is shared with etcd programs, which do not support ${feature}`;
+  throw on.invalid(what, `Do not use ${feature} with etcdName.`);
+}

@@ -1,0 +1,149 @@
+/**
+ * A ticket is one call's place in a queue. `acquire.ts` decides when to join, check and leave; the ticket sends those requests.
+ *
+ * A release wakes one waiter of a lock, or at most two if the lock has a grant. It wakes every waiter of a semaphore.
+ */
+import type { ProcedureResult } from "../../../contract/keyspace.ts";
+import type { Session } from "../../../contract/layer.ts";
+import type { Procedure } from "../../../contract/procedure.ts";
+import type { CallTime } from "../../kit/call-time.ts";
+import { type PrimitiveObject, runProcedure } from "../../kit/object.ts";
+import type { HoldInit } from "../../kit/session-hold.ts";
+import { whyBlocked } from "./api.ts";
+import type { QueuePosition } from "./contenders.ts";
+import { promote, release } from "./grant-procedures.ts";
+import { needsGrant } from "./grant.ts";
+import { contenderKey, type ContenderRecord } from "./layout.ts";
+import type { LockObject } from "./lock-object.ts";
+import { permitsKey } from "./permits.ts";
+import { check, enter, leave, resize } from "./procedures.ts";
+import { waitsKey } from "./wait-graph.ts";
+import { predecessorTrigger, type Trigger } from "./wake-up.ts";
+
+/** The fields of a contender's record that the caller chooses. */
+export interface Claim extends Pick<
+  ContenderRecord,
+  "label" | "mode" | "weight" | "value" | "priority" | "revocable"
+> {
+  /** A value to store instead of the record, for etcd programs to read. */
+  readonly raw?: string | undefined;
+}
+
+/** One attempt to acquire, in one session. */
+export interface Attempt {
+  readonly on: Pick<PrimitiveObject, "layer" | "object">;
+  readonly session: Session;
+  readonly claim: Claim;
+  /** The keys of the locks named in `within`. */
+  readonly held: readonly string[] | undefined;
+  /** If false, the call joins only if it gets the lock at once. */
+  readonly mayWait: boolean;
+  readonly time: CallTime;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** The outcome of a successful attempt. */
+export interface Acquired extends HoldInit {
+  readonly claim: Claim;
+  /** The revision at which the backend confirmed the hold. */
+  readonly revision: number;
+}
+
+export type PositionReply = ProcedureResult<QueuePosition>;
+
+export interface Ticket {
+  /** The contender's key in each queue. */
+  readonly keys: HoldInit["keys"];
+  join(): Promise<PositionReply>;
+  /** Returns the events that can change `position`. An empty list makes the waiter check again at once. */
+  triggers(position: QueuePosition): readonly Trigger[];
+  /** Reads the current position. `created` is the create revision of the keys. */
+  check(created: number, signal: AbortSignal): Promise<PositionReply>;
+  /** Passes a stale grant to the next waiter. */
+  promote?(signal: AbortSignal): Promise<unknown>;
+  /** Deletes the keys if their create revision is `created`. 0 matches any revision. */
+  leave(created: number): Promise<unknown>;
+  whyBlocked(position: QueuePosition): string;
+}
+
+/** A place in the queue of one object. `q.locks` uses a `MultiTicket` instead. */
+export class SingleTicket implements Ticket {
+  readonly keys: readonly [string];
+  readonly #on: LockObject;
+  readonly #attempt: Attempt;
+  /** Whether the lock is known to have a grant. If the holder is unaware of a grant, a waiter runs `promote` after it leaves. */
+  #hasGrant: boolean;
+
+  constructor(on: LockObject, attempt: Attempt) {
+    const { session, claim } = attempt;
+    this.keys = [contenderKey(on.prefix, session.lease, session.nextHold())];
+    this.#on = on;
+    this.#attempt = attempt;
+    this.#hasGrant = needsGrant(claim);
+  }
+
+  async join(): Promise<PositionReply> {
+    const [key] = this.keys;
+    const { layer, prefix, rule, etcdName } = this.#on;
+    const { session, claim, held, mayWait, signal } = this.#attempt;
+    const { raw, ...fields } = claim;
+    const record = { layout: 1 as const, ...layer.identity, ...fields };
+    const lease = session.lease.toString();
+    const within = held && { held, places: [{ prefix, key }], rule };
+    const args = { prefix, key, lease, record, rule, queue: mayWait, raw, within, etcdName };
+    let reply = await this.#run(enter, args, signal);
+    if (reply.result.outdated === true && rule.kind === "permits") {
+      await this.#run(resize, { prefix, permits: rule.permits }, signal);
+      // If another call has resized the semaphore since, its number is the latest and applies.
+      reply = await this.#run(enter, { ...args, settled: true }, signal);
+    }
+    this.#hasGrant ||= reply.result.granted === true;
+    return reply;
+  }
+
+  triggers({ behind, granted }: QueuePosition): readonly Trigger[] {
+    const { prefix, rule } = this.#on;
+    const own = granted === true ? [{ key: this.keys[0] }] : [];
+    if (behind === undefined) return own;
+    if (rule.kind !== "permits") return [...own, predecessorTrigger(behind)];
+    // Any release, or a higher limit, can provide the missing permits.
+    return [...own, { key: prefix, isPrefix: true, without: "put" }, { key: permitsKey(prefix) }];
+  }
+
+  async check(created: number, signal: AbortSignal): Promise<PositionReply> {
+    const { prefix, rule, etcdName } = this.#on;
+    const args = { key: this.keys[0], created, prefix, rule, held: this.#attempt.held, etcdName };
+    const reply = await this.#run(check, args, signal);
+    this.#hasGrant ||= reply.result.granted === true;
+    return reply;
+  }
+
+  promote(signal: AbortSignal): Promise<unknown> {
+    return this.#run(promote, { prefix: this.#on.prefix }, signal);
+  }
+
+  leave(created: number): Promise<unknown> {
+    const [key] = this.keys;
+    const { prefix, rule } = this.#on;
+    const { session, held } = this.#attempt;
+    const waits = held?.map((each) => waitsKey(each, key.slice(prefix.length)));
+    const semaphore = rule.kind === "permits" ? prefix : undefined;
+    const options = { timeoutMs: session.ttlMs };
+    return this.#hasGrant
+      ? runProcedure(this.#on, release, { prefix, key, created, waits }, options)
+      : runProcedure(this.#on, leave, { key, created, waits, semaphore }, options);
+  }
+
+  whyBlocked(position: QueuePosition): string {
+    return whyBlocked(position);
+  }
+
+  #run<A, R>(
+    procedure: Procedure<A, R>,
+    args: A,
+    signal?: AbortSignal,
+  ): Promise<ProcedureResult<R>> {
+    const timeoutMs = this.#attempt.time.answerMs;
+    return runProcedure(this.#on, procedure, args, { signal, timeoutMs });
+  }
+}

@@ -1,0 +1,62 @@
+/** Waits for a change in a queue. A wake-up is only a hint: the caller always reads the queue again. */
+import type { Bytes } from "../../../base/bytes.ts";
+import { QuorateError } from "../../../base/errors.ts";
+import { sleep } from "../../../base/ports/clock.ts";
+import type { WatchEvent } from "../../../contract/keyspace.ts";
+import type { CommitmentLayer } from "../../../contract/layer.ts";
+import type { CallTime } from "../../kit/call-time.ts";
+import { prefixEnd } from "../../kit/name.ts";
+import { decodeRecord } from "./layout.ts";
+
+/** The events that wake a waiter. */
+export interface Trigger {
+  /** The key to watch, without the namespace. */
+  readonly key: string;
+  readonly isPrefix?: boolean;
+  /** The kind of event that the backend filters out. */
+  readonly without?: WatchEvent["kind"];
+  /** Default: every event matches. */
+  readonly matches?: (event: WatchEvent) => boolean;
+}
+
+/** Resolves at the first matching event after `revision`, when the wait time ends, or when one of `signals` aborts. */
+export async function waitForEvent(
+  layer: CommitmentLayer,
+  triggers: readonly Trigger[],
+  revision: number,
+  { waitMs }: CallTime,
+  signals: readonly (AbortSignal | undefined)[],
+): Promise<void> {
+  if (triggers.length === 0 || waitMs <= 0) return;
+  const finished = new AbortController();
+  const { signal } = layer.follow([...signals, finished.signal]);
+  try {
+    const watches = triggers.map(async (trigger) => {
+      const { isPrefix = false, without, matches = () => true } = trigger;
+      const key = (layer.prefix + trigger.key) as Bytes;
+      const end = isPrefix ? prefixEnd(key) : undefined;
+      const request = { key, end, without, startRevision: revision + 1 };
+      for await (const { events } of layer.keyspace.watch(request, { signal }))
+        if (events.some(matches)) return;
+    });
+    const timers = waitMs === Infinity ? [] : [sleep(layer.clock, waitMs, signal)];
+    await Promise.race([...watches, ...timers]);
+  } catch (error) {
+    // A watch can fail, for example after a compaction. That counts as a wake-up.
+    if (!signal.aborted && !QuorateError.is(error)) throw error;
+  } finally {
+    finished.abort();
+  }
+}
+
+/** Returns a trigger that fires when the contender at `key` leaves, or when `touch` rewrites its key. */
+export function predecessorTrigger(key: string): Trigger {
+  return { key, matches: isDeletedOrTouched };
+}
+
+function isDeletedOrTouched({ kind, kv }: WatchEvent): boolean {
+  if (kind === "delete") return true;
+  // The value of another program has no counter, so any write to it may be a touch.
+  const { layout, bell } = decodeRecord(kv);
+  return layout !== 1 || bell !== undefined;
+}
