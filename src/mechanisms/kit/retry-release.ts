@@ -1,20 +1,22 @@
-/** Telling the backend of a departure until it knows: a heartbeat would keep what was let go. */
+/**
+ * Retries a release until the backend confirms it. Otherwise the session's heartbeat would keep the
+ * key alive.
+ */
 import { type Clock, idle, sleep } from "../../base/ports/clock.ts";
 import type { CommitmentLayer, Session } from "../../contract/layer.ts";
 
 const WAIT_MS_MAX = 1_000;
-/** Delay before the backend is told again, ms; doubles. */
+/** The delay before the first retry. It doubles after each failure. */
 const RETRY_MS = 50;
 /**
- * How long a backend may still carry out a request that it gave no answer to, ms. etcd lets go of one after 5 s and two
- * election time-outs: 7 s, unless it is set up for slower elections.
+ * How long a backend may still apply a request that got no reply. etcd drops a request after 5 s
+ * plus two election timeouts, which is 7 s by default.
  */
 const IN_FLIGHT_MS_MAX = 10_000;
 
-/** What tells: its time, and until when there is something to tell. */
 export interface RetryPolicy {
   readonly clock: Clock;
-  /** Aborts when what is told of has ended by itself. */
+  /** Stops the retries. Abort it when the key no longer needs to be released. */
   readonly signal: AbortSignal;
   /** The longest time between two attempts, ms. */
   readonly delayMsMax: number;
@@ -39,7 +41,10 @@ export function retryRelease(
   return waitBounded(layer.clock, first);
 }
 
-/** Waits for a release, at most a second: the result of the work that was done must not wait for a backend that is away. */
+/**
+ * Waits for `promise` for at most a second, so that an unreachable backend does not delay the
+ * caller. Never rejects.
+ */
 export function waitBounded(clock: Clock, promise: Promise<unknown>): Promise<void> {
   return new Promise((resolve) => {
     const cancel = clock.after(WAIT_MS_MAX, resolve);
@@ -51,17 +56,21 @@ export function waitBounded(clock: Clock, promise: Promise<unknown>): Promise<vo
   });
 }
 
-/** Telling it of the departure of what may not have come yet: at once, and again when it can come no more. */
+/** Undoes a join with an unknown outcome, in the background. See `undoLateRequest`. */
 export function undoLateJoin(
   layer: CommitmentLayer,
   session: Session,
   attempt: () => Promise<unknown>,
 ): void {
-  // With the session goes whatever came of it.
+  // Retries stop when the session ends, because the backend then deletes the session's keys.
   void undoLateRequest(sessionPolicy(layer, session), attempt);
 }
 
-/** Resolves when it has been told both times, or there is nothing to tell any more. Never rejects. */
+/**
+ * Undoes a request that may still be in flight. Runs `attempt` now, and again once the backend can
+ * no longer apply the request. Both runs are retried until they succeed or the policy's signal
+ * aborts. Never rejects.
+ */
 export async function undoLateRequest(
   policy: RetryPolicy,
   attempt: () => Promise<unknown>,

@@ -1,8 +1,10 @@
 /**
- * What is held through a session: a token, a signal, and how to let go.
+ * A session hold: keys that a process owns until it releases them or loses its session.
  *
- * Invariants: I1 after `release` begins, `signal` is aborted and nothing renews it. I2 disposal is idempotent, bounded in
- * time and never throws. I3 `token` grows with every owner of the object: a guard refuses a lower one.
+ * Invariants:
+ * - I1 `signal` aborts before the release is sent.
+ * - I2 Disposal is idempotent, takes bounded time and never throws.
+ * - I3 A release is retried until the backend confirms it or the session ends.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
@@ -14,7 +16,7 @@ import type { FencingToken } from "./token.ts";
 
 export interface HoldInit {
   readonly object: string;
-  /** The contender's key; of one that is held by several names, all of them. */
+  /** The held keys, without the namespace. All have the create revision `created`. */
   readonly keys: readonly [string, ...string[]];
   readonly created: number;
   readonly token: FencingToken;
@@ -27,19 +29,19 @@ export interface HoldInit {
 export class Held implements AsyncDisposable {
   readonly ok = true;
   readonly token: FencingToken;
-  /** The contender's key, for guards that check who holds. */
+  /** The holder's key. Guards use it to identify the holder. */
   readonly key: string;
-  /** All of them, of what is held by several names. */
+  /** All held keys, if the hold covers several names. The first is `key`. */
   readonly keys: readonly string[];
   readonly created: number;
   readonly #init: HoldInit;
   readonly #done: () => void;
   #linked: LinkedSignal | undefined;
-  /** How it ended. */
+  /** Set once the hold has been released or handed over. */
   #endReason: string | undefined;
-  /** It may be another's by now. */
+  /** True while a request that may have ended the hold has an unknown outcome. */
   #inDoubt = false;
-  /** Why its work was asked to stop: it is still held. */
+  /** Set when the work was asked to stop. The hold is still valid. */
   #stopReason: QuorateError | undefined;
   #ending: AbortController | undefined;
   #releasing: Promise<void> | undefined;
@@ -54,67 +56,75 @@ export class Held implements AsyncDisposable {
   }
 
   /**
-   * Aborts when this is no longer held, or when its work is asked to stop. The reason is a `QuorateError`: LOST or EXPIRED (its
-   * session has ended), CANCELLED (it was released or handed over), REVOKED (another process asked for it) or SHUTDOWN (the
-   * connection is being closed). After REVOKED and SHUTDOWN it is still held until it is released; `assertHeld` tells.
+   * Aborts when the hold ends or the work should stop. The reason is a `QuorateError`:
+   * - LOST or EXPIRED: the session has ended.
+   * - CANCELLED: the hold was released or handed over.
+   * - REVOKED: another process called `revoke()`.
+   * - SHUTDOWN: the connection is closing.
+   *
+   * After REVOKED and SHUTDOWN, the hold stays valid until it is released or its session ends. Use
+   * `assertHeld` to check.
    */
   get signal(): AbortSignal {
     this.#linked ??= this.#linkSignal(this.#init.session.signal);
     return this.#linked.signal;
   }
 
-  /** Milliseconds in which it is certainly still owned; 0 while it is being handed over. */
+  /** Returns how much longer the hold is certain to last, in ms. Returns 0 during a hand-over. */
   remainingMs(): number {
     return this.#endReason !== undefined || this.#inDoubt ? 0 : this.#init.session.remainingMs();
   }
 
-  /** Throws the reason of the loss (LOST, EXPIRED, SHUTDOWN, CANCELLED; definite) if it is no longer owned. */
+  /** Throws LOST, EXPIRED, SHUTDOWN or CANCELLED (all definite) if the hold has ended. */
   assertHeld(): void {
     const { signal } = this;
     if (!signal.aborted) return;
     if (signal.reason !== this.#stopReason) throw signal.reason;
-    // Being asked to stop has taken nothing: only what came after it has.
+    // A stop request does not end the hold, but a later release or session loss does.
     const session = this.#init.session.signal;
     if (this.#endReason !== undefined) throw this.#endedError(this.#endReason);
     if (session.aborted) throw this.#lostError(session.reason);
   }
 
   /**
-   * What must be true for this to be held: a comparison for a transaction of the keyspace, which is then refused once it has
-   * been released, handed over or lost, however late it comes.
+   * Returns a condition for a write to the keyspace. The backend refuses the write if the hold has
+   * ended by the time the write arrives.
    */
   condition(): Compare {
     const key = (this.#init.layer.prefix + this.key) as Bytes;
     return { key, result: "equal", target: { kind: "create", value: this.created } };
   }
 
-  /** Aborts the signal of `held` with `reason`; it is held until it is released. */
+  /** Aborts `held.signal` with `reason`, without ending the hold. */
   static requestStop(held: Held, reason: QuorateError): void {
     held.#stopReason ??= reason;
     held.#linked?.abort(held.#stopReason);
   }
 
-  /** Whether it is held through this connection, under this namespace. */
+  /** Reports whether the hold was acquired through the given connection and namespace. */
   belongsTo({ keyspace, prefix }: CommitmentLayer): boolean {
     const { layer } = this.#init;
     return layer.keyspace === keyspace && layer.prefix === prefix;
   }
 
   /**
-   * Releases it. Idempotent. Cost: one round trip and flush. If the backend does not confirm it within a second, this resolves and goes
-   * on trying in the background for as long as the session lives.
+   * Releases the hold. Idempotent. Waits at most a second for the backend, then keeps retrying in
+   * the background while the session lives. Cost: one round trip and one flush.
    */
   release(): Promise<void> {
     return this.end("was released", this.#init.release);
   }
 
-  /** Ends the hold; `letGo` tells the backend, unless it knows. Only the first end counts. */
+  /**
+   * Ends the hold. Omit `release` if the keys are already deleted. Only the first call has an
+   * effect.
+   */
   protected end(what: string, release?: HoldInit["release"]): Promise<void> {
     this.#releasing ??= this.#end(what, release);
     return this.#releasing;
   }
 
-  /** While `inDoubt`, it is not certainly owned. */
+  /** Makes `remainingMs` return 0 while `inDoubt` is true. */
   protected setInDoubt(inDoubt: boolean): void {
     this.#inDoubt = inDoubt;
   }
@@ -123,7 +133,7 @@ export class Held implements AsyncDisposable {
     return this.#init.session;
   }
 
-  /** Aborts when the hold ends, not when it is lost or revoked. */
+  /** Aborts when `end` is called. A lost session or a stop request does not abort it. */
   protected get ending(): AbortSignal {
     this.#ending ??= new AbortController();
     if (this.#endReason !== undefined) this.#ending.abort();
@@ -134,11 +144,12 @@ export class Held implements AsyncDisposable {
     return this.release();
   }
 
-  /** Made when it is asked for: most of what is held for a moment is released without anybody having looked. */
+  /** Creates `signal`. This happens on first use, because many short holds never read it. */
   #linkSignal(session: AbortSignal): LinkedSignal {
     const own = new AbortController();
     const abort = (reason: unknown): void => own.abort(reason);
-    // Looking at the session makes it look at the clock; its loss arrives here at once.
+    // Reading `session.aborted` checks the clock, so a process that was paused sees the loss at
+    // once.
     const signal = liveSignal(own.signal, () => void session.aborted);
     if (this.#endReason !== undefined) {
       abort(this.#endedError(this.#endReason));
@@ -159,11 +170,12 @@ export class Held implements AsyncDisposable {
 
   #shutdownError(cause: unknown): QuorateError {
     const what = "its connection is being closed";
-    const remedy = "Finish and release it; it is held until then, or until closing has ended.";
+    const remedy =
+      "Finish the work and release. The hold lasts until then, or until the connection has closed.";
     return fail("SHUTDOWN", { object: this.#init.object, what, remedy }, cause);
   }
 
-  /** Why the session is gone, told of what was held through it. */
+  /** Adds the object's name and the token to the error that ended the session. */
   #lostError(reason: unknown): unknown {
     if (!QuorateError.is(reason)) return reason;
     const { failure, cause }: QuorateError = reason;

@@ -15,7 +15,6 @@ import {
   requireWork,
 } from "../../../contract/call-options.ts";
 import { CallTime } from "../../kit/call-time.ts";
-import type { Name } from "../../kit/name.ts";
 import { about, withObjectName } from "../../kit/object.ts";
 import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
 import { Held, isCausedByAbort } from "../../kit/session-hold.ts";
@@ -239,15 +238,20 @@ function throwIfStopped({ on, session, signal }: Attempt): void {
 function removedFromQueue(object: string): QuorateError {
   return fail("LOST", {
     object,
-    what: "the place in the queue was taken away while it waited",
+    what: "the waiter's key was deleted from the queue",
     remedy: "Acquire again; somebody deleted the contender's key or revoked the lease.",
   });
 }
 
-/** Keys in the wait graph that one claim may add: what fits in one transaction beside the rest. */
+/**
+ * The most keys that `within` may name. Their wait records must fit in the transaction that joins.
+ */
 const WITHIN_MAX = 32;
 
-/** The keys of what is held meanwhile. Throws its loss if it no longer is, INVALID if it cannot be seen from here. */
+/**
+ * Returns the keys of the holds in `within`. Throws if a hold has ended, or belongs to another
+ * connection or namespace.
+ */
 function heldKeys(
   on: Attempt["on"],
   within: AcquireOptions["within"],
@@ -255,12 +259,16 @@ function heldKeys(
   const all: readonly Held[] = within === undefined ? [] : [within].flat();
   for (const each of all) {
     if (!(each instanceof Held)) {
-      const what = "within names what is not held";
-      throw fail("INVALID", { object: on.object, what, remedy: "Give what acquiring gave." });
+      const what = "within contains a value that is not a hold";
+      throw fail("INVALID", {
+        object: on.object,
+        what,
+        remedy: "Pass the object that acquire() returned.",
+      });
     }
     each.assertHeld();
     if (each.belongsTo(on.layer)) continue;
-    const what = "within names what is held through another connection or namespace";
+    const what = "within contains a hold from another connection or namespace";
     const remedy = "Acquire both through one connection and namespace.";
     throw fail("INVALID", { object: on.object, what, remedy });
   }

@@ -1,9 +1,9 @@
 /**
- * Reading a queue of contenders inside a procedure.
+ * Reads a queue of contenders inside a procedure. A contender is a holder or a waiter.
  *
- * Invariants: I1 who joins to wait reads at most `CROWD` contenders and one more, so that joining fits in one transaction
- * of a foreign backend however long the queue is; who finds a longer queue joins it blindly, and learns by `look`, which
- * writes nothing and needs no transaction, where it stands.
+ * A call that joins to wait reads at most `READ_LIMIT` + 1 keys, so that it fits in one transaction
+ * of any backend. If the queue is longer, the call joins without knowing its position. It then runs
+ * `check`, which writes nothing and has no such limit.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { CommitRevision, Tx } from "../../../contract/procedure.ts";
@@ -14,33 +14,37 @@ import {
   grantKey,
   isContender,
   isNewer,
-  newerLayout,
+  newerLayoutError,
   type SeenRecord,
 } from "./layout.ts";
 import type { Contender, Rule } from "./rules.ts";
 
-/** Where a contender stands. */
+/** A contender's position, as `enter` and `check` return it. */
 export interface QueuePosition {
-  /** "absent": its key is not there. */
+  /** `refused`: the contender did not join. `absent`: its key was deleted. */
   readonly state: "owns" | "waits" | "refused" | "absent";
-  /** Revision at which its key was created. */
+  /** The create revision of the contender's key. */
   readonly created: number | CommitRevision;
-  /** The revision that makes its token, where that is not `created`: of an owner by grant. */
+  /**
+   * The revision on which the token is based, if a grant names this contender. Default: `created`.
+   */
   readonly owned?: number | CommitRevision | undefined;
-  /** The object is owned by grant: a waiter is told by its own key, too. */
+  /** True if the lock has a grant. The waiter must then also watch its own key. */
   readonly granted?: boolean | undefined;
-  /** The object is nobody's: who waits has it granted. */
+  /** True if the grant is stale. The waiter must then run `promote`. */
   readonly promote?: boolean | undefined;
   readonly tokenBase: number;
-  /** The key whose deletion to await; of one who waits, absent: look to learn it. */
+  /** The key that the waiter should watch. If absent, the waiter runs `check` to find it. */
   readonly behind?: string | undefined;
-  /** The owner in the way, as far as it says who it is. */
   readonly holder?: Holder | undefined;
   readonly waiting: number;
   readonly expiresAt?: number | undefined;
-  /** It has not joined: its number of permits is another one than the stored one, and is to be stored first. */
+  /**
+   * Set if the call was refused because its number of permits differs from the stored number. The
+   * caller must run `resize` first.
+   */
   readonly outdated?: true | undefined;
-  /** Of a semaphore: the stored number of permits, which counts. */
+  /** For a semaphore: the number of permits in force. */
   readonly permits?: number | undefined;
 }
 
@@ -52,38 +56,40 @@ export interface Holder {
   readonly now: number;
 }
 
-/** A transaction of etcd holds 128 conditions, one of them for each contender that was read. */
-export const CROWD = 64;
+/** An etcd transaction allows 128 conditions, and each contender that is read needs one. */
+export const READ_LIMIT = 64;
 
-/** Contenders, oldest first, and the grant that lies among them. */
+/** The contenders, oldest first, and the grant if there is one. */
 export interface Queue {
   readonly present: readonly KeyValue[];
   readonly grant: KeyValue | undefined;
-  /** Whether all have been read. */
+  /** False if the read stopped at its limit. */
   readonly all: boolean;
 }
 
-function sorted(prefix: Bytes, kvs: readonly KeyValue[], all: boolean): Queue {
+function toQueue(prefix: Bytes, kvs: readonly KeyValue[], all: boolean): Queue {
   const present = kvs.filter((kv) => isContender(prefix, kv.key));
   return { present, grant: kvs.find((kv) => kv.key === grantKey(prefix)), all };
 }
 
-/** All contenders. */
-export function wholeQueue(tx: Tx, prefix: Bytes): Queue {
-  return sorted(prefix, tx.byAge(prefix, prefixEnd(prefix)), true);
+export function readQueue(tx: Tx, prefix: Bytes): Queue {
+  return toQueue(prefix, tx.byAge(prefix, prefixEnd(prefix)), true);
 }
 
-/** All contenders, oldest first. */
+/** Returns all contenders, oldest first. */
 export function contenders(tx: Tx, prefix: Bytes): readonly KeyValue[] {
-  return wholeQueue(tx, prefix).present;
+  return readQueue(tx, prefix).present;
 }
 
-/** Those in front of one who joins to wait; not `all` if they are more than `crowd` and it is to be their youngest. */
-export function inFront(tx: Tx, prefix: Bytes, key: Bytes, crowd: number = CROWD): Queue {
-  const kvs = tx.byAge(prefix, prefixEnd(prefix), { limit: crowd + 1 });
-  const all = kvs.length <= crowd;
-  if (all || tx.get(key) === undefined) return sorted(prefix, kvs, all);
-  return wholeQueue(tx, prefix);
+/**
+ * Reads the front of the queue, and sets `all` to false if there are more than `limit` keys. Reads
+ * the whole queue if `key` has already joined.
+ */
+export function readFront(tx: Tx, prefix: Bytes, key: Bytes, limit: number = READ_LIMIT): Queue {
+  const kvs = tx.byAge(prefix, prefixEnd(prefix), { limit: limit + 1 });
+  const all = kvs.length <= limit;
+  if (all || tx.get(key) === undefined) return toQueue(prefix, kvs, all);
+  return readQueue(tx, prefix);
 }
 
 export function contenderOf(kv: KeyValue): Contender {
@@ -91,10 +97,13 @@ export function contenderOf(kv: KeyValue): Contender {
   return { key: kv.key, shared: mode === "read", weight, created: kv.createRevision };
 }
 
-/** By age. Throws LAYOUT if what one of them takes of the permits is known to a later version only. */
+/**
+ * Converts stored keys to input for the rules. Throws LAYOUT if a newer version wrote a semaphore's
+ * record, because its weight is then unknown.
+ */
 export function contendersOf(rule: Rule, present: readonly KeyValue[]): Contender[] {
   const newer = rule.kind === "permits" ? present.find((kv) => isNewer(kv)) : undefined;
-  if (newer !== undefined) throw newerLayout(`hold ${newer.key}`);
+  if (newer !== undefined) throw newerLayoutError(`hold ${newer.key}`);
   if (rule.kind !== "first") return present.map(contenderOf);
   // Age alone decides, so no record needs to be parsed.
   return present.map((kv) => ({

@@ -1,35 +1,42 @@
 /**
- * Finding a circle of waiting, exactly: those who can never go on, by reduction of the wait graph at one revision.
+ * Detects deadlocks by reducing the wait graph at one revision.
  *
- * Everybody who could be served and let go is taken out, again and again; if the asker is never served and what it waits
- * for leads back to what it holds, it stands in a circle. Semaphores are exact too: of several who could free a permit, one
- * that can go on is enough.
- * Invariants: I1 no false alarm: only edges that waiters declared count, and what was not looked at counts as able to go
- * on. I2 of the waiters in a circle the youngest is told, and only it: each looks after it has joined, and leaves out
- * whoever joined later, who looks for itself.
- * Bound: 28 objects, 256 contenders in front; beyond, nothing is reported and `waitMs` is what ends a wait.
- * Source: Holt, Some Deadlock Properties of Computer Systems (Computing Surveys 1972), reduction of general resource graphs.
+ * The reduction repeatedly removes each contender that could acquire and then release. The caller
+ * is deadlocked if it remains blocked and its wait leads back to a key that it holds. This is also
+ * exact for semaphores, where any holder can free a permit.
+ *
+ * Invariants:
+ * - I1 There are no false positives. Only declared waits count, and contenders that were not read
+ *   are assumed to make progress.
+ * - I2 Only the youngest waiter in a cycle gets the error. Each waiter checks after joining, and
+ *   ignores waiters that joined later.
+ *
+ * Limits: 28 objects, and 256 contenders per object. A larger deadlock is not reported, and lasts
+ * until `waitMs` ends.
+ *
+ * Source: Holt, Some Deadlock Properties of Computer Systems (Computing Surveys 1972), reduction of
+ * general resource graphs.
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { tokenBase } from "../../kit/token.ts";
-import { contenderOf, wholeQueue } from "./contenders.ts";
+import { contenderOf, readQueue } from "./contenders.ts";
 import { byPriority, currentHolder } from "./grant.ts";
 import { decodeRecord, describe } from "./layout.ts";
-import { type Contender, obstacle, type Rule } from "./rules.ts";
-import { type Place, waitsOf } from "./wait-graph.ts";
+import { type Contender, findBlocker, type Rule } from "./rules.ts";
+import { type Place, readWaits } from "./wait-graph.ts";
 
 const OBJECTS_MAX = 28;
 const IN_FRONT_MAX = 256;
 
-/** Who asks: where it waits, and the keys that it holds meanwhile. */
-export interface Asker {
+/** The waiter that runs the check: its places in the queues, and the keys that it holds. */
+export interface Caller {
   readonly places: readonly Place[];
   readonly rule: Rule;
   readonly held: readonly string[];
-  /** When it joined: who joined later is left out. */
+  /** The revision at which the caller joined. Later waiters are ignored. */
   readonly created: number;
 }
 
@@ -39,47 +46,46 @@ export type ReadRule = (tx: Tx, prefix: Bytes, rule: Rule) => Rule;
 interface Node extends Contender {
   readonly kv: KeyValue;
   readonly prefix: string;
-  /** What must be served before it lets go. */
+  /** The places that this contender must acquire before it releases. */
   readonly after: readonly (Place & { readonly rule: Rule })[];
 }
 
 interface Visited {
   readonly rule: Rule;
-  /** In the order in which they are served. */
+  /** The contenders, in the order in which they get the lock. */
   readonly byAge: readonly Node[];
 }
 
-/** Throws DEADLOCK (definite) if the asker is the youngest waiter of a circle that it stands in. */
-export function refuseDeadlock(tx: Tx, asker: Asker, readRule: ReadRule): void {
-  const graph = new Graph(tx, asker.created, readRule);
-  for (const each of asker.places) graph.visit({ ...each, rule: asker.rule });
+/** Throws DEADLOCK (definite) if the caller is the youngest waiter in a cycle. */
+export function refuseDeadlock(tx: Tx, caller: Caller, readRule: ReadRule): void {
+  const graph = new Graph(tx, caller.created, readRule);
+  for (const each of caller.places) graph.visit({ ...each, rule: caller.rule });
   graph.reduce();
-  for (const place of asker.places) {
-    const path = graph.wayFrom(place, (node) => asker.held.includes(node.key));
-    if (path !== undefined) throw deadlock(tx, place, path);
+  for (const place of caller.places) {
+    const path = graph.findPath(place, (node) => caller.held.includes(node.key));
+    if (path !== undefined) throw deadlockError(tx, place, path);
   }
 }
 
-function deadlock(tx: Tx, place: Place, path: readonly Node[]): Error {
+function deadlockError(tx: Tx, place: Place, path: readonly Node[]): Error {
   const base = tokenBase(tx);
   const steps = path.map(({ prefix, kv }) => {
     const who = describe(decodeRecord(kv), kv.key);
-    return `${objectOf(prefix)} of ${who} (token ${base + kv.createRevision})`;
+    return `${objectName(prefix)} of ${who} (token ${base + kv.createRevision})`;
   });
   const first = path[0]?.kv;
   const cycle = steps.join(", which waits for ");
   return fail("DEADLOCK", {
-    object: objectOf(place.prefix),
+    object: objectName(place.prefix),
     what: `waiting would never end: it waits for ${cycle}, which waits for this`,
-    remedy:
-      "Release what is held and begin again after a random moment, or acquire all at once: q.locks.",
+    remedy: "Release your locks and retry after a random delay, or acquire all at once: q.locks.",
     holder: first === undefined ? undefined : describe(decodeRecord(first), first.key),
     details: { cycle, length: path.length },
   });
 }
 
-/** `lock/orders%2F42/` as people call it. */
-function objectOf(prefix: string): string {
+/** Turns the prefix `lock/orders%2F42/` into the name `lock orders/42`. */
+function objectName(prefix: string): string {
   const [primitive = "", name = ""] = text(prefix as Bytes).split("/");
   return `${primitive} ${name.replaceAll("%2F", "/").replaceAll("%25", "%")}`;
 }
@@ -97,7 +103,7 @@ class Graph {
     this.#readRule = readRule;
   }
 
-  /** Reads the object of a place, and all that those in front of it wait for. */
+  /** Reads the queue of `place`, and transitively every queue in which its contenders wait. */
   visit(place: Place & { readonly rule: Rule }): void {
     const open = [place];
     for (let each = open.pop(); each !== undefined; each = open.pop()) {
@@ -109,10 +115,10 @@ class Graph {
   }
 
   #read({ prefix, rule }: Place & { readonly rule: Rule }): Visited | undefined {
-    const { present, grant } = wholeQueue(this.#tx, prefix as Bytes);
+    const { present, grant } = readQueue(this.#tx, prefix as Bytes);
     if (present.length > IN_FRONT_MAX) return undefined;
-    const kvs = grant === undefined ? present : inOrder(this.#tx, grant, present);
-    const waits = waitsOf(this.#tx, prefix as Bytes);
+    const kvs = grant === undefined ? present : inGrantOrder(this.#tx, grant, present);
+    const waits = readWaits(this.#tx, prefix as Bytes);
     const byAge = kvs.map((kv): Node => {
       const noted = waits.filter(({ held }) => held === kv.key);
       const declared = noted.flatMap((wait) =>
@@ -128,7 +134,7 @@ class Graph {
     return { rule: this.#readRule(this.#tx, prefix as Bytes, rule), byAge };
   }
 
-  /** Takes out whoever can be served and let go, until nobody is left who can. */
+  /** Marks each contender that could acquire and then release. Repeats until nothing changes. */
   reduce(): void {
     for (let before = -1; before < this.#released.size;) {
       before = this.#released.size;
@@ -145,10 +151,13 @@ class Graph {
   #isServed(object: Visited | undefined, node: Node): boolean {
     if (object === undefined) return true;
     const left = object.byAge.filter((each) => each === node || !this.#released.has(each.key));
-    return obstacle(object.rule, left, left.indexOf(node)) === undefined;
+    return findBlocker(object.rule, left, left.indexOf(node)) === undefined;
   }
 
-  /** The contender of a place that is not served, as far as is known and as old as the asker. */
+  /**
+   * Returns the contender at a place if it is still blocked. Ignores contenders that were not read
+   * or that joined after the caller.
+   */
   #waiting({ prefix, key }: Place): Node | undefined {
     const object = this.#objects.get(prefix);
     const node = object?.byAge.find((each) => each.key === key);
@@ -156,7 +165,7 @@ class Graph {
     return this.#isServed(object, node) ? undefined : node;
   }
 
-  /** Those in front of a waiting contender who do not let go. */
+  /** Returns the contenders that block `waiting` and can never release. */
   #blockers(waiting: Node): readonly Node[] {
     const { rule, byAge = [] } = this.#objects.get(waiting.prefix) ?? {};
     const older = byAge.slice(0, byAge.indexOf(waiting));
@@ -165,8 +174,8 @@ class Graph {
     return older.slice(0, last + 1).filter((each) => !this.#released.has(each.key));
   }
 
-  /** The shortest way of waiting from a place to a contender that `isEnd`: those who are waited for, in order. */
-  wayFrom(place: Place, isEnd: (node: Node) => boolean): readonly Node[] | undefined {
+  /** Returns the shortest chain of blockers from `place` to a contender that matches `isEnd`. */
+  findPath(place: Place, isEnd: (node: Node) => boolean): readonly Node[] | undefined {
     const first = this.#waiting(place);
     if (first === undefined) return undefined;
     const seen = new Set<Node>([first]);
@@ -187,14 +196,14 @@ class Graph {
   }
 }
 
-/** The owner by grant, then those who wait, in the order in which they will be granted. */
-function inOrder(tx: Tx, grant: KeyValue, present: readonly KeyValue[]): readonly KeyValue[] {
+/** Returns the holder, then the waiters in priority order. */
+function inGrantOrder(tx: Tx, grant: KeyValue, present: readonly KeyValue[]): readonly KeyValue[] {
   const holder = currentHolder(tx, { present, grant })?.kv;
   const waiters = byPriority(present).filter((kv) => kv.key !== holder?.key);
   return holder === undefined ? waiters : [holder, ...waiters];
 }
 
-/** Of a claim on several names: its places in the other queues. */
+/** Returns the places that a `q.locks` contender has in its other queues. */
 function siblings(kv: KeyValue, prefix: string, rule: Rule): Node["after"] {
   const others = decodeRecord(kv).with ?? [];
   const suffix = kv.key.slice(prefix.length);

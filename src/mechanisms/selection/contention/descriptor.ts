@@ -1,25 +1,25 @@
-/** What the descriptors of locks, semaphores and elections have in common. */
+/** Shared parts of the descriptors of locks, semaphores and elections. */
 import type { Descriptor, Method } from "../../kit/descriptor.ts";
 import { integer, shape, text } from "../../kit/schema.ts";
 
 type Answers = Descriptor["answers"];
 
-export const CONTENDED: Pick<Answers, "who" | "shape" | "failure"> = {
+export const LOCK_ANSWERS: Pick<Answers, "who" | "shape" | "failure"> = {
   who: "any process with a session at the backend",
   shape: "centralised: the backend orders the contenders",
   failure:
-    "the lease of a dead owner ends and its key is deleted; its token is refused from then on",
+    "a dead holder's lease expires and its key is deleted; the next holder gets a higher token",
 };
 
 export const HOLDER_FAILURES: Descriptor["failureModes"] = [
   "a process that is paused past its lease still believes that it is the holder until it runs again: guard the resource with the token",
-  "a release that does not reach the backend is retried; the next one waits until it arrives or the session ends",
+  "a release that does not reach the backend is retried; waiters are blocked until it arrives or the session ends",
 ];
 
 export const HELD: Method["result"] = shape({ token: integer, key: text });
 
-/** The methods that acquire; `claim`: what they take. */
-export function acquiring(
+/** Describes `tryAcquire` and `acquire`. `claim` is the schema of their options. */
+export function acquireMethods(
   claim: Method["input"],
   wakeUp: string,
 ): Readonly<Record<"tryAcquire" | "acquire", Method>> {

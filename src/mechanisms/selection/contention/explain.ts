@@ -1,11 +1,11 @@
-/** Who holds a contended object and who waits, as data. */
+/** Implements `explain()`: lists the holders and waiters of an object. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { runProcedure } from "../../kit/object.ts";
 import { type ContenderRecord, describe, type SeenRecord } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";
 import { list, type ListedGrant, type Listing } from "./procedures.ts";
-import { type Contender, obstacle } from "./rules.ts";
+import { type Contender, findBlocker } from "./rules.ts";
 
 /** A holder or waiter, as its record describes it. A contender from another program has only `who`. */
 export interface ContenderInfo {
@@ -28,9 +28,9 @@ export interface Party extends ContenderInfo {
 }
 
 export interface Waiter extends Party {
-  /** 1 is next. */
+  /** The place among the waiters, starting at 1. */
   readonly position: number;
-  /** Why it is not served yet. */
+  /** The reason for the wait, such as `behind billing@pod-7 (pid 12)`. */
   readonly why: string;
 }
 
@@ -38,11 +38,11 @@ export interface Explanation {
   /** `lock`, `rwlock`, `semaphore`, `election`. */
   readonly primitive: string;
   readonly name: string;
-  /** Both, as messages say it: `lock orders/42`. */
+  /** The primitive and the name, as in messages: `lock orders/42`. */
   readonly object: string;
   readonly holders: readonly Party[];
   readonly waiters: readonly Waiter[];
-  /** Of a semaphore: how many there are, whatever its users say. */
+  /** For a semaphore: the number of permits in force. It can differ from this handle's option. */
   readonly permits: number | undefined;
 }
 
@@ -58,14 +58,14 @@ export async function explain(on: LockObject, options?: CallOptions): Promise<Ex
     weight: record.weight ?? 1,
   }));
   const { granted } = result;
-  const behindWhom = (at: number): string | undefined =>
-    granted === undefined ? obstacle(rule, byAge, at)?.key : behindGranted(granted, byAge, at);
+  const blockerKey = (at: number): string | undefined =>
+    granted === undefined ? findBlocker(rule, byAge, at)?.key : blockerByGrant(granted, byAge, at);
   const holders: Party[] = [];
   const waiters: Waiter[] = [];
   for (const [at, { key, created, record }] of result.contenders.entries()) {
     const owned = granted?.key === key ? (granted.token ?? created) : created;
     const party = partyOf(key, result.tokenBase + owned, record, result.now);
-    const behind = behindWhom(at);
+    const behind = blockerKey(at);
     if (behind === undefined) holders.push(party);
     else
       waiters.push({
@@ -84,8 +84,11 @@ export async function explain(on: LockObject, options?: CallOptions): Promise<Ex
   };
 }
 
-/** In front of one who waits for a grant: who is served before it; "": nobody, but it is not granted yet. */
-function behindGranted(
+/**
+ * Returns the key of the contender ahead of `ranked[at]`. Returns undefined for the holder, and ""
+ * for a waiter that is about to be promoted.
+ */
+function blockerByGrant(
   { key }: ListedGrant,
   ranked: readonly Contender[],
   at: number,

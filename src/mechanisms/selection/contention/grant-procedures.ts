@@ -1,17 +1,23 @@
 /**
- * Procedures of granted objects: who owns next, and how ownership passes on.
+ * Procedures that pass a lock to its next holder, or ask the holder to release it. See `grant.ts`
+ * for the grant.
  *
- * Invariants: I1 nobody takes from an owner: a grant is rewritten only by its owner's leaving, or when it is void. I2 each
- * change of ownership wakes the new owner by touching its key. I3 the next owner is chosen among the owner and the 64 that have
- * waited longest, so that the choice fits in one transaction of any backend.
- * I4 none of them shares a commit with a look: what it changes, a waiter that looked before must see as a change.
- * Cost: one range, the grant and one key read; the grant and one or two keys written.
+ * Invariants:
+ * - I1 A holder is never preempted. A grant changes only when its holder leaves or when it is
+ *   stale.
+ * - I2 Each change of holder wakes the new holder by touching its key.
+ * - I3 The next holder is chosen among the 64 oldest waiters, so that the choice fits in one
+ *   transaction of any backend.
+ * - I4 These procedures never share a commit with `check`. A waiter watches from the next revision,
+ *   and would miss the change.
+ *
+ * Cost: reads one range, the grant and one key. Writes the grant and up to three keys.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { type Procedure, procedure, type Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { CROWD, type Queue } from "./contenders.ts";
+import { READ_LIMIT, type Queue } from "./contenders.ts";
 import {
   byPriority,
   currentHolder,
@@ -21,12 +27,12 @@ import {
   refuseMultiLock,
   touch,
 } from "./grant.ts";
-import { changedRecord, decodeRecord, describe, grantKey, isContender } from "./layout.ts";
+import { updateRecord, decodeRecord, describe, grantKey, isContender } from "./layout.ts";
 
 /** Reads the grant and the oldest contenders (I3). */
 function readHead(tx: Tx, prefix: string): Pick<Queue, "present" | "grant"> {
   const from = prefix as Bytes;
-  const kvs = tx.byAge(from, prefixEnd(from), { limit: CROWD + 2 });
+  const kvs = tx.byAge(from, prefixEnd(from), { limit: READ_LIMIT + 2 });
   const present = kvs.filter((kv) => isContender(from, kv.key));
   return { present, grant: tx.get(grantKey(prefix)) };
 }
@@ -53,12 +59,15 @@ export const promote: Procedure<{ readonly prefix: string }, null> = procedure(
 export interface ReleaseArgs {
   readonly prefix: string;
   readonly key: string;
-  /** Leaves only the contender created then; 0: whatever is there. */
+  /** The expected create revision of the key. 0 matches any revision. */
   readonly created: number;
   readonly waits?: readonly string[] | undefined;
 }
 
-/** Leaves a granted object; an owner hands on to the best of those who wait. */
+/**
+ * Removes a contender from a lock that has a grant. If it was the holder, the next waiter gets the
+ * grant.
+ */
 export const release: Procedure<ReleaseArgs, { readonly left: boolean }> = procedure(
   "selection/contention/release@2",
   (tx, { prefix, key, created, waits }) => {
@@ -84,16 +93,16 @@ function isGrantRedundant(holder: CurrentHolder | undefined, rest: readonly KeyV
   const [oldest] = rest;
   if (oldest?.key !== holder.kv.key || oldest.createRevision !== holder.token) return false;
   // A contender beyond the read limit may have a priority.
-  return rest.length < CROWD && !rest.some((each) => needsGrant(decodeRecord(each)));
+  return rest.length < READ_LIMIT && !rest.some((each) => needsGrant(decodeRecord(each)));
 }
 
 export interface HandOverArgs {
   readonly prefix: string;
   readonly key: string;
   readonly created: number;
-  /** Which hand-over of this hold it is, from 1. */
+  /** The sequence number of this request within the hold, starting at 1. */
   readonly number: number;
-  /** A waiter's key, `service@host` or label; absent: the best. */
+  /** A waiter's key, `service@host` or label. Default: the next waiter. */
   readonly to?: string | undefined;
 }
 
@@ -101,7 +110,7 @@ export type HandOverResult =
   | { readonly state: "done"; readonly to: string }
   | { readonly state: "nobody" | "absent" };
 
-/** Gives ownership to one who waits, whatever the class of the object. */
+/** Passes the lock to a waiter. Creates the grant if the lock has none. */
 export const handOver: Procedure<HandOverArgs, HandOverResult> = procedure(
   "selection/contention/hand-over@2",
   (tx, { prefix, key, created, number, to }) => {
@@ -109,18 +118,18 @@ export const handOver: Procedure<HandOverArgs, HandOverResult> = procedure(
     const { present, grant } = head;
     const own = present.find((each) => each.key === key) ?? tx.get(key as Bytes);
     if (own === undefined || own.createRevision !== created) return { state: "absent" };
-    // It comes too late: its owner has gone on owning.
+    // This request arrived late, and the holder has already cancelled it.
     if (number <= (decodeRecord(own).stays ?? 0)) return { state: "nobody" };
     if (currentHolder(tx, head)?.kv.key !== key) return { state: "absent" };
     if (grant === undefined) refuseMultiLock(prefix, present);
     const rest = present.filter((each) => each.key !== key);
-    const next = byPriority(rest).find((each) => to === undefined || isCalled(each, to));
+    const next = byPriority(rest).find((each) => to === undefined || matchesName(each, to));
     if (next === undefined) return { state: "nobody" };
     tx.delete(own.key);
     grantTo(tx, prefix, next);
-    // One who joined while the object was queued watches only whoever is in front of it.
-    const elder = rest[rest.indexOf(next) - 1];
-    if (elder !== undefined) touch(tx, elder);
+    // A waiter that joined before the grant existed watches only its predecessor.
+    const predecessor = rest[rest.indexOf(next) - 1];
+    if (predecessor !== undefined) touch(tx, predecessor);
     return { state: "done", to: describe(decodeRecord(next), next.key) };
   },
   ({ key }) => key,
@@ -129,25 +138,28 @@ export const handOver: Procedure<HandOverArgs, HandOverResult> = procedure(
 export interface CancelHandOverArgs {
   readonly key: string;
   readonly created: number;
-  /** The last hand-over that may still come. */
+  /** The highest sequence number to cancel. */
   readonly number: number;
 }
 
-/** Whether an owner still owns; if so, no hand-over up to `number` is carried out any more, however late it comes. */
+/**
+ * Cancels hand-over requests that may still be in flight. Returns whether the caller still holds
+ * the lock.
+ */
 export const cancelHandOver: Procedure<CancelHandOverArgs, { readonly owns: boolean }> = procedure(
   "selection/contention/cancel-hand-over@1",
   (tx, { key, created, number }) => {
     const own = tx.get(key as Bytes);
-    // Nobody takes from an owner: it owns as long as it is there.
+    // A holder is never preempted, so it holds the lock as long as its key exists.
     if (own === undefined || own.createRevision !== created) return { owns: false };
     const stays = Math.max(number, decodeRecord(own).stays ?? 0);
-    tx.put(own.key, changedRecord(own, { stays }), { lease: own.lease });
+    tx.put(own.key, updateRecord(own, { stays }), { lease: own.lease });
     return { owns: true };
   },
   ({ key }) => key,
 );
 
-function isCalled(kv: KeyValue, to: string): boolean {
+function matchesName(kv: KeyValue, to: string): boolean {
   const { service, host, label } = decodeRecord(kv);
   return kv.key === to || `${service}@${host}` === to || label === to;
 }
@@ -155,7 +167,7 @@ function isCalled(kv: KeyValue, to: string): boolean {
 export interface RevokeArgs {
   readonly prefix: string;
   readonly reason: string;
-  /** Who asks, as people call it. */
+  /** The caller, as `service@host`. */
   readonly by: string;
 }
 
@@ -164,7 +176,7 @@ export interface RevokeResult {
   readonly holder?: string | undefined;
 }
 
-/** Asks the owner to let go, if it said that it would listen. */
+/** Writes a revocation into the holder's record, if the holder acquired with `revocable`. */
 export const markRevoked: Procedure<RevokeArgs, RevokeResult> = procedure(
   "selection/contention/revoke@1",
   (tx, { prefix, reason, by }) => {
@@ -173,7 +185,7 @@ export const markRevoked: Procedure<RevokeArgs, RevokeResult> = procedure(
     const record = decodeRecord(owner);
     const holder = describe(record, owner.key);
     if (record.revocable !== true) return { state: "not-revocable", holder };
-    tx.put(owner.key, changedRecord(owner, { revoked: { reason, by } }), { lease: owner.lease });
+    tx.put(owner.key, updateRecord(owner, { revoked: { reason, by } }), { lease: owner.lease });
     return { state: "asked", holder };
   },
   ({ prefix }) => `${prefix}revoke`,

@@ -18,7 +18,14 @@ import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { fieldsOf, integerIn, numberIn, stringIn } from "../../kit/fields.ts";
 import { holderOf, type Queue, type QueuePosition } from "./contenders.ts";
-import { changedRecord, decodeRecord, describe, grantKey, newerLayout, type SeenRecord } from "./layout.ts";
+import {
+  updateRecord,
+  decodeRecord,
+  describe,
+  grantKey,
+  newerLayoutError,
+  type SeenRecord,
+} from "./layout.ts";
 
 interface Grant {
   readonly layout: 1;
@@ -131,7 +138,7 @@ export function grantTo(tx: Tx, prefix: string, waiter: KeyValue): void {
 /** Rewrites a contender's key to wake its watchers. A value written by another program stays unchanged. */
 export function touch(tx: Tx, kv: KeyValue): void {
   const { layout, bell = 0 } = decodeRecord(kv);
-  const value = layout === 1 ? changedRecord(kv, { bell: bell + 1 }) : kv.value;
+  const value = layout === 1 ? updateRecord(kv, { bell: bell + 1 }) : kv.value;
   tx.put(kv.key, value, { lease: kv.lease });
 }
 
@@ -158,6 +165,6 @@ function decodeGrant(kv: KeyValue): Grant {
   const created = integerIn(fields, "created");
   const since = numberIn(fields, "since");
   if (fields.get("layout") !== 1 || !key || created === undefined || since === undefined)
-    throw newerLayout(`grant ${text(kv.key)}`);
+    throw newerLayoutError(`grant ${text(kv.key)}`);
   return { layout: 1, key, created, since, token: integerIn(fields, "token") };
 }

@@ -1,6 +1,4 @@
-/**
- * What can be handed to somebody who waits, in one step: no moment without an owner, and the next one is chosen.
- */
+/** Adds hand-over and revocation to the session hold, for locks and elections. */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
@@ -17,24 +15,23 @@ import type { Acquired } from "./ticket.ts";
 import { type Trigger, waitForEvent } from "./wake-up.ts";
 
 export interface HandOverOptions extends CallOptions {
-  /** A waiter's key, `service@host` or label; default: who is served next. */
+  /** A waiter's key, `service@host` or label. Default: the next waiter. */
   readonly to?: string | undefined;
-  /** How long to wait for one to come, ms; default 0. */
+  /** How long to wait for a matching waiter to join, in ms. Default: 0. */
   readonly waitMs?: number | undefined;
 }
 
 export type HandedOver =
   | {
       readonly ok: true;
-      /** Who owns it now. */
+      /** The new holder. */
       readonly to: string;
     }
   | { readonly ok: false; readonly reason: "nobody"; readonly why: string };
 
-/** A hold with one owner, which can be handed over. */
+/** An exclusive hold, which can be handed over to a waiter. */
 export class HeldExclusive extends Held {
   readonly #on: LockObject;
-  /** Hand-overs that it has asked for, and how many of them may be carried out unnoticed. */
   #handOversSent = 0;
   #handOversInDoubt = 0;
 
@@ -45,11 +42,15 @@ export class HeldExclusive extends Held {
   }
 
   /**
-   * Gives it to one who waits; afterwards `signal` is aborted with CANCELLED. From the moment that the backend is asked
-   * until it answers, this does not certainly own it (`remainingMs` is 0); after an indefinite failure until it is known,
-   * and the hand-over can come no more. Throws what ended it if it
-   * is no longer owned, INVALID beside a claim on several names. Cost: one round trip and flush; the object is owned by grant from
-   * then on, until nobody contends.
+   * Passes the lock to a waiter in one atomic step, then aborts `signal` with CANCELLED.
+   *
+   * `remainingMs` returns 0 while the request is in flight. After an indefinite error, it returns 0
+   * until a background request has cancelled the hand-over. If the hand-over was applied instead,
+   * the hold ends.
+   *
+   * Throws like `assertHeld` if the hold has ended. Throws INVALID with `etcdName`, or if a
+   * `q.locks` call is in the queue. Cost: one round trip and one flush. Later releases write one
+   * more key until the queue is empty.
    */
   async handover(options: HandOverOptions = {}): Promise<HandedOver> {
     const { to, signal } = options;
@@ -80,7 +81,7 @@ export class HeldExclusive extends Held {
     }
   }
 
-  /** Asks the backend to hand over: until it has answered, it may have. */
+  /** Sends one hand-over request. The hold is in doubt until the outcome is known. */
   async #sendHandOver(
     to: string | undefined,
     options: CallOptions,
@@ -98,23 +99,25 @@ export class HeldExclusive extends Held {
     }
   }
 
-  /** It was not handed over by one of those that were asked for. */
+  /** Records that one hand-over request certainly had no effect. */
   #markNotApplied(): void {
     this.#handOversInDoubt--;
     this.setInDoubt(this.#handOversInDoubt > 0);
   }
 
-  /** Whether it was handed over, though nobody said so; if not, it will not be: a backend may be late. */
+  /**
+   * Cancels a hand-over request with an unknown outcome. Ends the hold if its key is already gone.
+   */
   async #resolveInDoubt(number: number): Promise<void> {
     if (this.ending.aborted) return;
     const { key, created } = this;
     const { result } = await runProcedure(this.#on, cancelHandOver, { key, created, number });
     if (result.owns) this.#markNotApplied();
-    else await this.end("was handed over, or taken away, while nobody knew");
+    else await this.end("was handed over or lost during a request that got no reply");
   }
 
   #lostError(): Error {
-    const what = "is not owned by this any more";
+    const what = "is no longer held by this process";
     return fail("LOST", { object: this.#on.object, what, remedy: "Acquire it again." });
   }
 
@@ -128,7 +131,7 @@ export class HeldExclusive extends Held {
         const { revoked } = decodeRecord(kv);
         if (revoked === undefined) continue;
         const what = `was revoked by ${revoked.by}: ${revoked.reason}`;
-        const remedy = "Finish and release it; until then it is still owned.";
+        const remedy = "Finish the work and release the lock. It stays held until then.";
         return Held.requestStop(this, fail("REVOKED", { object, what, remedy }));
       }
     } catch {

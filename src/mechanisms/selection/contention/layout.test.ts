@@ -1,4 +1,4 @@
-/** Names and keys of contended objects. */
+/** Tests the names and keys of locks. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../base/bytes.ts";
@@ -8,7 +8,7 @@ import { nameText, prefixEnd, prefixOf } from "../../kit/name.ts";
 
 const kv = (value: string): Parameters<typeof decodeRecord>[0] => ({ value: utf8(value) });
 
-test("[SEL-1] no object's keys lie under another's (names that are paths)", () => {
+test("[SEL-1] an object's prefix never contains the keys of another object", () => {
   const names = ["orders", "orders/42", "orders%2F42", "orders/", "o", "%"];
   const prefixes = names.map((name) => prefixOf("lock", name));
   for (const [at, one] of prefixes.entries()) {
@@ -17,7 +17,7 @@ test("[SEL-1] no object's keys lie under another's (names that are paths)", () =
   assert.equal(prefixOf("lock", "orders/42"), "lock/orders%2F42/");
 });
 
-test("[SEL-1] the parts of a name are encoded each; an empty name is refused (names)", () => {
+test("[SEL-1] each part of a name is encoded, and an empty name is refused", () => {
   assert.equal(nameText(["a/b", "c"], "lock"), "a%2Fb/c");
   assert.throws(
     () => nameText("", "lock"),
@@ -29,14 +29,14 @@ test("[SEL-1] the parts of a name are encoded each; an empty name is refused (na
   );
 });
 
-test("[SEL-2] the key is the lease in hexadecimal, then numbered (keys)", () => {
+test("[SEL-2] a contender's key is its lease in hexadecimal, with a number for later holds", () => {
   const prefix = prefixOf("lock", "a");
   assert.equal(contenderKey(prefix, 0x694d_8a5dn, 0), "lock/a/694d8a5d");
   assert.equal(contenderKey(prefix, 255n, 2), "lock/a/ff-2");
   assert.equal(prefixEnd(prefix), "lock/a0");
 });
 
-test("[SEL-3] [SEL-4] a further slash does not contend; any value does (foreign keys)", () => {
+test("[SEL-3] [SEL-4] a nested key is not a contender, and an unknown value decodes to an empty record", () => {
   const prefix = prefixOf("lock", "a");
   assert.equal(isContender(prefix, utf8("lock/a/x/y")), false);
   assert.equal(isContender(prefix, utf8("lock/a/x")), true);

@@ -1,10 +1,13 @@
 /**
- * Keys and records of everything that is owned by order of age: locks, read/write locks, semaphores, elections.
+ * The keys and records of locks, read/write locks, semaphores and elections.
  *
- * Rules: SEL-1 contenders of an object lie under `<primitive>/<name>/`, the name with `%` and `/` escaped, so that no object's
- * keys lie under another's. SEL-2 a contender's key is the session's lease in hexadecimal, then `-<n>` for further holds
- * of the same session. SEL-3 a key with a further `/` is not a contender. SEL-4 whatever a contender's value is, it
- * contends.
+ * Rules:
+ * - SEL-1 Contenders are stored under `<primitive>/<name>/`. `%` and `/` in the name are escaped,
+ *   so prefixes never nest.
+ * - SEL-2 A contender's key is the session's lease in hexadecimal. Later holds of the same session
+ *   add `-<n>`.
+ * - SEL-3 A key with another `/` after the prefix is not a contender.
+ * - SEL-4 Every other key is a contender, regardless of its value.
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail, type QuorateError } from "../../../base/errors.ts";
@@ -19,7 +22,7 @@ import {
   stringIn,
 } from "../../kit/fields.ts";
 
-/** The contender key of the `hold`-th hold of a session. */
+/** Returns the key for a session's hold with the sequence number `hold`. */
 export function contenderKey(prefix: Bytes, lease: bigint, hold: number): Bytes {
   const hex = BigInt.asUintN(64, lease).toString(16);
   return (prefix + (hold === 0 ? hex : `${hex}-${hold}`)) as Bytes;
@@ -34,36 +37,36 @@ export function isContender(prefix: Bytes, key: Bytes): boolean {
   return !key.slice(prefix.length).includes("/");
 }
 
-/** What a contender says of itself. */
+/** The value stored at a contender's key. */
 export interface ContenderRecord {
   readonly layout: 1;
   readonly service: string;
   readonly host: string;
   readonly pid: number;
   readonly label?: string | undefined;
-  /** Keyspace time at which it joined, ms. */
+  /** When the contender joined, in ms of keyspace time. */
   readonly since: number;
   readonly mode?: "read" | "write" | undefined;
   readonly weight?: number | undefined;
-  /** Of a deadline-held one: when it ends, ms of keyspace time. */
+  /** For `lock.lease`: the deadline, in ms of keyspace time. */
   readonly expiresAt?: number | undefined;
-  /** Of one that contends for several objects at once: their prefixes. */
+  /** For `q.locks`: the prefixes of all locks in the call. */
   readonly with?: readonly string[] | undefined;
-  /** Served before lower ones and after higher ones; absent: 0. */
+  /** Higher priorities are served first. Default: 0. */
   readonly priority?: number | undefined;
-  /** It listens to being asked to let go. */
+  /** True if the holder watches its key for a revocation. */
   readonly revocable?: boolean | undefined;
-  /** It has been asked to let go. */
+  /** Set when another process has called `revoke()`. */
   readonly revoked?: { readonly reason: string; readonly by: string } | undefined;
-  /** Grows each time that its key is rewritten to wake whoever watches it. */
+  /** A counter that `touch` increments to wake the key's watchers. */
   readonly bell?: number | undefined;
-  /** Hand-overs up to this one are not carried out any more. */
+  /** Hand-over requests up to this sequence number are cancelled. */
   readonly stays?: number | undefined;
-  /** What a leader proclaims. */
+  /** The value that an election's leader publishes. */
   readonly value?: string | undefined;
 }
 
-/** A record as it is read: anybody may have written it. */
+/** A decoded record. Any field can be missing, because any client can write the key. */
 export type SeenRecord = {
   readonly [Field in keyof ContenderRecord]?: ContenderRecord[Field] | undefined;
 };
@@ -73,8 +76,8 @@ export function encodeRecord(record: ContenderRecord): Bytes {
 }
 
 /**
- * The record in a value; a foreign value gives an empty one, because it contends all the same. Anybody can write under
- * the prefix: a field that is not what it should be is left out.
+ * Decodes a contender's record, and omits invalid fields. Returns an empty record for a value in
+ * another format.
  */
 export function decodeRecord(kv: Pick<KeyValue, "value">): SeenRecord {
   const given = fieldsOf(kv.value);
@@ -117,21 +120,24 @@ function revokedIn(fields: Fields): ContenderRecord["revoked"] {
   return reason === undefined || by === undefined ? undefined : { reason, by };
 }
 
-/** The value with some fields changed; those that this version does not know stay as they are. */
-export function changedRecord(kv: KeyValue, changes: SeenRecord): Bytes {
+/** Returns the value with `changes` applied. Unknown fields are preserved. */
+export function updateRecord(kv: KeyValue, changes: SeenRecord): Bytes {
   const fields = fieldsOf(kv.value);
   for (const [name, value] of Object.entries(changes)) fields.set(name, value);
   return utf8(JSON.stringify(Object.fromEntries(fields)));
 }
 
-/** Whether a value was written by a later version of this program: it must not be rewritten by this one. */
+/**
+ * Reports whether a newer version of Quorate wrote the value. This version must not rewrite such a
+ * value.
+ */
 export function isNewer(kv: KeyValue): boolean {
   const layout = fieldsOf(kv.value).get("layout");
   return typeof layout === "number" && layout > 1;
 }
 
-/** The failure of meeting what only a later version knows. */
-export function newerLayout(object: string): QuorateError {
+/** Returns the error for a record that a newer version wrote. */
+export function newerLayoutError(object: string): QuorateError {
   return fail("LAYOUT", {
     object,
     what: "was written in a layout that this version does not know",
@@ -139,7 +145,7 @@ export function newerLayout(object: string): QuorateError {
   });
 }
 
-/** How a contender is named to people: `billing@pod-7 (pid 12)`. */
+/** Returns a contender's name for messages: `billing@pod-7 (pid 12)`. */
 export function describe(record: SeenRecord, key: string): string {
   if (record.service === undefined) return `a foreign client (key ${key})`;
   const label = record.label === undefined ? "" : `, ${record.label}`;

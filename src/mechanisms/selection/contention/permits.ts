@@ -1,27 +1,32 @@
 /**
- * The stored number of permits of a semaphore, which all who contend go by: that of the latest call.
+ * Stores a semaphore's number of permits. The number from the latest call applies to all
+ * contenders.
  *
- * A plain number until it is changed while somebody owns; then JSON that names the youngest of those who did.
+ * The value is a plain number. If the number changes while there are holders, the value becomes
+ * JSON that also identifies the youngest holder.
  */
 import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import { fieldsOf, integerIn } from "../../kit/fields.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { isContender, isNewer, newerLayout } from "./layout.ts";
+import { isContender, isNewer, newerLayoutError } from "./layout.ts";
 import type { Rule } from "./rules.ts";
 
 type Permits = Rule & { readonly kind: "permits" };
 
-/** A further `/`, so it does not contend. */
+/** Returns the key of the number. The extra `/` keeps it from counting as a contender. */
 export function permitsKey(prefix: string): Bytes {
   return `${prefix}policy/permits` as Bytes;
 }
 
-/** The stored rule; undefined before the first use. Throws LAYOUT for what a later version has stored. */
-export function storedPermits(tx: Tx, prefix: Bytes): Permits | undefined {
+/**
+ * Returns the stored rule, or undefined if there is none. Throws LAYOUT if a newer version wrote
+ * it.
+ */
+export function readPermits(tx: Tx, prefix: Bytes): Permits | undefined {
   const kv = tx.get(permitsKey(prefix));
   if (kv === undefined) return undefined;
-  if (isNewer(kv)) throw newerLayout(`permits ${text(kv.key)}`);
+  if (isNewer(kv)) throw newerLayoutError(`permits ${text(kv.key)}`);
   const plain = Number(kv.value);
   const given = fieldsOf(kv.value);
   const permits = Number.isNaN(plain) ? integerIn(given, "permits") : plain;
@@ -34,9 +39,12 @@ export function storePermits(tx: Tx, prefix: Bytes, { permits, kept = 0 }: Permi
   tx.put(permitsKey(prefix), utf8(JSON.stringify(value)));
 }
 
-/** Removes the number if nobody but `leaving` contends, so that a name that is no longer used leaves nothing. */
-export function forgetPermits(tx: Tx, prefix: Bytes, leaving: Bytes): void {
-  // Besides the one that leaves and the number itself, one more tells.
+/**
+ * Deletes the number if `leaving` is the last contender, so that an unused semaphore leaves no key
+ * behind.
+ */
+export function deleteUnusedPermits(tx: Tx, prefix: Bytes, leaving: Bytes): void {
+  // Three keys are enough: the leaving contender, the number, and any other contender.
   const some = tx.byAge(prefix, prefixEnd(prefix), { limit: 3 });
   if (some.some(({ key }) => key !== leaving && isContender(prefix, key))) return;
   tx.delete(permitsKey(prefix));

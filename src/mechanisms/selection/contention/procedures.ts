@@ -1,7 +1,9 @@
 /**
- * Joining, looking and leaving as procedures: one atomic step each, on every backend.
+ * The backend side of every lock: join a queue, check a position, leave. Each procedure is one
+ * atomic step.
  *
- * Cost: `enter` reads one range and one key and writes one key; `look` the same reads; `leave` one read, one write.
+ * Cost: `enter` and `check` read one range and one key. `enter` also writes one key. `leave` reads
+ * and deletes one key.
  */
 import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
@@ -12,66 +14,68 @@ import {
   contenders,
   contendersOf,
   holderOf,
-  inFront,
+  readFront,
   type Queue,
   type QueuePosition,
-  wholeQueue,
+  readQueue,
 } from "./contenders.ts";
 import { refuseDeadlock } from "./deadlock.ts";
 import { byPriority, currentHolder, enterByGrant, needsGrant, positionByGrant } from "./grant.ts";
 import {
-  changedRecord,
+  updateRecord,
   type ContenderRecord,
   decodeRecord,
   encodeRecord,
   isNewer,
-  newerLayout,
+  newerLayoutError,
   type SeenRecord,
 } from "./layout.ts";
-import { forgetPermits, permitsKey, storedPermits, storePermits } from "./permits.ts";
-import { type Contender, obstacle, resized, type Rule } from "./rules.ts";
-import { noteWaits, type Within } from "./wait-graph.ts";
+import { deleteUnusedPermits, permitsKey, readPermits, storePermits } from "./permits.ts";
+import { type Contender, findBlocker, resizeRule, type Rule } from "./rules.ts";
+import { writeWaits, type Within } from "./wait-graph.ts";
 
 export interface EnterArgs {
   readonly prefix: string;
   readonly key: string;
-  /** The session's lease, decimal; "0" for a deadline-held contender. */
+  /** The session's lease id in decimal, or "0" for `lock.lease`, which has no session. */
   readonly lease: string;
   readonly record: Omit<ContenderRecord, "since">;
   readonly rule: Rule;
-  /** False: join only if that means owning at once. */
+  /** If false, the contender joins only if it gets the lock at once. */
   readonly queue: boolean;
-  /** Of a deadline-held contender: how long it lasts. */
+  /** For `lock.lease`: the time until the deadline. */
   readonly ttlMs?: number | undefined;
-  /** What is held meanwhile and not released before this is served. */
+  /** The locks that the caller keeps while it waits. */
   readonly within?: Within | undefined;
-  /** Accepts the stored number of permits if it is another one than that of `rule`. */
+  /** If true, the stored number of permits applies even if `rule` has a different number. */
   readonly settled?: boolean | undefined;
-  /** Store this instead of the record: for names shared with other programs. */
+  /** A value to store instead of the record, for etcd programs to read. */
   readonly raw?: string | undefined;
-  /** Other programs see its tokens as revisions. */
+  /** If true, tokens are plain revisions, as etcd programs expect. */
   readonly etcdName?: boolean | undefined;
 }
 
+/** Adds a contender to the queue and returns its position. Idempotent. */
 export const enter: Procedure<EnterArgs, QueuePosition> = procedure(
   "selection/contention/enter@4",
   (tx, args) => {
     const prefix = args.prefix as Bytes;
     const key = args.key as Bytes;
     const base = tokenBase(tx, args.etcdName);
-    // Who is served in another order than by age must know everybody.
+    // A contender with a priority must be compared with every other contender.
     const byGrant = needsGrant(args.record);
-    const queue = args.queue && !byGrant ? inFront(tx, prefix, key) : wholeQueue(tx, prefix);
+    const queue = args.queue && !byGrant ? readFront(tx, prefix, key) : readQueue(tx, prefix);
     const { present, all } = queue;
-    // A repeated request must not create the contender anew: its age is its place.
+    // A retried request keeps the existing key, because the create revision is the place in the
+    // queue.
     const existing = present.findIndex((kv) => kv.key === key);
-    if (existing >= 0) return standing(tx, queue, existing, args.rule, base, prefix);
+    if (existing >= 0) return positionOf(tx, queue, existing, args.rule, base, prefix);
     const position =
       all && (byGrant || queue.grant !== undefined)
         ? enterByGrant(tx, queue, base, args)
         : enterByAge(tx, queue, base, args);
     if (position.state === "refused") return position;
-    const joined = { ...position, expiresAt: join(tx, args) };
+    const joined = { ...position, expiresAt: storeContender(tx, args) };
     // A waiter that holds other locks gets no key to watch. It then checks its position at once, which detects deadlocks.
     return args.within === undefined
       ? joined
@@ -83,13 +87,13 @@ export const enter: Procedure<EnterArgs, QueuePosition> = procedure(
 /** Returns the position of a new contender at the end of the queue. The caller stores the contender. */
 function enterByAge(tx: Tx, { present, all }: Queue, base: number, args: EnterArgs): QueuePosition {
   const { mode, weight = 1 } = args.record;
-  const mine: Contender = { key: args.key, shared: mode === "read", weight, created: Infinity };
-  const rule = settledRule(tx, args, all && present.length === 0);
+  const own: Contender = { key: args.key, shared: mode === "read", weight, created: Infinity };
+  const rule = resolveRule(tx, args, all && present.length === 0);
   if (rule === undefined)
     return { state: "refused", outdated: true, created: 0, tokenBase: base, waiting: 0 };
-  refuseTooHeavy(args.prefix as Bytes, rule, mine);
+  refuseTooHeavy(args.prefix as Bytes, rule, own);
   const behind = all
-    ? obstacle(rule, [...contendersOf(rule, present), mine], present.length)
+    ? findBlocker(rule, [...contendersOf(rule, present), own], present.length)
     : undefined;
   const owns = all && behind === undefined;
   const summary = {
@@ -108,46 +112,49 @@ function enterByAge(tx: Tx, { present, all }: Queue, base: number, args: EnterAr
   };
 }
 
-/** Stores the contender; when it ends, if it does by itself. */
-function join(tx: Tx, args: EnterArgs): number | undefined {
-  // Whole milliseconds: the due index cuts fractions, and a deadline must not fire before it has passed.
+/** Stores the contender. Returns its deadline, if it has one. */
+function storeContender(tx: Tx, args: EnterArgs): number | undefined {
+  // Round up, because the due index drops fractions and a deadline must not fire early.
   const expiresAt = args.ttlMs === undefined ? undefined : Math.ceil(tx.now + args.ttlMs);
   const record: ContenderRecord = { ...args.record, layout: 1, since: tx.now, expiresAt };
   const value = args.raw === undefined ? encodeRecord(record) : (args.raw as Bytes);
   tx.put(args.key as Bytes, value, { lease: BigInt(args.lease) });
   if (expiresAt !== undefined) tx.due(expiresAt, args.key, expire, { key: args.key });
   if (args.within !== undefined)
-    noteWaits(tx, args.within, args.key.slice(args.prefix.length), BigInt(args.lease));
+    writeWaits(tx, args.within, args.key.slice(args.prefix.length), BigInt(args.lease));
   return expiresAt;
 }
 
 /**
- * The rule with the stored number of permits, which all contenders go by. Undefined if the caller has another one: it counts, and is
- * stored by `resize` before, so that who waits sees the change. While nobody contends it is stored here.
+ * Returns the rule in force. For an unused semaphore, stores the caller's number of permits.
+ * Returns undefined if the semaphore is in use with a different number. The caller must then run
+ * `resize`, which wakes the waiters.
  */
-function settledRule(tx: Tx, args: EnterArgs, isFree: boolean): Rule | undefined {
+function resolveRule(tx: Tx, args: EnterArgs, isFree: boolean): Rule | undefined {
   const { rule, settled } = args;
   if (rule.kind !== "permits") return rule;
   const prefix = args.prefix as Bytes;
-  const stored = storedPermits(tx, prefix);
+  const stored = readPermits(tx, prefix);
   if (stored !== undefined && (stored.permits === rule.permits || settled === true)) return stored;
   if (stored !== undefined && !isFree) return undefined;
   tx.put(permitsKey(prefix), utf8(String(rule.permits)));
   return rule;
 }
 
-/** Waiting for more than there is would never end, and would hold up everybody behind. */
-function refuseTooHeavy(prefix: Bytes, rule: Rule, mine: Contender): void {
-  if (rule.kind !== "permits" || mine.weight <= rule.permits) return;
+/**
+ * Throws INVALID if the weight exceeds all permits. Such a waiter would block the queue forever.
+ */
+function refuseTooHeavy(prefix: Bytes, rule: Rule, own: Contender): void {
+  if (rule.kind !== "permits" || own.weight <= rule.permits) return;
   throw fail("INVALID", {
     object: text(prefix),
-    what: `weight is ${mine.weight}, the stored number of permits is ${rule.permits}`,
+    what: `weight is ${own.weight}, the stored number of permits is ${rule.permits}`,
     remedy: "Ask for less, or call with a higher number of permits.",
     details: { permits: rule.permits },
   });
 }
 
-function standing(
+function positionOf(
   tx: Tx,
   queue: Queue,
   at: number,
@@ -156,28 +163,28 @@ function standing(
   prefix: Bytes,
 ): QueuePosition {
   const { present, grant } = queue;
-  const mine = present[at] as KeyValue;
-  if (grant !== undefined) return positionByGrant(tx, queue, base, mine);
+  const own = present[at] as KeyValue;
+  if (grant !== undefined) return positionByGrant(tx, queue, base, own);
   const rule = readRule(tx, prefix, given);
   const byAge = contendersOf(rule, present);
-  const behind = obstacle(rule, byAge, at);
-  // A lower number of permits can leave a waiter that asks for more than there is.
+  const behind = findBlocker(rule, byAge, at);
+  // The number of permits may have dropped below this waiter's weight since it joined.
   if (behind !== undefined) refuseTooHeavy(prefix, rule, byAge[at] as Contender);
   return {
     state: behind === undefined ? "owns" : "waits",
-    created: mine.createRevision,
+    created: own.createRevision,
     tokenBase: base,
     behind: behind?.key,
     holder: behind === undefined ? undefined : holderOf(tx, present[0], base),
     waiting: Math.max(0, present.length - 1),
-    expiresAt: decodeRecord(mine).expiresAt,
+    expiresAt: decodeRecord(own).expiresAt,
     permits: rule.kind === "permits" ? rule.permits : undefined,
   };
 }
 
 export function readRule(tx: Tx, prefix: Bytes, rule: Rule): Rule {
   if (rule.kind !== "permits") return rule;
-  return storedPermits(tx, prefix) ?? rule;
+  return readPermits(tx, prefix) ?? rule;
 }
 
 export interface CheckArgs {
@@ -185,21 +192,22 @@ export interface CheckArgs {
   readonly key: string;
   readonly created: number;
   readonly rule: Rule;
-  /** Keys that it holds meanwhile; a circle of waiting is DEADLOCK. */
+  /** The keys that the caller holds while it waits. Enables deadlock detection. */
   readonly held?: readonly string[] | undefined;
   readonly etcdName?: boolean | undefined;
 }
 
+/** Returns a contender's current position. Writes nothing. */
 export const check: Procedure<CheckArgs, QueuePosition> = procedure(
   "selection/contention/check@1",
   (tx, args) => {
-    const queue = wholeQueue(tx, args.prefix as Bytes);
+    const queue = readQueue(tx, args.prefix as Bytes);
     const { present } = queue;
     const at = present.findIndex((kv) => kv.key === args.key && kv.createRevision === args.created);
     if (at >= 0) {
       const { prefix, key, rule, held, created } = args;
       const base = tokenBase(tx, args.etcdName);
-      const found = standing(tx, queue, at, rule, base, prefix as Bytes);
+      const found = positionOf(tx, queue, at, rule, base, prefix as Bytes);
       if (found.state === "waits" && held !== undefined)
         refuseDeadlock(tx, { places: [{ prefix, key }], rule, held, created }, readRule);
       return found;
@@ -211,14 +219,17 @@ export const check: Procedure<CheckArgs, QueuePosition> = procedure(
 
 export interface LeaveArgs {
   readonly key: string;
-  /** Leaves only the contender created then; 0: whatever is there. */
+  /** The expected create revision of the key. 0 matches any revision. */
   readonly created: number;
-  /** Keys of its records in the wait graph, which go with it. */
+  /** The contender's keys in the wait graph, which are also deleted. */
   readonly waits?: readonly string[] | undefined;
-  /** The prefix of its semaphore, whose number of permits goes with the last contender. */
+  /**
+   * For a semaphore: its prefix. The last contender to leave deletes the stored number of permits.
+   */
   readonly semaphore?: string | undefined;
 }
 
+/** Removes a holder or waiter from the queue. Idempotent. */
 export const leave: Procedure<LeaveArgs, { readonly left: boolean }> = procedure(
   "selection/contention/leave@3",
   (tx, args) => {
@@ -227,7 +238,7 @@ export const leave: Procedure<LeaveArgs, { readonly left: boolean }> = procedure
     if (kv === undefined || (args.created !== 0 && kv.createRevision !== args.created))
       return { left: false };
     const { expiresAt } = decodeRecord(kv);
-    if (args.semaphore !== undefined) forgetPermits(tx, args.semaphore as Bytes, kv.key);
+    if (args.semaphore !== undefined) deleteUnusedPermits(tx, args.semaphore as Bytes, kv.key);
     tx.delete(kv.key);
     if (expiresAt !== undefined) tx.undue(expiresAt, args.key);
     return { left: true };
@@ -239,7 +250,7 @@ export interface ExpireArgs {
   readonly key: string;
 }
 
-/** Runs when a deadline has passed. */
+/** Deletes a lease whose deadline has passed. */
 export const expire: Procedure<ExpireArgs, { readonly ended: boolean }> = procedure(
   "selection/contention/expire@1",
   (tx, args) => {
@@ -258,17 +269,19 @@ export interface ExtendArgs {
   readonly ttlMs: number;
 }
 
-/** Moves the end of a deadline-held contender to `ttlMs` from now. */
+/**
+ * Moves a lease's deadline to `ttlMs` from now. Returns no `expiresAt` if the lease does not exist.
+ */
 export const extend: Procedure<ExtendArgs, { readonly expiresAt?: number }> = procedure(
   "selection/contention/extend@2",
   (tx, args) => {
     const kv = tx.get(args.key as Bytes);
-    if (kv !== undefined && isNewer(kv)) throw newerLayout(`hold ${args.key}`);
+    if (kv !== undefined && isNewer(kv)) throw newerLayoutError(`hold ${args.key}`);
     const record = kv === undefined ? {} : decodeRecord(kv);
     if (kv === undefined || record.expiresAt === undefined || record.layout !== 1) return {};
     const expiresAt = Math.ceil(tx.now + args.ttlMs);
     tx.undue(record.expiresAt, args.key);
-    tx.put(kv.key, changedRecord(kv, { expiresAt }), { lease: kv.lease });
+    tx.put(kv.key, updateRecord(kv, { expiresAt }), { lease: kv.lease });
     tx.due(expiresAt, args.key, expire, { key: args.key });
     return { expiresAt };
   },
@@ -282,26 +295,26 @@ export interface ProclaimArgs {
   readonly raw: boolean;
 }
 
-/** Changes what an owner says; refused if it no longer is there. */
+/** Changes a leader's published value. Returns `done: false` if the leader's key is gone. */
 export const proclaim: Procedure<ProclaimArgs, { readonly done: boolean }> = procedure(
   "selection/contention/proclaim@1",
   (tx, args) => {
     const kv = tx.get(args.key as Bytes);
     if (kv === undefined || kv.createRevision !== args.created) return { done: false };
-    const value = args.raw ? (args.value as Bytes) : changedRecord(kv, { value: args.value });
+    const value = args.raw ? (args.value as Bytes) : updateRecord(kv, { value: args.value });
     tx.put(kv.key, value, { lease: kv.lease });
     return { done: true };
   },
   (args) => args.key,
 );
 
-/** What `explain` shows: contenders in the order in which they are served. */
+/** The data for `explain`. Contenders are sorted by priority, then by age. */
 export interface Listing {
   readonly tokenBase: number;
   readonly now: number;
-  /** Of a semaphore that has been used: its stored rule. */
+  /** For a semaphore in use: its stored rule. */
   readonly permits?: (Rule & { readonly kind: "permits" }) | undefined;
-  /** Of an object that is owned by grant. */
+  /** Set if the lock has a grant. */
   readonly granted?: ListedGrant | undefined;
   readonly contenders: readonly {
     readonly key: string;
@@ -311,7 +324,7 @@ export interface Listing {
 }
 
 export interface ListedGrant {
-  /** The owner, if there is one. */
+  /** The holder's key. Absent if the grant is stale. */
   readonly key?: string | undefined;
   readonly token?: number | undefined;
 }
@@ -325,12 +338,12 @@ export interface ListArgs {
 export const list: Procedure<ListArgs, Listing> = procedure(
   "selection/contention/list@3",
   (tx, args) => {
-    const { present, grant } = wholeQueue(tx, args.prefix as Bytes);
+    const { present, grant } = readQueue(tx, args.prefix as Bytes);
     const holder = currentHolder(tx, { present, grant });
     return {
       tokenBase: tokenBase(tx, args.etcdName),
       now: tx.now,
-      permits: args.permits ? storedPermits(tx, args.prefix as Bytes) : undefined,
+      permits: args.permits ? readPermits(tx, args.prefix as Bytes) : undefined,
       granted: grant && { key: holder?.kv.key, token: holder?.token },
       contenders: (grant === undefined ? present : byPriority(present)).map((kv) => ({
         key: kv.key,
@@ -347,16 +360,17 @@ export interface ResizeArgs {
   readonly permits: number;
 }
 
-/** Stores another number of permits; all who own go on owning. */
+/** Changes the number of permits. Current holders keep their permits. */
 export const resize: Procedure<ResizeArgs, null> = procedure(
   "selection/contention/resize@3",
   (tx, { prefix, permits }) => {
-    const before = storedPermits(tx, prefix as Bytes) ?? { kind: "permits", permits };
+    const before = readPermits(tx, prefix as Bytes) ?? { kind: "permits", permits };
     const byAge = contendersOf(before, contenders(tx, prefix as Bytes));
     if (before.permits !== permits)
-      storePermits(tx, prefix as Bytes, resized(before, byAge, permits));
+      storePermits(tx, prefix as Bytes, resizeRule(before, byAge, permits));
     return null;
   },
-  // Never in one commit with a look: who has looked must see the change.
+  // Never share a commit with `check`. A waiter watches from the next revision, and would miss the
+  // change.
   ({ prefix }) => `${prefix}resize`,
 );

@@ -1,9 +1,9 @@
-/** What the rules of ownership promise, for any queue. */
+/** Tests the rules of `rules.ts` on random queues. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../../test/support/properties.ts";
 import type { Contender, Rule } from "./rules.ts";
-import { obstacle, resized } from "./rules.ts";
+import { findBlocker, resizeRule } from "./rules.ts";
 
 const queue: fc.Arbitrary<readonly Contender[]> = fc
   .array(fc.record({ shared: fc.boolean(), weight: fc.integer({ min: 1, max: 4 }) }), {
@@ -17,10 +17,10 @@ const rule: fc.Arbitrary<Rule> = fc.oneof(
 );
 
 function owners(by: Rule, all: readonly Contender[]): readonly Contender[] {
-  return all.filter((_, at) => obstacle(by, all, at) === undefined);
+  return all.filter((_, at) => findBlocker(by, all, at) === undefined);
 }
 
-test("[SEL-10] [RWL-1] [SEM-1] owners never conflict (any queue)", () => {
+test("[SEL-10] [RWL-1] [SEM-1] holders never conflict", () => {
   fc.assert(
     fc.property(rule, queue, (by, all) => {
       const own = owners(by, all);
@@ -33,14 +33,14 @@ test("[SEL-10] [RWL-1] [SEM-1] owners never conflict (any queue)", () => {
   );
 });
 
-test("[SEL-22] somebody owns unless nobody asks (any queue)", () => {
+test("[SEL-22] a queue that is not empty has a holder", () => {
   fc.assert(
     fc.property(rule, queue, (by, all) => assert.equal(owners(by, all).length > 0, all.length > 0)),
     { numRuns: 2_000 },
   );
 });
 
-test("[SEL-23] no arrival and no departure takes ownership from an owner (any queue)", () => {
+test("[SEL-23] a holder keeps the lock when other contenders join or leave", () => {
   fc.assert(
     fc.property(rule, queue, fc.nat(), fc.boolean(), (by, all, which, arrives) => {
       const before = new Set(owners(by, all).map(({ key }) => key));
@@ -56,11 +56,11 @@ test("[SEL-23] no arrival and no departure takes ownership from an owner (any qu
   );
 });
 
-test("[SEL-21] whoever waits watches somebody older, so waits form no circle (any queue)", () => {
+test("[SEL-21] a waiter always waits for an older contender, so waits form no cycle", () => {
   fc.assert(
     fc.property(rule, queue, (by, all) => {
       for (const [at] of all.entries()) {
-        const behind = obstacle(by, all, at);
+        const behind = findBlocker(by, all, at);
         if (behind !== undefined) assert.ok(Number(behind.key) < at);
       }
     }),
@@ -68,7 +68,7 @@ test("[SEL-21] whoever waits watches somebody older, so waits form no circle (an
   );
 });
 
-test("[SEM-4] another number of permits takes from nobody; who waits is served once the sum fits (any sequence)", () => {
+test("[SEM-4] resizing a semaphore keeps its holders, and admits waiters once their weights fit", () => {
   const step = fc.oneof(
     fc.record({ arrive: fc.integer({ min: 1, max: 4 }) }),
     fc.record({ leave: fc.nat() }),
@@ -86,17 +86,20 @@ test("[SEM-4] another number of permits takes from nobody; who waits is served o
           created++;
           const one = { key: String(created), shared: false, weight: each.arrive, created };
           all = [...all, one];
-        } else if ("resize" in each) by = resized(by, all, each.resize);
+        } else if ("resize" in each) by = resizeRule(by, all, each.resize);
         else all = all.filter((one) => one !== gone);
         const now = owners(by, all);
         for (const key of before)
           assert.ok(key === gone?.key || now.some((one) => one.key === key), `${key} was demoted`);
-        assert.deepEqual(now, all.slice(0, now.length), "owners are a prefix");
+        assert.deepEqual(now, all.slice(0, now.length), "the holders are the oldest contenders");
         const taken = now.reduce((sum, { weight }) => sum + weight, 0);
         const fresh = now.filter(({ key }) => !before.includes(key));
         assert.ok(fresh.length === 0 || taken <= by.permits, "served beyond the permits");
         const next = all[now.length];
-        assert.ok(next === undefined || taken + next.weight > by.permits, "somebody is forgotten");
+        assert.ok(
+          next === undefined || taken + next.weight > by.permits,
+          "a waiter fits but was not admitted",
+        );
       }
     }),
     { numRuns: 3_000 },

@@ -1,61 +1,71 @@
 /**
- * Who owns: pure decisions over contenders by age. No arrival, departure or passing of time can take ownership from an
- * owner, so nobody needs to promote anybody (the *queued* class).
+ * Pure rules that decide, from arrival order alone, which contenders hold a lock. A holder is never
+ * preempted when other contenders join or leave. So a release only has to delete a key.
  */
 
-/** A contender as the rules see it; `weight` is what it takes, `shared` whether it is a reader. */
+/**
+ * The input of the rules. `shared` marks a reader, and `weight` is the number of permits needed.
+ */
 export interface Contender {
   readonly key: string;
   readonly shared: boolean;
   readonly weight: number;
-  /** Create revision: its age. Infinity of one that is about to join. */
+  /** The create revision of the key, or Infinity for a contender that is about to join. */
   readonly created: number;
 }
 
-/** What must hold for a contender to own. */
+/** The condition under which a contender holds the lock. */
 export type Rule =
-  /** Nobody is older. */
+  /** Lock and election: the contender is the oldest. */
   | { readonly kind: "first" }
-  /** A writer: nobody is older. A reader: no older writer. Phases change in order of arrival. */
+  /**
+   * Read/write lock: a writer must be the oldest contender, and a reader must have no writer ahead
+   * of it.
+   */
   | { readonly kind: "phase" }
-  /** What it and all older ones take together is within the permits, or it was created by `kept`. */
+  /** Semaphore: the weights of this contender and all older contenders fit within the permits. */
   | {
       readonly kind: "permits";
       readonly permits: number;
-      /** Create revision of the youngest that owned when the number was changed: a lower one takes from nobody. */
+      /**
+       * The create revision of the youngest holder at the last resize. Contenders up to this
+       * revision keep their permits.
+       */
       readonly kept?: number | undefined;
     };
 
-/** Whose going the contender at `at` (by age) must await; undefined if it owns. */
-export function obstacle(
+/**
+ * Returns the contender that `byAge[at]` must wait for, or undefined if `byAge[at]` is a holder.
+ */
+export function findBlocker(
   rule: Rule,
   byAge: readonly Contender[],
   at: number,
 ): Contender | undefined {
-  const mine = byAge[at];
+  const own = byAge[at];
   switch (rule.kind) {
     case "first":
       return byAge[at - 1];
     case "phase":
-      return mine?.shared === true
+      return own?.shared === true
         ? byAge.slice(0, at).findLast((older) => !older.shared)
         : byAge[at - 1];
     case "permits": {
-      if (mine !== undefined && mine.created <= (rule.kept ?? 0)) return undefined;
+      if (own !== undefined && own.created <= (rule.kept ?? 0)) return undefined;
       const taken = byAge.slice(0, at + 1).reduce((sum, each) => sum + each.weight, 0);
-      // One that asks for more than there is owns never, though nobody is in front of it.
-      return taken <= rule.permits ? undefined : (byAge[at - 1] ?? mine);
+      // If the oldest contender needs more permits than exist, it is its own blocker.
+      return taken <= rule.permits ? undefined : (byAge[at - 1] ?? own);
     }
   }
 }
 
-/** The rule with another number of permits, under which all who own go on owning. */
-export function resized(
+/** Returns the rule for a new number of permits. Current holders keep their permits. */
+export function resizeRule(
   rule: Rule & { readonly kind: "permits" },
   byAge: readonly Contender[],
   permits: number,
 ): Rule & { readonly kind: "permits" } {
-  // Owners are a prefix by age, so the youngest of them stands for all.
-  const kept = byAge.findLast((_, at) => obstacle(rule, byAge, at) === undefined)?.created ?? 0;
+  // The holders are always the oldest contenders, so the youngest holder identifies them all.
+  const kept = byAge.findLast((_, at) => findBlocker(rule, byAge, at) === undefined)?.created ?? 0;
   return { kind: "permits", permits, kept };
 }

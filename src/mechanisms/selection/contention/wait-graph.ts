@@ -1,9 +1,9 @@
 /**
- * Who waits for what while holding what: the records of the wait graph.
+ * The stored edges of the wait graph, for deadlock detection.
  *
- * A waiter that says `within` leaves, for each key that it holds, a record that names its own place. It is attached to
- * the waiter's lease and is removed when the place is left. One that stays after its place is served says nothing: a
- * place that is served waits for nobody.
+ * A call with `within` writes one record per held key. The record names the places where the call
+ * waits. It is attached to the session's lease and deleted when the call leaves the queue. Once the
+ * call holds the lock, the record has no effect.
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
@@ -19,7 +19,7 @@ export interface Place {
   readonly key: string;
 }
 
-/** What a record says: `held` is not released before all of `places` are served. */
+/** A stored edge: the key `held` is not released until all `places` are acquired. */
 export interface Wait {
   readonly layout: 1;
   readonly held: string;
@@ -27,20 +27,20 @@ export interface Wait {
   readonly rule: Rule;
 }
 
-/** What one who enters says of the keys that it holds meanwhile. */
+/** The keys that a joining call holds, and the places where it will wait. */
 export interface Within {
   readonly held: readonly string[];
   readonly places: readonly Place[];
   readonly rule: Rule;
 }
 
-/** The record of one held key; `suffix` names the waiter's place. */
+/** Returns the key of a wait record. `suffix` is the waiter's key without its prefix. */
 export function waitsKey(held: string, suffix: string): Bytes {
   return `${WAITS}${held}/${suffix}` as Bytes;
 }
 
-/** Notes the waits of one who enters. */
-export function noteWaits(tx: Tx, within: Within, suffix: string, lease: bigint): void {
+/** Writes one wait record per held key. */
+export function writeWaits(tx: Tx, within: Within, suffix: string, lease: bigint): void {
   const { places, rule } = within;
   for (const held of within.held) {
     const wait: Wait = { layout: 1, held, places, rule };
@@ -48,32 +48,32 @@ export function noteWaits(tx: Tx, within: Within, suffix: string, lease: bigint)
   }
 }
 
-/** The waits of those who hold something of the object. */
-export function waitsOf(tx: Tx, prefix: Bytes): readonly Wait[] {
+/** Returns the wait records of the object's holders. */
+export function readWaits(tx: Tx, prefix: Bytes): readonly Wait[] {
   const from = (WAITS + prefix) as Bytes;
-  return tx.range(from, prefixEnd(from)).flatMap((kv) => waitIn(kv.value) ?? []);
+  return tx.range(from, prefixEnd(from)).flatMap((kv) => decodeWait(kv.value) ?? []);
 }
 
-/** What a record says; undefined if it says nothing that this version can rely on. */
-function waitIn(value: Bytes): Wait | undefined {
+/** Decodes a wait record. Returns undefined if it is invalid or has an unknown layout. */
+function decodeWait(value: Bytes): Wait | undefined {
   const given = fieldsOf(value);
   const held = stringIn(given, "held");
-  const rule = ruleIn(fieldsIn(given.get("rule")));
+  const rule = decodeRule(fieldsIn(given.get("rule")));
   const places = given.get("places");
   if (given.get("layout") !== 1 || held === undefined || rule === undefined) return undefined;
   return Array.isArray(places)
-    ? { layout: 1, held, places: places.flatMap(placeIn), rule }
+    ? { layout: 1, held, places: places.flatMap(decodePlace), rule }
     : undefined;
 }
 
-function placeIn(read: unknown): readonly Place[] {
+function decodePlace(read: unknown): readonly Place[] {
   const given = fieldsIn(read);
   const prefix = stringIn(given, "prefix") ?? "";
   const key = stringIn(given, "key");
   return prefix === "" || key === undefined ? [] : [{ prefix, key }];
 }
 
-function ruleIn(given: Fields): Rule | undefined {
+function decodeRule(given: Fields): Rule | undefined {
   const kind = given.get("kind");
   if (kind === "first" || kind === "phase") return { kind };
   const permits = integerIn(given, "permits");

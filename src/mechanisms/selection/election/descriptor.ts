@@ -1,7 +1,7 @@
-/** The election as data: for docs, the command line and `explain`. */
+/** Describes the election for the docs, the CLI and `explain`. */
 import { type Descriptor, reads } from "../../kit/descriptor.ts";
 import { flag, integer, json, optional, shape, text } from "../../kit/schema.ts";
-import { CONTENDED, HELD, HOLDER_FAILURES } from "../contention/descriptor.ts";
+import { LOCK_ANSWERS, HELD, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { election, ELECTION } from "./election.ts";
 
 export const electionDescriptor: Descriptor = {
@@ -11,8 +11,8 @@ export const electionDescriptor: Descriptor = {
   session: true,
   summary: "One leader at a time",
   answers: {
-    ...CONTENDED,
-    what: "which one of several leads",
+    ...LOCK_ANSWERS,
+    what: "which process leads",
     how: "the candidate with the lowest create revision leads. With priority, and after handover, a stored grant names the leader",
     speed: "a dead leader is replaced when its lease ends",
   },

@@ -1,7 +1,11 @@
 /**
- * The election: one leader at a time; the rest wait in order. The token of a leadership is its epoch.
- * Source: the etcd concurrency recipe. Guarantee and caveat as for the lock: give the token to whatever the leader
- * writes to.
+ * The election: one leader at a time, while the other candidates wait in order. It is a lock whose
+ * holder publishes a value.
+ *
+ * The token is the leader's epoch. Pass it to every resource that the leader writes to, so that
+ * late writes of a former leader are rejected.
+ *
+ * Source: the etcd concurrency recipe.
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
@@ -36,42 +40,47 @@ export const ELECTION: Kind = {
   requires: { consistency: "linearizable", fencing: "monotonic" },
 };
 
-/** Delay before another campaign when the backend is away, ms; doubles up to the second. */
+/** The delay after a failed campaign. It doubles up to `RETRY_MS_MAX`. */
 const RETRY_MS = 50;
 const RETRY_MS_MAX = 5_000;
 
 export interface ElectionOptions {
-  /** Shown to whoever waits. */
+  /** Identifies this candidate in messages and in `explain`. */
   readonly label?: string | undefined;
   /** Uses the name as an etcd prefix, to share an election with etcd programs (`etcdctl elect NAME`). */
   readonly etcdName?: boolean | undefined;
 }
 
 export interface CampaignOptions extends Omit<QueueingOptions, "waitMs"> {
-  /** What observers see of this leader. */
+  /** The value that observers see while this candidate leads, such as its address. */
   readonly value?: string | undefined;
-  /** Leads before lower ones, among equals by age; default 0. It never takes from a leader. See `LockClaim`. */
+  /**
+   * Higher priorities are elected first. The current leader is never preempted. Default: 0. See
+   * `LockClaim`.
+   */
   readonly priority?: number | undefined;
 }
 
 export interface Leadership extends AsyncDisposable {
-  /** The epoch. */
+  /** The leader's epoch. It grows with each new leader. */
   readonly token: FencingToken;
   /** The candidate's key, for guards that check who leads. */
   readonly key: string;
   /**
-   * Aborts when this process no longer leads, or when it is asked to stop: then it leads until it resigns, and `assertHeld` does
-   * not throw. The reason is a `QuorateError`: LOST, EXPIRED, CANCELLED or SHUTDOWN.
+   * Aborts when leadership ends or the work should stop. After a request to stop, the process still
+   * leads until it resigns. The reason is a `QuorateError`: LOST, EXPIRED, CANCELLED or SHUTDOWN.
    */
   readonly signal: AbortSignal;
-  /** Milliseconds in which it certainly still leads. */
+  /** Returns how much longer leadership is certain to last, in ms. */
   remainingMs(): number;
-  /** Throws the reason of the loss (LOST, EXPIRED, SHUTDOWN, CANCELLED; definite) if it no longer leads. */
+  /** Throws LOST, EXPIRED, SHUTDOWN or CANCELLED (all definite) if leadership has ended. */
   assertHeld(): void;
-  /** Changes what observers see. Throws LOST (definite) if it no longer leads. */
+  /** Changes the value that observers see. Throws like `assertHeld` if leadership has ended. */
   proclaim(value: string, options?: CallOptions): Promise<void>;
   resign(): Promise<void>;
-  /** Makes a candidate leader in one step, by default the next one; afterwards `signal` is aborted with CANCELLED. */
+  /**
+   * Passes leadership to another candidate in one atomic step, then aborts `signal` with CANCELLED.
+   */
   handover(options?: HandOverOptions): Promise<HandedOver>;
 }
 
@@ -82,35 +91,42 @@ export interface LeadOptions extends Omit<CampaignOptions, "timeoutMs"> {
 
 export interface ElectionHandle {
   readonly name: string;
-  /** Waits until this process leads. Throws ABORTED if `signal` aborts first: definite, but before the backend has answered. */
+  /** Waits until this process leads. Throws ABORTED if `signal` aborts first. */
   campaign(options?: CampaignOptions): Promise<Leadership>;
   /**
-   * Campaigns and runs `work` while this process leads. When leadership is lost, or the backend is away, it campaigns again. It
-   * ends when `signal` aborts, when the connection is closed, or when `work` returns while it leads.
+   * Campaigns, and runs `work` while this process leads. Campaigns again after losing leadership or
+   * after an outage. Returns when `signal` aborts, when the connection closes, or when `work`
+   * returns while still leading.
    *
-   * The next leader begins after `work` has ended: to stop, `lead` aborts the signal of `work`, waits for it, then resigns. Only
-   * the end of the session, if this process dies or is cut off, does not wait for it.
-   * Throws what `work` throws while it leads, unless that came of its signal, and errors that no later campaign can mend.
-   * Cost: one round trip and flush to campaign, one to resign.
+   * To stop, `lead` aborts the work's signal, waits for the work, and then resigns. So the next
+   * leader's work can overlap only if this session is lost.
+   *
+   * Rethrows errors of `work`, unless an abort or the loss of leadership caused them. Also throws
+   * backend errors that a retry cannot fix.
+   *
+   * Cost: one round trip and one flush to campaign, and the same to resign.
    */
   lead(work: (leadership: Leadership) => void | Promise<void>, options: LeadOptions): Promise<void>;
-  /** Who leads now. */
+  /** Returns the current leader, or undefined if there is none. */
   leader(options?: CallOptions): Promise<Party | undefined>;
   /**
-   * Who leads, now and at every change; of changes that come faster than they are looked at, the last. Ends when `signal`
-   * aborts. History that was compacted away does not end it. Throws what asking for the leader throws. One watch, and a round
-   * trip for each look.
+   * Yields the current leader, then each change of leader or value, until `signal` aborts.
+   * Short-lived states may be skipped. Continues after a compaction, and throws the same errors as
+   * `leader`. Cost: one watch, and one round trip per change.
    */
   observe(options?: {
     readonly signal?: AbortSignal | undefined;
   }): AsyncGenerator<Party | undefined, void>;
-  /** Follows who joins, proclaims and leaves, candidates included. */
+  /** Yields the current candidates, then each join, change and departure. */
   watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<LockEvent, void>;
-  /** Who leads, who waits and why. */
+  /** Returns the leader and the waiting candidates. */
   explain(options?: CallOptions): Promise<Explanation>;
 }
 
-/** The election called `name`. No I/O. Throws INVALID for a name that cannot be, GUARANTEE for a weak backend. */
+/**
+ * Returns a handle for the election `name`, without I/O. Throws INVALID for an invalid name and
+ * GUARANTEE if the backend is too weak.
+ */
 export function election(
   on: OnCommitment,
   name: Name,
@@ -186,13 +202,13 @@ async function lead(
   requireLead(on.object, work, given);
   const { closing, clock } = on.layer;
   if (closing.aborted) throw closing.reason;
-  // Who closes the connection, or aborts, wants it to end: that is no error.
+  // Aborting and closing the connection both end the loop without an error.
   const { signal: stopping, stop } = on.layer.follow([given.signal, closing]);
   let delayMs = RETRY_MS;
   try {
     while (!stopping.aborted) {
       const held = await acquire(recipe, given).catch((error: unknown) => {
-        if (stopping.aborted || (QuorateError.is(error) && isPassing(error))) return undefined;
+        if (stopping.aborted || (QuorateError.is(error) && isRetryable(error))) return undefined;
         throw error;
       });
       if (held === undefined) {
@@ -217,16 +233,19 @@ function requireLead(object: string, work: unknown, given: LeadOptions | undefin
   throw fail("INVALID", { object, what: "lead was given no signal", remedy });
 }
 
-/** Whether `work` came to its end while it led. */
+/**
+ * Runs `work` for one term, then resigns. Returns true if the work finished before its signal
+ * aborted.
+ */
 async function leadOnce(
   on: LockObject,
   held: HeldExclusive,
   work: Work,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const onAbort = (): void => Held.requestStop(held, stopped(on.object, signal.reason));
+  const onAbort = (): void => Held.requestStop(held, stopError(on.object, signal.reason));
   signal.addEventListener("abort", onAbort, { once: true });
-  // It may have aborted after it was elected and before anybody listened.
+  // The signal may have aborted before the listener was added.
   if (signal.aborted) onAbort();
   const done = on.layer.working();
   try {
@@ -234,7 +253,7 @@ async function leadOnce(
     await work(leadership(on, held));
     return !held.signal.aborted;
   } catch (error) {
-    // What fails after a loss comes of the loss; what comes of being asked to stop is no error.
+    // Ignore errors that follow a loss of leadership or a request to stop.
     if (
       held.remainingMs() === 0 ||
       isCausedByAbort(error, held.signal) ||
@@ -249,14 +268,14 @@ async function leadOnce(
   }
 }
 
-function stopped(object: string, reason: unknown): QuorateError {
-  const what = "its work is asked to stop: the signal given to lead has aborted";
+function stopError(object: string, reason: unknown): QuorateError {
+  const what = "the work must stop because the signal passed to lead() has aborted";
   const remedy = "Finish and return; this process leads until then.";
   return fail("CANCELLED", { object, what, remedy }, reason);
 }
 
-/** A lost session is replaced by the next campaign, a backend that is away comes back; all else is the caller's to know. */
-function isPassing({ code, retry }: QuorateError): boolean {
+/** Reports whether another campaign can succeed, as after a lost session or an outage. */
+function isRetryable({ code, retry }: QuorateError): boolean {
   return code === "LOST" || code === "EXPIRED" || retry !== "never";
 }
 
@@ -264,33 +283,32 @@ async function leader(on: LockObject, options?: CallOptions): Promise<Party | un
   return (await explain(on, options)).holders[0];
 }
 
-/** The leader at first, and each one that differs from the last; what happens between two looks may be left out. */
+/** Yields the leader whenever its token or value differs from the previous result. */
 async function* observe(
   on: LockObject,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Party | undefined, void> {
-  let shown: { readonly leader: Party | undefined } | undefined;
+  let previous: { readonly leader: Party | undefined } | undefined;
   for (;;) {
     try {
-      for await (const now of looks(on, signal)) {
-        const last = shown?.leader;
-        if (shown !== undefined && now?.token === last?.token && now?.value === last?.value)
+      for await (const now of readOnChange(on, signal)) {
+        const last = previous?.leader;
+        if (previous !== undefined && now?.token === last?.token && now?.value === last?.value)
           continue;
-        shown = { leader: now };
+        previous = { leader: now };
         yield now;
       }
       return;
     } catch (error) {
-      // An aborted loop simply ends.
       if (signal?.aborted === true) return;
-      // What was missed does not matter: who leads now can be seen.
+      // Missed events do not matter, because the next iteration reads the leader again.
       if (!QuorateError.is(error) || !hasMissedEvents(error.failure)) throw error;
     }
   }
 }
 
-/** Who leads, at first and whenever something has happened. */
-async function* looks(
+/** Reads the leader at the start, and again after each change in the queue. */
+async function* readOnChange(
   on: LockObject,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Party | undefined, void> {
@@ -301,19 +319,19 @@ async function* looks(
   try {
     const range = { key: from, end: prefixEnd(from) };
     const changes = keyspace.watch(range, { signal: following.signal });
-    if (!(await begun(changes.ready, following.signal))) return;
+    if (!(await waitUntilReady(changes.ready, following.signal))) return;
     yield await leader(on, { signal });
     for await (const { events } of changes)
       if (events.length > 0) yield await leader(on, { signal });
   } finally {
-    // A loop that is left before its first event has not ended the watch.
+    // Close the watch even if the consumer stopped before the loop above began.
     over.abort();
     following.stop();
   }
 }
 
-/** Whether a watch stands; false if `signal` aborts first. */
-function begun(ready: Promise<number>, signal: AbortSignal): Promise<boolean> {
+/** Waits until a watch is established. Returns false if `signal` aborts first. */
+function waitUntilReady(ready: Promise<number>, signal: AbortSignal): Promise<boolean> {
   return new Promise((resolve, reject) => {
     if (signal.aborted) return resolve(false);
     signal.addEventListener("abort", () => resolve(false), { once: true });

@@ -1,7 +1,7 @@
-/** The lock as data: for docs, the command line and `explain`. */
+/** Describes the lock for the docs, the CLI and `explain`. */
 import { type Descriptor, writes } from "../../kit/descriptor.ts";
 import { flag, integer, json, number, optional, shape, text } from "../../kit/schema.ts";
-import { acquiring, CONTENDED, HOLDER_FAILURES } from "../contention/descriptor.ts";
+import { acquireMethods, LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { lock, LOCK } from "./lock.ts";
 
 const lease = shape({ id: text, token: integer, expiresAt: json });
@@ -11,10 +11,10 @@ export const lockDescriptor: Descriptor = {
   mechanism: "selection",
   layer: "commitment",
   session: true,
-  summary: "One holder at a time, in the order of asking",
+  summary: "One holder at a time, in arrival order",
   answers: {
-    ...CONTENDED,
-    what: "which one of several may act",
+    ...LOCK_ANSWERS,
+    what: "which process may act",
     how: "the contender with the lowest create revision is the holder; each one waits for the one before it. With priority, and after handover, a stored grant names the holder",
     speed: "one round trip and one shared flush when free; one wake-up for each release",
   },
@@ -25,11 +25,11 @@ export const lockDescriptor: Descriptor = {
     'value: JSON {"layout":1,"service","host","pid","label","since","priority","revocable","revoked","bell"}',
     "lock/<name>/policy/grant, while a grant names the holder",
     'value: JSON {"layout":1,"key","created","since","token"}',
-    "selection/waits/<held key>/<place>, of those who wait while they hold something else",
+    "selection/waits/<held key>/<place>, for waiters that hold another lock",
   ],
   options: shape({ label: optional(text), etcdName: optional(flag) }),
   methods: {
-    ...acquiring(
+    ...acquireMethods(
       shape({
         priority: optional(integer),
         revocable: optional(flag),

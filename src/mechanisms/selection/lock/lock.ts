@@ -1,8 +1,14 @@
 /**
- * The lock: one owner at a time, in the order in which they asked.
+ * The lock: one holder at a time, in arrival order.
  *
- * Guarantee: as the backend's consistency; at most one owner whose token a guard accepts. A TTL lock alone cannot stop a
- * paused owner from writing late: give `token` to the resource and have it refuse lower ones.
+ * Each caller writes a key under the lock's prefix, attached to its session. The oldest key holds
+ * the lock, and each waiter watches the key ahead of its own. `contention/acquire.ts` has the
+ * client's steps: join, wait, hold, release. `contention/procedures.ts` has the backend's steps.
+ *
+ * Guarantee: at most one holder, at the backend's consistency level. No lock with a TTL can stop a
+ * paused holder from writing late. Pass `token` to the resource, and have the resource reject lower
+ * tokens.
+ *
  * Source: the etcd concurrency recipe; Burrows, Chubby (OSDI 2006) §2.4 for tokens.
  */
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
@@ -38,24 +44,29 @@ export const LOCK: Kind = {
   requires: { consistency: "linearizable", fencing: "monotonic" },
 };
 
-/**
- * How a claim is served, where age alone is not to decide. Each makes the object owned by grant while it is contended for:
- * one more key is written when it joins and when ownership passes on, and one more waiter wakes. Not with `etcdName`,
- * whose other users go by age alone; not beside a claim of `q.locks`.
- */
+/** The lock's own options for acquiring. Neither can be combined with `etcdName`. */
 export interface LockClaim {
-  /** Served before lower ones and after higher ones, among equals by age; default 0. It never takes from an owner. */
+  /**
+   * Higher priorities are served first, and equal priorities in arrival order. The holder is never
+   * preempted. Default: 0.
+   *
+   * Cannot be used on a name that `q.locks` is using. Cost: one more write and at most one more
+   * wake-up per change of holder.
+   */
   readonly priority?: number | undefined;
-  /** `revoke` aborts its signal with REVOKED; it owns until it releases. Costs one watch, and no grant. */
+  /**
+   * Lets `revoke()` abort the holder's signal with REVOKED. The holder keeps the lock until it
+   * releases. Cost: one watch.
+   */
   readonly revocable?: boolean | undefined;
 }
 
 export interface LockOptions {
-  /** Shown to whoever waits. */
+  /** Identifies this caller in messages and in `explain`. */
   readonly label?: string | undefined;
   /**
-   * Uses this prefix as it stands, to share a lock with etcd programs (`etcdctl lock NAME`): `true` takes the lock's
-   * name. Nothing else may be stored below it.
+   * Uses the name as the key prefix, to share the lock with etcd programs (`etcdctl lock NAME`).
+   * Store nothing else under that prefix.
    */
   readonly etcdName?: boolean | undefined;
 }
@@ -72,23 +83,26 @@ export type Revoked =
 
 export interface LockHandle extends Acquirable<HeldExclusive, LockClaim> {
   readonly name: string;
-  /** Asks the owner to let go. It owns until it releases, and listens only if it acquired as `revocable`. */
+  /** Asks the holder to release the lock. Works only if the holder acquired with `revocable`. */
   revoke(options: RevokeOptions): Promise<Revoked>;
-  /** Holds for `ttlMs` without a session; `id` lets any process extend or release it. Answers why not if it is held. */
+  /**
+   * Acquires the lock for `ttlMs`, without a session. Any process can extend or release the lease
+   * by its `id`. Returns `ok: false` if the lock is taken.
+   */
   lease(options: LeaseOptions): Promise<LockLease | NotHeld>;
   /** Moves a lease's end to `ttlMs` from now. Returns `not-found` if the lease has ended. */
   extendLease(id: string, ttlMs: number, options?: CallOptions): Promise<ExtendLeaseResult>;
   /** Releases a lease. Returns `not-found` if the lease has already ended. */
   releaseLease(id: string, options?: CallOptions): Promise<ReleaseLeaseResult>;
-  /** Follows who joins and leaves. */
+  /** Yields the current holder and waiters, then each join, change and departure. */
   watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<LockEvent, void>;
-  /** Who holds, who waits and why. */
+  /** Returns the holder and the waiters. */
   explain(options?: CallOptions): Promise<Explanation>;
 }
 
 /**
- * The lock called `name`. No I/O; cheap enough to make per request. Throws INVALID for a name that cannot be, GUARANTEE
- * for a backend that is too weak.
+ * Returns a handle for the lock `name`. It does no I/O and is cheap enough to call per request.
+ * Throws INVALID for an invalid name and GUARANTEE if the backend is too weak.
  */
 export function lock(on: OnCommitment, name: Name, options: LockOptions = {}): LockHandle {
   requireKnownOptions("lock", options, { label: true, etcdName: true });

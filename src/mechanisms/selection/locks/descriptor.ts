@@ -1,7 +1,7 @@
-/** The lock on several names as data: for docs, the command line and `explain`. */
+/** Describes `q.locks` for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
 import { optional, shape, text } from "../../kit/schema.ts";
-import { acquiring, CONTENDED } from "../contention/descriptor.ts";
+import { acquireMethods, LOCK_ANSWERS } from "../contention/descriptor.ts";
 import { locks, LOCKS } from "./locks.ts";
 
 export const locksDescriptor: Descriptor = {
@@ -11,23 +11,23 @@ export const locksDescriptor: Descriptor = {
   session: true,
   summary: "Several locks at once, all or none",
   answers: {
-    ...CONTENDED,
-    what: "which one of several may act on several things at once",
+    ...LOCK_ANSWERS,
+    what: "which process may act on several resources at once",
     how: "one step joins the queues of all names; the oldest in all of them is the holder",
-    failure: "the lease of a dead owner ends and all its keys are deleted in one step",
+    failure: "a dead holder's lease expires and all its keys are deleted in one step",
     speed: "as a lock, whatever the number of names",
   },
   guarantee:
     "at most one holder of each name, all names or none, one token; claims on several names cannot deadlock each other",
   failureModes: [
     "while it waits for one name it keeps its place in the other queues, and younger contenders wait behind it",
-    "together with other locks it can deadlock: say what is held with `within`",
+    "it can deadlock with locks that are acquired separately: name those in `within`",
   ],
   layout: [
     "lock/<name>/<lease in hex>[-<n>], for each name, with the same create revision",
     'value: JSON {"layout":1,"service","host","pid","label","since","with":[prefix,…]}',
   ],
   options: shape({ label: optional(text) }),
-  methods: acquiring(shape({}), "1 round trip more for each name at most"),
+  methods: acquireMethods(shape({}), "1 round trip more for each name at most"),
   handle: locks,
 };

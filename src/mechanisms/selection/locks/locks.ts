@@ -1,10 +1,11 @@
 /**
- * A lock on several names at once: all or none, in one atomic step.
+ * Acquires several locks at once: all or none, with one token.
  *
- * Guarantee: as a lock for each name, with one token for all of them. A claim joins all queues in one transaction, so it has
- * the same place in the order of every queue: claims on several names never wait for each other in a circle. With other
- * holds in between, see `within`.
- * Cost: one round trip and flush whatever the number of names; one key for each.
+ * A call joins all queues in one transaction, so any two calls have the same order in every queue
+ * and cannot deadlock each other. To detect deadlocks with locks that are acquired separately, use
+ * `within`.
+ *
+ * Cost: one round trip and one flush for any number of names, and one key per name.
  */
 import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
@@ -33,20 +34,22 @@ export const LOCKS: Kind = {
 };
 
 export interface LocksOptions {
-  /** Shown to whoever waits. */
+  /** Identifies this caller in messages and in `explain`. */
   readonly label?: string | undefined;
 }
 
 /** Acquires all names or none. */
 export interface LocksHandle extends Acquirable {
   readonly names: readonly string[];
-  /** Who holds each of them and who waits. To follow them, `q.lock(name).watch()`. */
+  /**
+   * Returns the holder and the waiters of each lock. To follow changes, use `q.lock(name).watch()`.
+   */
   explain(options?: CallOptions): Promise<readonly Explanation[]>;
 }
 
 /**
- * The locks called `names`. No I/O. Throws INVALID for none, too many, a repeated one or a name that cannot be, GUARANTEE
- * for a backend that is too weak.
+ * Returns a handle for the locks `names`, without I/O. Throws INVALID unless there are 1 to 16
+ * distinct, valid names. Throws GUARANTEE if the backend is too weak.
  */
 export function locks(
   on: OnCommitment,
@@ -54,34 +57,34 @@ export function locks(
   options: LocksOptions = {},
 ): LocksHandle {
   requireKnownOptions("locks", options, { label: true });
-  const called = namesText(names);
-  const object = `locks ${called.join(", ")}`;
+  const parsed = parseNames(names);
+  const object = `locks ${parsed.join(", ")}`;
   const layer = strongEnough(on.commitment, LOCKS.requires, object);
   const { label } = options;
   return {
-    names: called,
+    names: parsed,
     ...acquirable<Held, unknown>({
       on: { layer, object },
       claimOptions: {},
       parseClaim: () => ({ label }),
-      newTicket: (attempt) => new MultiTicket(called, attempt),
+      newTicket: (attempt) => new MultiTicket(parsed, attempt),
       newHold: (acquired) => new Held(acquired),
     }),
-    explain: (given) => Promise.all(called.map((each) => lock(on, each).explain(given))),
+    explain: (given) => Promise.all(parsed.map((each) => lock(on, each).explain(given))),
   };
 }
 
-function namesText(names: readonly Name[]): readonly string[] {
+function parseNames(names: readonly Name[]): readonly string[] {
   if (!Array.isArray(names)) {
     const remedy = "Give a list of names; q.lock is for one.";
     throw invalid("locks", `has a ${typeof names} as its names`, remedy);
   }
-  const called = names.map((each: Name) => nameText(each, "locks"));
-  if (called.length === 0 || called.length > NAMES_MAX)
-    throw invalid("locks", `has ${called.length} names`, `Give 1 to ${NAMES_MAX} names.`);
-  const repeated = called.find((each, at) => called.indexOf(each) !== at);
-  if (repeated === undefined) return called;
-  throw invalid(`locks ${called.join(", ")}`, `names ${repeated} twice`, "Name each lock once.");
+  const parsed = names.map((each: Name) => nameText(each, "locks"));
+  if (parsed.length === 0 || parsed.length > NAMES_MAX)
+    throw invalid("locks", `has ${parsed.length} names`, `Give 1 to ${NAMES_MAX} names.`);
+  const repeated = parsed.find((each, at) => parsed.indexOf(each) !== at);
+  if (repeated === undefined) return parsed;
+  throw invalid(`locks ${parsed.join(", ")}`, `names ${repeated} twice`, "Name each lock once.");
 }
 
 function invalid(object: string, what: string, remedy: string): Error {

@@ -1,7 +1,7 @@
-/** The read/write lock as data: for docs, the command line and `explain`. */
+/** Describes the read/write lock for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
 import { oneOf, optional, shape, text } from "../../kit/schema.ts";
-import { acquiring, CONTENDED, HOLDER_FAILURES } from "../contention/descriptor.ts";
+import { acquireMethods, LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { rwlock, RWLOCK } from "./rwlock.ts";
 
 export const rwlockDescriptor: Descriptor = {
@@ -11,8 +11,8 @@ export const rwlockDescriptor: Descriptor = {
   session: true,
   summary: "Many readers or one writer",
   answers: {
-    ...CONTENDED,
-    what: "whether several read together or one writes alone",
+    ...LOCK_ANSWERS,
+    what: "which processes may read, or which process may write",
     how: "by create revision: a reader waits for older writers, a writer for everybody older",
     speed: "as a lock",
   },
@@ -23,7 +23,7 @@ export const rwlockDescriptor: Descriptor = {
     'value: JSON {"layout":1,"service","host","pid","label","since","mode"}',
   ],
   options: shape({ label: optional(text) }),
-  methods: acquiring(shape({ mode: optional(oneOf("read", "write")) }), "1 round trip more"),
+  methods: acquireMethods(shape({ mode: optional(oneOf("read", "write")) }), "1 round trip more"),
   handle: rwlock,
   looking: {},
 };

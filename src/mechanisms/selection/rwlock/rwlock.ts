@@ -1,8 +1,10 @@
 /**
- * The read/write lock: many readers or one writer, in phases by order of arrival: a reader waits for older writers, a
- * writer for everyone older, so that neither starves.
- * Source: Brandenburg and Anderson, "Reader-Writer Synchronization for Shared-Memory Multiprocessor Real-Time Systems"
- * (ECRTS 2009), phase-fairness; here by create revision.
+ * The read/write lock: many readers or one writer, in arrival order. A reader waits for older
+ * writers, and a writer waits for all older contenders. So neither can starve.
+ *
+ * Source: phase fairness in Brandenburg and Anderson, "Reader-Writer Synchronization for
+ * Shared-Memory Multiprocessor Real-Time Systems" (ECRTS 2009). Here, create revisions order the
+ * phases.
  */
 import { requireKnownOptions, shownValue } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
@@ -23,24 +25,27 @@ export const RWLOCK: Kind = {
 };
 
 export interface RwLockOptions {
-  /** Shown to whoever waits. */
+  /** Identifies this caller in messages and in `explain`. */
   readonly label?: string | undefined;
 }
 
 export interface RwLockClaim {
-  /** `"read"` shares it with other readers. Default `"write"`: alone. */
+  /** `"read"` shares the lock with other readers. The default, `"write"`, is exclusive. */
   readonly mode?: "read" | "write" | undefined;
 }
 
 export interface RwLockHandle extends Acquirable<Held, RwLockClaim> {
   readonly name: string;
-  /** Follows who joins and leaves. */
+  /** Yields the current holders and waiters, then each join, change and departure. */
   watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<LockEvent, void>;
-  /** Who holds, who waits and why. */
+  /** Returns the holders and the waiters. */
   explain(options?: CallOptions): Promise<Explanation>;
 }
 
-/** The read/write lock called `name`. No I/O. Throws INVALID for a name that cannot be, GUARANTEE for a weak backend. */
+/**
+ * Returns a handle for the read/write lock `name`, without I/O. Throws INVALID for an invalid name
+ * and GUARANTEE if the backend is too weak.
+ */
 export function rwlock(on: OnCommitment, name: Name, options: RwLockOptions = {}): RwLockHandle {
   requireKnownOptions("rwlock", options, { label: true });
   const object = lockObject(on, RWLOCK, name, { kind: "phase" });

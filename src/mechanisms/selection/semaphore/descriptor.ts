@@ -1,7 +1,7 @@
-/** The semaphore as data: for docs, the command line and `explain`. */
+/** Describes the semaphore for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
 import { integer, optional, shape, text } from "../../kit/schema.ts";
-import { acquiring, CONTENDED, HOLDER_FAILURES } from "../contention/descriptor.ts";
+import { acquireMethods, LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { semaphore, SEMAPHORE } from "./semaphore.ts";
 
 export const semaphoreDescriptor: Descriptor = {
@@ -9,15 +9,15 @@ export const semaphoreDescriptor: Descriptor = {
   mechanism: "selection",
   layer: "commitment",
   session: true,
-  summary: "A number of permits, shared in the order of asking",
+  summary: "A number of permits, shared in arrival order",
   answers: {
-    ...CONTENDED,
-    what: "which of several may share a number of permits",
+    ...LOCK_ANSWERS,
+    what: "which processes get the permits",
     how: "the oldest contenders whose weights together fit the permits are the holders",
     speed: "as a lock; a release wakes every waiter",
   },
   guarantee:
-    "nobody is admitted beyond the permits; a heavy claim is not overtaken; a lower number of permits takes from nobody",
+    "nobody is admitted beyond the permits; a heavy waiter is not overtaken; holders keep their permits if the number is lowered",
   failureModes: HOLDER_FAILURES,
   layout: [
     "semaphore/<name>/<lease in hex>[-<n>]",
@@ -26,7 +26,7 @@ export const semaphoreDescriptor: Descriptor = {
     'value: the number, or JSON {"layout":1,"permits","kept"} after a change while somebody was a holder',
   ],
   options: shape({ permits: integer, label: optional(text) }),
-  methods: acquiring(
+  methods: acquireMethods(
     shape({ weight: optional(integer) }),
     "1 round trip more for each release; 2 if it changes the permits",
   ),

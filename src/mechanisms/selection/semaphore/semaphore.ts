@@ -1,8 +1,8 @@
 /**
- * The semaphore: owners together hold at most a fixed number of permits, in order of arrival: a strict prefix of the
- * queue owns, so a heavy claim is never overtaken for ever by light ones.
+ * The semaphore: holders share a fixed number of permits. Waiters are admitted strictly in arrival
+ * order, so small requests cannot starve a large request.
  *
- * Cost beside that of a lock: a release wakes every waiter, because any owner may free what the first one lacks.
+ * Cost: the same as a lock, except that a release wakes every waiter.
  */
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
@@ -24,31 +24,32 @@ export const SEMAPHORE: Kind = {
 
 export interface SemaphoreOptions {
   /**
-   * How many permits there are. The number of the latest call applies, to everybody: a new release simply brings its own. A lower one
-   * takes from nobody; a higher one serves who waits. Cost of a call that changes it while others contend: two more round trips.
+   * The total number of permits. The number from the latest call applies to all processes, so a
+   * deployment can change it. Current holders keep their permits if it is lowered. Changing it
+   * while the semaphore is in use costs two more round trips.
    */
   readonly permits: number;
-  /** Shown to whoever waits. */
+  /** Identifies this caller in messages and in `explain`. */
   readonly label?: string | undefined;
 }
 
-/** How many permits are taken; default 1. */
+/** `weight` is the number of permits to acquire. Default: 1. */
 export interface Weighted {
   readonly weight?: number | undefined;
 }
 
-/** A claim of more permits than there are is INVALID. */
+/** Acquiring throws INVALID if `weight` exceeds the number of permits. */
 export interface SemaphoreHandle extends Acquirable<Held, Weighted> {
   readonly name: string;
-  /** Follows who joins and leaves. */
+  /** Yields the current holders and waiters, then each join, change and departure. */
   watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<LockEvent, void>;
-  /** Who holds, who waits and why. */
+  /** Returns the holders, the waiters and the number of permits. */
   explain(options?: CallOptions): Promise<Explanation>;
 }
 
 /**
- * The semaphore called `name`. No I/O. Throws INVALID for a name that cannot be or permits that are no positive integer,
- * GUARANTEE for a backend that is too weak.
+ * Returns a handle for the semaphore `name`, without I/O. Throws INVALID for an invalid name or if
+ * `permits` is not a positive integer. Throws GUARANTEE if the backend is too weak.
  */
 export function semaphore(
   on: OnCommitment,

@@ -114,7 +114,7 @@ export const heldErrors = {
       outcome: "definite",
       object: /^lock b$/,
       what: /^waiting would never end: it waits for lock b of .* \(token \d+\), which waits for lock a of .*, which waits for this$/,
-      remedy: /^Release what is held and begin again/,
+      remedy: /^Release your locks and retry/,
       holder: /^provoked@.* \(pid \d+\)$/,
       exit: 3,
       provoke: async (fixture) => {
@@ -134,7 +134,7 @@ export const heldErrors = {
       outcome: "definite",
       object: /^lock a$/,
       what: /^was revoked by provoked@.*: deploy$/,
-      remedy: /^Finish and release it; until then it is still owned\.$/,
+      remedy: /^Finish the work and release the lock\. It stays held until then\.$/,
       exit: 3,
       provoke: async (fixture) => {
         const q = await fixture.connect();
