@@ -1,33 +1,36 @@
-/** Who holds a contended object and who waits, as data. */
+/** Implements `explain()`: lists the holders and waiters of an object. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import type { Contended } from "./contended.ts";
-import { describe } from "./layout.ts";
-import type { ContenderRecord, SeenRecord } from "./layout.ts";
-import type { ListedGrant, Listing } from "./procedures.ts";
-import { list } from "./procedures.ts";
-import type { Contender } from "./rules.ts";
-import { obstacle } from "./rules.ts";
+import { dateOf } from "../../kit/date-of.ts";
 import { runProcedure } from "../../kit/object.ts";
+import { type ContenderRecord, describe, type SeenRecord } from "./layout.ts";
+import type { LockObject } from "./lock-object.ts";
+import { list, type ListedGrant, type Listing } from "./procedures.ts";
+import { type Contender, findBlocker } from "./rules.ts";
 
-export interface Party {
+/** A holder or waiter, as its record describes it. A contender from another program has only `who`. */
+export interface ContenderInfo {
   readonly who: string;
   readonly service: string | undefined;
   readonly host: string | undefined;
   readonly pid: number | undefined;
   readonly label: string | undefined;
-  readonly token: number;
-  readonly sinceMs: number | undefined;
-  /** Of a deadline-held one: when it ends, ms since 1970 by the backend's clock. */
-  readonly expiresAtMs: number | undefined;
+  /** For a lease: when it ends, by the backend's clock. */
+  readonly expiresAt: Date | undefined;
   readonly mode: ContenderRecord["mode"];
   readonly weight: number | undefined;
   readonly value: string | undefined;
 }
 
+export interface Party extends ContenderInfo {
+  readonly token: number;
+  /** The time since the contender joined the queue, in ms. */
+  readonly sinceMs: number | undefined;
+}
+
 export interface Waiter extends Party {
-  /** 1 is next. */
+  /** The place among the waiters, starting at 1. */
   readonly position: number;
-  /** Why it is not served yet. */
+  /** The reason for the wait, such as `behind billing@pod-7 (pid 12)`. */
   readonly why: string;
 }
 
@@ -35,17 +38,17 @@ export interface Explanation {
   /** `lock`, `rwlock`, `semaphore`, `election`. */
   readonly primitive: string;
   readonly name: string;
-  /** Both, as messages say it: `lock orders/42`. */
+  /** The primitive and the name, as in messages: `lock orders/42`. */
   readonly object: string;
   readonly holders: readonly Party[];
   readonly waiters: readonly Waiter[];
-  /** Of a semaphore: how many there are, whatever its users say. */
+  /** For a semaphore: the number of permits in force. It can differ from this handle's option. */
   readonly permits: number | undefined;
 }
 
 /** Reads the state of an object. Cost: one round trip, no flush. */
-export async function explain(on: Contended, options?: CallOptions): Promise<Explanation> {
-  const args = { prefix: on.prefix, permits: on.rule.kind === "permits", etcdName: on.shared };
+export async function explain(on: LockObject, options?: CallOptions): Promise<Explanation> {
+  const args = { prefix: on.prefix, permits: on.rule.kind === "permits", etcdName: on.etcdName };
   const { result } = await runProcedure(on, list, args, options);
   const rule = on.rule.kind === "permits" ? (result.permits ?? on.rule) : on.rule;
   const byAge = result.contenders.map(({ key, created, record }) => ({
@@ -55,14 +58,14 @@ export async function explain(on: Contended, options?: CallOptions): Promise<Exp
     weight: record.weight ?? 1,
   }));
   const { granted } = result;
-  const behindWhom = (at: number): string | undefined =>
-    granted === undefined ? obstacle(rule, byAge, at)?.key : behindGranted(granted, byAge, at);
+  const blockerKey = (at: number): string | undefined =>
+    granted === undefined ? findBlocker(rule, byAge, at)?.key : blockerByGrant(granted, byAge, at);
   const holders: Party[] = [];
   const waiters: Waiter[] = [];
   for (const [at, { key, created, record }] of result.contenders.entries()) {
     const owned = granted?.key === key ? (granted.token ?? created) : created;
     const party = partyOf(key, result.tokenBase + owned, record, result.now);
-    const behind = behindWhom(at);
+    const behind = blockerKey(at);
     if (behind === undefined) holders.push(party);
     else
       waiters.push({
@@ -81,8 +84,11 @@ export async function explain(on: Contended, options?: CallOptions): Promise<Exp
   };
 }
 
-/** In front of one who waits for a grant: who is served before it; "": nobody, but it is not granted yet. */
-function behindGranted(
+/**
+ * Returns the key of the contender ahead of `ranked[at]`. Returns undefined for the holder, and ""
+ * for a waiter that is about to be promoted.
+ */
+function blockerByGrant(
   { key }: ListedGrant,
   ranked: readonly Contender[],
   at: number,
@@ -92,12 +98,8 @@ function behindGranted(
   return better?.key ?? key ?? "";
 }
 
-function whyWaits({ contenders, granted, now }: Listing, behind: string): string {
-  if (behind !== "") return `behind ${nameOf(contenders, behind)}`;
-  const { until } = granted ?? {};
-  return until === undefined
-    ? "is about to be granted"
-    : `the lock delay of an owner that died ends in ${Math.max(0, Math.ceil(until - now))} ms`;
+function whyWaits({ contenders }: Listing, behind: string): string {
+  return behind === "" ? "is about to be granted" : `behind ${nameOf(contenders, behind)}`;
 }
 
 function nameOf(
@@ -109,17 +111,13 @@ function nameOf(
 }
 
 function partyOf(key: string, token: number, record: SeenRecord, now: number): Party {
-  return {
-    who: describe(record, key),
-    service: record.service,
-    host: record.host,
-    pid: record.pid,
-    label: record.label,
-    token,
-    sinceMs: record.since === undefined ? undefined : Math.max(0, Math.round(now - record.since)),
-    expiresAtMs: record.expiresAt,
-    mode: record.mode,
-    weight: record.weight,
-    value: record.value,
-  };
+  const { since } = record;
+  const sinceMs = since === undefined ? undefined : Math.max(0, Math.round(now - since));
+  return { ...contenderInfo(key, record), token, sinceMs };
+}
+
+export function contenderInfo(key: string, record: SeenRecord): ContenderInfo {
+  const { service, host, pid, label, mode, weight, value } = record;
+  const expiresAt = record.expiresAt === undefined ? undefined : dateOf(record.expiresAt);
+  return { who: describe(record, key), service, host, pid, label, expiresAt, mode, weight, value };
 }

@@ -82,18 +82,6 @@ export const heldErrors = {
       },
     },
     {
-      how: "a lease is extended that has ended",
-      outcome: "definite",
-      object: /^lock a$/,
-      what: /^has ended$/,
-      remedy: /^Acquire again/,
-      exit: 5,
-      provoke: async (fixture) => {
-        const q = await fixture.connect();
-        return thrown(() => q.lock("a").extendLease("feed", 1_000));
-      },
-    },
-    {
       how: "the lock of a command that runs is revoked",
       outcome: "definite",
       object: /^lock a$/,
@@ -126,7 +114,7 @@ export const heldErrors = {
       outcome: "definite",
       object: /^lock b$/,
       what: /^waiting would never end: it waits for lock b of .* \(token \d+\), which waits for lock a of .*, which waits for this$/,
-      remedy: /^Release what is held and begin again/,
+      remedy: /^Release your locks and retry/,
       holder: /^provoked@.* \(pid \d+\)$/,
       exit: 3,
       provoke: async (fixture) => {
@@ -146,7 +134,7 @@ export const heldErrors = {
       outcome: "definite",
       object: /^lock a$/,
       what: /^was revoked by provoked@.*: deploy$/,
-      remedy: /^Finish and release it; until then it is still owned\.$/,
+      remedy: /^Finish the work and release the lock\. It stays held until then\.$/,
       exit: 3,
       provoke: async (fixture) => {
         const q = await fixture.connect();

@@ -1,0 +1,216 @@
+/**
+ * A session hold: keys that a process owns until it releases them or loses its session.
+ *
+ * Invariants:
+ * - I1 `signal` aborts before the release is sent.
+ * - I2 Disposal is idempotent, takes bounded time and never throws.
+ * - I3 A release is retried until the backend confirms it or the session ends.
+ */
+import type { Bytes } from "../../base/bytes.ts";
+import { fail, QuorateError } from "../../base/errors.ts";
+import type { CommitmentLayer, Session } from "../../contract/layer.ts";
+import type { Compare } from "../../contract/requests.ts";
+import { liveSignal } from "./live-signal.ts";
+import { retryRelease } from "./retry-release.ts";
+import type { FencingToken } from "./token.ts";
+
+export interface HoldInit {
+  readonly object: string;
+  /** The held keys, without the namespace. All have the create revision `created`. */
+  readonly keys: readonly [string, ...string[]];
+  readonly created: number;
+  readonly token: FencingToken;
+  readonly session: Session;
+  readonly layer: CommitmentLayer;
+  /** Sends one request that deletes the keys. It is retried until it succeeds, so it must be idempotent. */
+  readonly release: () => Promise<unknown>;
+}
+
+export class Held implements AsyncDisposable {
+  readonly ok = true;
+  readonly token: FencingToken;
+  /** The holder's key. Guards use it to identify the holder. */
+  readonly key: string;
+  /** All held keys, if the hold covers several names. The first is `key`. */
+  readonly keys: readonly string[];
+  readonly created: number;
+  readonly #init: HoldInit;
+  readonly #done: () => void;
+  #linked: LinkedSignal | undefined;
+  /** Set once the hold has been released or handed over. */
+  #endReason: string | undefined;
+  /** True while a request that may have ended the hold has an unknown outcome. */
+  #inDoubt = false;
+  /** Set when the work was asked to stop. The hold is still valid. */
+  #stopReason: QuorateError | undefined;
+  #ending: AbortController | undefined;
+  #releasing: Promise<void> | undefined;
+
+  constructor(init: HoldInit) {
+    this.#init = init;
+    this.token = init.token;
+    this.key = init.keys[0];
+    this.keys = init.keys;
+    this.created = init.created;
+    this.#done = init.layer.busy();
+  }
+
+  /**
+   * Aborts when the hold ends or the work should stop. The reason is a `QuorateError`:
+   * - LOST or EXPIRED: the session has ended.
+   * - CANCELLED: the hold was released or handed over.
+   * - REVOKED: another process called `revoke()`.
+   * - SHUTDOWN: the connection is closing.
+   *
+   * After REVOKED and SHUTDOWN, the hold stays valid until it is released or its session ends. Use
+   * `assertHeld` to check.
+   */
+  get signal(): AbortSignal {
+    this.#linked ??= this.#linkSignal(this.#init.session.signal);
+    return this.#linked.signal;
+  }
+
+  /** Returns how much longer the hold is certain to last, in ms. Returns 0 during a hand-over. */
+  remainingMs(): number {
+    return this.#endReason !== undefined || this.#inDoubt ? 0 : this.#init.session.remainingMs();
+  }
+
+  /** Throws LOST, EXPIRED, SHUTDOWN or CANCELLED (all definite) if the hold has ended. */
+  assertHeld(): void {
+    const { signal } = this;
+    if (!signal.aborted) return;
+    if (signal.reason !== this.#stopReason) throw signal.reason;
+    // A stop request does not end the hold, but a later release or session loss does.
+    const session = this.#init.session.signal;
+    if (this.#endReason !== undefined) throw this.#endedError(this.#endReason);
+    if (session.aborted) throw this.#lostError(session.reason);
+  }
+
+  /**
+   * Returns a condition for a write to the keyspace. The backend refuses the write if the hold has
+   * ended by the time the write arrives.
+   */
+  condition(): Compare {
+    const key = (this.#init.layer.prefix + this.key) as Bytes;
+    return { key, result: "equal", target: { kind: "create", value: this.created } };
+  }
+
+  /** Aborts `held.signal` with `reason`, without ending the hold. */
+  static requestStop(held: Held, reason: QuorateError): void {
+    held.#stopReason ??= reason;
+    held.#linked?.abort(held.#stopReason);
+  }
+
+  /** Reports whether the hold was acquired through the given connection and namespace. */
+  belongsTo({ keyspace, prefix }: CommitmentLayer): boolean {
+    const { layer } = this.#init;
+    return layer.keyspace === keyspace && layer.prefix === prefix;
+  }
+
+  /**
+   * Releases the hold. Idempotent. Waits at most a second for the backend, then keeps retrying in
+   * the background while the session lives. Cost: one round trip and one flush.
+   */
+  release(): Promise<void> {
+    return this.end("was released", this.#init.release);
+  }
+
+  /**
+   * Ends the hold. Omit `release` if the keys are already deleted. Only the first call has an
+   * effect.
+   */
+  protected end(what: string, release?: HoldInit["release"]): Promise<void> {
+    this.#releasing ??= this.#end(what, release);
+    return this.#releasing;
+  }
+
+  /** Makes `remainingMs` return 0 while `inDoubt` is true. */
+  protected setInDoubt(inDoubt: boolean): void {
+    this.#inDoubt = inDoubt;
+  }
+
+  protected get session(): Session {
+    return this.#init.session;
+  }
+
+  /** Aborts when `end` is called. A lost session or a stop request does not abort it. */
+  protected get ending(): AbortSignal {
+    this.#ending ??= new AbortController();
+    if (this.#endReason !== undefined) this.#ending.abort();
+    return this.#ending.signal;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+
+  /** Creates `signal`. This happens on first use, because many short holds never read it. */
+  #linkSignal(session: AbortSignal): LinkedSignal {
+    const own = new AbortController();
+    const abort = (reason: unknown): void => own.abort(reason);
+    // Reading `session.aborted` checks the clock, so a process that was paused sees the loss at
+    // once.
+    const signal = liveSignal(own.signal, () => void session.aborted);
+    if (this.#endReason !== undefined) {
+      abort(this.#endedError(this.#endReason));
+      return { signal, stop: () => {}, abort };
+    }
+    const { layer } = this.#init;
+    const { signal: end, stop } = layer.follow([session, layer.closing]);
+    const onEnd = (): void => {
+      if (session.aborted) return abort(this.#lostError(session.reason));
+      this.#stopReason ??= this.#shutdownError(end.reason);
+      abort(this.#stopReason);
+    };
+    if (end.aborted) onEnd();
+    else end.addEventListener("abort", onEnd, { once: true });
+    if (this.#stopReason !== undefined) abort(this.#stopReason);
+    return { signal, stop, abort };
+  }
+
+  #shutdownError(cause: unknown): QuorateError {
+    const what = "its connection is being closed";
+    const remedy =
+      "Finish the work and release. The hold lasts until then, or until the connection has closed.";
+    return fail("SHUTDOWN", { object: this.#init.object, what, remedy }, cause);
+  }
+
+  /** Adds the object's name and the token to the error that ended the session. */
+  #lostError(reason: unknown): unknown {
+    if (!QuorateError.is(reason)) return reason;
+    const { failure, cause }: QuorateError = reason;
+    const what = `${failure.what}; its token was ${this.token}`;
+    return new QuorateError({ ...failure, object: this.#init.object, what }, cause);
+  }
+
+  #endedError(what: string): QuorateError {
+    const remedy = "Acquire it again to go on.";
+    return fail("CANCELLED", { object: this.#init.object, what, remedy });
+  }
+
+  async #end(what: string, release: HoldInit["release"] | undefined): Promise<void> {
+    this.#endReason = what;
+    if (this.#linked !== undefined) this.#linked.abort(this.#endedError(what));
+    this.#ending?.abort();
+    try {
+      if (release !== undefined) await retryRelease(this.#init.layer, this.session, release);
+    } finally {
+      this.#linked?.stop();
+      this.#done();
+    }
+  }
+}
+
+/** Reports whether aborting `signal` caused `error`: the error or one of its causes is the abort reason or an AbortError. */
+export function isCausedByAbort(error: unknown, signal: AbortSignal): boolean {
+  if (!signal.aborted) return false;
+  for (let each = error, left = 8; each instanceof Error && left > 0; each = each.cause, left--)
+    if (each === signal.reason || each.name === "AbortError") return true;
+  return false;
+}
+
+interface LinkedSignal {
+  readonly signal: AbortSignal;
+  readonly stop: () => void;
+  readonly abort: (reason: unknown) => void;
+}

@@ -1,0 +1,192 @@
+/**
+ * Procedures that pass a lock to its next holder, or ask the holder to release it. See `grant.ts`
+ * for the grant.
+ *
+ * Invariants:
+ * - I1 A holder is never preempted. A grant changes only when its holder leaves or when it is
+ *   stale.
+ * - I2 Each change of holder wakes the new holder by touching its key.
+ * - I3 The next holder is chosen among the 64 oldest waiters, so that the choice fits in one
+ *   transaction of any backend.
+ * - I4 These procedures never share a commit with `check`. A waiter watches from the next revision,
+ *   and would miss the change.
+ *
+ * Cost: reads one range, the grant and one key. Writes the grant and up to three keys.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import { type Procedure, procedure, type Tx } from "../../../contract/procedure.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { prefixEnd } from "../../kit/name.ts";
+import { READ_LIMIT, type Queue } from "./contenders.ts";
+import {
+  byPriority,
+  currentHolder,
+  type CurrentHolder,
+  grantTo,
+  needsGrant,
+  refuseMultiLock,
+  touch,
+} from "./grant.ts";
+import { updateRecord, decodeRecord, describe, grantKey, isContender } from "./layout.ts";
+
+/** Reads the grant and the oldest contenders (I3). */
+function readHead(tx: Tx, prefix: string): Pick<Queue, "present" | "grant"> {
+  const from = prefix as Bytes;
+  const kvs = tx.byAge(from, prefixEnd(from), { limit: READ_LIMIT + 2 });
+  const present = kvs.filter((kv) => isContender(from, kv.key));
+  return { present, grant: tx.get(grantKey(prefix)) };
+}
+
+/** Grants the lock to the next waiter, or deletes the grant if there is no waiter. */
+function grantToNext(tx: Tx, prefix: string, waiters: readonly KeyValue[]): void {
+  const [next] = byPriority(waiters);
+  if (next === undefined) tx.delete(grantKey(prefix));
+  else grantTo(tx, prefix, next);
+}
+
+/** Replaces a stale grant. A waiter runs this when it finds that the holder's key is gone. */
+export const promote: Procedure<{ readonly prefix: string }, null> = procedure(
+  "selection/contention/promote@2",
+  (tx, { prefix }) => {
+    const head = readHead(tx, prefix);
+    const isStale = head.grant !== undefined && currentHolder(tx, head) === undefined;
+    if (isStale) grantToNext(tx, prefix, head.present);
+    return null;
+  },
+  ({ prefix }) => `${prefix}promote`,
+);
+
+export interface ReleaseArgs {
+  readonly prefix: string;
+  readonly key: string;
+  /** The expected create revision of the key. 0 matches any revision. */
+  readonly created: number;
+  readonly waits?: readonly string[] | undefined;
+}
+
+/**
+ * Removes a contender from a lock that has a grant. If it was the holder, the next waiter gets the
+ * grant.
+ */
+export const release: Procedure<ReleaseArgs, { readonly left: boolean }> = procedure(
+  "selection/contention/release@2",
+  (tx, { prefix, key, created, waits }) => {
+    for (const each of waits ?? []) tx.delete(each as Bytes);
+    const own = tx.get(key as Bytes);
+    if (own === undefined || (created !== 0 && own.createRevision !== created))
+      return { left: false };
+    const head = readHead(tx, prefix);
+    const holder = currentHolder(tx, head);
+    const rest = head.present.filter((each) => each.key !== key);
+    tx.delete(own.key);
+    if (head.grant === undefined) return { left: true };
+    if (holder?.kv.key === key) grantToNext(tx, prefix, rest);
+    else if (isGrantRedundant(holder, rest)) tx.delete(head.grant.key);
+    return { left: true };
+  },
+  ({ key }) => key,
+);
+
+/** Reports whether arrival order alone gives the same holder, token and order of waiters. */
+function isGrantRedundant(holder: CurrentHolder | undefined, rest: readonly KeyValue[]): boolean {
+  if (holder === undefined) return rest.length === 0;
+  const [oldest] = rest;
+  if (oldest?.key !== holder.kv.key || oldest.createRevision !== holder.token) return false;
+  // A contender beyond the read limit may have a priority.
+  return rest.length < READ_LIMIT && !rest.some((each) => needsGrant(decodeRecord(each)));
+}
+
+export interface HandOverArgs {
+  readonly prefix: string;
+  readonly key: string;
+  readonly created: number;
+  /** The sequence number of this request within the hold, starting at 1. */
+  readonly number: number;
+  /** A waiter's key, `service@host` or label. Default: the next waiter. */
+  readonly to?: string | undefined;
+}
+
+export type HandOverResult =
+  | { readonly state: "done"; readonly to: string }
+  | { readonly state: "nobody" | "absent" };
+
+/** Passes the lock to a waiter. Creates the grant if the lock has none. */
+export const handOver: Procedure<HandOverArgs, HandOverResult> = procedure(
+  "selection/contention/hand-over@2",
+  (tx, { prefix, key, created, number, to }) => {
+    const head = readHead(tx, prefix);
+    const { present, grant } = head;
+    const own = present.find((each) => each.key === key) ?? tx.get(key as Bytes);
+    if (own === undefined || own.createRevision !== created) return { state: "absent" };
+    // This request arrived late, and the holder has already cancelled it.
+    if (number <= (decodeRecord(own).stays ?? 0)) return { state: "nobody" };
+    if (currentHolder(tx, head)?.kv.key !== key) return { state: "absent" };
+    if (grant === undefined) refuseMultiLock(prefix, present);
+    const rest = present.filter((each) => each.key !== key);
+    const next = byPriority(rest).find((each) => to === undefined || matchesName(each, to));
+    if (next === undefined) return { state: "nobody" };
+    tx.delete(own.key);
+    grantTo(tx, prefix, next);
+    // A waiter that joined before the grant existed watches only its predecessor.
+    const predecessor = rest[rest.indexOf(next) - 1];
+    if (predecessor !== undefined) touch(tx, predecessor);
+    return { state: "done", to: describe(decodeRecord(next), next.key) };
+  },
+  ({ key }) => key,
+);
+
+export interface CancelHandOverArgs {
+  readonly key: string;
+  readonly created: number;
+  /** The highest sequence number to cancel. */
+  readonly number: number;
+}
+
+/**
+ * Cancels hand-over requests that may still be in flight. Returns whether the caller still holds
+ * the lock.
+ */
+export const cancelHandOver: Procedure<CancelHandOverArgs, { readonly owns: boolean }> = procedure(
+  "selection/contention/cancel-hand-over@1",
+  (tx, { key, created, number }) => {
+    const own = tx.get(key as Bytes);
+    // A holder is never preempted, so it holds the lock as long as its key exists.
+    if (own === undefined || own.createRevision !== created) return { owns: false };
+    const stays = Math.max(number, decodeRecord(own).stays ?? 0);
+    tx.put(own.key, updateRecord(own, { stays }), { lease: own.lease });
+    return { owns: true };
+  },
+  ({ key }) => key,
+);
+
+function matchesName(kv: KeyValue, to: string): boolean {
+  const { service, host, label } = decodeRecord(kv);
+  return kv.key === to || `${service}@${host}` === to || label === to;
+}
+
+export interface RevokeArgs {
+  readonly prefix: string;
+  readonly reason: string;
+  /** The caller, as `service@host`. */
+  readonly by: string;
+}
+
+export interface RevokeResult {
+  readonly state: "asked" | "free" | "not-revocable";
+  readonly holder?: string | undefined;
+}
+
+/** Writes a revocation into the holder's record, if the holder acquired with `revocable`. */
+export const markRevoked: Procedure<RevokeArgs, RevokeResult> = procedure(
+  "selection/contention/revoke@1",
+  (tx, { prefix, reason, by }) => {
+    const owner = currentHolder(tx, readHead(tx, prefix))?.kv;
+    if (owner === undefined) return { state: "free" };
+    const record = decodeRecord(owner);
+    const holder = describe(record, owner.key);
+    if (record.revocable !== true) return { state: "not-revocable", holder };
+    tx.put(owner.key, updateRecord(owner, { revoked: { reason, by } }), { lease: owner.lease });
+    return { state: "asked", holder };
+  },
+  ({ prefix }) => `${prefix}revoke`,
+);

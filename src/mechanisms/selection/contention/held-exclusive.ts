@@ -1,0 +1,143 @@
+/** Adds hand-over and revocation to the session hold, for locks and elections. */
+import type { Bytes } from "../../../base/bytes.ts";
+import { fail, QuorateError } from "../../../base/errors.ts";
+import { requireCallOptions } from "../../../contract/call-options.ts";
+import type { CallOptions, ProcedureResult } from "../../../contract/keyspace.ts";
+import { CallTime } from "../../kit/call-time.ts";
+import { follow } from "../../kit/follow.ts";
+import { runProcedure } from "../../kit/object.ts";
+import { retryRelease } from "../../kit/retry-release.ts";
+import { Held } from "../../kit/session-hold.ts";
+import { cancelHandOver, handOver, type HandOverResult } from "./grant-procedures.ts";
+import { decodeRecord } from "./layout.ts";
+import { type LockObject, refuseIfShared } from "./lock-object.ts";
+import type { Acquired } from "./ticket.ts";
+import { type Trigger, waitForEvent } from "./wake-up.ts";
+
+export interface HandOverOptions extends CallOptions {
+  /** A waiter's key, `service@host` or label. Default: the next waiter. */
+  readonly to?: string | undefined;
+  /** How long to wait for a matching waiter to join, in ms. Default: 0. */
+  readonly waitMs?: number | undefined;
+}
+
+export type HandedOver =
+  | {
+      readonly ok: true;
+      /** The new holder. */
+      readonly to: string;
+    }
+  | { readonly ok: false; readonly reason: "nobody"; readonly why: string };
+
+/** An exclusive hold, which can be handed over to a waiter. */
+export class HeldExclusive extends Held {
+  readonly #on: LockObject;
+  #handOversSent = 0;
+  #handOversInDoubt = 0;
+
+  constructor(on: LockObject, acquired: Acquired) {
+    super(acquired);
+    this.#on = on;
+    if (acquired.claim.revocable === true) void this.#watchForRevoke(acquired.revision);
+  }
+
+  /**
+   * Passes the lock to a waiter in one atomic step, then aborts `signal` with CANCELLED.
+   *
+   * `remainingMs` returns 0 while the request is in flight. After an indefinite error, it returns 0
+   * until a background request has cancelled the hand-over. If the hand-over was applied instead,
+   * the hold ends.
+   *
+   * Throws like `assertHeld` if the hold has ended. Throws INVALID with `etcdName`, or if a
+   * `q.locks` call is in the queue. Cost: one round trip and one flush. Later releases write one
+   * more key until the queue is empty.
+   */
+  async handover(options: HandOverOptions = {}): Promise<HandedOver> {
+    const { to, signal } = options;
+    const { layer, prefix, object } = this.#on;
+    refuseIfShared(this.#on, "handover");
+    requireCallOptions(object, options, { to: true, waitMs: true });
+    const time = new CallTime(layer.clock, options, 0);
+    const newWaiter: Trigger = { key: prefix, isPrefix: true, without: "delete" };
+    for (;;) {
+      this.assertHeld();
+      const { result, revision } = await this.#sendHandOver(to, {
+        signal,
+        timeoutMs: time.answerMs,
+      });
+      if (result.state === "done") {
+        await this.end(`was handed over to ${result.to}`);
+        return { ok: true, to: result.to };
+      }
+      if (result.state === "absent") throw this.#lostError();
+      this.#markNotApplied();
+      if (time.waitMs <= 0) {
+        const why = to === undefined ? "nobody waits for it" : `${to} does not wait for it`;
+        if (time.isOver) throw time.timeout(object, why, layer.keyspace);
+        return { ok: false, reason: "nobody", why: `${object}: ${why}` };
+      }
+      const signals = [this.ending, this.session.signal, signal];
+      await waitForEvent(layer, [newWaiter], revision, time, signals);
+    }
+  }
+
+  /** Sends one hand-over request. The hold is in doubt until the outcome is known. */
+  async #sendHandOver(
+    to: string | undefined,
+    options: CallOptions,
+  ): Promise<ProcedureResult<HandOverResult>> {
+    const number = ++this.#handOversSent;
+    this.#handOversInDoubt++;
+    this.setInDoubt(true);
+    try {
+      const args = { prefix: this.#on.prefix, key: this.key, created: this.created, to, number };
+      return await runProcedure(this.#on, handOver, args, options);
+    } catch (error) {
+      if (QuorateError.is(error) && error.outcome === "definite") this.#markNotApplied();
+      else void retryRelease(this.#on.layer, this.session, () => this.#resolveInDoubt(number));
+      throw error;
+    }
+  }
+
+  /** Records that one hand-over request certainly had no effect. */
+  #markNotApplied(): void {
+    this.#handOversInDoubt--;
+    this.setInDoubt(this.#handOversInDoubt > 0);
+  }
+
+  /**
+   * Cancels a hand-over request with an unknown outcome. Ends the hold if its key is already gone.
+   */
+  async #resolveInDoubt(number: number): Promise<void> {
+    if (this.ending.aborted) return;
+    const { key, created } = this;
+    const { result } = await runProcedure(this.#on, cancelHandOver, { key, created, number });
+    if (result.owns) this.#markNotApplied();
+    else await this.end("was handed over or lost during a request that got no reply");
+  }
+
+  #lostError(): Error {
+    const what = "is no longer held by this process";
+    return fail("LOST", { object: this.#on.object, what, remedy: "Acquire it again." });
+  }
+
+  /** Watches the holder's own key after revision `after`, and aborts `signal` when `revoke` marks the key. */
+  async #watchForRevoke(after: number): Promise<void> {
+    const { layer, object } = this.#on;
+    const { signal, stop } = layer.follow([this.ending, this.session.signal]);
+    try {
+      for await (const { kv } of follow(this.#on, this.key as Bytes, { signal, after })) {
+        if (kv === undefined) return;
+        const { revoked } = decodeRecord(kv);
+        if (revoked === undefined) continue;
+        const what = `was revoked by ${revoked.by}: ${revoked.reason}`;
+        const remedy = "Finish the work and release the lock. It stays held until then.";
+        return Held.requestStop(this, fail("REVOKED", { object, what, remedy }));
+      }
+    } catch {
+      // A revocation is only a request, so the hold stays valid without this watch.
+    } finally {
+      stop();
+    }
+  }
+}
