@@ -193,7 +193,7 @@ export class ClusterServers {
   /** Parts `name` from all other members, or ends that. */
   async part(name: string, isParted: boolean): Promise<void> {
     if (this.#links === undefined) throw new Error("the members are not linked");
-    await this.#links.around(name, { kind: isParted ? "hold" : "pass" });
+    await this.#links.ruleAllLinks(name, { kind: isParted ? "hold" : "pass" });
   }
 
   async remove(): Promise<void> {

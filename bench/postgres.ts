@@ -1,7 +1,7 @@
 /** `postgres`: the PostgreSQL backend beside plain SQL and pg-boss, on one server that flushes. The first round is not counted. */
 import pg from "pg";
-import type { Crowd, Load } from "../test/backends/postgres/crowd.ts";
-import { CALLERS, PROCESSES, startCrowd } from "../test/backends/postgres/crowd.ts";
+import type { LoadGenerator, Load } from "../test/backends/postgres/crowd.ts";
+import { CALLERS, PROCESSES, startLoadGenerator } from "../test/backends/postgres/crowd.ts";
 import { startPostgres } from "../test/backends/postgres/postgres-process.ts";
 import { until } from "../test/support/until.ts";
 import { median } from "./drivers.ts";
@@ -49,7 +49,7 @@ async function besideSql(
   await pool.query(`create table plain (id integer primary key, n bigint not null default 0);
     insert into plain select generate_series(0, ${inFlight})`);
   await pool.end();
-  const crowd = await startCrowd(url);
+  const crowd = await startLoadGenerator(url);
   const setting = settingOf(options, { flushesFrom: "not counted" });
   for (const [what, unit, load, peerName] of ROWS) {
     const [own, other]: [number[], number[]] = [[], []];
@@ -76,7 +76,11 @@ async function besideSql(
   crowd.end();
 }
 
-async function perSecond(crowd: Crowd, load: Load, { seconds }: BenchOptions): Promise<number> {
+async function perSecond(
+  crowd: LoadGenerator,
+  load: Load,
+  { seconds }: BenchOptions,
+): Promise<number> {
   const before = await crowd.worked();
   const started = performance.now();
   const tallies = await crowd.run({ load, ms: seconds * 1_000 });

@@ -219,7 +219,7 @@ async function startBackend(backend: string | undefined, directory: string): Pro
 async function ownPostgres(): Promise<Backend> {
   if (postgresMissing !== false) refuse(`${postgresMissing}: apt-get install postgresql`);
   const server = await startPostgres();
-  const proxy = await PostgresProxy.before(server.url);
+  const proxy = await PostgresProxy.start(server.url);
   proxy.cutCommits(CUT_SHARE);
   let crashes = 0;
   const restart = (): Promise<void> => server.restart(() => crashes++);

@@ -1,114 +1,55 @@
 /**
- * Shows that the swarms find what they are there for.
- *
- * Each known mistake of test/support/injected-bugs is searched for from three starting seeds, at most `--seeds` each; what it took is printed row by row, with the median. Then the same seeds are run without any mistake, of which
- * none may fail. Exits with 1 if a mistake was not found, or something was found where there is none.
+ * Searches for each injected bug and records the seed that finds it, so that the tests need no
+ * search. Exits with 1 if a bug is not found.
  */
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { searchForBug } from "../test/support/injected-bugs/search.ts";
-import type { Row } from "../test/support/injected-bugs/table.ts";
+import { SEEDS } from "../test/support/injected-bugs/seeds.ts";
 import { INJECTED_BUGS } from "../test/support/injected-bugs/table.ts";
 import { commandLine, refuse, wholeNumber } from "./script.ts";
 
-const STARTS = [1, 100_001, 200_001];
-/** Of the seeds of a search, as many are run without a mistake: those of one row are those of all. */
-const CLEAN_MAX = 200;
-
-interface Found {
-  readonly id: string;
-  readonly title: string;
-  readonly swarm: Row["swarm"];
-  readonly why?: string;
-  /** From each starting seed; null: not found. */
-  readonly seeds: readonly (number | null)[];
-  readonly seconds: readonly number[];
-  readonly what: string;
-}
-
-function median(numbers: readonly number[]): number {
-  const sorted = numbers.toSorted((a, b) => a - b);
-  return sorted[Math.floor(sorted.length / 2)] ?? Number.NaN;
-}
-
-/** CPU of this process, s. */
-function cpuSeconds(): number {
-  const { user, system } = process.cpuUsage();
-  return (user + system) / 1e6;
-}
-
-async function search(row: Row, most: number): Promise<Found> {
-  const { id, title, swarm } = row;
-  if (swarm === "none") return { id, title, swarm, why: row.why, seeds: [], seconds: [], what: "" };
-  const seeds: (number | null)[] = [];
-  const seconds: number[] = [];
-  let what = "";
-  for (const from of STARTS) {
-    const began = cpuSeconds();
-    const hunted = await searchForBug(row, from, most);
-    seeds.push(hunted.seeds ?? null);
-    seconds.push(cpuSeconds() - began);
-    what ||= hunted.what;
-  }
-  return { id, title, swarm, seeds, seconds, what: what.replaceAll(/\s+/g, " ").slice(0, 160) };
-}
-
-function shown({ id, swarm, seeds, seconds, title, why, what }: Found): string {
-  if (swarm === "none") return `${id}  not planted: ${title}: ${why}`;
-  const taken = seeds.map((each) => each ?? "-").join(" ");
-  const most = Math.max(...seconds).toFixed(1);
-  return `${id}  seeds ${taken}  median ${median(seconds).toFixed(1)} s, most ${most} s  ${title}: ${what}`;
-}
-
-/** The same seeds without a mistake; how many of them fail. */
-async function falseAlarms(rows: readonly Row[], found: readonly Found[]): Promise<number> {
-  let alarms = 0;
-  for (const swarm of ["clusters", "raft"] as const) {
-    const row = rows.find((each) => each.swarm === swarm);
-    if (row === undefined) continue;
-    const own = found.filter((each) => each.swarm === swarm).flatMap(({ seeds }) => seeds);
-    const most = Math.min(CLEAN_MAX, Math.max(...own.map((each) => each ?? CLEAN_MAX)));
-    const clean: Row =
-      swarm === "raft"
-        ? { ...row, swarm, rules: {} }
-        : { id: row.id, title: "none", swarm, injection: {} };
-    for (const from of STARTS) {
-      const { seeds, what } = await searchForBug(clean, from, most);
-      console.log(`no mistake, ${swarm}, ${most} seeds from ${from}: ${what || "nothing found"}`);
-      if (seeds !== undefined) alarms++;
-    }
-  }
-  return alarms;
-}
-
+const SEEDS_FILE = "test/support/injected-bugs/seeds.ts";
 const USAGE = `npm run injected-bugs -- [options]
 
-  --only IDS    rows by their ids, as E1,G3; default all
-  --seeds N     seeds of each search, of which there are three a row, default 5000
-  --json FILE   what each row took`;
+Tries each bug's recorded seed. If that no longer finds the bug, searches from seed 1 and
+updates ${SEEDS_FILE}.
+
+  --only IDS    only these bugs, for example E1,G3
+  --seeds N     maximum number of seeds per bug; default 20000`;
+
+function record(seeds: Readonly<Record<string, number>>): void {
+  const path = join(import.meta.dirname, "..", "..", SEEDS_FILE);
+  const lines = Object.entries(seeds).map(([id, seed]) => `  ${id}: ${seed},\n`);
+  writeFileSync(path, readFileSync(path, "utf8").replace(/\{[^}]*\}/, `{\n${lines.join("")}}`));
+}
 
 const { values } = commandLine(USAGE, {
   only: { type: "string" },
-  seeds: { type: "string", default: "5000" },
-  json: { type: "string" },
+  seeds: { type: "string", default: "20000" },
 });
-const seeds = wholeNumber("seeds", values.seeds);
-const only = values.only?.split(",");
-const rows = INJECTED_BUGS.filter(({ id }) => only?.includes(id) ?? true);
-const unknown = only?.filter((id) => !INJECTED_BUGS.some((row) => row.id === id)) ?? [];
-if (unknown.length > 0)
-  refuse(`--only takes ids of ${INJECTED_BUGS.map(({ id }) => id).join()}, not ${unknown.join()}`);
-const found: Found[] = [];
-for (const row of rows) {
-  const each = await search(row, seeds);
-  found.push(each);
-  console.log(shown(each));
-}
-const alarms = await falseAlarms(rows, found);
-const missed = found.filter(({ seeds }) => seeds.includes(null));
-const planted = found.filter(({ swarm }) => swarm !== "none");
-console.log(
-  `${planted.length - missed.length} of ${planted.length} found, ${alarms} false alarms, median ${median(planted.map(({ seconds }) => median(seconds))).toFixed(1)} s`,
+const seedsMax = wholeNumber("seeds", values.seeds);
+const ids = INJECTED_BUGS.map(({ id }) => id);
+const bugs = (values.only?.split(",") ?? ids).map(
+  (id) =>
+    INJECTED_BUGS.find((bug) => bug.id === id) ??
+    refuse(`there is no injected bug ${id}; choose from ${ids.join()}`),
 );
-if (values.json !== undefined)
-  writeFileSync(values.json, `${JSON.stringify(found, undefined, 2)}\n`);
-process.exitCode = missed.length > 0 || alarms > 0 ? 1 : 0;
+
+const seeds = { ...SEEDS };
+let found = 0;
+for (const bug of bugs) {
+  const finding =
+    (await searchForBug(bug, seeds[bug.id] ?? 1, 1)) ?? (await searchForBug(bug, 1, seedsMax));
+  console.log(`${bug.id}: ${bug.title}`);
+  if (finding === undefined) {
+    console.log(`  not found in ${seedsMax} seeds`);
+    continue;
+  }
+  console.log(`  seed ${finding.seed}: ${finding.violation.slice(0, 160)}`);
+  found++;
+  seeds[bug.id] = finding.seed;
+  record(seeds);
+}
+console.log(`${found} of ${bugs.length} found`);
+process.exitCode = found === bugs.length ? 0 : 1;

@@ -1,6 +1,8 @@
 /**
- * What every modern runtime has and a pure module may use. Deliberately absent: AbortSignal.timeout and
- * AbortSignal.any (they reach the host's timers), console, fetch, queueMicrotask, performance.
+ * The globals that pure modules may use. Every modern runtime provides them.
+ *
+ * `AbortSignal.timeout` and `AbortSignal.any` are deliberately omitted, because they give access to
+ * the host's timers. `console`, `fetch`, `queueMicrotask` and `performance` are also omitted.
  */
 interface AbortSignal {
   readonly aborted: boolean;

@@ -1,6 +1,7 @@
 /**
- * What the declarations of the package need of their surroundings. Where the compiler's `dom` library or `@types/node`
- * declare the same, the declarations merge. Only equal types do, hence `any`.
+ * The global types that the package's published declarations depend on. They merge with the same
+ * declarations in the `dom` library or `@types/node`. Merging requires identical types, which is
+ * why `any` appears here.
  */
 /* oxlint-disable typescript/no-explicit-any */
 /// <reference lib="esnext.disposable" />
@@ -14,7 +15,7 @@ interface AbortController {
   readonly signal: AbortSignal;
   abort(reason?: any): void;
 }
-/** Requests and responses exist wherever somebody has them to give. */
+/** Empty placeholders. A project that uses the Fetch API already has the full declarations. */
 interface Request {}
 interface Response {}
 interface RequestInit {}

@@ -1,10 +1,16 @@
 /**
- * Assertions: on in production, because a component that others trust must stop rather than continue on a broken
- * invariant. A failed assertion is a bug of ours, never an answer to the caller; whoever owns the process decides to
- * stop the node. Leaves out: validation of input (that is a `QuorateError` with code INVALID).
+ * Assertions. They stay on in production, because a coordination service must stop when an
+ * invariant is broken.
+ *
+ * A failed assertion is a bug in Quorate and is never returned as a result. The owner of the
+ * process decides whether to stop the node. For invalid input, throw a `QuorateError` with code
+ * INVALID instead.
  */
 
-/** Thrown when an invariant of the code itself does not hold. Not a `QuorateError`: nobody can handle it. */
+/**
+ * Thrown when an internal invariant is broken. It is not a `QuorateError`, because callers cannot
+ * handle it.
+ */
 export class AssertionFailure extends Error {
   override readonly name = "AssertionFailure";
 }
@@ -14,13 +20,16 @@ export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new AssertionFailure(message);
 }
 
-/** Returns `value`, which the caller knows to be present; `why` says how it knows. */
+/**
+ * Returns `value`, and throws if it is null or undefined. `why` explains why the value must be
+ * present.
+ */
 export function must<T>(value: T | undefined | null, why: string): T {
   if (value === undefined || value === null) throw new AssertionFailure(`expected a value: ${why}`);
   return value;
 }
 
-/** Closes an exhaustive switch: a new case that nobody handles fails to compile. */
+/** Marks a switch as exhaustive, so that an unhandled case fails to compile. */
 export function unreachable(value: never): never {
   throw new AssertionFailure(`unreachable: ${JSON.stringify(value)}`);
 }

@@ -1,4 +1,4 @@
-/** Base64 with its padding, as JSON carries bytes. Source: RFC 4648, section 4. */
+/** Padded base64, the encoding of bytes in JSON. Source: RFC 4648, section 4. */
 import type { Bytes } from "./bytes.ts";
 import { fromArray } from "./bytes.ts";
 
@@ -25,7 +25,7 @@ export function toBase64(bytes: Bytes): string {
   return fromArray(out);
 }
 
-/** Undefined if `text` is not base64 with its padding. */
+/** Decodes `text`. Returns undefined if it is not padded base64. */
 export function fromBase64(text: string): Bytes | undefined {
   if (text.length % 4 !== 0) return undefined;
   const padding = text.endsWith("==") ? 2 : text.endsWith("=") ? 1 : 0;

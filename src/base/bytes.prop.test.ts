@@ -1,4 +1,4 @@
-/** Byte strings against Node's own codecs. */
+/** Compares the byte string functions with Node's `Buffer`. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
@@ -7,7 +7,7 @@ import { fromArray, isBytes, printable, text, toArray, utf8 } from "./bytes.ts";
 
 const arrays = fc.uint8Array({ maxLength: 80 });
 
-test("[BYTES-1] fromArray and toArray are inverse, whatever the bytes and the length", () => {
+test("[BYTES-1] any byte array round-trips through fromArray and toArray", () => {
   fc.assert(
     fc.property(arrays, (array) => {
       const bytes = fromArray(array);
@@ -17,7 +17,7 @@ test("[BYTES-1] fromArray and toArray are inverse, whatever the bytes and the le
   );
 });
 
-test("[BYTES-2] the order of byte strings is the order of their bytes", () => {
+test("[BYTES-2] byte strings compare in byte order", () => {
   fc.assert(
     fc.property(arrays, arrays, (a, b) => {
       const [left, right] = [fromArray(a), fromArray(b)];
@@ -26,7 +26,7 @@ test("[BYTES-2] the order of byte strings is the order of their bytes", () => {
   );
 });
 
-test("[BYTES-3] utf8 encodes as every encoder does, lone surrogates included", () => {
+test("[BYTES-3] utf8() encodes like Buffer, including lone surrogates", () => {
   fc.assert(
     fc.property(fc.string({ unit: "binary" }), (given) => {
       assert.equal(utf8(given), Buffer.from(given, "utf8").toString("latin1"));
@@ -35,7 +35,7 @@ test("[BYTES-3] utf8 encodes as every encoder does, lone surrogates included", (
   assert.equal(utf8("a\ud800b"), Buffer.from("a\ud800b", "utf8").toString("latin1"));
 });
 
-test("[BYTES-4] text returns what utf8 encoded and never throws on bytes that are not UTF-8", () => {
+test("[BYTES-4] text() reverses utf8() and never throws on invalid UTF-8", () => {
   fc.assert(
     fc.property(fc.string({ unit: "grapheme" }), (given) => {
       assert.equal(text(utf8(given)), given);
@@ -67,7 +67,7 @@ test("[BYTES-3] [BYTES-4] long input is converted like short input, valid or not
   }
 });
 
-test("[BYTES-4] 3 MB of text with one accent are converted within a heap of 32 MB", () => {
+test("[BYTES-4] converting 3 MB of text with one non-ASCII character fits in a 32 MB heap", () => {
   const program = `
     import { text, utf8 } from "${new URL("bytes.js", import.meta.url).href}";
     const given = "é" + "x".repeat(3e6);
@@ -76,6 +76,6 @@ test("[BYTES-4] 3 MB of text with one accent are converted within a heap of 32 M
   assert.equal(execFileSync(process.execPath, args, { encoding: "utf8" }), "true");
 });
 
-test("[BYTES-5] printable shows what is not printable ASCII, and the backslash, as \\xNN", () => {
+test("[BYTES-5] printable() escapes backslashes and non-printable bytes as \\xNN", () => {
   assert.equal(printable(fromArray(Uint8Array.of(0x61, 0x00, 0xff, 0x5c))), "a\\x00\\xff\\x5c");
 });

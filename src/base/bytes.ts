@@ -1,11 +1,16 @@
 /**
- * Byte strings: the form in which keys and values live in memory. A `Bytes` is a JavaScript string whose every
- * character is one byte (U+0000–U+00FF). The backend stores it in one byte per character, compares and hashes it
- * natively, and orders it as etcd orders byte arrays.
+ * Byte strings, the in-memory form of keys and values.
  *
- * Invariants: I1 every char code of a `Bytes` is ≤ 255. I2 `a < b` is the byte order.
- * Where the runtime has `Buffer`, it does the copying; the results are the same without it.
- * Leaves out: integers and framing (see the codecs of each module).
+ * A `Bytes` is a JavaScript string in which each character is one byte (U+0000–U+00FF). The
+ * JavaScript engine stores it in one byte per character, and compares and hashes it natively. The
+ * order matches etcd's order of byte arrays.
+ *
+ * Invariants:
+ * - I1 Every char code of a `Bytes` is ≤ 255.
+ * - I2 `a < b` compares in byte order.
+ *
+ * Conversions use `Buffer` if the runtime has it, and give the same results without it. For
+ * integers and framing, see the codecs of each module.
  */
 import { assert } from "./assert.ts";
 
@@ -32,17 +37,19 @@ const slice = nodeBuffer?.prototype.latin1Slice;
 const write = nodeBuffer?.prototype.latin1Write;
 // oxlint-enable typescript/unbound-method
 
-// Up to this length a loop beats the call into the runtime (measured at 20–40 bytes on Node 20).
+// Up to this length, a loop is faster than a native call. The measured crossover is 20–40 bytes on
+// Node 20.
 const LOOP_MAX = 24;
-// Concatenation beyond 12 characters makes V8 keep a rope: measured 360 bytes for a string of 22, against 48.
+// V8 stores a concatenation of more than 12 characters as a rope. A rope of 22 characters took 360
+// bytes instead of 48.
 const CONCATENATE_MAX = 12;
 
-/** The least byte string above `bytes`. */
+/** Returns the smallest byte string greater than `bytes`. */
 export function after(bytes: Bytes): Bytes {
   return `${bytes}\0` as Bytes;
 }
 
-/** The bytes `array[start, end)`. */
+/** Returns `array[start, end)` as a byte string. */
 export function fromArray(array: Uint8Array, start = 0, end: number = array.length): Bytes {
   assert(start >= 0 && end <= array.length && start <= end, "fromArray: range outside the array");
   if (slice !== undefined && end - start > CONCATENATE_MAX) {
@@ -53,7 +60,7 @@ export function fromArray(array: Uint8Array, start = 0, end: number = array.leng
   return text as Bytes;
 }
 
-/** Writes `bytes` into `target` at `offset`; returns the offset after it. */
+/** Writes `bytes` into `target` at `offset`. Returns the offset after the last byte written. */
 export function writeBytes(bytes: Bytes, target: Uint8Array, offset: number): number {
   const length = bytes.length;
   assert(offset >= 0 && offset + length <= target.length, "writeBytes: does not fit");
@@ -65,7 +72,7 @@ export function writeBytes(bytes: Bytes, target: Uint8Array, offset: number): nu
   return offset + length;
 }
 
-/** A fresh array holding `bytes`. */
+/** Copies `bytes` into a new array. */
 export function toArray(bytes: Bytes): Uint8Array {
   const array = new Uint8Array(bytes.length);
   writeBytes(bytes, array, 0);
@@ -75,7 +82,7 @@ export function toArray(bytes: Bytes): Uint8Array {
 // oxlint-disable-next-line no-control-regex -- the range is the definition of ASCII
 const ASCII = /^[\x00-\x7f]*$/;
 
-/** The UTF-8 encoding of `text`. A lone surrogate becomes U+FFFD, as in every UTF-8 encoder. */
+/** Encodes `text` as UTF-8. A lone surrogate becomes U+FFFD, as is standard. */
 export function utf8(text: string): Bytes {
   if (ASCII.test(text)) return text as Bytes;
   if (nodeBuffer !== undefined && text.length > LOOP_MAX)
@@ -108,12 +115,13 @@ function continuation(bits: number): number {
   return 0x80 | (bits & 0x3f);
 }
 
-/** The text that `bytes` encodes as UTF-8; an invalid sequence becomes U+FFFD. */
+/** Decodes `bytes` as UTF-8. An invalid sequence becomes U+FFFD. */
 export function text(bytes: Bytes): string {
   if (ASCII.test(bytes)) return bytes;
   if (nodeBuffer !== undefined && bytes.length > LOOP_MAX) {
     const decoded = nodeBuffer.from(bytes, "latin1").utf8Slice(0, bytes.length);
-    // Invalid input is left to the loop: `Buffer` gives fewer U+FFFD for a truncated sequence.
+    // Invalid input falls through to the loop, because `Buffer` emits fewer U+FFFD for a truncated
+    // sequence.
     if (!decoded.includes("\ufffd") || utf8(decoded) === bytes) return decoded;
   }
   let out = "";
@@ -151,13 +159,18 @@ function codePoint(bytes: Bytes, at: number, first: number, extra: number): numb
   return point < (LEAST[extra] as number) || point > 0x10ffff || surrogate ? -1 : point;
 }
 
-/** True if every character is one byte: for asserting at the borders where untyped strings come in. */
+/**
+ * Reports whether every character fits in one byte. Use it to check untyped strings at API
+ * boundaries.
+ */
 export function isBytes(value: string): value is Bytes {
   // oxlint-disable-next-line no-control-regex -- the range is the definition of a byte
   return /^[\x00-\xff]*$/.test(value);
 }
 
-/** How a byte string reads in a message: printable ASCII as it is, the rest as \xNN. */
+/**
+ * Formats `bytes` for a message. Escapes backslashes and all bytes outside printable ASCII as \xNN.
+ */
 export function printable(bytes: Bytes): string {
   let out = "";
   for (let at = 0; at < bytes.length; at++) {

@@ -1,4 +1,4 @@
-/** Codecs: what was written is read back; what was never written is refused, not believed. */
+/** Tests that the codecs round-trip valid values and reject malformed input. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../test/support/properties.ts";
@@ -89,17 +89,17 @@ const samples: fc.Arbitrary<Sample> = fc.record(
   },
 );
 
-function encoded(value: Sample): Uint8Array {
+function encode(value: Sample): Uint8Array {
   const writer = new ByteWriter(1);
   sample.encode(writer, value);
   return writer.take();
 }
 
-test("[CODEC-1] every value of a shape is read back as it was written", () => {
+test("[CODEC-1] every value round-trips through its codec", () => {
   fc.assert(
     fc.property(samples, (value) => {
-      const reader = new ByteReader(encoded(value));
-      // JSON knows no -0; everything else must be the same.
+      const reader = new ByteReader(encode(value));
+      // JSON has no -0. Everything else must be unchanged.
       assert.deepEqual(sample.decode(reader), {
         ...value,
         ...("data" in value ? { data: JSON.parse(JSON.stringify(value.data)) } : {}),
@@ -109,9 +109,9 @@ test("[CODEC-1] every value of a shape is read back as it was written", () => {
   );
 });
 
-test("[CODEC-1] what is too large for 64 bits changes nothing that is read later (any)", () => {
+test("[CODEC-1] an integer that overflows 64 bits wraps and does not affect later reads", () => {
   const beyond = fc.bigInt({ min: -(2n ** 66n), max: 2n ** 66n });
-  const written = (value: bigint): bigint => {
+  const roundTrip = (value: bigint): bigint => {
     const writer = new ByteWriter();
     int64Codec.encode(writer, value);
     return int64Codec.decode(new ByteReader(writer.view()));
@@ -119,23 +119,23 @@ test("[CODEC-1] what is too large for 64 bits changes nothing that is read later
   fc.assert(
     fc.property(beyond, (value) => {
       const kept = BigInt.asIntN(64, value);
-      assert.equal(written(value), kept);
-      assert.equal(written(kept), kept);
+      assert.equal(roundTrip(value), kept);
+      assert.equal(roundTrip(kept), kept);
     }),
   );
 });
 
-test("[CODEC-2] a value cut short is malformed", () => {
+test("[CODEC-2] decoding truncated input throws Malformed", () => {
   fc.assert(
     fc.property(samples, fc.nat(), (value, cut) => {
-      const array = encoded(value);
+      const array = encode(value);
       const reader = new ByteReader(array, 0, cut % array.length);
       assert.throws(() => sample.decode(reader), Malformed);
     }),
   );
 });
 
-test("[CODEC-3] flipped and random bytes give a value of the shape or Malformed, never another error", () => {
+test("[CODEC-3] decoding corrupt or random bytes throws no error other than Malformed", () => {
   const attempt = (array: Uint8Array): void => {
     try {
       sample.decode(new ByteReader(array));
@@ -145,7 +145,7 @@ test("[CODEC-3] flipped and random bytes give a value of the shape or Malformed,
   };
   fc.assert(
     fc.property(samples, fc.nat(), fc.integer({ min: 1, max: 255 }), (value, at, flip) => {
-      const array = encoded(value);
+      const array = encode(value);
       array[at % array.length] = (array[at % array.length] as number) ^ flip;
       attempt(array);
     }),
@@ -154,7 +154,7 @@ test("[CODEC-3] flipped and random bytes give a value of the shape or Malformed,
   fc.assert(fc.property(fc.uint8Array({ maxLength: 64 }), attempt), { numRuns: 2_000 });
 });
 
-test("[CODEC-4] nesting without end is malformed, and the codec works on afterwards", () => {
+test("[CODEC-4] excessive nesting throws Malformed and leaves the codec usable", () => {
   const deep = new Uint8Array(10_000).fill(1);
   assert.throws(() => tree.decode(new ByteReader(deep)), Malformed);
   const writer = new ByteWriter();
@@ -162,7 +162,7 @@ test("[CODEC-4] nesting without end is malformed, and the codec works on afterwa
   assert.deepEqual(tree.decode(new ByteReader(writer.view())), { kind: "leaf", key: "k" });
 });
 
-test("[CODEC-5] integers beyond 2^53 are malformed, and not written", () => {
+test("[CODEC-5] the reader and the writer both reject integers of 2^53 and above", () => {
   const array = new Uint8Array(9).fill(0xff);
   assert.throws(() => new ByteReader(array).uint(), Malformed);
   for (const value of [Infinity, 2 ** 53, -1])

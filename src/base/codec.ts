@@ -1,22 +1,31 @@
 /**
- * Binary codecs: a growing writer, a checking reader, and combinators that build the codec of a shape from those of
- * its fields. What `decode` returns has the shape, whatever the bytes were; anything else throws `Malformed`.
+ * Binary codecs: a growable writer, a bounds-checked reader, and combinators that build a type's
+ * codec from the codecs of its fields. For any input, `decode` either returns a well-typed value or
+ * throws `Malformed`.
  *
- * Format: unsigned integers as LEB128 up to 2^53; signed 64-bit as eight bytes, big-endian; byte strings and texts
- * with a length before them; optional fields by one bitmap per struct. Leaves out: versioning (the frame's business).
+ * Format:
+ * - Unsigned integers are LEB128, below 2^53.
+ * - Signed 64-bit integers are eight bytes, big-endian.
+ * - Byte strings and texts are length-prefixed.
+ * - A struct has one bitmap that marks which optional fields are present.
+ *
+ * Versioning is left to the enclosing frame.
  */
 import type { Bytes } from "./bytes.ts";
 import { fromArray, text, utf8, writeBytes } from "./bytes.ts";
 
-/** The bytes are not what the codec writes. */
+/** Thrown when the input is not a valid encoding. */
 export class Malformed extends Error {
   override readonly name = "Malformed";
 }
 
-/** The last 64-bit integer and its halves: one caller's id goes by many times in a row, and big integers are dear. */
+/**
+ * Caches the last 64-bit integer and its halves. The same caller id often repeats, and bigint
+ * arithmetic is slow.
+ */
 let memo = { value: 0n, high: 0, low: 0 };
 
-/** Four bytes of `array` at `at`, big-endian. */
+/** Reads a big-endian unsigned 32-bit integer at offset `at`. */
 export function u32At(array: Uint8Array, at: number): number {
   const high = ((array[at] as number) << 24) | ((array[at + 1] as number) << 16);
   return (high | ((array[at + 2] as number) << 8) | (array[at + 3] as number)) >>> 0;
@@ -32,31 +41,33 @@ export class ByteWriter {
   get length(): number {
     return this.#length;
   }
-  /** What has been written; valid until the next write or `reset`. */
+  /**
+   * Returns the written bytes without copying. The view is valid until the next write or `reset`.
+   */
   view(): Uint8Array {
     return this.#array.subarray(0, this.#length);
   }
-  /** A copy of what has been written. */
+  /** Returns a copy of the written bytes. */
   take(): Uint8Array {
     return this.#array.slice(0, this.#length);
   }
-  /** A copy of what has been written from `start` on. */
+  /** Returns a copy of the written bytes from offset `start` on. */
   since(start: number): Uint8Array {
     return this.#array.slice(start, this.#length);
   }
   reset(): void {
     this.#length = 0;
   }
-  /** Forgets what was written after the first `length` bytes. */
+  /** Discards all but the first `length` bytes. */
   truncate(length: number): void {
     this.#length = length;
   }
   u8(value: number): void {
-    this.#room(1);
+    this.#reserve(1);
     this.#array[this.#length++] = value;
   }
   u32(value: number): void {
-    this.#room(4);
+    this.#reserve(4);
     this.#length += 4;
     this.patchU32(this.#length - 4, value);
   }
@@ -67,11 +78,11 @@ export class ByteWriter {
     this.#array[at + 2] = value >>> 8;
     this.#array[at + 3] = value;
   }
-  /** A non-negative safe integer; throws RangeError for what is below or above. */
+  /** Writes a non-negative safe integer. Throws RangeError if `value` is out of range. */
   uint(value: number): void {
     if (value < 0 || value > Number.MAX_SAFE_INTEGER)
-      throw new RangeError(`${value} is not from 0 to 2^53`);
-    this.#room(8);
+      throw new RangeError(`${value} is outside the range [0, 2^53)`);
+    this.#reserve(8);
     let rest = value;
     while (rest >= 0x80) {
       this.#array[this.#length++] = (rest % 0x80) | 0x80;
@@ -90,15 +101,15 @@ export class ByteWriter {
   }
   bytes(value: Bytes): void {
     this.uint(value.length);
-    this.#room(value.length);
+    this.#reserve(value.length);
     this.#length = writeBytes(value, this.#array, this.#length);
   }
   array(value: Uint8Array): void {
-    this.#room(value.length);
+    this.#reserve(value.length);
     this.#array.set(value, this.#length);
     this.#length += value.length;
   }
-  #room(more: number): void {
+  #reserve(more: number): void {
     const needed = this.#length + more;
     if (needed <= this.#array.length) return;
     const larger = new Uint8Array(Math.max(needed, this.#array.length * 2));
@@ -124,12 +135,12 @@ export class ByteReader {
     return this.#at;
   }
   u8(): number {
-    if (this.#at >= this.#end) throw new Malformed("ends early");
+    if (this.#at >= this.#end) throw new Malformed("unexpected end of input");
     return this.#array[this.#at++] as number;
   }
   u32(): number {
     const at = this.#at;
-    if (this.#end - at < 4) throw new Malformed("ends early");
+    if (this.#end - at < 4) throw new Malformed("unexpected end of input");
     this.#at = at + 4;
     return u32At(this.#array, at);
   }
@@ -155,25 +166,25 @@ export class ByteReader {
   }
   bytes(): Bytes {
     const length = this.uint();
-    if (length > this.#end - this.#at) throw new Malformed("a byte string that ends early");
+    if (length > this.#end - this.#at) throw new Malformed("a truncated byte string");
     this.#at += length;
     return fromArray(this.#array, this.#at - length, this.#at);
   }
-  /** The next `length` bytes where they lie: valid as long as what is read. */
+  /** Returns the next `length` bytes without copying. The view shares memory with the input. */
   view(length: number): Uint8Array {
-    if (length > this.#end - this.#at) throw new Malformed("bytes that end early");
+    if (length > this.#end - this.#at) throw new Malformed("a truncated byte array");
     this.#at += length;
     return this.#array.subarray(this.#at - length, this.#at);
   }
-  /** A copy of the next `length` bytes. */
+  /** Returns a copy of the next `length` bytes. */
   array(length: number): Uint8Array {
-    if (length > this.#end - this.#at) throw new Malformed("bytes that end early");
+    if (length > this.#end - this.#at) throw new Malformed("a truncated byte array");
     this.#at += length;
     return this.#array.slice(this.#at - length, this.#at);
   }
 }
 
-/** How values of one shape are written and read. */
+/** Encodes and decodes values of one type. */
 export interface Codec<T> {
   encode(writer: ByteWriter, value: T): void;
   decode(reader: ByteReader): T;
@@ -183,7 +194,7 @@ export const uintCodec: Codec<number> = {
   encode: (writer, value) => writer.uint(value),
   decode: (reader) => reader.uint(),
 };
-/** Any safe integer; zigzag, so that small negative ones are short. */
+/** Encodes a safe integer as a sign byte and a magnitude, so small negative numbers stay short. */
 export const intCodec: Codec<number> = {
   encode: (writer, value) => {
     writer.u8(value < 0 ? 1 : 0);
@@ -195,7 +206,7 @@ export const intCodec: Codec<number> = {
     return negative && size !== 0 ? -size : size;
   },
 };
-/** Any finite number, by way of its shortest decimal text. */
+/** Encodes a finite number as its shortest decimal text. */
 export const numberCodec: Codec<number> = {
   encode: (writer, value) => writer.bytes(String(value) as Bytes),
   decode: (reader) => {
@@ -212,7 +223,7 @@ export const bytesCodec: Codec<Bytes> = {
   encode: (writer, value) => writer.bytes(value),
   decode: (reader) => reader.bytes(),
 };
-/** Bytes as an array; what is read is a copy. */
+/** Encodes a byte array. Decoding returns a copy. */
 export const arrayCodec: Codec<Uint8Array> = {
   encode: (writer, value) => {
     writer.uint(value.length);
@@ -228,7 +239,7 @@ export const booleanCodec: Codec<boolean> = {
   encode: (writer, value) => writer.u8(value ? 1 : 0),
   decode: (reader) => reader.u8() === 1,
 };
-/** JSON data. */
+/** Encodes a value as JSON text. */
 export const jsonCodec: Codec<unknown> = {
   encode: (writer, value) =>
     writer.bytes(value === undefined ? ("" as Bytes) : utf8(JSON.stringify(value))),
@@ -244,10 +255,10 @@ export const jsonCodec: Codec<unknown> = {
 };
 
 /**
- * As `codec`, for objects that are written again and again, to many: from the second time on the same object is copied
- * from the bytes that it had.
+ * Wraps `codec` for objects that are sent to many recipients. Once the same object has been encoded
+ * twice in a row, further calls copy its cached bytes.
  */
-export function shared<T extends object>(codec: Codec<T>): Codec<T> {
+export function memoized<T extends object>(codec: Codec<T>): Codec<T> {
   let last: T | undefined;
   let bytes: Uint8Array | undefined;
   return {
@@ -277,20 +288,23 @@ export function listOf<T>(item: Codec<T>): Codec<readonly T[]> {
   };
 }
 
-/** One of a closed set of strings; the order of `values` is the format. */
+/** Returns a codec for a string enum. Reordering `values` changes the format. */
 export function oneOf<T extends string>(values: readonly T[]): Codec<T> {
   const codes = new Map(values.map((value, code) => [value, code]));
   return {
     encode: (writer, value) => writer.u8(codes.get(value) ?? 255),
     decode: (reader) => {
       const value = values[reader.u8()];
-      if (value === undefined) throw new Malformed("a value outside its set");
+      if (value === undefined) throw new Malformed("an unknown enum value");
       return value;
     },
   };
 }
 
-/** Fields by name; the order is the format. A field whose codec came from `optional` may be absent. */
+/**
+ * The codec of each field. Reordering the fields changes the format. A field wrapped in `optional`
+ * may be absent.
+ */
 export type Fields<T> = {
   readonly [K in keyof Required<T>]:
     | Codec<Exclude<T[K], undefined>>
@@ -303,34 +317,34 @@ export function optional<T>(codec: Codec<T>): Optional<T> {
   return { optional: codec };
 }
 
-/** The codec of an object with `fields`. At most 31 of them may be optional. */
+/** Returns a codec for an object with `fields`. At most 31 fields may be optional. */
 export function struct<T extends object>(fields: Fields<T>): Codec<T> {
   const all = Object.entries(fields) as [string, Codec<unknown> | Optional<unknown>][];
   const required = all.flatMap(([name, codec]) => ("optional" in codec ? [] : [{ name, codec }]));
-  const absent = all.flatMap(([name, codec]) =>
+  const optionals = all.flatMap(([name, codec]) =>
     "optional" in codec ? [{ name, codec: codec.optional }] : [],
   );
   return {
     encode: (writer, value) => {
       const record = value as Record<string, unknown>;
       for (const { name, codec } of required) codec.encode(writer, record[name]);
-      if (absent.length === 0) return;
+      if (optionals.length === 0) return;
       let present = 0;
-      for (let at = 0; at < absent.length; at++) {
-        if (record[(absent[at] as { name: string }).name] !== undefined) present |= 1 << at;
+      for (let at = 0; at < optionals.length; at++) {
+        if (record[(optionals[at] as { name: string }).name] !== undefined) present |= 1 << at;
       }
       writer.uint(present);
-      for (let at = 0; at < absent.length; at++) {
-        const { name, codec } = absent[at] as { name: string; codec: Codec<unknown> };
+      for (let at = 0; at < optionals.length; at++) {
+        const { name, codec } = optionals[at] as { name: string; codec: Codec<unknown> };
         if ((present & (1 << at)) !== 0) codec.encode(writer, record[name]);
       }
     },
     decode: (reader) => {
       const record: Record<string, unknown> = {};
       for (const { name, codec } of required) record[name] = codec.decode(reader);
-      const present = absent.length === 0 ? 0 : reader.uint();
-      for (let at = 0; at < absent.length; at++) {
-        const { name, codec } = absent[at] as { name: string; codec: Codec<unknown> };
+      const present = optionals.length === 0 ? 0 : reader.uint();
+      for (let at = 0; at < optionals.length; at++) {
+        const { name, codec } = optionals[at] as { name: string; codec: Codec<unknown> };
         if ((present & (1 << at)) !== 0) record[name] = codec.decode(reader);
       }
       return record as T;
@@ -338,7 +352,10 @@ export function struct<T extends object>(fields: Fields<T>): Codec<T> {
   };
 }
 
-/** A union told apart by `kind`; the order of the cases is the format. What a case decodes is a fresh object. */
+/**
+ * Returns a codec for a union discriminated by `kind`. Reordering the cases changes the format.
+ * Each case must decode to a new object.
+ */
 export function union<T extends { readonly kind: string }>(cases: {
   readonly [K in T["kind"]]: Codec<Omit<Extract<T, { readonly kind: K }>, "kind">>;
 }): Codec<T> {
@@ -362,7 +379,7 @@ export function union<T extends { readonly kind: string }>(cases: {
   };
 }
 
-/** A codec that refers to itself. */
+/** Creates a codec on first use, so that it can be recursive. */
 export function lazily<T>(make: () => Codec<T>): Codec<T> {
   let made: Codec<T> | undefined;
   const codec = (): Codec<T> => (made ??= make());

@@ -1,4 +1,4 @@
-/** CRC-32C against its published check value and a bit-by-bit calculation. */
+/** Compares CRC-32C with its published check value and with a bit-by-bit implementation. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../test/support/properties.ts";
@@ -15,13 +15,13 @@ function bitwise(array: Uint8Array): number {
   return ~crc >>> 0;
 }
 
-test("[CRC-1] the check value of the standard and the vectors of RFC 3720", () => {
+test("[CRC-1] checksums match the standard check value and the test vectors of RFC 3720", () => {
   assert.equal(crc32c("123456789" as Bytes), 0xe306_9283);
   assert.equal(crc32cOf(new Uint8Array(32), 0, 32), 0x8a91_36aa);
   assert.equal(crc32cOf(new Uint8Array(32).fill(0xff), 0, 32), 0x62a8_ab43);
 });
 
-test("[CRC-2] both forms agree with the bitwise one for every slice, and continue from a seed", () => {
+test("[CRC-2] crc32c and crc32cOf match a bitwise implementation, and a checksum can resume from a seed", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 100 }), fc.nat(100), fc.nat(100), (array, a, b) => {
       const start = Math.min(a, b, array.length);

@@ -1,6 +1,8 @@
 /**
- * CRC-32C (Castagnoli), table-driven, eight bytes a step over arrays.
- * Source: Kounavis and Berry, "A Systematic Approach to Building High Performance Software-Based CRC Generators" (2005).
+ * Table-driven CRC-32C (Castagnoli). Arrays are processed eight bytes at a time.
+ *
+ * Source: Kounavis and Berry, "A Systematic Approach to Building High Performance Software-Based
+ * CRC Generators" (2005).
  */
 import type { Bytes } from "./bytes.ts";
 
@@ -34,7 +36,7 @@ function makeTables(): Int32Array[] {
   return tables;
 }
 
-/** The checksum of a byte string, continued from `seed`; unsigned. */
+/** Returns the unsigned checksum of `bytes`. To continue an earlier checksum, pass it as `seed`. */
 export function crc32c(bytes: Bytes, seed = 0): number {
   let crc = ~seed;
   for (let at = 0; at < bytes.length; at++) {
@@ -43,7 +45,10 @@ export function crc32c(bytes: Bytes, seed = 0): number {
   return ~crc >>> 0;
 }
 
-/** The checksum of `array[start, end)`, continued from `seed`; unsigned. */
+/**
+ * Returns the unsigned checksum of `array[start, end)`. To continue an earlier checksum, pass it as
+ * `seed`.
+ */
 export function crc32cOf(array: Uint8Array, start: number, end: number, seed = 0): number {
   let crc = ~seed;
   let at = start;

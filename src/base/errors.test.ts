@@ -1,11 +1,11 @@
-/** The one error class. */
+/** Tests `QuorateError`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { asFailure, ERROR_CODES, fail, failure, QuorateError } from "./errors.ts";
 
 const init = { object: "lock orders/42", what: "renewal stopped", remedy: "Acquire it again." };
 
-test("[ERR-1] a message begins with code, outcome and object and ends with the remedy and where to read on", () => {
+test("[ERR-1] a message starts with the code, outcome and object, and ends with the remedy and help command", () => {
   const error = fail("LOST", { ...init, holder: "billing@pod-2, token 1093" });
   assert.equal(
     error.message,
@@ -19,7 +19,7 @@ test("[ERR-2] an error of unknown origin is indefinite", () => {
   assert.equal(asFailure("text", "put a").outcome, "indefinite");
 });
 
-test("[ERR-3] a failure survives JSON and comes back as the same error", () => {
+test("[ERR-3] an error round-trips through JSON", () => {
   const first = fail("COMPACTED", { ...init, details: { compactRevision: 7 } });
   const second = new QuorateError(JSON.parse(JSON.stringify(first.failure)));
   assert.deepEqual({ ...second.failure }, { ...first.failure });
@@ -27,7 +27,7 @@ test("[ERR-3] a failure survives JSON and comes back as the same error", () => {
   assert.equal(second.details["compactRevision"], 7);
 });
 
-test("[ERR-4] is() narrows by brand, so an error of another copy of the package is recognised", () => {
+test("[ERR-4] QuorateError.is() recognises an error from another copy of the package", () => {
   const foreign = Object.defineProperty(new Error("x"), Symbol.for("quorate.error"), {
     value: true,
   });
@@ -37,11 +37,11 @@ test("[ERR-4] is() narrows by brand, so an error of another copy of the package 
   assert.ok(!QuorateError.is(null));
 });
 
-test("[ERR-5] an abort carries the name that the platform's own aborts carry", () => {
+test("[ERR-5] an ABORTED error has the standard name AbortError", () => {
   assert.equal(fail("ABORTED", init).name, "AbortError");
 });
 
-test("[ERR-6] outcome and retry default to those of the code and a site may know better", () => {
+test("[ERR-6] an error's outcome defaults to that of its code and can be overridden", () => {
   assert.equal(failure("TIMEOUT", init).outcome, ERROR_CODES.TIMEOUT.outcome);
   assert.equal(failure("TIMEOUT", { ...init, outcome: "definite" }).outcome, "definite");
 });

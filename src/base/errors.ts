@@ -1,15 +1,20 @@
 /**
- * The one error class. Every failure says which code it is, whether the operation can have happened, whether to try
- * again, what it concerns and what to do. Answers ("held by another") are values, never errors; bugs are
- * `AssertionFailure`.
+ * `QuorateError`, the only public error class.
  *
- * Invariants: I1 codes are a closed union, each described in `docs/reference/errors.md`. I2 an error of unknown origin is
- * indefinite. I3 the message begins with the code and the outcome.
- * Source: definite and indefinite errors as in Maelstrom's protocol document.
- * Leaves out: the maps to gRPC and HTTP status (module `wire`).
+ * Every error has a code. It also says whether the operation may have happened, whether to retry,
+ * which object is affected and what to do. An expected result, such as a lock being taken, is a
+ * return value. A bug is an `AssertionFailure`. The mappings to gRPC and HTTP statuses are in
+ * `server`.
+ *
+ * Invariants:
+ * - I1 The codes form a closed union, and `docs/reference/errors.md` describes each code.
+ * - I2 An error of unknown origin is indefinite.
+ * - I3 The message begins with the code and the outcome.
+ *
+ * Source: Maelstrom's protocol document, for definite and indefinite errors.
  */
 
-/** The closed set of codes. */
+/** All error codes. */
 export type ErrorCode =
   | "ABORTED"
   | "TIMEOUT"
@@ -55,7 +60,7 @@ export type ErrorCode =
   | "DEADLOCK"
   | "REVOKED"
   | "TX_ELSEWHERE";
-/** What each code means for the caller, unless the site knows better. */
+/** The default outcome and retry advice for each code. An individual error can override them. */
 export const ERROR_CODES: Readonly<
   Record<ErrorCode, { readonly outcome: Outcome; readonly retry: Retry }>
 > = {
@@ -107,27 +112,35 @@ export const ERROR_CODES: Readonly<
 
 /** Whether the operation certainly did not happen (`definite`) or may have (`indefinite`). */
 export type Outcome = "definite" | "indefinite";
-/** `now`: the same call can succeed at once; `backoff`: later; `never`: not without a change. */
+/**
+ * When a retry can succeed: immediately (`now`), after a delay (`backoff`), or only after the cause
+ * is fixed (`never`).
+ */
 export type Retry = "never" | "now" | "backoff";
 
-/** A failure as plain data: what crosses the wire and what the synchronous modules return. */
+/**
+ * An error as plain data. This form is sent over the wire and returned by the synchronous modules.
+ */
 export interface Failure {
   readonly code: ErrorCode;
   readonly outcome: Outcome;
   readonly retry: Retry;
-  /** What it concerns: `lock orders/42`, `key a/b`, `data directory ./.quorate`. */
+  /** The affected object, such as `lock orders/42`, `key a/b` or `data directory ./.quorate`. */
   readonly object: string;
-  /** What happened, one sentence without the object and without a full stop. */
+  /** Describes the problem in one sentence, without the object or a full stop. */
   readonly what: string;
-  /** Who is in the way, where somebody is. */
+  /** The current holder of the object, if a holder blocked the operation. */
   readonly holder?: string | undefined;
-  /** What to do about it, one sentence. */
+  /** One sentence on how to fix the problem. */
   readonly remedy: string;
-  /** Figures that a program needs, such as `compactRevision`. */
+  /** Machine-readable details, such as `compactRevision`. */
   readonly details?: Readonly<Record<string, string | number | boolean>> | undefined;
 }
 
-/** What a site says to make a failure; outcome and retry default to those of the code. */
+/**
+ * The fields for creating a `Failure`. The defaults for `outcome` and `retry` come from
+ * `ERROR_CODES`.
+ */
 export interface FailureInit {
   readonly object: string;
   readonly what: string;
@@ -138,7 +151,7 @@ export interface FailureInit {
   readonly details?: Readonly<Record<string, string | number | boolean>> | undefined;
 }
 
-/** Makes a failure of `code`. */
+/** Creates a `Failure` with the given code. */
 export function failure(code: ErrorCode, init: FailureInit): Failure {
   const usual = ERROR_CODES[code];
   return {
@@ -181,7 +194,10 @@ export class QuorateError extends Error {
     Object.defineProperty(this, BRAND, { value: true });
   }
 
-  /** True for a `QuorateError` (of `code`, if given), also one from another copy of the package. */
+  /**
+   * Reports whether `error` is a `QuorateError`, and has `code` if given. Works across copies of
+   * the package.
+   */
   static is(error: unknown, code?: ErrorCode): error is QuorateError {
     if (typeof error !== "object" || error === null || !(BRAND in error)) return false;
     return code === undefined || (error as unknown as QuorateError).code === code;
@@ -193,17 +209,20 @@ function describe(from: Failure): string {
   return `${from.code} (${from.outcome}) ${from.object}: ${from.what}.${holder} ${from.remedy} quorate help ${from.code}`;
 }
 
-/** Shorthand for `throw fail("INVALID", {…})`. */
+/** Creates a `QuorateError`. Usage: `throw fail("INVALID", {…})`. */
 export function fail(code: ErrorCode, init: FailureInit, cause?: unknown): QuorateError {
   return new QuorateError(failure(code, init), cause);
 }
 
-/** The failure in `error`; what is not a `QuorateError` is unknown and therefore indefinite. */
+/**
+ * Converts a thrown value to a `Failure`. Anything other than a `QuorateError` becomes an
+ * indefinite UNAVAILABLE.
+ */
 export function asFailure(error: unknown, object: string): Failure {
   if (QuorateError.is(error)) return error.failure;
   return failure("UNAVAILABLE", {
     object,
-    what: `failed in a way that is not known: ${error instanceof Error ? error.message : String(error)}`,
+    what: `failed with an unexpected error: ${error instanceof Error ? error.message : String(error)}`,
     remedy: "Read the state before trying again.",
   });
 }

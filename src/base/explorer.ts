@@ -1,33 +1,38 @@
 /**
- * Explores every state of a small model, breadth first: so a counterexample is a shortest one.
+ * A model checker that visits every state of a small model. The search is breadth-first, so it
+ * finds a shortest counterexample.
  *
- * A model says how it starts, which actions a state has and what an action leads to. `always` must hold of every
- * state, or throws; `sometimes` must hold of some, else the model shows nothing. States are told apart by a text.
- * Source: the shape is stateright's; the search is Holzmann's (The SPIN Model Checker, 2003).
+ * A model defines an initial state, the actions enabled in a state, and the result of each action.
+ * `always` is called for every state and throws on a violation. Each `sometimes` predicate must
+ * hold in at least one state, which shows that the check is not vacuous. States are deduplicated by
+ * a string key.
+ *
+ * Sources: the API follows stateright. The search follows Holzmann, "The SPIN Model Checker"
+ * (2003).
  */
 
 export interface Model<S, A> {
   start(): S;
   actions(state: S): readonly A[];
-  /** The state after an action; undefined if it leads nowhere that is to be looked at. Throws what is violated. */
+  /** Returns the state after `action`, or undefined to prune the branch. Throws on a violation. */
   next(state: S, action: A): S | undefined;
-  /** Equal for states that need not be told apart. */
+  /** Returns a key that is equal for equivalent states. */
   key(state: S): string;
   always?(state: S): void;
   readonly sometimes?: Readonly<Record<string, (state: S) => boolean>> | undefined;
 }
 
 export interface Exploration<A> {
-  /** Different states. */
+  /** The number of distinct states. */
   readonly states: number;
-  /** Actions tried. */
+  /** The number of actions tried. */
   readonly steps: number;
   readonly depth: number;
-  /** Whether every state was seen: false if a limit or a violation ended the search. */
+  /** Whether every state was visited. False if a limit or a violation ended the search. */
   readonly isComplete: boolean;
-  /** A shortest way to the first violation. */
+  /** The first violation found, with a shortest path to it. */
   readonly violation: { readonly path: readonly A[]; readonly error: unknown } | undefined;
-  /** For each `sometimes`, whether it was reached. */
+  /** For each `sometimes` predicate, whether it held in any state. */
   readonly reached: Readonly<Record<string, boolean>>;
 }
 
@@ -36,7 +41,10 @@ interface Node<A> {
   readonly action: A | undefined;
 }
 
-/** Explores until all is seen, something is violated, or `statesMax` states are there. */
+/**
+ * Explores the model until it has visited every state, found a violation, or reached `statesMax`
+ * states.
+ */
 export function explore<S, A>(model: Model<S, A>, statesMax: number): Exploration<A> {
   const seen = new Set<string>();
   const nodes: Node<A>[] = [];
@@ -54,7 +62,7 @@ export function explore<S, A>(model: Model<S, A>, statesMax: number): Exploratio
     violation,
     reached,
   });
-  /** Takes a state in, if it is new. */
+  /** Records and checks a new state. Returns false if the state was already visited. */
   const admit = (state: S, from: number, action: A | undefined): boolean => {
     const key = model.key(state);
     if (seen.has(key)) return false;

@@ -1,4 +1,4 @@
-/** The index against a `Map`. */
+/** Compares `HashIndex` with a `Map`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../test/support/properties.ts";
@@ -15,7 +15,7 @@ function check(random: ReturnType<typeof prng>, keyOf: (number: number) => strin
   const model = new Map<string, Entry>();
   const space = 1 + random.below(6_000);
   for (let phase = 0; phase < 4; phase++) {
-    // Phases lean towards growing or towards emptying, so that tables double and halve.
+    // Phases alternate between mostly adding and mostly deleting, so that tables grow and shrink.
     for (let step = 0; step < 3_000; step++) {
       const key = keyOf(random.below(space));
       if (random.chance(phase % 2 === 0 ? 1 : 9, 10)) {
@@ -35,15 +35,15 @@ function check(random: ReturnType<typeof prng>, keyOf: (number: number) => strin
   assert.equal(index.size, 0);
 }
 
-test("[IDX-1] adding, finding and deleting answer as a map does, while tables grow and shrink", () => {
+test("[IDX-1] add, get and delete behave like a Map while tables grow and shrink", () => {
   fc.assert(
     fc.property(fc.integer(), (seed) => check(prng(seed), (number) => `key/${number}`)),
     { numRuns: 20 },
   );
 });
 
-/** Keys of which each has the hash of another one. */
-function alike(): readonly string[] {
+/** Returns pairs of keys with equal hashes, as a flat list. */
+function collidingKeys(): readonly string[] {
   const byHash = new Map<number, string>();
   const found: string[] = [];
   for (let number = 0; found.length < 20; number++) {
@@ -55,8 +55,8 @@ function alike(): readonly string[] {
   return found;
 }
 
-test("[IDX-2] keys that hash alike are told apart", () => {
-  const keys = alike();
+test("[IDX-2] keys with the same hash remain distinct", () => {
+  const keys = collidingKeys();
   fc.assert(
     fc.property(fc.integer(), (seed) =>
       check(prng(seed), (number) => keys[number % keys.length] ?? ""),
@@ -65,24 +65,24 @@ test("[IDX-2] keys that hash alike are told apart", () => {
   );
 });
 
-test("[IDX-3] keys that begin or end alike over 1,000 characters are found in a step or two", () => {
+test("[IDX-3] keys that share a 1,000-character prefix or suffix need under two comparisons per lookup", () => {
   const long = "x".repeat(1_000);
   for (const keyOf of [
     (number: number): string => `${number}/${long}`,
     (number: number): string => `${long}/${number}`,
     (number: number): string => `${long}/${number}/${long}`,
   ]) {
-    let looked = 0;
+    let comparisons = 0;
     const index = new HashIndex<Entry>((entry) => {
-      looked++;
+      comparisons++;
       return entry.key;
     });
     const count = 2_000;
     for (let number = 0; number < count; number++)
       index.add(keyOf(number), { key: keyOf(number), value: number });
-    looked = 0;
+    comparisons = 0;
     for (let number = 0; number < count; number++)
       assert.equal(index.get(keyOf(number))?.value, number);
-    assert.ok(looked < 2 * count, `${looked} entries looked at for ${count} keys`);
+    assert.ok(comparisons < 2 * count, `${comparisons} comparisons for ${count} keys`);
   }
 });

@@ -1,21 +1,28 @@
 /**
- * Entries found by a key that they carry themselves: open addressing in many small tables.
+ * A hash index for entries that contain their own key. It uses open addressing in many small
+ * tables.
  *
- * Invariants: I1 no two entries have the same key. I2 between an entry's home and its place no place is free (a
- * deletion moves what follows back). I3 a table is between an eighth and three quarters full, or of the least size.
- * Why not `Map`: one hashes all its keys again when it doubles; at a million keys that step takes 60 to 190 ms
- * (measured on Node 20), here a table's takes less than one. It also keeps the key and a chain, an entry knows its key.
- * Declared limit: the hash (FNV-1a) has no secret. Whoever may write can choose keys that collide, and then each look-up
- * of one of them walks past the others. All of a key is hashed: honest ones begin or end alike, also over hundreds of
- * characters.
+ * Invariants:
+ * - I1 No two entries have the same key.
+ * - I2 There is no empty slot between an entry's home slot and its actual slot. Deletion shifts
+ *   later entries back.
+ * - I3 A table is between one eighth and three quarters full, or has the minimum size.
+ *
+ * A `Map` rehashes all keys when it doubles, which takes 60 to 190 ms for a million keys on Node
+ * 20. Resizing one table here takes under 1 ms. A `Map` also stores a key and a chain link for each
+ * entry.
+ *
+ * Known limitation: the hash (FNV-1a) is not keyed. A client with write access can choose colliding
+ * keys, and lookups of those keys then take linear time. The whole key is hashed, because ordinary
+ * keys can share prefixes or suffixes of hundreds of characters.
  */
 
 const TABLES = 256;
 const TABLE_BITS = 8;
-const LEAST = 8;
+const TABLE_SIZE_MIN = 8;
 
 interface Table<E> {
-  /** A power of two long. */
+  /** The length is a power of two. */
   entries: (E | undefined)[];
   hashes: Int32Array;
   count: number;
@@ -29,7 +36,7 @@ function emptyTable<E>(length: number): Table<E> {
   };
 }
 
-/** For tests; tables use it themselves. */
+/** Returns the hash of `key`. Exported for tests. */
 export function hashOf(key: string): number {
   let hash = 0x811c9dc5;
   for (let at = 0; at < key.length; at++) hash = Math.imul(hash ^ key.charCodeAt(at), 0x01000193);
@@ -61,9 +68,9 @@ export class HashIndex<E> {
   add(key: string, entry: E): void {
     const hash = hashOf(key);
     const number = hash & (TABLES - 1);
-    let table = this.#tables[number] ?? emptyTable<E>(LEAST);
+    let table = this.#tables[number] ?? emptyTable<E>(TABLE_SIZE_MIN);
     if ((table.count + 1) * 4 > table.entries.length * 3)
-      table = resized(table, table.entries.length * 2);
+      table = resize(table, table.entries.length * 2);
     this.#tables[number] = table;
     insert(table, entry, hash);
   }
@@ -76,12 +83,12 @@ export class HashIndex<E> {
     const at = this.#find(table, key, hash);
     if (at < 0) return false;
     free(table, at);
-    if (table.count * 8 < table.entries.length && table.entries.length > LEAST)
-      this.#tables[number] = resized(table, table.entries.length / 2);
+    if (table.count * 8 < table.entries.length && table.entries.length > TABLE_SIZE_MIN)
+      this.#tables[number] = resize(table, table.entries.length / 2);
     return true;
   }
 
-  /** The place of the key's entry, or -1. */
+  /** Returns the slot that holds the entry for `key`, or -1. */
   #find({ entries, hashes }: Table<E>, key: string, hash: number): number {
     const mask = entries.length - 1;
     for (let at = (hash >>> TABLE_BITS) & mask; ; at = (at + 1) & mask) {
@@ -102,7 +109,7 @@ function insert<E>(table: Table<E>, entry: E, hash: number): void {
   table.count++;
 }
 
-function resized<E>(table: Table<E>, length: number): Table<E> {
+function resize<E>(table: Table<E>, length: number): Table<E> {
   const fresh = emptyTable<E>(length);
   for (let at = 0; at < table.entries.length; at++) {
     const entry = table.entries[at];
@@ -111,11 +118,11 @@ function resized<E>(table: Table<E>, length: number): Table<E> {
   return fresh;
 }
 
-/** Empties a place and moves back what had to pass it. */
-function free<E>(table: Table<E>, place: number): void {
+/** Empties a slot and shifts back the entries whose probe sequence passes through it. */
+function free<E>(table: Table<E>, slot: number): void {
   const { entries, hashes } = table;
   const mask = entries.length - 1;
-  let hole = place;
+  let hole = slot;
   for (let at = (hole + 1) & mask; entries[at] !== undefined; at = (at + 1) & mask) {
     const home = ((hashes[at] as number) >>> TABLE_BITS) & mask;
     if (((at - home) & mask) < ((at - hole) & mask)) continue;

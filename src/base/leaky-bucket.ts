@@ -1,28 +1,29 @@
 /**
- * How much of something may happen: so much at once, then at a rate. The caller says what time it is.
+ * A rate limiter that allows an initial burst and then a steady rate. The caller supplies the time.
+ *
  * Source: the leaky bucket as a meter (ITU-T I.371).
  */
 export class LeakyBucket {
-  readonly #atOnce: number;
+  readonly #burst: number;
   readonly #perSecond: number;
   #spent = 0;
   #asOfMs = 0;
 
-  constructor(atOnce: number, perSecond: number) {
-    this.#atOnce = atOnce;
+  constructor(burst: number, perSecond: number) {
+    this.#burst = burst;
     this.#perSecond = perSecond;
   }
 
-  /** False: it is too much. */
+  /** Adds `amount` to the bucket. Returns false if the bucket is then over its limit. */
   spend(nowMs: number, amount = 1): boolean {
     const regained = ((nowMs - this.#asOfMs) / 1_000) * this.#perSecond;
     this.#spent = Math.max(0, this.#spent - regained) + amount;
     this.#asOfMs = nowMs;
-    return this.#spent <= this.#atOnce;
+    return this.#spent <= this.#burst;
   }
 
-  /** Whether all that was spent has been regained. */
-  isWhole(nowMs: number): boolean {
+  /** Reports whether the bucket has drained completely. */
+  isEmpty(nowMs: number): boolean {
     this.spend(nowMs, 0);
     return this.#spent === 0;
   }

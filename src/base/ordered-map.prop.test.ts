@@ -1,4 +1,4 @@
-/** The B+tree against a sorted array. */
+/** Compares the B+tree with a sorted array. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../test/support/properties.ts";
@@ -16,7 +16,7 @@ function ascending(
   map.scan(from, end, (at, value) => found.push([at, value]) > 0);
   return found;
 }
-function walked(
+function readWithCursor(
   map: OrderedMap<number>,
   from: string,
   end: string | undefined,
@@ -44,12 +44,12 @@ function check(
 ): void {
   const want = expected(model, from, end);
   assert.deepEqual(ascending(map, from, end), want);
-  assert.deepEqual(walked(map, from, end), want);
+  assert.deepEqual(readWithCursor(map, from, end), want);
   assert.equal(map.size, model.size);
   assert.deepEqual(map.first(from), expected(model, from, undefined)[0]);
 }
 
-test("[MAP-1] insert, replace, delete and scan and cursor answer as a sorted array does", () => {
+test("[MAP-1] insert, replace, delete, scan and cursor behave like a sorted array", () => {
   fc.assert(
     fc.property(
       fc.integer(),
@@ -66,7 +66,8 @@ test("[MAP-1] insert, replace, delete and scan and cursor answer as a sorted arr
         );
         const model = new Map(keys.map((at, value) => [at, value]));
         for (let phase = 0; phase < 4; phase++) {
-          // Phases lean towards growing or towards emptying, so that leaves split and vanish.
+          // Phases alternate between mostly adding and mostly deleting, so that leaves are split
+          // and removed.
           for (let step = 0; step < 400; step++) {
             const at = key(random.below(space));
             if (random.chance(phase % 2 === 0 ? 1 : 9, 10)) {
@@ -92,7 +93,7 @@ test("[MAP-1] insert, replace, delete and scan and cursor answer as a sorted arr
   );
 });
 
-test("[MAP-2] three levels deep: 20,000 keys inserted in random order, then all deleted in another", () => {
+test("[MAP-2] a three-level tree handles 20,000 inserts and deletes in random order", () => {
   const random = prng(7);
   const shuffled = (): string[] => {
     const keys = Array.from({ length: 20_000 }, (_, at) => key(at));
@@ -116,7 +117,7 @@ test("[MAP-2] three levels deep: 20,000 keys inserted in random order, then all 
   assert.equal(map.size, 0);
 });
 
-test("[MAP-3] a visitor that says stop stops the scan, and the scan says so", () => {
+test("[MAP-3] a scan stops and returns false when the visitor returns false", () => {
   const keys = Array.from({ length: 200 }, (_, at) => key(at));
   const map = OrderedMap.fromSorted(keys, keys);
   let visits = 0;
@@ -131,7 +132,7 @@ test("[MAP-3] a visitor that says stop stops the scan, and the scan says so", ()
   );
 });
 
-test("[MAP-4] building from keys that do not ascend is refused", () => {
+test("[MAP-4] fromSorted rejects duplicate or unsorted keys", () => {
   assert.throws(() => OrderedMap.fromSorted(["a", "a"], [1, 2]));
   assert.throws(() => OrderedMap.fromSorted(["b", "a"], [1, 2]));
 });

@@ -1,11 +1,16 @@
 /**
- * A map from strings to values in key order: a B+tree whose leaves are linked.
+ * A sorted map with string keys, implemented as a B+tree with linked leaves.
  *
- * Invariants: I1 keys ascend within a leaf and along the leaves. I2 every leaf but the only one holds at least one
- * key. I3 `separators[i]` of a branch is ≤ every key under child i+1 and > every key under child i.
- * Deviation from the textbook: a leaf is removed when it is empty, not when it is half full; coordination keys come
- * and go in the same neighbourhoods, and rebalancing would cost more than it saves.
- * Leaves out: iteration that survives mutation by itself; a scan must not change the map it walks.
+ * Invariants:
+ * - I1 Keys ascend within a leaf and from leaf to leaf.
+ * - I2 Every leaf holds at least one key, unless it is the only leaf.
+ * - I3 `separators[i]` of a branch is ≤ every key under child i+1 and > every key under child i.
+ *
+ * Unlike in a textbook B+tree, underfull leaves are not merged. A leaf is removed only when it is
+ * empty. Coordination workloads add and delete keys in the same ranges, so rebalancing would cost
+ * more than it saves.
+ *
+ * The map must not be modified during a scan.
  */
 import { assert } from "./assert.ts";
 
@@ -26,7 +31,7 @@ interface Branch<V> {
 }
 type Node<V> = Leaf<V> | Branch<V>;
 
-/** The upper half of a node that split, and its least key. */
+/** The upper half of a split node, and the smallest key in that half. */
 interface Split<V> {
   readonly separator: string;
   readonly right: Node<V>;
@@ -36,7 +41,7 @@ function emptyLeaf<V>(): Leaf<V> {
   return { leaf: true, keys: [], values: [], next: undefined, previous: undefined };
 }
 
-/** First position in `keys` whose key is ≥ `key`. */
+/** Returns the index of the first key ≥ `key`. */
 function lowerBound(keys: readonly string[], key: string): number {
   let low = 0;
   let high = keys.length;
@@ -48,7 +53,7 @@ function lowerBound(keys: readonly string[], key: string): number {
   return low;
 }
 
-/** First position in `keys` whose key is > `key`. */
+/** Returns the index of the first key > `key`. */
 function upperBound(keys: readonly string[], key: string): number {
   let low = 0;
   let high = keys.length;
@@ -60,11 +65,11 @@ function upperBound(keys: readonly string[], key: string): number {
   return low;
 }
 
-/** A place between two entries that moves up. */
+/** Iterates over entries in ascending key order. */
 class Cursor<V> {
   #leaf: Leaf<V>;
   #at: number;
-  /** The key that it stands before; undefined at the end. */
+  /** The current key, or undefined at the end. */
   key: string | undefined;
   value: V | undefined;
 
@@ -85,7 +90,7 @@ class Cursor<V> {
   }
 }
 
-/** Strings to values, in the order of UTF-16 code units: for `Bytes`, the byte order. */
+/** A map sorted by the UTF-16 code units of its keys. For `Bytes` keys, this is byte order. */
 export class OrderedMap<V> {
   #root: Node<V> = emptyLeaf();
   #size = 0;
@@ -94,14 +99,14 @@ export class OrderedMap<V> {
     return this.#size;
   }
 
-  /** Builds from entries that ascend strictly: O(n), leaves three quarters full. */
+  /** Builds a map from strictly ascending keys in O(n). Leaf nodes start three quarters full. */
   static fromSorted<V>(keys: readonly string[], values: readonly V[]): OrderedMap<V> {
     const builder = OrderedMap.ascending<V>();
     for (let at = 0; at < keys.length; at++) builder.add(keys[at] as string, values[at] as V);
     return builder.build();
   }
 
-  /** Takes entries that ascend strictly, one by one, and gives the map of them. */
+  /** Returns a builder that accepts entries one at a time, in strictly ascending order. */
   static ascending<V>(): AscendingBuilder<V> {
     return new AscendingBuilder((root: Node<V>, size: number) => {
       const map = new OrderedMap<V>();
@@ -137,8 +142,8 @@ export class OrderedMap<V> {
   }
 
   /**
-   * Visits entries with from ≤ key < end in ascending order until `visit` returns false; `end` undefined means no
-   * bound. Returns false if the visitor stopped the scan.
+   * Visits entries with from ≤ key < end in ascending order, until `visit` returns false. An
+   * undefined `end` means no upper bound. Returns false if the visitor stopped the scan.
    */
   scan(from: string, end: string | undefined, visit: (key: string, value: V) => boolean): boolean {
     let leaf: Leaf<V> | undefined = this.#leafOf(from);
@@ -155,13 +160,13 @@ export class OrderedMap<V> {
     return true;
   }
 
-  /** Stands at the least key ≥ `from`; good until the map changes. */
+  /** Returns a cursor at the first key ≥ `from`. The cursor is valid until the map changes. */
   cursor(from: string): Cursor<V> {
     const leaf = this.#leafOf(from);
     return new Cursor(leaf, lowerBound(leaf.keys, from));
   }
 
-  /** The least key ≥ `from`, with its value. */
+  /** Returns the first entry whose key is ≥ `from`. */
   first(from = ""): readonly [string, V] | undefined {
     const { key, value } = this.cursor(from);
     return key === undefined ? undefined : [key, value as V];
@@ -207,7 +212,8 @@ export class OrderedMap<V> {
     }
     this.#size++;
     if (leaf.keys.length <= LEAF_MAX) return undefined;
-    // Keys that only ever grow (sequences, queues) leave full leaves behind them.
+    // After an append, split at the end, so that ascending keys (sequences, queues) produce full
+    // leaves.
     const middle = at === leaf.keys.length - 1 ? LEAF_MAX : leaf.keys.length >> 1;
     const right: Leaf<V> = {
       leaf: true,
@@ -247,25 +253,25 @@ export class OrderedMap<V> {
   }
 }
 
-/** How full a built node is: the next insertions should find room. */
-const BUILT: number = (LEAF_MAX * 3) >> 2;
+/** Entries per node after a bulk load. The spare room is for later inserts. */
+const BULK_FILL: number = (LEAF_MAX * 3) >> 2;
 
-/** Builds a map from entries that ascend strictly, a few at a time. */
+/** Builds a map incrementally from entries in strictly ascending order. */
 export class AscendingBuilder<V> {
-  readonly #made: (root: Node<V>, size: number) => OrderedMap<V>;
+  readonly #createMap: (root: Node<V>, size: number) => OrderedMap<V>;
   readonly #leaves: Leaf<V>[] = [];
   #last: Leaf<V> = emptyLeaf();
   #size = 0;
 
-  constructor(made: (root: Node<V>, size: number) => OrderedMap<V>) {
-    this.#made = made;
+  constructor(createMap: (root: Node<V>, size: number) => OrderedMap<V>) {
+    this.#createMap = createMap;
     this.#leaves.push(this.#last);
   }
 
   add(key: string, value: V): void {
     const before = this.#last.keys.at(-1);
     assert(before === undefined || before < key, "ascending: keys must ascend");
-    if (this.#last.keys.length === BUILT) {
+    if (this.#last.keys.length === BULK_FILL) {
       const leaf: Leaf<V> = { ...emptyLeaf<V>(), previous: this.#last };
       this.#last.next = leaf;
       this.#last = leaf;
@@ -276,21 +282,21 @@ export class AscendingBuilder<V> {
     this.#size++;
   }
 
-  /** The map of all that was added. The builder is used up. */
+  /** Returns the finished map. The builder must not be used afterwards. */
   build(): OrderedMap<V> {
     let level: Node<V>[] = this.#leaves;
     let least = this.#leaves.map((leaf) => leaf.keys[0] ?? "");
     while (level.length > 1) {
       const above: Node<V>[] = [];
       const aboveLeast: string[] = [];
-      for (let at = 0; at < level.length; at += BUILT) {
-        const children = level.slice(at, at + BUILT);
-        above.push({ leaf: false, children, separators: least.slice(at + 1, at + BUILT) });
+      for (let at = 0; at < level.length; at += BULK_FILL) {
+        const children = level.slice(at, at + BULK_FILL);
+        above.push({ leaf: false, children, separators: least.slice(at + 1, at + BULK_FILL) });
         aboveLeast.push(least[at] as string);
       }
       level = above;
       least = aboveLeast;
     }
-    return this.#made(level[0] as Node<V>, this.#size);
+    return this.#createMap(level[0] as Node<V>, this.#size);
   }
 }

@@ -1,9 +1,9 @@
-/** The seeded generator. */
+/** Tests the seeded random number generator. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "./prng.ts";
 
-test("[PRNG-1] a seed determines the sequence; another seed gives another", () => {
+test("[PRNG-1] equal seeds give equal sequences, and different seeds give different sequences", () => {
   const take = (seed: number): number[] => {
     const random = prng(seed);
     return Array.from({ length: 8 }, () => random.u32());
@@ -12,7 +12,7 @@ test("[PRNG-1] a seed determines the sequence; another seed gives another", () =
   assert.notDeepEqual(take(7), take(8));
 });
 
-test("[PRNG-2] below is uniform: no bucket of 16 is off by more than 5 standard deviations", () => {
+test("[PRNG-2] below(16) is uniform to within 5 standard deviations per bucket", () => {
   const random = prng(1);
   const draws = 160_000;
   const counts = new Array<number>(16).fill(0);

@@ -1,21 +1,23 @@
 /**
- * A seeded generator (xoshiro128**, Blackman and Vigna 2018) for simulation, jitter and property tests. Deterministic
- * on every runtime: 32-bit integer operations only. Not for secrets.
+ * A seeded random number generator for simulation, jitter and property tests. It uses only 32-bit
+ * integer operations, so every runtime produces the same sequence. Do not use it for secrets.
+ *
+ * Source: xoshiro128**, Blackman and Vigna (2018).
  */
 
-/** A source of numbers that a seed determines. */
+/** A deterministic pseudorandom number generator. */
 export interface Prng {
-  /** A uniform integer in [0, 2^32). */
+  /** Returns a uniform integer in [0, 2^32). */
   u32(): number;
-  /** A uniform integer in [0, bound). */
+  /** Returns a uniform integer in [0, bound). */
   below(bound: number): number;
-  /** True with probability `numerator / denominator`. */
+  /** Returns true with probability `numerator / denominator`. */
   chance(numerator: number, denominator: number): boolean;
-  /** One of `items`. */
+  /** Returns a random element of `items`. */
   pick<T>(items: readonly T[]): T;
 }
 
-/** The generator of `seed`. */
+/** Creates a generator from `seed`. */
 export function prng(seed: number): Prng {
   const state = new Uint32Array(4);
   let mix = seed >>> 0;

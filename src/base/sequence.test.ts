@@ -1,18 +1,19 @@
-/** The list in pieces against positions that are counted. */
+/** Tests `Sequence` with random pushes, pops and drops. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "./prng.ts";
 import { Sequence } from "./sequence.ts";
 
-test("[SEQ-1] a position names the same value from its push to its drop, however many come and go", () => {
+test("[SEQ-1] a value keeps its position while other values are pushed and dropped", () => {
   const random = prng(3);
   const sequence = new Sequence<number>();
   let [start, end] = [0, 0];
   for (let step = 0; step < 60_000; step++) {
-    // Phases of growth and of shrinking, so that pieces fill, empty and begin anew.
+    // Alternate between growing and shrinking, so that chunks are filled, emptied and created
+    // again.
     const growing = Math.floor(step / 15_000) % 2 === 0;
     if (random.chance(growing ? 4 : 1, 5)) {
-      // A value that was popped has its position free for the next one.
+      // A push after a pop reuses the popped position.
       sequence.push(end * 7);
       end++;
     } else if (start < end) {
@@ -28,7 +29,7 @@ test("[SEQ-1] a position names the same value from its push to its drop, however
     assert.equal(sequence.at(start - 1), undefined);
     assert.equal(sequence.at(end), undefined);
   }
-  assert.ok(start > 8_192, "several pieces were dropped");
+  assert.ok(start > 8_192, "several chunks were dropped");
   while (start++ < end) sequence.dropFirst();
   assert.equal(sequence.pop(), undefined);
   assert.throws(() => sequence.dropFirst());

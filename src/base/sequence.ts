@@ -1,22 +1,23 @@
 /**
- * A list that grows at its end and is dropped from its front, in pieces of one size.
+ * A list that grows at the end and shrinks from the front, stored in fixed-size chunks. A value
+ * keeps its position until it is removed.
  *
- * Invariant: a position names the same value from its push to its drop. An array would copy itself when it grows and
- * when its front goes: at a million values one such step takes 20 to 60 ms (measured on Node 20), here none does.
+ * A plain array is copied when it grows or loses its first element. With a million values, one such
+ * copy takes 20 to 60 ms on Node 20. Chunks avoid that pause.
  */
 import { assert } from "./assert.ts";
 
-const PIECE_BITS = 12;
-const PIECE: number = 1 << PIECE_BITS;
+const CHUNK_BITS = 12;
+const CHUNK: number = 1 << CHUNK_BITS;
 
 export class Sequence<T> {
-  #pieces: T[][] = [];
-  /** Position of the first value of the first piece: a multiple of the piece's size. */
+  #chunks: T[][] = [];
+  /** The position at which the first chunk starts. Always a multiple of the chunk size. */
   #origin = 0;
   #start = 0;
   #end = 0;
 
-  /** The position of the first value that is kept. */
+  /** The position of the first remaining value. */
   get start(): number {
     return this.#start;
   }
@@ -27,36 +28,36 @@ export class Sequence<T> {
 
   push(value: T): void {
     const at = this.#end - this.#origin;
-    const piece = this.#pieces[at >>> PIECE_BITS];
-    if (piece === undefined) this.#pieces.push([value]);
-    else piece.push(value);
+    const chunk = this.#chunks[at >>> CHUNK_BITS];
+    if (chunk === undefined) this.#chunks.push([value]);
+    else chunk.push(value);
     this.#end++;
   }
 
-  /** The value at a position; undefined outside of what is kept. */
+  /** Returns the value at `position`, or undefined if the position is outside [start, end). */
   at(position: number): T | undefined {
     if (position < this.#start || position >= this.#end) return undefined;
     const at = position - this.#origin;
-    return this.#pieces[at >>> PIECE_BITS]?.[at & (PIECE - 1)];
+    return this.#chunks[at >>> CHUNK_BITS]?.[at & (CHUNK - 1)];
   }
 
-  /** Takes the last value off. */
+  /** Removes and returns the last value. */
   pop(): T | undefined {
     if (this.#end === this.#start) return undefined;
     this.#end--;
     const at = this.#end - this.#origin;
-    const piece = this.#pieces[at >>> PIECE_BITS] as T[];
-    const value = piece.pop();
-    if (piece.length === 0) this.#pieces.pop();
+    const chunk = this.#chunks[at >>> CHUNK_BITS] as T[];
+    const value = chunk.pop();
+    if (chunk.length === 0) this.#chunks.pop();
     return value;
   }
 
-  /** Drops the first value. A piece is let go with its last value. */
+  /** Drops the first value. A chunk is freed once all its values are dropped. */
   dropFirst(): void {
-    assert(this.#start < this.#end, "dropFirst: nothing is left");
+    assert(this.#start < this.#end, "dropFirst: the sequence is empty");
     this.#start++;
-    if (this.#start - this.#origin < PIECE) return;
-    this.#pieces.shift();
-    this.#origin += PIECE;
+    if (this.#start - this.#origin < CHUNK) return;
+    this.#chunks.shift();
+    this.#origin += CHUNK;
   }
 }

@@ -1,4 +1,4 @@
-/** Values by growing numbers, and by numbers used again, against maps. */
+/** Compares `SlidingWindow` and `Slots` with a `Map`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../test/support/properties.ts";
@@ -6,7 +6,7 @@ import { prng } from "./prng.ts";
 import { SlidingWindow } from "./sliding-window.ts";
 import { Slots } from "./slots.ts";
 
-test("[WIN-1] values by growing numbers answer as a map does, also out of order", () => {
+test("[WIN-1] SlidingWindow behaves like a Map, even with out-of-order inserts", () => {
   fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
@@ -36,7 +36,7 @@ test("[WIN-1] values by growing numbers answer as a map does, also out of order"
   );
 });
 
-test("[SLOT-1] a number names one value from its adding to its taking, and is used again", () => {
+test("[SLOT-1] a slot holds its value from add() to take(), and is then reused", () => {
   fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);

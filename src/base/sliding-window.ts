@@ -1,12 +1,16 @@
 /**
- * Values by a number that grows: added at the upper end, forgotten from the lower.
+ * A map keyed by increasing numbers. Entries are added at the high end and removed from the low
+ * end.
  *
- * Why no Map: V8's tables chain to their successors when they are rebuilt, so one dead table in the old generation keeps
- * everything that ever went through the map until a full collection (measured: half of what a client allocated survived).
- * Cost: adding at the end and forgetting are constant, a value out of order costs what lies behind it.
+ * Appending and removing are cheap. An out-of-order insert takes time proportional to the number of
+ * later entries.
+ *
+ * A `Map` would retain garbage. When V8 rebuilds a map's table, the old table points to the new
+ * table. One dead table in the old generation therefore keeps every later entry alive until a full
+ * GC. In one measurement, half of a client's allocations survived this way.
  */
 
-/** How many forgotten places are kept before the arrays are cut. */
+/** The minimum number of removed entries before the arrays are compacted. */
 const SLACK = 64;
 
 export class SlidingWindow<V> {
@@ -23,7 +27,7 @@ export class SlidingWindow<V> {
     return this.#numbers[at] === number ? this.#values[at] : undefined;
   }
 
-  /** Adds a value, or replaces the one of that number. */
+  /** Adds or replaces the value for `number`. */
   set(number: number, value: V): void {
     const last = this.#numbers.at(-1);
     if (this.size === 0 || last === undefined || number > last) {
@@ -37,7 +41,7 @@ export class SlidingWindow<V> {
     this.#values.splice(at, replaced, value);
   }
 
-  /** Forgets every number below `limit`. */
+  /** Removes all entries whose number is below `limit`. */
   forgetBelow(limit: number): void {
     this.#first = this.#seek(limit);
     if (this.#first < SLACK || this.#first * 2 < this.#numbers.length) return;
@@ -46,7 +50,7 @@ export class SlidingWindow<V> {
     this.#first = 0;
   }
 
-  /** In ascending order; not to be changed meanwhile. */
+  /** Yields the entries in ascending order. The window must not be modified during iteration. */
   *entries(): Generator<readonly [number, V], undefined> {
     for (let at = this.#first; at < this.#numbers.length; at++)
       yield [this.#numbers[at] as number, this.#values[at] as V];
@@ -60,7 +64,7 @@ export class SlidingWindow<V> {
     return copied;
   }
 
-  /** First place whose number is ≥ `number`. */
+  /** Returns the index of the first entry whose number is ≥ `number`. */
   #seek(number: number): number {
     let low = this.#first;
     if (low === this.#numbers.length || (this.#numbers[low] as number) >= number) return low;

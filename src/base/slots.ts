@@ -1,8 +1,11 @@
 /**
- * Values under small numbers that are used again: what waits for an answer.
+ * Stores values under small, reusable integer ids. It is used for requests that await a reply.
  *
- * Invariants: I1 a number names one value from `add` to `take`. I2 the numbers in use are below the most values that were
- * there at once. Why no Map: see `sliding-window.ts`.
+ * Invariants:
+ * - I1 An id refers to the same value from `add` until `take`.
+ * - I2 Every id is less than the peak number of stored values.
+ *
+ * `sliding-window.ts` explains why this is not a `Map`.
  */
 export class Slots<V> {
   readonly #values: (V | undefined)[] = [];
@@ -31,7 +34,7 @@ export class Slots<V> {
     return value;
   }
 
-  /** All values, in no order. */
+  /** Returns all values in no particular order. */
   all(): readonly V[] {
     return this.#values.filter((value) => value !== undefined);
   }

@@ -1,10 +1,10 @@
-/** The sort in steps against the runtime's. */
+/** Compares the incremental sort with the built-in sort. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "./prng.ts";
 import { sortWork } from "./sort-work.ts";
 
-test("[SORT-1] it sorts as the runtime does, keeping the order of equals, in steps of bounded work", () => {
+test("[SORT-1] sortWork matches the built-in stable sort and does bounded work per step", () => {
   const random = prng(5);
   for (const length of [0, 1, 255, 256, 257, 512, 1_000, 5_000, 20_000]) {
     const items = Array.from({ length }, (_, place) => ({
@@ -26,6 +26,6 @@ test("[SORT-1] it sorts as the runtime does, keeping the order of equals, in ste
       assert.deepEqual(step.value, wanted);
       break;
     }
-    assert.ok(most <= 2_300, `${most} comparisons in one step of ${length} items`);
+    assert.ok(most <= 2_300, `${most} comparisons in one step while sorting ${length} items`);
   }
 });

@@ -1,11 +1,11 @@
-/** A stable sort as long work: merge sort that yields about every two thousand comparisons. */
+/** An incremental, stable merge sort that yields after about two thousand comparisons at most. */
 
-/** Items that are sorted at once. */
+/** The number of items sorted in one step before merging begins. */
 const RUN = 256;
-/** Items that are merged between two yields. */
+/** The number of items merged between two yields. */
 const MERGED_PER_STEP = 1_024;
 
-/** The items in order; `items` is used up. */
+/** Returns the sorted items. Overwrites `items`, which it uses as scratch space. */
 export function* sortWork<T>(
   items: T[],
   compare: (a: T, b: T) => number,
@@ -25,7 +25,7 @@ export function* sortWork<T>(
   return source;
 }
 
-/** Merges `source[from, middle)` and `source[middle, end)` into the same places of `target`. */
+/** Merges `source[from, middle)` and `source[middle, end)` into `target[from, end)`. */
 function* merge<T>(
   source: readonly T[],
   target: T[],

@@ -11,7 +11,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { EMPTY } from "../base/bytes.ts";
 import { fail, QuorateError } from "../base/errors.ts";
-import { openDirectory, takeDirectory } from "../store/driver/data-directory.ts";
+import { openDirectory, lockDirectory } from "../store/driver/data-directory.ts";
 import { readIdentity } from "../store/driver/identity.ts";
 import { readSnapshot, snapshotFrames, writeSnapshot } from "../store/driver/snapshot-files.ts";
 import { hostClock } from "../host/clock.ts";
@@ -108,7 +108,7 @@ export async function restoreSnapshot(file: string, directory: string): Promise<
   ] as const;
   const transactions = [{ revision: 0, changes: [], meta }];
   const disk = hostDisk(directory);
-  const lock = await takeDirectory(disk);
+  const lock = await lockDirectory(disk);
   try {
     const { memberId } = await readIdentity(disk, hostEntropy, SEGMENT_BYTES);
     // Whoever decided before, the restored store is its own.

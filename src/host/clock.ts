@@ -1,13 +1,13 @@
 /**
- * Node's time. Idle timers do not keep the process alive.
+ * The clock port on Node. Idle timers do not keep the process alive.
  *
- * Invariant: functions of time are those that were there when this module was imported, so that the fake timers of a test
- * runner neither stop Quorate nor make its time go back.
+ * The time and timer functions are captured at import. A test runner's fake timers therefore cannot
+ * stall Quorate or move its clock backwards.
  */
 import type { Clock } from "../base/ports/clock.ts";
 import { idle } from "../base/ports/clock.ts";
 
-/** The longest delay that Node's timers take. */
+/** The maximum delay that Node's timers accept. */
 const DELAY_MAX_MS = 0x7fff_ffff;
 
 const { setTimeout, clearTimeout, setImmediate } = globalThis;
@@ -26,7 +26,7 @@ export const hostClock: Clock = {
     setImmediate(fire);
   },
   eachTurn: (fire) => {
-    // Node runs immediates right after it has waited for I/O, before timers that are late.
+    // Node runs immediates right after polling for I/O, before any overdue timers.
     const turn = (): void => {
       next = setImmediate(turn).unref();
       fire();

@@ -1,81 +1,100 @@
 /**
- * A model of the lock of a data directory, searched to the end: processes that look, knock, link, look again and tidy,
- * in every order, and die at any point. A listing is atomic here; the code looks twice because a real one is not.
+ * Exhaustively checks a model of the directory lock.
+ *
+ * Each process lists the directory, probes the newest socket, links its own socket, lists again and
+ * removes old names. The search covers every interleaving, and a process may die at any step. A
+ * listing is atomic in the model. A real listing is not, so the real code rechecks twice.
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-type Step = "look" | "knock" | "link" | "again" | "tidy" | "held" | "vacate" | "sweep" | "close";
-/** `told`: another has it; `dead`: killed, or done for good. */
+type Step =
+  | "list"
+  | "probe"
+  | "link"
+  | "recheck"
+  | "removeStale"
+  | "held"
+  | "vacate"
+  | "sweep"
+  | "close";
+/**
+ * A process is `attached` if it found another holder, and `dead` if it was killed or has exited.
+ */
 interface Process {
-  readonly step: Step | "told" | "dead";
-  /** The number that was seen, then the one that is claimed. */
+  readonly step: Step | "attached" | "dead";
+  /** The N of the `serving.N` that the process is probing or claiming. */
   readonly n: number;
 }
-/** A name in the directory: of a socket its process, of a plain file none. */
+/**
+ * A `serving.N` file. `owner` is the process that created the socket, or undefined for a plain
+ * file.
+ */
 interface Entry {
   readonly n: number;
   readonly owner: number | undefined;
 }
-interface World {
+interface State {
   readonly entries: readonly Entry[];
   readonly processes: readonly Process[];
 }
 
-/** Parts of the protocol that can be left out, to see that they are needed. */
+/** Parts of the protocol that a test can disable to show that they are necessary. */
 interface Rules {
-  readonly looksAgain: boolean;
+  readonly rechecks: boolean;
   readonly keepsHighest: boolean;
 }
 
 const LISTENING: ReadonlySet<string> = new Set([
-  "again",
-  "tidy",
+  "recheck",
+  "removeStale",
   "held",
   "vacate",
   "sweep",
   "close",
 ]);
 
-function highest({ entries }: World): number {
+function highest({ entries }: State): number {
   return Math.max(0, ...entries.map(({ n }) => n));
 }
 
-function with_(world: World, at: number, process: Process, entries = world.entries): World {
-  const processes = world.processes.map((each, index) => (index === at ? process : each));
+function withProcess(state: State, at: number, process: Process, entries = state.entries): State {
+  const processes = state.processes.map((each, index) => (index === at ? process : each));
   const inOrder = entries.toSorted((a, b) => a.n - b.n);
   return { entries: inOrder, processes };
 }
 
-/** What process `at` does next. */
-function next(world: World, at: number, rules: Rules): World {
-  const { step, n } = world.processes[at] as Process;
-  const { entries } = world;
-  const go = (to: Process["step"], number = n, left = entries): World =>
-    with_(world, at, { step: to, n: number }, left);
+/** Returns the state after process `at` takes its next step. */
+function next(state: State, at: number, rules: Rules): State {
+  const { step, n } = state.processes[at] as Process;
+  const { entries } = state;
+  const go = (to: Process["step"], number = n, left = entries): State =>
+    withProcess(state, at, { step: to, n: number }, left);
   switch (step) {
-    case "look": {
-      const seen = highest(world);
-      return seen === 0 ? go("link", 1) : go("knock", seen);
+    case "list": {
+      const seen = highest(state);
+      return seen === 0 ? go("link", 1) : go("probe", seen);
     }
-    case "knock": {
+    case "probe": {
       const entry = entries.find((each) => each.n === n);
-      if (entry === undefined) return go("look", 0);
-      const owner = entry.owner === undefined ? undefined : world.processes[entry.owner];
-      return owner !== undefined && LISTENING.has(owner.step) ? go("told", 0) : go("link", n + 1);
+      if (entry === undefined) return go("list", 0);
+      const owner = entry.owner === undefined ? undefined : state.processes[entry.owner];
+      return owner !== undefined && LISTENING.has(owner.step)
+        ? go("attached", 0)
+        : go("link", n + 1);
     }
     case "link":
       return entries.some((each) => each.n === n)
-        ? go("look", 0)
-        : go(rules.looksAgain ? "again" : "tidy", n, [...entries, { n, owner: at }]);
-    case "again":
-      if (highest(world) === n) return go("tidy");
+        ? go("list", 0)
+        : go(rules.rechecks ? "recheck" : "removeStale", n, [...entries, { n, owner: at }]);
+    case "recheck":
+      if (highest(state) === n) return go("removeStale");
       return go(
-        "look",
+        "list",
         0,
         entries.filter((each) => each.n !== n || each.owner !== at),
       );
-    case "tidy":
+    case "removeStale":
       return go(
         "held",
         n,
@@ -93,28 +112,34 @@ function next(world: World, at: number, rules: Rules): World {
       );
     case "close":
       return go("dead", 0);
-    case "told":
-      // Attached; when that ends it looks again.
-      return go("look", 0);
+    case "attached":
+      // The connection to the holder has closed, so the process starts over.
+      return go("list", 0);
     default:
-      return world;
+      return state;
   }
 }
 
-/** Every world that can be reached from processes that all begin to look; stops at the first with two holders. */
-function search(count: number, rules: Rules): { readonly worlds: number; readonly fault: boolean } {
-  const start: World = {
+/**
+ * Visits every state that `count` competing processes can reach. Stops at the first state with two
+ * holders.
+ */
+function search(
+  count: number,
+  rules: Rules,
+): { readonly states: number; readonly hasTwoHolders: boolean } {
+  const start: State = {
     entries: [],
-    processes: Array.from({ length: count }, () => ({ step: "look", n: 0 }) as const),
+    processes: Array.from({ length: count }, () => ({ step: "list", n: 0 }) as const),
   };
   const seen = new Set<string>([JSON.stringify(start)]);
-  const open: World[] = [start];
-  for (let world = open.pop(); world !== undefined; world = open.pop()) {
-    if (world.processes.filter(({ step }) => step === "held").length > 1)
-      return { worlds: seen.size, fault: true };
-    for (const [at, { step }] of world.processes.entries()) {
+  const open: State[] = [start];
+  for (let state = open.pop(); state !== undefined; state = open.pop()) {
+    if (state.processes.filter(({ step }) => step === "held").length > 1)
+      return { states: seen.size, hasTwoHolders: true };
+    for (const [at, { step }] of state.processes.entries()) {
       if (step === "dead") continue;
-      for (const to of [next(world, at, rules), with_(world, at, { step: "dead", n: 0 })]) {
+      for (const to of [next(state, at, rules), withProcess(state, at, { step: "dead", n: 0 })]) {
         const key = JSON.stringify(to);
         if (seen.has(key)) continue;
         seen.add(key);
@@ -122,18 +147,18 @@ function search(count: number, rules: Rules): { readonly worlds: number; readonl
       }
     }
   }
-  return { worlds: seen.size, fault: false };
+  return { states: seen.size, hasTwoHolders: false };
 }
 
-describe("the model of a data directory's lock", () => {
-  test("[EXC-1] [EXC-6] never two holders, in every order and with deaths at every point (4 processes)", () => {
-    const { worlds, fault } = search(4, { looksAgain: true, keepsHighest: true });
-    assert.equal(fault, false);
-    assert.equal(worlds, 142_398);
+describe("directory lock model", () => {
+  test("[EXC-1] [EXC-6] no interleaving of 4 processes, with crashes at any step, produces two holders", () => {
+    const { states, hasTwoHolders } = search(4, { rechecks: true, keepsHighest: true });
+    assert.equal(hasTwoHolders, false);
+    assert.equal(states, 142_398);
   });
 
-  test("[EXC-6] without a second look, or if the highest name goes, there are two (3 processes)", () => {
-    assert.equal(search(3, { looksAgain: false, keepsHighest: true }).fault, true);
-    assert.equal(search(3, { looksAgain: true, keepsHighest: false }).fault, true);
+  test("[EXC-6] skipping the recheck, or removing the highest serving.N, allows two holders", () => {
+    assert.equal(search(3, { rechecks: false, keepsHighest: true }).hasTwoHolders, true);
+    assert.equal(search(3, { rechecks: true, keepsHighest: false }).hasTwoHolders, true);
   });
 });

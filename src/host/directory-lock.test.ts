@@ -1,4 +1,7 @@
-/** Who has a data directory: one process at a time, told by the kernel, whatever becomes of it. */
+/**
+ * Tests that only one process holds a data directory at a time, even if the holder is paused or
+ * killed.
+ */
 import assert from "node:assert/strict";
 import { chmodSync, lstatSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { spawn } from "node:child_process";
@@ -8,26 +11,26 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import type { DirectoryLock } from "../base/ports/disk.ts";
 import type { ByteStream, StreamHandler } from "../base/ports/network.ts";
-import { claim, lockDirectory, reachHolder } from "./directory-lock.ts";
+import { claim, lockDirectory, connectToHolder } from "./directory-lock.ts";
 
 const MODULE = join(import.meta.dirname, "directory-lock.js");
 
-/** A handler that gives what arrives to `heard`. */
-function hearing(heard: (text: string) => void): (stream: ByteStream) => StreamHandler {
+/** Creates a stream handler that passes received text to `onText`. */
+function textHandler(onText: (text: string) => void): (stream: ByteStream) => StreamHandler {
   return () => ({
-    received: (bytes) => heard(Buffer.from(bytes).toString()),
+    received: (bytes) => onText(Buffer.from(bytes).toString()),
     drained: () => {},
     closed: () => {},
   });
 }
 
-async function taken(root: string): Promise<DirectoryLock> {
+async function mustLock(root: string): Promise<DirectoryLock> {
   const lock = await lockDirectory(root);
   assert.ok("release" in lock, "the directory is free");
   return lock;
 }
 
-describe("the lock of a data directory", () => {
+describe("directory lock", () => {
   let root = "";
   const at = (name: string): string => join(root, name);
   const sockets = (name: string): readonly string[] =>
@@ -37,11 +40,14 @@ describe("the lock of a data directory", () => {
   });
   afterEach(() => rmSync(root, { recursive: true, force: true }));
 
-  /** A process that takes `name` and prints what came of it; then it waits to be ended. */
-  function taker(name: string, user?: number): ReturnType<typeof spawn> {
+  /**
+   * Spawns a process that tries to lock directory `name`, prints the result and runs until it is
+   * killed.
+   */
+  function spawnContender(name: string, user?: number): ReturnType<typeof spawn> {
     const program = [
       `import { lockDirectory } from ${JSON.stringify(MODULE)};`,
-      // Only now: the module may lie where that user may not read.
+      // Switch users after the import, because the new user may not be allowed to read the module.
       ...(user === undefined ? [] : [`process.setgid(${user}); process.setuid(${user});`]),
       `const lock = await lockDirectory(${JSON.stringify(at(name))}).catch((e) => ({ code: e.code }));`,
       `console.log("release" in lock ? "taken" : JSON.stringify(lock));`,
@@ -52,20 +58,20 @@ describe("the lock of a data directory", () => {
       cwd: "/",
     });
   }
-  async function said(child: ReturnType<typeof spawn>): Promise<string> {
+  async function readOutput(child: ReturnType<typeof spawn>): Promise<string> {
     const [text] = (await once(child.stdout ?? assert.fail("no output"), "data")) as [Buffer];
     return text.toString().trim();
   }
 
-  test("[EXC-10] a directory that cannot be made is an error, also where Node's recursive mkdir never returns (one process)", async () => {
+  test("[EXC-10] locking fails instead of hanging if the directory cannot be created", async () => {
     writeFileSync(at("file"), "");
     for (const path of ["/proc/none", "/proc/none/below", at("file"), at("file/below")])
       await assert.rejects(lockDirectory(path), { code: /^E/ }, path);
-    const lock = await taken(at("one/two/three"));
+    const lock = await mustLock(at("one/two/three"));
     await lock.release();
   });
 
-  test("[EXC-1] of 24 that take it at once one has it, the others are told who (one process)", async () => {
+  test("[EXC-1] one of 24 concurrent attempts gets the lock, and a later attempt gets the holder's pid", async () => {
     const outcomes = await Promise.all(Array.from({ length: 24 }, () => lockDirectory(at("data"))));
     const locks = outcomes.filter((each) => "release" in each);
     assert.equal(locks.length, 1);
@@ -76,37 +82,37 @@ describe("the lock of a data directory", () => {
     await locks[0]?.release();
   });
 
-  test("[EXC-2] a killed holder leaves it free at once; a stopped one does not (two processes)", async () => {
+  test("[EXC-2] a paused holder keeps the lock, and a killed holder loses it immediately", async () => {
     for (let round = 0; round < 3; round++) {
-      const child = taker("data");
-      assert.equal(await said(child), "taken");
+      const child = spawnContender("data");
+      assert.equal(await readOutput(child), "taken");
       child.kill("SIGSTOP");
       assert.ok(!("release" in (await lockDirectory(at("data")))));
       child.kill("SIGKILL");
       await once(child, "exit");
     }
-    const lock = await taken(at("data"));
+    const lock = await mustLock(at("data"));
     assert.deepEqual(sockets("data"), ["serving.3", "serving.4"]);
     await lock.release();
   });
 
-  test("[EXC-2] letting go leaves a plain file, so that the directory can be copied (one process)", async () => {
-    await (await taken(at("data"))).release();
+  test("[EXC-2] releasing the lock leaves a plain file and no socket, so the directory can be copied", async () => {
+    await (await mustLock(at("data"))).release();
     assert.deepEqual(readdirSync(at("data")), ["serving.2"]);
     assert.deepEqual(sockets("data"), []);
-    await (await taken(at("data"))).release();
+    await (await mustLock(at("data"))).release();
     assert.deepEqual(readdirSync(at("data")), ["serving.4"]);
   });
 
-  test("[EXC-3] what connects before anybody attends is attended to later (one process)", async () => {
-    const lock = await taken(at("data"));
+  test("[EXC-3] a connection made before accept() is served once accept() is called", async () => {
+    const lock = await mustLock(at("data"));
     let answer = (_text: string): void => {};
     const answered = new Promise<string>((resolve) => (answer = resolve));
-    const stream = await reachHolder(at("data"), hearing(answer));
+    const stream = await connectToHolder(at("data"), textHandler(answer));
     stream?.write(Buffer.from("early"));
     const heard = await new Promise<string>((resolve) => {
       lock.accept((peer) =>
-        hearing((text) => {
+        textHandler((text) => {
           resolve(text);
           peer.write(Buffer.from("heard"));
         })(peer),
@@ -117,27 +123,27 @@ describe("the lock of a data directory", () => {
     stream?.destroy();
     await lock.release();
     assert.equal(
-      await reachHolder(
+      await connectToHolder(
         at("data"),
-        hearing(() => {}),
+        textHandler(() => {}),
       ),
       undefined,
     );
   });
 
   test(
-    "[EXC-4] a path longer than a socket's address is no obstacle (one process)",
+    "[EXC-4] locking works when the path is too long for a socket address",
     {
       skip: process.platform === "linux" ? false : "needs /proc",
     },
     async () => {
       const long = join("d".repeat(100), "e".repeat(100));
-      const lock = await taken(at(long));
+      const lock = await mustLock(at(long));
       assert.ok(!("release" in (await lockDirectory(at(long)))));
-      lock.accept(hearing(() => {}));
-      const stream = await reachHolder(
+      lock.accept(textHandler(() => {}));
+      const stream = await connectToHolder(
         at(long),
-        hearing(() => {}),
+        textHandler(() => {}),
       );
       assert.ok(stream !== undefined);
       stream.destroy();
@@ -146,39 +152,40 @@ describe("the lock of a data directory", () => {
   );
 
   test(
-    "[EXC-5] another user is not let in, and is told whose it is (two processes)",
+    "[EXC-5] another user's process is refused and gets the holder's pid",
     {
-      skip: process.getuid?.() === 0 ? false : "only root can be another user",
+      skip: process.getuid?.() === 0 ? false : "switching users requires root",
     },
     async () => {
-      const lock = await taken(at("data"));
+      const lock = await mustLock(at("data"));
       assert.equal(lstatSync(join(at("data"), "serving.1")).mode & 0o777, 0o600);
-      // Even where the directory is open to all.
+      // The other user is refused even if the directory is world-writable.
       chmodSync(root, 0o777);
       chmodSync(at("data"), 0o777);
-      const child = taker("data", 65_534);
-      assert.match(await said(child), new RegExp(`"pid":${process.pid}`));
+      const child = spawnContender("data", 65_534);
+      assert.match(await readOutput(child), new RegExp(`"pid":${process.pid}`));
       child.kill("SIGKILL");
       await lock.release();
-      // A plain file says to every user that it is free.
-      const next = taker("data", 65_534);
-      assert.equal(await said(next), "taken");
+      // After the release, the plain file shows any user that the directory is free.
+      const next = spawnContender("data", 65_534);
+      assert.equal(await readOutput(next), "taken");
       next.kill("SIGKILL");
       await once(next, "exit");
     },
   );
 
-  test("[EXC-6] an applicant that was paused since it looked withdraws before a higher number (one process)", async () => {
-    await (await taken(at("data"))).release();
-    const holder = await taken(at("data"));
-    // It had seen number 0 and takes 1, which is free again by now.
+  test("[EXC-6] a contender that resumes after a pause withdraws if a higher serving.N exists", async () => {
+    await (await mustLock(at("data"))).release();
+    const holder = await mustLock(at("data"));
+    // Simulate a contender that saw an empty directory long ago. It claims `serving.1`, which is
+    // unused again.
     assert.equal(await claim(at("data"), 1), undefined);
     assert.deepEqual(sockets("data"), ["serving.3"]);
     assert.ok(!("release" in (await lockDirectory(at("data")))));
     await holder.release();
   });
 
-  test("[EXC-7] of workers of node:cluster, too, one has it (three processes)", async () => {
+  test("[EXC-7] only one of three node:cluster workers gets the lock", async () => {
     const program = join(root, "workers.mjs");
     writeFileSync(
       program,
@@ -198,6 +205,6 @@ describe("the lock of a data directory", () => {
       ].join("\n"),
     );
     const primary = spawn(process.execPath, [program], { stdio: ["ignore", "pipe", "inherit"] });
-    assert.equal(await said(primary), "refused refused taken");
+    assert.equal(await readOutput(primary), "refused refused taken");
   });
 });

@@ -1,15 +1,27 @@
 /**
- * Who has a data directory, and how the others reach that process: a local socket in the directory is both.
+ * Locks a data directory with a local socket inside it. Other processes reach the holder through
+ * the same socket.
  *
- * The holder listens on `serving.N`; the highest N counts. A socket that refuses connections has no process: the kernel
- * closes it however the process ends, and a stopped process keeps it. An applicant listens under a name of its own, then
- * links that as `serving.N+1`, which one applicant can do. Who lets go leaves a plain file as the next number.
- * Invariants: I1 a `serving.N` listens before it has its name: one that refuses is dead. I2 the highest N is never
- * removed, so that an applicant that was paused since it looked finds a higher one and withdraws. I3 the socket can be
- * connected to by the directory's user alone. I4 a holder whose `serving.N` is gone has lost the directory: it was deleted,
- * moved or replaced. It changes nothing of what is there now.
- * Model: one machine, processes that stop, pause and are killed; namespaces of network and processes do not matter.
- * Leaves out: filesystems that several machines mount, or that hold no sockets or hard links; Windows.
+ * The holder listens on `serving.N`, and only the highest N counts. If that socket refuses
+ * connections, the holder is gone. The kernel closes the socket whenever a process exits, but keeps
+ * it open while the process is paused.
+ *
+ * A contender listens under a temporary name and then hard-links that name to `serving.N+1`. Only
+ * one contender's link can succeed. On release, the holder leaves a plain file with the next
+ * number.
+ *
+ * Invariants:
+ * - I1 A socket is listening before it is linked as `serving.N`, so a refused connection means that
+ *   its holder is gone.
+ * - I2 The highest N is never removed, so a contender with an outdated listing finds a higher
+ *   number and withdraws.
+ * - I3 Only the directory's user can connect to the socket.
+ * - I4 If the holder's `serving.N` disappears, the directory was deleted, moved or replaced. The
+ *   holder has lost the lock and modifies nothing at that path.
+ *
+ * All processes must run on one machine, in any network or PID namespace. They may exit, pause or
+ * be killed. Windows, filesystems shared between machines, and filesystems without sockets or hard
+ * links are not supported.
  */
 import type { Stats } from "node:fs";
 import type { FileHandle } from "node:fs/promises";
@@ -27,11 +39,11 @@ import { SameInode } from "./same-inode.ts";
 
 const HOLDER = "holder.json";
 const SERVING = /^serving\.(\d{1,15})$/;
-const APPLYING = "applying-";
-/** What fits a socket's address, less its final zero. */
+const TEMPORARY_PREFIX = "applying-";
+/** The longest path that fits in a socket address, excluding the terminating NUL. */
 const SOCKET_PATH_BYTES_MAX = process.platform === "linux" ? 107 : 103;
 
-/** A directory that this process has. */
+/** A directory that this process has locked. */
 export interface HeldDirectory extends DirectoryLock {
   /** Throws if the directory was deleted or replaced. */
   check(): Promise<void>;
@@ -39,39 +51,42 @@ export interface HeldDirectory extends DirectoryLock {
 
 type Attach = (stream: ByteStream) => StreamHandler;
 
-/** Takes `root` for this process, making it if it is missing, or says who has it. */
+/** Locks `root`, or returns its current holder. Creates the directory if it is missing. */
 export async function lockDirectory(root: string): Promise<HeldDirectory | DirectoryHolder> {
   await makeDirectory(root);
   for (;;) {
-    const last = await newest(root);
-    const found = last === 0 ? "gone" : await knock(root, last);
+    const last = await highestNumber(root);
+    const found = last === 0 ? "gone" : await probe(root, last);
     if (found === "moved") continue;
     if (found !== "gone") {
       if (typeof found === "object") found.destroy();
       return readHolder(root);
     }
     const made = await claim(root, last + 1);
-    if (made !== undefined) return held(root, last + 1, made);
+    if (made !== undefined) return createLock(root, last + 1, made);
   }
 }
 
 /**
- * Opens a stream to the process that has `root`; undefined if none has. Rejects with DATA_DIR_IN_USE if another user's
- * process has it or had it last.
+ * Opens a stream to the holder of `root`. Returns undefined if there is no holder. Rejects with
+ * DATA_DIR_IN_USE if the socket belongs to another user, even if that user's process has died.
  */
-export async function reachHolder(root: string, attach: Attach): Promise<ByteStream | undefined> {
+export async function connectToHolder(
+  root: string,
+  attach: Attach,
+): Promise<ByteStream | undefined> {
   for (;;) {
-    const last = await newest(root);
-    const found = last === 0 ? "gone" : await knock(root, last);
-    if (typeof found === "object") return streamOf(found, `the process that has ${root}`, attach);
+    const last = await highestNumber(root);
+    const found = last === 0 ? "gone" : await probe(root, last);
+    if (typeof found === "object") return streamOf(found, `the process that holds ${root}`, attach);
     if (found === "gone") return undefined;
-    if (found === "forbidden") throw await ofAnotherUser(root, last);
-    if (found === "busy") throw await overloaded(root);
+    if (found === "forbidden") throw await otherUserError(root, last);
+    if (found === "busy") throw await backlogFullError(root);
   }
 }
 
-/** 0: nobody has or had it; it may not even exist. */
-async function newest(root: string): Promise<number> {
+/** Returns the highest N of any `serving.N`, or 0 if there is none or the directory is missing. */
+async function highestNumber(root: string): Promise<number> {
   const names = await readdir(root).catch((error: NodeJS.ErrnoException) => {
     if (error.code === "ENOENT") return [];
     throw error;
@@ -80,16 +95,20 @@ async function newest(root: string): Promise<number> {
 }
 
 /**
- * Connects to `serving.N`. `gone`: nobody listens any more; `moved`: it was removed, a higher one counts; `busy`: it
- * listens, and more wait than it lets; `forbidden`: it is another user's.
+ * Connects to `serving.N`. Returns the socket, or the reason why the connection failed:
+ * - `gone`: no process is listening.
+ * - `moved`: the file was removed, because a higher number has replaced it.
+ * - `busy`: the listen backlog is full.
+ * - `forbidden`: the socket belongs to another user.
  */
-async function knock(
+async function probe(
   root: string,
   n: number,
 ): Promise<Socket | "gone" | "moved" | "busy" | "forbidden"> {
   const place = await addressOf(root, `serving.${n}`);
   const socket = connect({ path: place.path });
-  // After this, whoever asked sees a reset as the end of the stream.
+  // The error listener stays attached, so the caller sees a later reset only as the end of the
+  // stream.
   const code = await new Promise<string>((done) => {
     socket.on("error", (error: NodeJS.ErrnoException) => done(error.code ?? error.message));
     socket.once("connect", () => done(""));
@@ -113,7 +132,7 @@ async function knock(
   }
 }
 
-/** A socket that listens, and the connections that came before anybody attends to them. */
+/** A listening socket, and the connections that arrived before `accept` was called. */
 interface Listener {
   readonly server: Server;
   readonly early: Set<Socket>;
@@ -133,30 +152,35 @@ function listener(): Listener {
   return { server, early, keep };
 }
 
-/** Closes the socket now; its connections are their owners' to end. */
+/** Stops listening and destroys the waiting connections. Accepted connections stay open. */
 function stop({ server, early }: Listener): void {
   server.close();
   for (const socket of early) socket.destroy();
 }
 
-/** Listens as `serving.N`; undefined if another process was faster, however long ago. */
+/**
+ * Starts listening as `serving.N`. Returns undefined if another process has already claimed N or a
+ * higher number.
+ */
 export async function claim(root: string, n: number): Promise<Listener | undefined> {
-  const own = `${APPLYING}${process.pid}-${hostEntropy.u32()}`;
+  const own = `${TEMPORARY_PREFIX}${process.pid}-${hostEntropy.u32()}`;
   const made = listener();
   const place = await addressOf(root, own);
   try {
-    await listening(made.server, place.path);
+    await listen(made.server, place.path);
     await chmod(join(root, own), 0o600);
     await link(join(root, own), join(root, `serving.${n}`));
-    // Twice: a listing that is overtaken by a hand-over may miss both the old name and the new one.
-    if ((await newest(root)) === n && (await newest(root)) === n) {
-      await tidy(root, n - 1);
+    // List twice, because a listing that races with a handover can miss both the old and the new
+    // name.
+    if ((await highestNumber(root)) === n && (await highestNumber(root)) === n) {
+      await removeStale(root, n - 1);
       return made;
     }
     await rm(join(root, `serving.${n}`), { force: true });
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    // Another one has the number, or has the directory already and has tidied it.
+    // EEXIST: another process claimed this number. ENOENT: a new holder removed this process's
+    // temporary socket.
     if (code !== "EEXIST" && code !== "ENOENT") {
       stop(made);
       throw error;
@@ -169,8 +193,11 @@ export async function claim(root: string, n: number): Promise<Listener | undefin
   return undefined;
 }
 
-/** `exclusive`: in a worker of node:cluster the parent would listen for all of them, and each would have it. */
-function listening(server: Server, path: string): Promise<void> {
+/**
+ * Listens on `path`. Without `exclusive`, node:cluster workers would share the primary's socket,
+ * and each would appear to hold the lock.
+ */
+function listen(server: Server, path: string): Promise<void> {
   return new Promise((done, failed) => {
     server.once("error", failed);
     server.listen({ path, exclusive: true }, () => {
@@ -180,16 +207,16 @@ function listening(server: Server, path: string): Promise<void> {
   });
 }
 
-/** Removes what is of no use: numbers before `n`, names of applicants that were killed. */
-async function tidy(root: string, n: number): Promise<void> {
+/** Removes every `serving.N` below `n`, and any temporary sockets left by killed contenders. */
+async function removeStale(root: string, n: number): Promise<void> {
   for (const name of await readdir(root)) {
     const number = SERVING.exec(name)?.[1];
     const old = number !== undefined && Number(number) < n;
-    if (old || name.startsWith(APPLYING)) await rm(join(root, name), { force: true });
+    if (old || name.startsWith(TEMPORARY_PREFIX)) await rm(join(root, name), { force: true });
   }
 }
 
-async function held(root: string, n: number, made: Listener): Promise<HeldDirectory> {
+async function createLock(root: string, n: number, made: Listener): Promise<HeldDirectory> {
   const { server, early, keep } = made;
   const name = await SameInode.of(join(root, `serving.${n}`));
   const announce = (url: string): Promise<void> =>
@@ -200,40 +227,42 @@ async function held(root: string, n: number, made: Listener): Promise<HeldDirect
   await announce("");
   return {
     check: async () => {
-      if (!(await name.isThere()))
-        throw new Error("it was deleted or replaced while it was in use");
+      if (!(await name.exists())) throw new Error("it was deleted or replaced while it was in use");
     },
     onLost: (listener) => name.onGone(listener),
     announce,
     accept: (attach) => {
       const begin = (socket: Socket): void =>
-        streamOf(socket, "a process of this machine", attach).keepAlive(false);
+        streamOf(socket, "a local process", attach).keepAlive(false);
       server.off("connection", keep);
       server.on("connection", begin);
       for (const socket of early) begin(socket);
       early.clear();
     },
     release: async () => {
-      name.forget();
-      // If that fails (no space) a socket that refuses says the same.
-      if (await name.isThere()) await vacate(root, n + 1).catch(() => {});
+      name.stopWatching();
+      // An error here, such as a full disk, is harmless. The closed socket also marks the directory
+      // as free.
+      if (await name.exists()) await vacate(root, n + 1).catch(() => {});
       stop(made);
     },
   };
 }
 
-/** Nobody has the directory: a plain file as the next number, so that no socket is left behind. */
+/**
+ * Marks the directory as free by creating `serving.N` as a plain file, and removes the old sockets.
+ */
 async function vacate(root: string, n: number): Promise<void> {
   await rm(join(root, HOLDER), { force: true });
   const vacant = join(root, `serving.${n}`);
   await writeFile(vacant, "", { flag: "wx" });
   await chmod(vacant, 0o666);
-  await tidy(root, n);
+  await removeStale(root, n);
 }
 
 /**
- * An address of `name` that is short enough for a socket: the path, the path from the working directory, or on Linux
- * one through an open handle of the directory, to be closed after use.
+ * Returns a path to `name` that fits in a socket address. Tries the full path, then the relative
+ * path, then (on Linux) a path through an open directory handle. The caller must close that handle.
  */
 async function addressOf(
   root: string,
@@ -249,12 +278,15 @@ async function addressOf(
   }
   throw fail("CONFIG", {
     object: `data directory ${root}`,
-    what: `has a path longer than a local socket can have here (${SOCKET_PATH_BYTES_MAX} bytes)`,
-    remedy: "Use a shorter path, or run in a directory nearer to it.",
+    what: `has a path that is too long for a local socket (the limit is ${SOCKET_PATH_BYTES_MAX} bytes)`,
+    remedy: "Use a shorter path, or a working directory closer to the data directory.",
   });
 }
 
-/** Who has the directory, as that process has written; pid 0 if it has not yet. */
+/**
+ * Reads the holder's identity from `holder.json`. The pid is 0 if the file has not been written
+ * yet.
+ */
 export async function readHolder(root: string): Promise<DirectoryHolder> {
   try {
     const read = JSON.parse(await readFile(join(root, HOLDER), "utf8")) as Partial<DirectoryHolder>;
@@ -264,23 +296,23 @@ export async function readHolder(root: string): Promise<DirectoryHolder> {
       url: String(read.url ?? ""),
     };
   } catch {
-    // The holder has the directory and has not written who it is yet.
+    // The holder has taken the lock but has not written the file yet.
     return { pid: 0, program: "unknown", url: "" };
   }
 }
 
-async function overloaded(root: string): Promise<Error> {
+async function backlogFullError(root: string): Promise<Error> {
   const { pid, program } = await readHolder(root);
   return fail("UNAVAILABLE", {
     object: `data directory ${root}`,
-    what: "is open in a process that does not answer, and as many wait for it as may",
+    what: "is open in a process that does not respond, and its connection backlog is full",
     holder: `pid ${pid} (${program})`,
-    remedy: "See whether that process is stopped or busy.",
+    remedy: "Check whether that process is paused or busy.",
     outcome: "definite",
   });
 }
 
-async function ofAnotherUser(root: string, n: number): Promise<Error> {
+async function otherUserError(root: string, n: number): Promise<Error> {
   const owner = await lstat(join(root, `serving.${n}`)).then(
     ({ uid }: Stats) => `user ${uid}`,
     () => "another user",
@@ -288,8 +320,8 @@ async function ofAnotherUser(root: string, n: number): Promise<Error> {
   const { pid, program } = await readHolder(root);
   return fail("DATA_DIR_IN_USE", {
     object: `data directory ${root}`,
-    what: `is or was last used by ${owner}, whose processes alone may attach`,
+    what: `was last opened by ${owner}, and only that user's processes can attach`,
     holder: `pid ${pid} (${program})`,
-    remedy: `Run as that user; if none of its processes runs, remove serving.${n} there.`,
+    remedy: `Run as that user. If none of that user's processes is running, remove serving.${n} from the directory.`,
   });
 }

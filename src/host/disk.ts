@@ -1,9 +1,10 @@
 /**
- * Node's disk for one data directory.
+ * The disk port on Node, for one data directory.
  *
- * Invariant: while the directory is held, no name in it is made, changed or removed once it was deleted or replaced: what is
- * there then is another store.
- * Flush: O_DSYNC where the platform has it, else fdatasync after each write.
+ * Once a locked directory has been deleted or replaced, no file at its path is opened for writing,
+ * renamed or removed. The path may then belong to another store.
+ *
+ * Durable writes use O_DSYNC if available, and otherwise call fdatasync after each write.
  */
 import { constants } from "node:fs";
 import type { FileHandle } from "node:fs/promises";

@@ -1,4 +1,7 @@
-/** Node's randomness, in blocks: a system call per number would be the cost of an id. */
+/**
+ * The randomness port on Node. Numbers are fetched in blocks, because a system call per number
+ * would dominate the cost of an id.
+ */
 import { randomFillSync } from "node:crypto";
 import type { Entropy } from "../base/ports/entropy.ts";
 

@@ -1,7 +1,9 @@
 /**
- * gRPC for the etcd backend by `@grpc/grpc-js`, an optional peer: loaded when an etcd is named, never before.
+ * The gRPC client of the etcd backend. It uses `@grpc/grpc-js`, an optional peer dependency that is
+ * loaded only when connecting to etcd.
  *
- * Which calls certainly did not leave: those that grpc-js failed for want of a connection, as its message says.
+ * A call counts as certainly unsent only if the error message from grpc-js says that there was no
+ * connection.
  */
 import type * as grpcJs from "@grpc/grpc-js";
 import type { ChannelCredentials, ChannelOptions, Client, ServiceError } from "@grpc/grpc-js";
@@ -10,9 +12,9 @@ import type { GrpcStream, GrpcStreamHandler, GrpcClient } from "../base/ports/gr
 import { GrpcStatus } from "../base/ports/grpc.ts";
 import { isLoopback } from "../base/ports/network.ts";
 
-/** How etcd is reached over TLS: PEM texts. */
+/** TLS options for connecting to etcd. All values are in PEM format. */
 export interface EtcdTls {
-  /** Certificate authority; default the machine's. */
+  /** The certificate authority. Defaults to the authorities that the system trusts. */
   readonly ca?: string | Uint8Array | undefined;
   /** Client certificate and its key. */
   readonly cert?: string | Uint8Array | undefined;
@@ -37,7 +39,7 @@ async function loadGrpc(): Promise<Grpc> {
   }
 }
 
-/** A client of `endpoints` (`host:port`). Errors: BACKEND_MISSING (definite). */
+/** Creates a client for `endpoints` (`host:port`). Errors: BACKEND_MISSING (definite). */
 export async function grpcClient(
   endpoints: readonly string[],
   tls: EtcdTls | undefined,
@@ -49,7 +51,7 @@ export async function grpcClient(
   return new GrpcJsClient(grpc, clients);
 }
 
-/** Replies as large as etcd sends; a connection of its own; reconnects soon. */
+/** Each channel accepts replies of any size, has its own connection and reconnects quickly. */
 const CHANNEL = {
   "grpc.max_receive_message_length": -1,
   "grpc.use_local_subchannel_pool": 1,
@@ -59,7 +61,10 @@ const CHANNEL = {
   "grpc.keepalive_timeout_ms": 5_000,
 };
 
-/** `http_proxy` is for other machines: what is on this one is reached directly, as by etcd's own clients. */
+/**
+ * Returns the channel options. Loopback endpoints bypass `http_proxy`, as they do in etcd's own
+ * clients.
+ */
 function channelOptions(endpoint: string): ChannelOptions {
   const host = endpoint.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1");
   return isLoopback(host) ? { ...CHANNEL, "grpc.enable_http_proxy": 0 } : CHANNEL;
@@ -72,13 +77,16 @@ function credentials(grpc: Grpc, tls: EtcdTls | undefined): ChannelCredentials {
   return grpc.credentials.createSsl(buffer(tls.ca), buffer(tls.key), buffer(tls.cert));
 }
 
-const same = (bytes: Uint8Array): Buffer =>
+const toBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
 class GrpcJsClient implements GrpcClient {
   readonly #grpc: Grpc;
   readonly #clients: readonly Client[];
-  /** The endpoint in use; the next one after it fails to connect, or cannot serve. */
+  /**
+   * The index of the current endpoint. It advances when that endpoint is unreachable or cannot
+   * serve requests.
+   */
   #at = 0;
 
   constructor(grpc: Grpc, clients: readonly Client[]) {
@@ -91,15 +99,15 @@ class GrpcJsClient implements GrpcClient {
     return new Promise((resolve, reject) => {
       const settle = (error: ServiceError | null, response?: Uint8Array): void => {
         if (error === null) resolve(response ?? new Uint8Array());
-        else reject(this.#failed(client, error));
+        else reject(this.#handleError(client, error));
       };
-      client.makeUnaryRequest(path, same, (bytes: Buffer) => bytes, request, settle);
+      client.makeUnaryRequest(path, toBuffer, (bytes: Buffer) => bytes, request, settle);
     });
   }
 
   duplex(path: string, handler: GrpcStreamHandler): GrpcStream {
     const client = this.#client();
-    const call = client.makeBidiStreamRequest(path, same, (bytes: Buffer) => bytes);
+    const call = client.makeBidiStreamRequest(path, toBuffer, (bytes: Buffer) => bytes);
     let over = false;
     const end = (status: GrpcStatus): void => {
       if (over) return;
@@ -107,7 +115,7 @@ class GrpcJsClient implements GrpcClient {
       handler.ended(status);
     };
     call.on("data", (bytes: Buffer) => handler.received(bytes));
-    call.on("error", (error: ServiceError) => end(this.#failed(client, error)));
+    call.on("error", (error: ServiceError) => end(this.#handleError(client, error)));
     call.on("end", () => end(new GrpcStatus(UNAVAILABLE, "the stream was ended", false)));
     return {
       send: (bytes) => void call.write(bytes),
@@ -118,7 +126,7 @@ class GrpcJsClient implements GrpcClient {
     };
   }
 
-  /** The first endpoint that connects is the one in use. */
+  /** Connects to all endpoints and selects the first that is ready. */
   async ready(timeoutMs: number): Promise<void> {
     const { promise, resolve, reject } = deferred();
     let failed = 0;
@@ -143,21 +151,21 @@ class GrpcJsClient implements GrpcClient {
     return this.#clients[this.#at % this.#clients.length] as Client;
   }
 
-  #failed(client: Client, error: ServiceError): GrpcStatus {
+  #handleError(client: Client, error: ServiceError): GrpcStatus {
     const unsent = error.code === UNAVAILABLE && UNSENT.test(error.details);
     const state = client.getChannel().getConnectivityState(false);
     const lost = state === this.#grpc.connectivityState.TRANSIENT_FAILURE;
-    // A member that is cut off from the others can be reached, and serves nobody.
-    const useless = error.code === UNAVAILABLE && USELESS.test(error.details);
-    if ((lost || useless) && client === this.#client()) this.#at++;
+    // A partitioned member still accepts connections but cannot serve requests.
+    const cannotServe = error.code === UNAVAILABLE && CANNOT_SERVE.test(error.details);
+    if ((lost || cannotServe) && client === this.#client()) this.#at++;
     return new GrpcStatus(error.code, error.details, unsent);
   }
 }
 
 const UNAVAILABLE = 14;
 const UNSENT = /^(No connection established|Name resolution failed|Channel has been shut down)/;
-/** What a member says that has lost the others, or ends. */
-const USELESS = /^etcdserver: (no leader|request timed out|server stopped)/;
+/** Matches the errors of a member that is partitioned or shutting down. */
+const CANNOT_SERVE = /^etcdserver: (no leader|request timed out|server stopped)/;
 
 function deferred(): {
   readonly promise: Promise<void>;

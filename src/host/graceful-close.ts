@@ -1,16 +1,19 @@
 /**
- * The end of a connection, said by this side: the other has a moment to read why, and to end too. What it goes on to send
- * is dropped, beyond a little not even read: reading it as fast as it comes is work for nothing, and collections.
+ * Closes a connection gracefully. The peer gets a short time to read the last message and close its
+ * side.
+ *
+ * Further input is discarded. After a small amount, the socket stops reading, so that a fast sender
+ * cannot waste CPU time and trigger garbage collections.
  */
 import type { Socket } from "node:net";
 import { idleClock } from "./clock.ts";
 
-/** How long the other side has, ms. */
-const MOMENT_MS = 1_000;
-/** What may have been on its way. */
+/** How long to wait for the peer to close its side. */
+const GRACE_MS = 1_000;
+/** How much input to read after closing, to allow for data that was already in flight. */
 const LATE_BYTES: number = 64 << 10;
 
-/** Ends `socket` after what is queued. */
+/** Sends the queued data and closes `socket`. */
 export function closeGracefully(socket: Socket): void {
   let left = LATE_BYTES;
   socket.on("data", (chunk: Buffer) => {
@@ -19,7 +22,7 @@ export function closeGracefully(socket: Socket): void {
   });
   socket.once(
     "close",
-    idleClock.after(MOMENT_MS, () => socket.destroy()),
+    idleClock.after(GRACE_MS, () => socket.destroy()),
   );
   socket.end();
 }

@@ -1,7 +1,9 @@
-/** The heap of this process, for what may use a share of it. */
+/** Reports the heap limit, for components that size themselves as a fraction of it. */
 import { getHeapStatistics } from "node:v8";
 
-/** How large this process's heap can get, as `--max-old-space-size` or the machine's memory says. */
+/**
+ * Returns the maximum heap size, which depends on `--max-old-space-size` or the machine's memory.
+ */
 export function hostHeapBytes(): number {
   return getHeapStatistics().heap_size_limit;
 }

@@ -1,6 +1,9 @@
 /**
- * Signed tokens (JWT, RFC 7519): whoever has the public key can check one, no server need remember it. Claims as
- * etcd's: `username`, `revision`, `exp`. The algorithm is the configured one, whatever a token's head says.
+ * Signed auth tokens (JWT, RFC 7519). Any server with the public key can verify a token, so tokens
+ * need not be stored.
+ *
+ * The claims are the same as in etcd: `username`, `revision` and `exp`. Only the configured
+ * algorithm is accepted, regardless of the token's header.
  */
 import type { KeyObject } from "node:crypto";
 import { constants, createHmac, sign, timingSafeEqual, verify } from "node:crypto";
@@ -8,28 +11,28 @@ import type { Clock } from "../base/ports/clock.ts";
 import type { Claim, Tokens } from "../base/ports/tokens.ts";
 
 export interface Signing {
-  /** `RS256` … `EdDSA`. */
+  /** A JWT algorithm name, such as `RS256` or `EdDSA`. */
   readonly algorithm: string;
-  /** Of HS…: the secret. */
+  /** The signing key. For the HS algorithms, this is the shared secret. */
   readonly privateKey?: KeyObject | undefined;
   readonly publicKey?: KeyObject | undefined;
   readonly ttlMs: number;
 }
 
-/** Whether `name` is an algorithm that is known here. */
+/** Reports whether `name` is a supported algorithm. */
 export function isAlgorithm(name: string): boolean {
   return /^((RS|PS|ES|HS)(256|384|512)|EdDSA)$/.test(name);
 }
 
-const encoded = (text: string): string => Buffer.from(text, "utf8").toString("base64url");
+const toBase64Url = (text: string): string => Buffer.from(text, "utf8").toString("base64url");
 
 export function jwtTokens(signing: Signing, clock: Clock): Tokens {
-  const head = encoded(JSON.stringify({ alg: signing.algorithm, typ: "JWT" }));
+  const head = toBase64Url(JSON.stringify({ alg: signing.algorithm, typ: "JWT" }));
   return {
     renewed: false,
     assign: ({ name, revision }) => {
       const exp = Math.floor((clock.wallMs() + signing.ttlMs) / 1_000);
-      const text = `${head}.${encoded(JSON.stringify({ username: name, revision, exp }))}`;
+      const text = `${head}.${toBase64Url(JSON.stringify({ username: name, revision, exp }))}`;
       const signature = signatureOf(signing, text);
       return signature === undefined ? undefined : `${text}.${signature.toString("base64url")}`;
     },
@@ -37,10 +40,11 @@ export function jwtTokens(signing: Signing, clock: Clock): Tokens {
       const [front, body, tail, ...more] = token.split(".");
       if (front === undefined || body === undefined || tail === undefined || more.length > 0)
         return undefined;
-      const { alg } = parsed(front) as { readonly alg?: unknown };
+      const { alg } = parsePart(front) as { readonly alg?: unknown };
       if (alg !== signing.algorithm) return undefined;
-      if (!isSigned(signing, `${front}.${body}`, Buffer.from(tail, "base64url"))) return undefined;
-      return claimOf(parsed(body), clock.wallMs() / 1_000);
+      if (!verifySignature(signing, `${front}.${body}`, Buffer.from(tail, "base64url")))
+        return undefined;
+      return claimOf(parsePart(body), clock.wallMs() / 1_000);
     },
   };
 }
@@ -53,8 +57,8 @@ function claimOf(body: object, nowS: number): Claim | undefined {
     : undefined;
 }
 
-/** JSON in base64url; what is none says nothing. */
-function parsed(part: string): object {
+/** Parses a JSON object from base64url. Returns an empty object if the input is invalid. */
+function parsePart(part: string): object {
   try {
     const read: unknown = JSON.parse(Buffer.from(part, "base64url").toString("utf8"));
     return typeof read === "object" && read !== null ? read : {};
@@ -67,8 +71,11 @@ function hashOf({ algorithm }: Signing): string | null {
   return algorithm === "EdDSA" ? null : `sha${algorithm.slice(2)}`;
 }
 
-/** How Node is told of the key, by the algorithm's family. */
-function keyed({ algorithm }: Signing, key: KeyObject): Parameters<typeof sign>[2] {
+/**
+ * Returns the key argument for Node's `sign` and `verify`, with the options that the algorithm
+ * needs.
+ */
+function keyOptions({ algorithm }: Signing, key: KeyObject): Parameters<typeof sign>[2] {
   if (algorithm.startsWith("PS")) {
     const saltLength = constants.RSA_PSS_SALTLEN_DIGEST;
     return { key, padding: constants.RSA_PKCS1_PSS_PADDING, saltLength };
@@ -84,10 +91,10 @@ function signatureOf(signing: Signing, text: string): Buffer | undefined {
     return createHmac(hash ?? "", privateKey)
       .update(text)
       .digest();
-  return sign(hash, Buffer.from(text), keyed(signing, privateKey));
+  return sign(hash, Buffer.from(text), keyOptions(signing, privateKey));
 }
 
-function isSigned(signing: Signing, text: string, signature: Buffer): boolean {
+function verifySignature(signing: Signing, text: string, signature: Buffer): boolean {
   const { algorithm, publicKey } = signing;
   if (algorithm.startsWith("HS")) {
     const expected = signatureOf(signing, text);
@@ -95,6 +102,6 @@ function isSigned(signing: Signing, text: string, signature: Buffer): boolean {
     return timingSafeEqual(expected, signature);
   }
   if (publicKey === undefined) return false;
-  const key = keyed(signing, publicKey) as Parameters<typeof verify>[2];
+  const key = keyOptions(signing, publicKey) as Parameters<typeof verify>[2];
   return verify(hashOf(signing), Buffer.from(text), key, signature);
 }

@@ -1,11 +1,14 @@
 /**
- * Making a directory with those above it. Node's recursive `mkdir` never returns where nothing can be made in a directory that
- * exists, as under /proc.
+ * Creates directories recursively. Node's recursive `mkdir` hangs if the parent exists but cannot
+ * have new entries, as under /proc.
  */
 import { mkdir, stat } from "node:fs/promises";
 import { dirname } from "node:path";
 
-/** Makes a directory for this user alone, and those above it, unless it is there. */
+/**
+ * Creates a directory and any missing parents, accessible only to the current user. Does nothing if
+ * the directory exists.
+ */
 export async function makeDirectory(path: string): Promise<void> {
   const make = (): Promise<void> => mkdir(path, { mode: 0o700 });
   try {

@@ -1,8 +1,8 @@
-/** A registry of measurements, rendered as Prometheus text. */
+/** A metrics registry that renders the Prometheus text format. */
 import type { Counter, Gauge, Histogram, Meter } from "../base/ports/meter.ts";
 
 export interface Registry extends Meter {
-  /** Prometheus text exposition, version 0.0.4. */
+  /** Returns all metrics in the Prometheus text format, version 0.0.4. */
   render(): string;
 }
 
@@ -14,7 +14,7 @@ interface Instrument {
 
 export function registry(): Registry {
   const all = new Map<string, Instrument & Partial<Counter & Gauge & Histogram>>();
-  const made = <T extends Instrument>(name: string, make: () => T): T => {
+  const getOrCreate = <T extends Instrument>(name: string, make: () => T): T => {
     const known = all.get(name) as T | undefined;
     if (known !== undefined) return known;
     const fresh = make();
@@ -22,9 +22,9 @@ export function registry(): Registry {
     return fresh;
   };
   return {
-    counter: (name, help) => made(name, () => counterOf(help)),
-    gauge: (name, help) => made(name, () => gaugeOf(help)),
-    histogram: (name, help, bounds) => made(name, () => histogramOf(help, bounds)),
+    counter: (name, help) => getOrCreate(name, () => counterOf(help)),
+    gauge: (name, help) => getOrCreate(name, () => gaugeOf(help)),
+    histogram: (name, help, bounds) => getOrCreate(name, () => histogramOf(help, bounds)),
     render: () => {
       const blocks = [...all].map(([name, each]) =>
         [`# HELP ${name} ${each.help}`, `# TYPE ${name} ${each.kind}`, ...each.lines(name)].join(

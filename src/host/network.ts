@@ -1,4 +1,4 @@
-/** Node's sockets as byte streams: TCP and local sockets. */
+/** The network port on Node, for TCP and local sockets. */
 import type { Socket } from "node:net";
 import { connect } from "node:net";
 import { fail } from "../base/errors.ts";
@@ -7,17 +7,17 @@ import { addressText } from "../base/ports/network.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import { closeGracefully } from "./graceful-close.ts";
 
-/** Silence after which the system asks the other side for a sign. */
+/** The idle time before the operating system sends a TCP keepalive probe. */
 const KEEPALIVE_MS = 30_000;
 
-/** Makes a stream of an open socket; `attach` gets it before any byte arrives. */
+/** Wraps an open socket as a stream. Calls `attach` before any bytes arrive. */
 export function streamOf(
   socket: Socket,
   peer: string,
   attach: (stream: ByteStream) => StreamHandler,
 ): ByteStream {
   socket.setNoDelay(true);
-  // A peer that vanished without a word is noticed in the end, also by a side that only listens.
+  // TCP keepalive eventually detects a dead peer, even if this side never writes.
   socket.setKeepAlive(true, KEEPALIVE_MS);
   const stream: ByteStream = {
     peer,
@@ -39,8 +39,8 @@ export function streamOf(
   return stream;
 }
 
-/** Waits until `socket` is ready, which it says by the event `ready`, and makes a stream of it. */
-export function opened(
+/** Waits for `socket` to emit the event named by `ready`, then wraps it as a stream. */
+export function awaitStream(
   socket: Socket,
   ready: "connect" | "secureConnect",
   peer: string,
@@ -50,7 +50,7 @@ export function opened(
   return new Promise((resolve, reject) => {
     const refuse = (cause: unknown): void => {
       socket.destroy();
-      reject(unreachable(peer, cause));
+      reject(unreachableError(peer, cause));
     };
     if (signal?.aborted === true) return refuse(signal.reason);
     const stopWaiting = onAbort(signal, () => refuse(signal?.reason));
@@ -63,13 +63,13 @@ export function opened(
   });
 }
 
-function unreachable(peer: string, cause: unknown): Error {
+function unreachableError(peer: string, cause: unknown): Error {
   return fail(
     "UNAVAILABLE",
     {
       object: `server ${peer}`,
       what: `cannot be reached${cause instanceof Error ? `: ${cause.message}` : ""}`,
-      remedy: "Check that a Quorate server listens there.",
+      remedy: "Check that a Quorate server is listening at that address.",
       outcome: "definite",
     },
     cause,
@@ -82,6 +82,6 @@ export const hostNetwork: Network = {
       address.kind === "tcp"
         ? connect({ host: address.host, port: address.port })
         : connect({ path: address.path });
-    return opened(socket, "connect", addressText(address), attach, signal);
+    return awaitStream(socket, "connect", addressText(address), attach, signal);
   },
 };

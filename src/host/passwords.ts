@@ -1,6 +1,8 @@
 /**
- * Hashes of passwords by scrypt. A hash takes 16 MiB and some 50 ms of one of Node's few helper threads, which also
- * write the log: two at a time, a bounded number waits.
+ * Password hashing with scrypt.
+ *
+ * One hash takes 16 MiB and about 50 ms on Node's small thread pool, which also writes the log.
+ * Only two hashes therefore run at a time, and the rest wait in a bounded queue.
  */
 import { randomBytes, scrypt, timingSafeEqual } from "node:crypto";
 import { fail } from "../base/errors.ts";
@@ -10,23 +12,23 @@ import { parsePasswordHash } from "../base/ports/passwords.ts";
 const LOG_N = 14;
 const SALT_BYTES = 16;
 const HASH_BYTES = 32;
-const AT_ONCE = 2;
+const CONCURRENCY_MAX = 2;
 const WAITING_MAX = 256;
 
 const base64 = (bytes: Buffer): string => bytes.toString("base64").replace(/=+$/, "");
-/** Compared with when there is no user of the name: that takes as long. */
-const NOBODYS = `$scrypt$ln=${LOG_N},r=8,p=1$${"A".repeat(22)}$${"A".repeat(43)}`;
+/** Used when the user does not exist, so that the check takes the same time as for a real user. */
+const DUMMY_HASH = `$scrypt$ln=${LOG_N},r=8,p=1$${"A".repeat(22)}$${"A".repeat(43)}`;
 
 let running = 0;
 const waiting: (() => void)[] = [];
 
-async function turn<T>(work: () => Promise<T>): Promise<T> {
-  if (running >= AT_ONCE) {
+async function runLimited<T>(work: () => Promise<T>): Promise<T> {
+  if (running >= CONCURRENCY_MAX) {
     if (waiting.length >= WAITING_MAX) {
       throw fail("OVERLOADED", {
         object: "login",
-        what: `${WAITING_MAX} passwords wait to be looked at`,
-        remedy: "Log in less often: keep connections and tokens.",
+        what: `${WAITING_MAX} password checks are already queued`,
+        remedy: "Reuse connections and tokens, so that clients log in less often.",
       });
     }
     await new Promise<void>((resolve) => waiting.push(resolve));
@@ -42,7 +44,7 @@ async function turn<T>(work: () => Promise<T>): Promise<T> {
 
 function derive(password: string, salt: Buffer, logN: number): Promise<Buffer> {
   const options = { N: 2 ** logN, r: 8, p: 1, maxmem: 2 ** (logN + 11) + (1 << 20) };
-  return turn(
+  return runLimited(
     () =>
       new Promise((resolve, reject) => {
         scrypt(password, salt, HASH_BYTES, options, (error, key) => {
@@ -60,7 +62,7 @@ export const hostPasswords: Passwords = {
     return `$scrypt$ln=${LOG_N},r=8,p=1$${base64(salt)}$${base64(hash)}`;
   },
   matches: async (password, stored) => {
-    const parsed = parsePasswordHash(stored ?? NOBODYS);
+    const parsed = parsePasswordHash(stored ?? DUMMY_HASH);
     if (parsed === undefined) return false;
     const hash = await derive(password, Buffer.from(parsed.salt, "base64"), parsed.logN);
     const expected = Buffer.from(parsed.hash, "base64");

@@ -1,8 +1,11 @@
-/** Connections to PostgreSQL by `pg`, an optional peer. It is loaded only for a url. Its types are described here, not imported. */
+/**
+ * Connects to PostgreSQL through `pg`, an optional peer dependency that is loaded only when
+ * connecting by URL. The required types are declared here instead of being imported from `pg`.
+ */
 import { fail } from "../base/errors.ts";
 import type { SqlConnect, SqlEvents, SqlRow, SqlSession } from "../base/ports/sql.ts";
 
-/** What is used of a `pg.Pool`. */
+/** The subset of `pg.Pool` that Quorate uses. */
 export interface PgPool {
   connect(
     done: (
@@ -15,7 +18,7 @@ export interface PgPool {
   readonly options?: { readonly max?: number | undefined } | undefined;
 }
 
-/** What is used of a `pg.Client`. */
+/** The subset of `pg.Client` that Quorate uses. */
 export interface PgClient {
   query(text: string, values?: unknown[]): Promise<unknown>;
   on(event: "error", listener: () => void): unknown;
@@ -29,15 +32,19 @@ export interface PgClient {
 
 const CONNECT_MS = 10_000;
 
-/** Takes connections from `pool`. They are destroyed after use, because they may listen or be broken. */
+/**
+ * Takes connections from `pool`. They are destroyed after use, because they may have an active
+ * LISTEN or be broken.
+ */
 export function fromPool(pool: PgPool): SqlConnect {
   return (events) =>
     new Promise((resolve, reject) => {
-      // A callback runs before the rest of the packet is read. An error in there would end the process if nobody listened yet.
+      // Use the callback form, which runs before `pg` reads the rest of the packet. An error in
+      // that packet would crash the process if no listener were attached yet.
       pool.connect((error, client, release) => {
         if (client === undefined) return reject(error);
         const end = (): void => {
-          // `pool.end()` waits until this connection has ended.
+          // Keep the process alive, because `pool.end()` waits for this connection to close.
           client.ref?.();
           release(true);
         };
@@ -46,7 +53,7 @@ export function fromPool(pool: PgPool): SqlConnect {
     });
 }
 
-/** Makes connections to `url`. Errors: BACKEND_MISSING (definite). */
+/** Returns a function that connects to `url`. Errors: BACKEND_MISSING (definite). */
 export async function fromUrl(url: string): Promise<SqlConnect> {
   const { default: pg } = await import("pg").catch((error: unknown) => {
     const what = "needs the package pg, which is not installed";

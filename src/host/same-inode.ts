@@ -1,20 +1,21 @@
 /**
- * Whether a file still has the name that this process gave it. The file must stay open: no other one can get its inode then.
+ * Detects when a path no longer refers to the same file. The file must stay open, so that its inode
+ * cannot be reused.
  */
 import type { FSWatcher, Stats } from "node:fs";
 import { watch } from "node:fs";
 import { lstat } from "node:fs/promises";
 import { idleClock } from "./clock.ts";
 
-/** How often it is looked at. Linux also tells when the name goes. */
-const LOOK_MS = 1_000;
+/** The polling interval. On Linux, a file watcher also reports a removal immediately. */
+const POLL_MS = 1_000;
 
 export class SameInode {
   readonly #path: string;
   readonly #own: Stats;
   #watcher: FSWatcher | undefined;
   #cancel = (): void => {};
-  #forgotten = false;
+  #isStopped = false;
 
   private constructor(path: string, own: Stats) {
     this.#path = path;
@@ -25,41 +26,44 @@ export class SameInode {
     return new SameInode(path, await lstat(path));
   }
 
-  async isThere(): Promise<boolean> {
+  async exists(): Promise<boolean> {
     try {
       const { ino, dev } = await lstat(this.#path);
       return ino === this.#own.ino && dev === this.#own.dev;
     } catch (error) {
-      // Any other error, such as too many open files, says nothing about the name.
+      // Other errors, such as too many open files, do not mean that the file is gone.
       const { code } = error as NodeJS.ErrnoException;
       return code !== "ENOENT" && code !== "ENOTDIR";
     }
   }
 
-  /** Calls `listener` once when the name has gone, unless `forget` was called before. */
+  /**
+   * Calls `listener` once when the file is removed or replaced, unless `stopWatching` was called
+   * first.
+   */
   onGone(listener: () => void): void {
-    const look = async (): Promise<void> => {
-      if ((await this.isThere()) || this.#forgotten) return;
-      this.forget();
+    const check = async (): Promise<void> => {
+      if ((await this.exists()) || this.#isStopped) return;
+      this.stopWatching();
       listener();
     };
-    const lookAgain = (): void => {
-      this.#cancel = idleClock.after(LOOK_MS, () => {
-        lookAgain();
-        void look();
+    const schedulePoll = (): void => {
+      this.#cancel = idleClock.after(POLL_MS, () => {
+        schedulePoll();
+        void check();
       });
     };
-    lookAgain();
+    schedulePoll();
     try {
-      this.#watcher = watch(this.#path, { persistent: false }, () => void look());
+      this.#watcher = watch(this.#path, { persistent: false }, () => void check());
       this.#watcher.on("error", () => {});
     } catch {
-      // Too many watchers, or a system that cannot watch a socket.
+      // The system has too many watchers or cannot watch a socket. Polling still works.
     }
   }
 
-  forget(): void {
-    this.#forgotten = true;
+  stopWatching(): void {
+    this.#isStopped = true;
     this.#cancel();
     this.#watcher?.close();
   }

@@ -1,8 +1,9 @@
 /**
- * Node's TLS as byte streams. The server must show a certificate for the name that was dialled, signed by `ca` or an
- * authority that the system trusts; there is no way to turn that off.
+ * The network port over TLS. The server must present a certificate for the dialled name, signed by
+ * `ca` or by an authority that the system trusts. Verification cannot be disabled.
  *
- * Files are read at each dial: what was renewed is used from the next connection on.
+ * Certificate files are read on every dial, so a renewed certificate takes effect with the next
+ * connection.
  */
 import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
@@ -11,97 +12,111 @@ import { connect } from "node:tls";
 import { fail, QuorateError } from "../base/errors.ts";
 import type { Address, ByteStream, Network, StreamHandler } from "../base/ports/network.ts";
 import { addressText } from "../base/ports/network.ts";
-import { opened } from "./network.ts";
+import { awaitStream } from "./network.ts";
 
 const PEM = "-----BEGIN ";
 
-/** How a connection over TLS is made. Certificates and keys are PEM: the text itself, or the path of a file. */
+/**
+ * TLS options for a connection. Each certificate or key is either PEM text or the path of a PEM
+ * file.
+ */
 export interface TlsConnectOptions {
-  /** The authorities that a server's certificate may come from; default those that the system trusts. */
+  /**
+   * The authorities trusted to sign the server's certificate. Defaults to those that the system
+   * trusts.
+   */
   readonly ca?: string | undefined;
-  /** This client's certificate, for servers that ask for one. Needs `key`. */
+  /** The client certificate, for servers that require one. `key` must also be set. */
   readonly cert?: string | undefined;
   readonly key?: string | undefined;
-  /** The name that the server's certificate must bear; default the host of the url. */
+  /** The name that the server's certificate must match. Defaults to the host in the URL. */
   readonly serverName?: string | undefined;
 }
 
-/** Dials over TLS; rejects with CONFIG if a file cannot be used, UNAVAILABLE if the server is not who it should be. */
+/**
+ * Returns a network that dials over TLS. Dialling rejects with CONFIG if a file is unusable, or
+ * with UNAVAILABLE if the server fails verification.
+ */
 export function tlsNetwork(options: TlsConnectOptions): Network {
   return {
     dial: async (address, attach, signal) => {
       const peer = addressText(address);
-      const socket = await begin(address, options);
-      const explained = (stream: ByteStream): StreamHandler => {
+      const socket = await openSocket(address, options);
+      const attachWithTlsErrors = (stream: ByteStream): StreamHandler => {
         const handler = attach(stream);
-        // With TLS 1.3 a server refuses a client's certificate after the client holds the handshake for done.
-        const closed = (reason: Error | undefined): void => handler.closed(refusal(peer, reason));
-        // Called on the handler itself: that of a class loses its methods in a copy.
+        // In TLS 1.3, the server rejects a client certificate only after the client has finished
+        // its handshake.
+        const closed = (reason: Error | undefined): void =>
+          handler.closed(translateTlsError(peer, reason));
+        // Delegate each method, because spreading a class instance would drop its methods.
         return {
           received: (bytes) => handler.received(bytes),
           drained: () => handler.drained(),
           closed,
         };
       };
-      return await opened(socket, "secureConnect", peer, explained, signal).catch(
+      return await awaitStream(socket, "secureConnect", peer, attachWithTlsErrors, signal).catch(
         (error: unknown) => {
-          throw refusal(peer, error instanceof Error ? (error.cause ?? error) : error) ?? error;
+          throw (
+            translateTlsError(peer, error instanceof Error ? (error.cause ?? error) : error) ??
+            error
+          );
         },
       );
     },
   };
 }
 
-async function begin(address: Address, options: TlsConnectOptions): Promise<TLSSocket> {
-  if (address.kind !== "tcp") throw unusable("it needs HOST:PORT", undefined);
+async function openSocket(address: Address, options: TlsConnectOptions): Promise<TLSSocket> {
+  if (address.kind !== "tcp") throw tlsConfigError("it needs HOST:PORT", undefined);
   const { host, port } = address;
   const name = options.serverName ?? host;
   try {
-    const [ca, cert, key] = await Promise.all([options.ca, options.cert, options.key].map(pem));
+    const [ca, cert, key] = await Promise.all([options.ca, options.cert, options.key].map(loadPem));
     return connect({
       host,
       port,
       ALPNProtocols: ["quorate"],
-      // An address is no server name, and is checked all the same.
+      // An IP address cannot be sent as the SNI name. The certificate is still verified.
       ...(isIP(name) === 0 ? { servername: name } : {}),
       ...(ca === undefined ? {} : { ca }),
       ...(cert === undefined ? {} : { cert }),
       ...(key === undefined ? {} : { key }),
     });
   } catch (error) {
-    throw unusable(error instanceof Error ? error.message : String(error), error);
+    throw tlsConfigError(error instanceof Error ? error.message : String(error), error);
   }
 }
 
-async function pem(given: string | undefined): Promise<string | undefined> {
+async function loadPem(given: string | undefined): Promise<string | undefined> {
   if (given === undefined || given.startsWith(PEM)) return given;
   const text = await readFile(given, "utf8");
-  // The library takes anything as a list of authorities.
+  // Node silently accepts any text as a list of authorities.
   if (!text.includes(PEM)) throw new Error(`${given} is not PEM`);
   return text;
 }
 
-/** What TLS says, as a failure; what the network says stays as it is. */
-function refusal<E>(peer: string, error: E): E | QuorateError {
+/** Converts a TLS error to a `QuorateError`. Returns other errors unchanged. */
+function translateTlsError<E>(peer: string, error: E): E | QuorateError {
   if (!(error instanceof Error) || !("code" in error) || "syscall" in error) return error;
   const code = String(error.code);
   if (!/^[A-Z_0-9]+$/.test(code) || QuorateError.is(error)) return error;
   const [what, remedy] = !/^ERR_SSL_|^ECONNRESET$/.test(code)
     ? [
-        "shows a certificate that is not accepted",
-        "Give its authority as tls.ca, and dial a name that it bears.",
+        "presented a certificate that is not accepted",
+        "Set tls.ca to the certificate's authority, and connect to a name that the certificate lists.",
       ]
     : /alert/i.test(error.message)
       ? [
           "refused the handshake",
-          "It may ask for a client's certificate: give tls.cert and tls.key that it takes.",
+          "The server may require a client certificate. Check tls.cert and tls.key.",
         ]
-      : ["does not speak TLS there", "Use quorate:// for a server without TLS."];
+      : ["does not speak TLS on that port", "Use quorate:// for a server without TLS."];
   const about = { object: `server ${peer}`, what: `${what}: ${error.message}`, remedy };
   return fail("UNAVAILABLE", { ...about, outcome: "definite" }, error);
 }
 
-function unusable(what: string, cause: unknown): Error {
-  const remedy = "Give PEM, or the path of a file with it, for ca, cert and key.";
+function tlsConfigError(what: string, cause: unknown): Error {
+  const remedy = "Set ca, cert and key to PEM text or the path of a PEM file.";
   return fail("CONFIG", { object: "option tls", what: `cannot be used: ${what}`, remedy }, cause);
 }

@@ -1,12 +1,15 @@
-/** What the built-in algorithms have in common. */
+/** Types and helpers that the built-in algorithms share. */
 import type { Message, Protocol } from "./protocol.ts";
 
-/** A protocol with what a learner needs to know about it. */
+/** A protocol with teaching material: a title, a source and an example scenario. */
 export interface Algorithm<S = unknown, M extends Message = Message> extends Protocol<S, M> {
   readonly title: string;
   readonly source: string;
   readonly safeguard: NonNullable<Protocol["safeguard"]>;
-  /** A seed that shows the point, and what happens in it with and without the safeguard. */
+  /**
+   * A seed that demonstrates the safeguard, with descriptions of its run with and without the
+   * safeguard.
+   */
   readonly scenario: { readonly seed: number; readonly safe: string; readonly unsafe: string };
 }
 
@@ -21,13 +24,13 @@ export function byStamp(a: Stamp, b: Stamp): number {
   return a.time - b.time || a.id - b.id;
 }
 
-/** Names nodes in a sentence: `n1 and n3`. */
-export function named(nodes: readonly { readonly id: number }[]): string {
+/** Formats node names for a sentence: `n1 and n3`. */
+export function formatNames(nodes: readonly { readonly id: number }[]): string {
   return nodes.map(({ id }) => `n${id}`).join(" and ");
 }
 
 /** Describes a position at which two logs differ. A log may be short or have gaps. */
-export function divergence(
+export function findDivergence(
   nodes: readonly { readonly id: number; readonly log: readonly (string | undefined)[] }[],
 ): string | undefined {
   const seen: { readonly id: number; readonly value: string }[] = [];

@@ -15,7 +15,7 @@ import { ttlLock } from "./algorithms/ttl-lock.ts";
 import { twoPhaseCommit } from "./algorithms/two-phase-commit.ts";
 import { invalid } from "./setup.ts";
 
-/** All of them, in an order that suits a learner. */
+/** All built-in algorithms, in a suggested order of study. */
 export const algorithms: readonly Algorithm[] = [
   bully,
   ring,
@@ -32,7 +32,10 @@ export const algorithms: readonly Algorithm[] = [
   totalOrder,
 ];
 
-/** Returns the algorithm of that name, such as `paxos`. Errors: INVALID (definite), which lists the names. */
+/**
+ * Returns the algorithm with the given name, such as `paxos`. Errors: INVALID (definite), which
+ * lists the valid names.
+ */
 export function algorithm(name: string): Algorithm {
   const found = algorithms.find((each) => each.name === name);
   if (found !== undefined) return found;

@@ -1,9 +1,10 @@
 /**
- * Tries every order of the inputs of a protocol, breadth first, within bounds.
+ * Explores every order of a protocol's inputs, breadth first and within bounds.
  *
- * Time is left out. With asynchronous timing or a pause, a timer can fire at any moment. With
- * synchronous timing, timers fire only when no message is on its way: the earliest first, or with
- * drift any of them. The commands of one node keep the order of their list.
+ * The search does not model message delays. With asynchronous timing or the `pause` fault, a timer
+ * can fire at any moment. With synchronous timing, timers fire only when no message is in flight.
+ * The earliest timer fires first, unless clocks drift. Each node receives its commands in the
+ * listed order.
  *
  * Invariants:
  * - I1 No violation within the bounds has fewer actions than the reported one.
@@ -13,34 +14,40 @@ import { must } from "../base/assert.ts";
 import { explore as search } from "../base/explorer.ts";
 import { copy, fingerprint } from "./plain-data.ts";
 import type { Fault, Protocol } from "./protocol.ts";
-import { integer, type Options, type Setup, setUp } from "./setup.ts";
+import { requireInteger, type Options, type Setup, setUp } from "./setup.ts";
 import { LIAR, type Pending, System } from "./system.ts";
 import type { Run } from "./trace.ts";
 
 export interface ExploreOptions extends Options {
   /** How many timers may fire in one run. Default: `Protocol.bounds`, or 3. */
   readonly timersMax?: number | undefined;
-  /** How many crashes, lost messages and duplicates one run may have in all. Default: `Protocol.bounds`, or 1. */
+  /**
+   * The maximum total of crashes, lost messages and duplicates in one run. Default:
+   * `Protocol.bounds`, or 1.
+   */
   readonly faultsMax?: number | undefined;
   /** The search gives up at this number of states. At most 1,000,000. Default: 200,000. */
   readonly statesMax?: number | undefined;
 }
 
 export interface Explored {
-  /** The bounds that applied. */
+  /** The bounds that the search used. */
   readonly bounds: NonNullable<Protocol["bounds"]>;
   /** The number of different states that were checked. */
   readonly states: number;
-  /** Every order of up to this many actions keeps the invariant. */
+  /** The invariant holds for every sequence of up to this many actions. */
   readonly depth: number;
   /** False if a violation or `statesMax` ended the search. */
   readonly complete: boolean;
-  /** Whether some order handled all commands and reached the goal. Other orders may get stuck. */
+  /**
+   * True if at least one order of inputs handled all commands and reached the goal. Other orders
+   * may get stuck.
+   */
   readonly canFinish: boolean;
   readonly shortest: Run | undefined;
 }
 
-/** `at` is a position in `System.pending`. */
+/** One step of the search. `at` is an index into `System.pending`. */
 type Action =
   | {
       readonly kind: "deliver" | "duplicate" | "lose" | "unsent";
@@ -57,21 +64,24 @@ interface Branch {
 
 class Violated extends Error {}
 
-/** Checks every order within the bounds and reports a shortest violation. Errors: INVALID (definite). */
+/**
+ * Checks every order of inputs within the bounds and reports a shortest violation. Errors: INVALID
+ * (definite).
+ */
 export function explore(protocol: Protocol, options: ExploreOptions = {}): Explored {
   const setup = setUp(protocol, options, ["timersMax", "faultsMax", "statesMax"]);
-  // A fault that the caller names must be able to happen.
+  // If the caller lists faults, allow at least one fault per run.
   const usualFaults = Math.max(protocol.bounds?.faultsMax ?? 1, options.faults?.length ? 1 : 0);
   const bounds = {
-    timersMax: integer("timersMax", options.timersMax ?? protocol.bounds?.timersMax ?? 3, 0),
-    faultsMax: integer("faultsMax", options.faultsMax ?? usualFaults, 0),
+    timersMax: requireInteger("timersMax", options.timersMax ?? protocol.bounds?.timersMax ?? 3, 0),
+    faultsMax: requireInteger("faultsMax", options.faultsMax ?? usualFaults, 0),
   };
   const start = (): Branch => ({
     system: new System(setup),
     timersLeft: bounds.timersMax,
     faultsLeft: bounds.faultsMax,
   });
-  const statesMax = integer("statesMax", options.statesMax ?? 200_000, 1, 1_000_000);
+  const statesMax = requireInteger("statesMax", options.statesMax ?? 200_000, 1, 1_000_000);
   if (start().system.violation !== undefined)
     return {
       bounds,
@@ -110,7 +120,7 @@ function actions({ system, timersLeft, faultsLeft }: Branch): readonly Action[] 
   const may = (...faults: Fault[]): boolean =>
     faultsLeft > 0 && faults.some((each) => setup.faults.includes(each));
   const pending = [...system.pending];
-  // A random choice belongs to the step that asked for it, so nothing comes between them.
+  // A random choice is part of the step that requested it, so deliver it before any other input.
   const choice = pending.findLast((each) => each.kind === "choice");
   if (choice !== undefined) return deliveries(pending.indexOf(choice), choice.bound);
   const restarting = pending.filter(({ kind }) => kind === "restart").map(({ node }) => node);
@@ -129,7 +139,8 @@ function actions({ system, timersLeft, faultsLeft }: Branch): readonly Action[] 
     if (may("loss", "partition", "omission")) found.push({ kind: "lose", at, variant: 0 });
   }
   for (const node of system.crashed) {
-    // The latest message on each link may not have left the machine. That is part of the crash.
+    // A crash may lose the node's latest message on each link. This does not count as another
+    // fault.
     const latest = new Map(system.sentBy(node).map((each) => [queueOf(each, setup) || each, each]));
     for (const each of latest.values())
       found.push({ kind: "unsent", at: pending.indexOf(each), variant: 0 });
@@ -147,7 +158,10 @@ function deliveries(at: number, variants: number): readonly Action[] {
   return Array.from({ length: variants }, (_, variant) => ({ kind: "deliver", at, variant }));
 }
 
-/** The inputs of one queue arrive in order. Empty for an input that waits for no other. */
+/**
+ * Returns the name of the FIFO queue that the input belongs to, or an empty string if the input is
+ * unordered.
+ */
 function queueOf(pending: Pending, { faults }: Setup): string {
   if (pending.kind === "command") return `>${pending.node}`;
   return pending.kind === "message" && !faults.includes("reorder")
@@ -173,7 +187,7 @@ function perform(branch: Branch, action: Action): void {
     branch.faultsLeft--;
     return system.crash(action.node, action.restarts);
   }
-  const pending = must([...system.pending][action.at], "the action is one of this state");
+  const pending = must([...system.pending][action.at], "the action refers to a pending input");
   if (action.kind === "lose") {
     branch.faultsLeft--;
     return system.drop(pending);
@@ -189,7 +203,10 @@ function perform(branch: Branch, action: Action): void {
   system.deliver(action.kind === "duplicate" ? { ...pending } : pending, action.variant);
 }
 
-/** Gives equal branches equal keys. Each distinct part gets a number, which keeps the keys short. */
+/**
+ * Returns a function that maps equal branches to equal keys. Parts of the state are interned as
+ * numbers to keep the keys short.
+ */
 function keys(setup: Setup): (branch: Branch) => string {
   const byText = new Map<string, number>();
   const byObject = new WeakMap<object, number>();

@@ -1,6 +1,6 @@
 /**
- * `quorate/lab`: runs distributed algorithms under faults, checks them and draws them.
- * It uses nothing of Node, so it also runs in a browser.
+ * `quorate/lab` runs distributed algorithms under faults, checks them and draws their runs. It uses
+ * no Node APIs, so it also runs in a browser.
  */
 export type { Algorithm } from "./algorithm.ts";
 export { algorithm, algorithms } from "./catalogue.ts";

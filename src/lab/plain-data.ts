@@ -9,7 +9,7 @@ function isOpaque(value: object): value is Opaque {
   return typeof (value as Partial<Opaque>).fingerprint === "function";
 }
 
-/** A deep copy. */
+/** Returns a deep copy. */
 export function copy<T>(value: T): T {
   if (typeof value !== "object" || value === null) return value;
   if (Array.isArray(value)) return value.map(copy) as T;
@@ -24,7 +24,10 @@ export function copy<T>(value: T): T {
   return copied;
 }
 
-/** Different values give different texts. The order within a set or map counts, because a step can see it. */
+/**
+ * Returns a string that identifies the value. The order within a set or map matters, because a step
+ * can observe it.
+ */
 export function fingerprint(value: unknown): string {
   if (typeof value === "string") return JSON.stringify(value);
   if (typeof value !== "object" || value === null) return String(value);

@@ -26,13 +26,16 @@ export interface Message {
   readonly kind: string;
 }
 
-/** What a node reacts to. The lab sets `from`, so a liar cannot pose as another node. */
+/** An input to a node. The lab sets `from`, so a lying node cannot impersonate another. */
 export type Input<M extends Message> =
   | (M & { readonly from: number })
   | { readonly kind: "command"; readonly name: string; readonly value: string }
   | { readonly kind: "timer"; readonly name: string }
   | { readonly kind: "choice"; readonly value: number }
-  /** The node is back after a crash. Its timers are gone. It must clear the state that was not on disk. */
+  /**
+   * The node has restarted after a crash, and its timers are cancelled. The node must clear any
+   * state that was not on disk.
+   */
   | { readonly kind: "restart" };
 
 export type Effect<M extends Message> =
@@ -44,9 +47,9 @@ export type Effect<M extends Message> =
   | { readonly kind: "record"; readonly event: string; readonly value: number };
 export type Effects<M extends Message> = Iterable<Effect<M>>;
 
-/** What a node knows about itself and the system. */
+/** A node's identity and its knowledge of the other nodes. */
 export interface Self {
-  /** From 1. */
+  /** Ids start at 1. */
   readonly id: number;
   /** The ids of all nodes, without those of `Protocol.outsiders`. */
   readonly all: readonly number[];
@@ -63,19 +66,19 @@ export interface Command {
   readonly node: number;
   readonly name: string;
   readonly value?: string;
-  /** The earliest time. Default: 0. */
+  /** The earliest time at which the command arrives. Default: 0. */
   readonly atMs?: number;
-  /** The seed delays the command by up to this time. Default: 0. */
+  /** The maximum random delay added to `atMs`. Default: 0. */
   readonly jitterMs?: number;
 }
 
-/** The whole system, as an invariant sees it. A liar is in neither list. */
+/** The global state that an invariant checks. `states` and `alive` exclude a lying node. */
 export interface View<S> {
-  /** The state of each node, also of a crashed one. */
+  /** The state of each node, including crashed nodes. */
   readonly states: readonly S[];
   /** The state of each node that is not crashed. */
   readonly alive: readonly S[];
-  /** What the nodes passed to `record`, in the order of real time. */
+  /** The events that the nodes passed to `record`, in real-time order. */
   readonly history: readonly {
     readonly node: number;
     readonly event: string;
@@ -86,42 +89,64 @@ export interface View<S> {
 }
 
 /**
- * A state is plain data: objects, arrays, maps, sets and dates. An object with private fields needs the
- * methods `copy()` and `fingerprint()`. All functions must be deterministic.
+ * A distributed protocol that the lab can run. All its functions must be deterministic.
+ *
+ * A node's state must be plain data: objects, arrays, maps, sets and dates. An object with private
+ * fields needs the methods `copy()` and `fingerprint()`.
  */
 export interface Protocol<S = unknown, M extends Message = Message> {
   readonly name: string;
-  /** What must always hold, as one sentence. */
+  /** The safety property, as one sentence. */
   readonly invariant: string;
-  /** The default number of nodes. Default: 3. */
+  /** The number of nodes, unless an option overrides it. Default: 3. */
   readonly nodes?: number;
-  /** Names of further nodes, such as a client. Their ids follow the others. They never fail. */
+  /**
+   * Names of extra nodes that never fail, such as a client. Their ids follow those of the regular
+   * nodes.
+   */
   readonly outsiders?: readonly string[];
   /** The faults that the protocol tolerates. Default: none. */
   readonly faults?: readonly Fault[];
   /** Default: `asynchronous`. */
   readonly timing?: Timing;
-  /** Faults and delays happen within this time. Make it a few of your timeouts. Default: 160. */
+  /**
+   * Faults and long delays occur only during this initial period. Set it to a few times your
+   * timeouts. Default: 160.
+   */
   readonly faultsMs?: number;
-  /** What `unsafe` turns off. If that is an assumption, `timing` or `fault` says what replaces it. */
+  /**
+   * The safeguard that `unsafe` turns off. If it is an assumption about the network, set the
+   * `timing` or `fault` that breaks it.
+   */
   readonly safeguard?: { readonly text: string; readonly timing?: Timing; readonly fault?: Fault };
   /** The default bounds of `explore`. */
   readonly bounds?: { readonly timersMax: number; readonly faultsMax: number };
-  /** The timers never stop, so a run ends when it reaches its goal. */
+  /**
+   * Set this if the protocol's timers never stop. A run then ends as soon as it reaches the goal.
+   */
   readonly endless?: boolean;
   commands(all: readonly number[]): readonly Command[];
   init(self: Self): S;
   /** Changes `state` in place. An exception counts as a violation. */
   step(state: S, input: Input<M>, self: Self): Effects<M>;
-  /** Describes how the invariant is violated, if it is. Called after every step. */
+  /**
+   * Returns a description of the violation, or undefined if the invariant holds. Called after every
+   * step.
+   */
   violation(view: View<S>): string | undefined;
-  /** Whether the work is done. Without a goal, a protocol that does nothing passes every check. */
+  /**
+   * Returns true when the work is done. Without a goal, a protocol that does nothing passes every
+   * check.
+   */
   goal?(view: View<S>): boolean;
-  /** What node 1 may send instead of `message` under the fault `byzantine`. */
+  /** Returns the messages that node 1 may send instead of `message` under the fault `byzantine`. */
   lies?(message: M, state: S): readonly M[];
-  /** The text of an arrow. Default: the kind and all fields. */
+  /** Returns the label of a message in the diagram. Default: the kind and all fields. */
   label?(message: M): string;
-  /** Whether the node leads or holds a lock. A diagram draws its line thick. */
+  /**
+   * Returns true if the node is a leader or holds a lock. The diagram then draws the node with a
+   * thick line.
+   */
   holds?(state: S): boolean;
 }
 
@@ -133,7 +158,10 @@ export function send<const M extends Message>(
   return { kind: "send", to: typeof to === "number" ? [to] : to, message };
 }
 
-/** Asks for a `timer` input, by the node's own clock. It replaces a timer of the same name. */
+/**
+ * Schedules a `timer` input after `afterMs` on the node's own clock. Replaces any timer with the
+ * same name.
+ */
 export function setTimer(name: string, afterMs: number): Effect<never> {
   return { kind: "setTimer", name, afterMs };
 }
@@ -143,7 +171,10 @@ export function clearTimer(name: string): Effect<never> {
   return { kind: "clearTimer", name };
 }
 
-/** Asks for a `choice` input with a random integer from 0 to `bound - 1`. `explore` tries each. */
+/**
+ * Requests a `choice` input with a random integer from 0 to `bound - 1`. `explore` tries every
+ * value.
+ */
 export function choose(bound: number): Effect<never> {
   return { kind: "choose", bound };
 }

@@ -8,13 +8,13 @@
  */
 import { prng, type Prng } from "../base/prng.ts";
 import type { Fault, Protocol } from "./protocol.ts";
-import { integer, type Options, type Setup, setUp } from "./setup.ts";
+import { requireInteger, type Options, type Setup, setUp } from "./setup.ts";
 import { type Envelope, LIAR, type Pending, System } from "./system.ts";
 import type { Run } from "./trace.ts";
 
 const STEPS_MAX = 100_000;
-/** A run ends at most this many times `faultsMs` after its last command, plus once for each node. */
-const PATIENCE = 25;
+/** A run ends at most (this factor + the number of nodes) × `faultsMs` after its last command. */
+const TIME_LIMIT_FACTOR = 25;
 
 export interface RunOptions extends Options {
   /** Default: 1. */
@@ -32,7 +32,10 @@ export interface Checked {
   readonly violations: number;
   /** The seeds that kept the invariant but did not reach the goal. */
   readonly unfinished: readonly number[];
-  /** The violating run with the fewest steps. Its seed replays it, with the same options. */
+  /**
+   * The violating run with the fewest steps. To replay it, pass its seed and the same options to
+   * `run`.
+   */
   readonly shortest: Run | undefined;
 }
 
@@ -45,7 +48,7 @@ export function run(protocol: Protocol, options: RunOptions = {}): Run {
 export function check(protocol: Protocol, options: CheckOptions = {}): Checked {
   setUp(protocol, options, ["seed", "seeds"]);
   const { seed: first = 1, seeds = 500, ...shared } = options;
-  const end = integer("seed", first, 0) + integer("seeds", seeds, 1, 10_000_000);
+  const end = requireInteger("seed", first, 0) + requireInteger("seeds", seeds, 1, 10_000_000);
   const unfinished: number[] = [];
   let violations = 0;
   let best: Run | undefined;
@@ -61,8 +64,9 @@ export function check(protocol: Protocol, options: CheckOptions = {}): Checked {
 }
 
 function runSeed(protocol: Protocol, options: RunOptions, events: System["events"]): Run {
-  const seed = integer("seed", options?.seed ?? 1, 0);
-  // A separate generator picks the faults, so naming the same faults gives the same run.
+  const seed = requireInteger("seed", options?.seed ?? 1, 0);
+  // Pick the faults with a separate generator, so that listing the same faults explicitly gives the
+  // same run.
   const picker = prng(~seed);
   const system = new System(setUp(protocol, options, ["seed"], () => picker.chance(1, 2)));
   system.events = events;
@@ -75,27 +79,33 @@ class Scheduler {
   readonly #setup: Setup;
   readonly #random: Prng;
   readonly #faultsMs: number;
-  /** Sorted, the next one last. Tasks of the same time keep their order. */
-  readonly #agenda: { readonly atMs: number; readonly task: () => void }[] = [];
+  /**
+   * Sorted by descending time, so the next task is last. Tasks with equal times run in insertion
+   * order.
+   */
+  readonly #tasks: { readonly atMs: number; readonly task: () => void }[] = [];
   readonly #lastArrivalMs = new Map<string, number>();
   readonly #slowKinds = new Map<string | undefined, boolean>();
   /** The inputs that wait for a paused or restarting node. */
   readonly #backlogs = new Map<number, Pending[]>();
   readonly #clockRates: readonly number[];
-  /** Selects what the liar tells each node. Consistent lies do more harm than random ones. */
-  readonly #stories: readonly number[];
-  /** The node that crashes forever, omits or lies. */
+  /**
+   * For each receiver, selects the message variant that the liar sends. Consistent lies do more
+   * harm than random ones.
+   */
+  readonly #lieChoices: readonly number[];
+  /** The node that the faults `crash`, `omission` and `byzantine` affect. */
   readonly #faulty: number;
-  #cutOff: readonly number[] = [];
+  #partitioned: readonly number[] = [];
 
   constructor(system: System, random: Prng) {
     this.#system = system;
     this.#setup = system.setup;
     this.#random = random;
     const { protocol, names, all } = system.setup;
-    this.#faultsMs = integer("faultsMs", protocol.faultsMs ?? 160, 1);
+    this.#faultsMs = requireInteger("faultsMs", protocol.faultsMs ?? 160, 1);
     this.#clockRates = names.map(() => (this.#has("drift") ? (80 + random.below(41)) / 100 : 1));
-    this.#stories = names.map(() => random.u32());
+    this.#lieChoices = names.map(() => random.u32());
     this.#faulty = this.#has("byzantine") ? LIAR : random.pick(all);
   }
 
@@ -103,14 +113,14 @@ class Scheduler {
     const system = this.#system;
     system.onPending = (pending) => this.#schedule(pending);
     system.pending.forEach(system.onPending);
-    const lastCommandMs = this.#agenda[0]?.atMs ?? 0;
-    const endMs = lastCommandMs + (PATIENCE + this.#setup.all.length) * this.#faultsMs;
+    const lastCommandMs = this.#tasks[0]?.atMs ?? 0;
+    const endMs = lastCommandMs + (TIME_LIMIT_FACTOR + this.#setup.all.length) * this.#faultsMs;
     this.#plan("partition", () => this.#partition());
     this.#plan("crash", () => this.#crash(this.#faulty, false));
     this.#plan("restart", () => this.#crash(this.#random.pick(this.#setup.all), true));
     this.#plan("pause", () => this.#pause(this.#random.pick(this.#setup.all)));
     while (system.violation === undefined && system.pending.size > 0) {
-      const next = this.#agenda.pop();
+      const next = this.#tasks.pop();
       if (next === undefined) return;
       if (next.atMs > endMs) {
         system.nowMs = endMs;
@@ -128,7 +138,7 @@ class Scheduler {
     switch (pending.kind) {
       case "message":
         this.#transmit(pending);
-        if (this.#strikes("duplicate", 8)) {
+        if (this.#shouldInject("duplicate", 8)) {
           const again = { ...pending };
           this.#system.pending.add(again);
           this.#transmit(again);
@@ -165,15 +175,18 @@ class Scheduler {
       if (!pending.has(envelope)) return;
       const isLost =
         this.#system.crashed.includes(node) ||
-        this.#cutOff.includes(from) !== this.#cutOff.includes(node) ||
-        this.#strikes("loss", 6) ||
-        ([from, node].includes(this.#faulty) && this.#strikes("omission", 3));
+        this.#partitioned.includes(from) !== this.#partitioned.includes(node) ||
+        this.#shouldInject("loss", 6) ||
+        ([from, node].includes(this.#faulty) && this.#shouldInject("omission", 3));
       if (isLost) this.#system.drop(envelope);
       else this.#arrive(envelope);
     });
   }
 
-  /** In each run, some kinds of message are mostly slow. That stalls a whole phase of a protocol. */
+  /**
+   * Decides whether to delay a message. Each run picks some message kinds that are usually slow,
+   * which stalls a whole protocol phase.
+   */
   #isSlow({ variants: [message] }: Envelope): boolean {
     const isSlowKind = this.#slowKinds.get(message?.kind) ?? this.#random.chance(1, 4);
     this.#slowKinds.set(message?.kind, isSlowKind);
@@ -187,21 +200,22 @@ class Scheduler {
     if (backlog !== undefined) backlog.push(pending);
     else if (pending.kind === "choice") system.deliver(pending, this.#random.below(pending.bound));
     else if (pending.kind !== "message") system.deliver(pending);
-    else system.deliver(pending, (this.#stories[pending.node - 1] ?? 0) % pending.variants.length);
+    else
+      system.deliver(pending, (this.#lieChoices[pending.node - 1] ?? 0) % pending.variants.length);
   }
 
   #partition(): void {
     const { all, names } = this.#setup;
     const first = this.#random.below(all.length);
     const size = 1 + this.#random.below(Math.floor(all.length / 2));
-    this.#cutOff = all.filter((id) => (id + first) % all.length < size);
+    this.#partitioned = all.filter((id) => (id + first) % all.length < size);
     this.#system.log(
       "network",
       0,
-      `partition cuts off ${this.#cutOff.map((id) => names[id - 1]).join(", ")}`,
+      `partition cuts off ${this.#partitioned.map((id) => names[id - 1]).join(", ")}`,
     );
     this.#after(this.#outageMs(), () => {
-      this.#cutOff = [];
+      this.#partitioned = [];
       this.#system.log("network", 0, "partition heals");
     });
   }
@@ -209,7 +223,7 @@ class Scheduler {
   #crash(node: number, restarts: boolean): void {
     if (!this.#isRunning(node)) return;
     const system = this.#system;
-    // Its latest messages may not have left the machine: a broadcast is not atomic.
+    // The crash may lose the node's latest messages, because a broadcast is not atomic.
     const sent = system.sentBy(node);
     system.crash(node, restarts);
     for (const each of sent.slice(this.#random.below(sent.length + 1))) system.drop(each);
@@ -248,17 +262,17 @@ class Scheduler {
     return this.#setup.faults.includes(fault);
   }
 
-  #strikes(fault: Fault, oneIn: number): boolean {
+  #shouldInject(fault: Fault, oneIn: number): boolean {
     return this.#has(fault) && this.#system.nowMs < this.#faultsMs && this.#random.chance(1, oneIn);
   }
 
   #atOnce(task: () => void): void {
-    this.#agenda.push({ atMs: this.#system.nowMs, task });
+    this.#tasks.push({ atMs: this.#system.nowMs, task });
   }
 
   #after(delayMs: number, task: () => void): void {
     const atMs = this.#system.nowMs + delayMs;
-    const later = this.#agenda.findLastIndex((each) => each.atMs > atMs);
-    this.#agenda.splice(later + 1, 0, { atMs, task });
+    const later = this.#tasks.findLastIndex((each) => each.atMs > atMs);
+    this.#tasks.splice(later + 1, 0, { atMs, task });
   }
 }

@@ -29,11 +29,14 @@ const FIELDS = Object.keys({
   scenario: true,
 } satisfies Record<keyof Algorithm, true>);
 
-/** The options that `run`, `check` and `explore` share. The protocol has the defaults. */
+/** The options that `run`, `check` and `explore` share. Their defaults come from the protocol. */
 export interface Options {
   /** From 2 to 100. */
   readonly nodes?: number | undefined;
-  /** Exactly these faults. By default each seed picks some of those that the protocol tolerates. */
+  /**
+   * The faults to inject. By default, each seed picks a subset of the faults that the protocol
+   * tolerates.
+   */
   readonly faults?: readonly Fault[] | undefined;
   readonly timing?: Timing | undefined;
   /** Turns the protocol's safeguard off. */
@@ -43,7 +46,7 @@ export interface Options {
 export interface Setup {
   readonly protocol: Protocol;
   readonly all: readonly number[];
-  /** Of all nodes and outsiders, at index `id - 1`. */
+  /** One entry per node, including outsiders, at index `id - 1`. */
   readonly selves: readonly Self[];
   readonly names: readonly string[];
   readonly commands: readonly Command[];
@@ -52,39 +55,42 @@ export interface Setup {
   readonly unsafe: boolean;
 }
 
-/** `more` names the caller's own options. `picks` selects among the default faults. */
+/**
+ * Validates the arguments and applies defaults. `extraOptions` lists further option names to
+ * accept. `pickFault` decides whether to use each default fault.
+ */
 export function setUp(
   protocol: Protocol,
   options: Options,
-  more: readonly string[],
-  picks: () => boolean = () => true,
+  extraOptions: readonly string[],
+  pickFault: () => boolean = () => true,
 ): Setup {
   for (const name of ["commands", "init", "step", "violation"] as const)
     if (typeof protocol?.[name] !== "function") throw invalid(`protocol.${name}`, "a function");
   for (const name of ["name", "invariant"] as const)
     if (typeof protocol[name] !== "string") throw invalid(`protocol.${name}`, "a string");
   // A misspelled `faults` or `goal` would let a broken protocol pass.
-  for (const name of Object.keys(protocol)) oneOf("protocol field", name, FIELDS);
+  for (const name of Object.keys(protocol)) requireOneOf("protocol field", name, FIELDS);
   if (typeof options !== "object" || options === null) throw invalid("options", "an object");
   for (const name of Object.keys(options))
-    oneOf("option", name, ["nodes", "faults", "timing", "unsafe", ...more]);
+    requireOneOf("option", name, ["nodes", "faults", "timing", "unsafe", ...extraOptions]);
 
-  const unsafe = oneOf("unsafe", options.unsafe ?? false, [true, false]);
+  const unsafe = requireOneOf("unsafe", options.unsafe ?? false, [true, false]);
   const dropped = unsafe ? protocol.safeguard : undefined;
   const timing = options.timing ?? dropped?.timing ?? protocol.timing ?? "asynchronous";
-  oneOf("timing", timing, ["synchronous", "asynchronous"]);
-  const listed = list("faults", options.faults ?? protocol.faults ?? []);
-  for (const fault of listed) oneOf("fault", fault, Object.keys(FAULTS));
+  requireOneOf("timing", timing, ["synchronous", "asynchronous"]);
+  const listed = requireArray("faults", options.faults ?? protocol.faults ?? []);
+  for (const fault of listed) requireOneOf("fault", fault, Object.keys(FAULTS));
   if (listed.includes("byzantine") && protocol.lies === undefined)
     throw invalid(
       `fault byzantine for ${protocol.name}`,
       "another fault, or a protocol with `lies`, such as pbft",
       "the protocol has no lying node",
     );
-  const faults = new Set(options.faults ?? listed.filter(picks));
+  const faults = new Set(options.faults ?? listed.filter(pickFault));
   if (dropped?.fault !== undefined) faults.add(dropped.fault);
 
-  const length = integer("nodes", options.nodes ?? protocol.nodes ?? 3, 2, NODES_MAX);
+  const length = requireInteger("nodes", options.nodes ?? protocol.nodes ?? 3, 2, NODES_MAX);
   const all = Array.from({ length }, (_, at) => at + 1);
   const names = [...all.map((id) => `n${id}`), ...(protocol.outsiders ?? [])];
   const majority = Math.floor(length / 2) + 1;
@@ -95,16 +101,16 @@ export function setUp(
     majority,
     safe: !unsafe,
   }));
-  const commands = list("commands", protocol.commands(all));
+  const commands = requireArray("commands", protocol.commands(all));
   for (const command of commands) {
-    integer("node of a command", command?.node, 1, names.length);
-    integer("atMs", command.atMs ?? 0, 0);
-    integer("jitterMs", command.jitterMs ?? 0, 0);
+    requireInteger("node of a command", command?.node, 1, names.length);
+    requireInteger("atMs", command.atMs ?? 0, 0);
+    requireInteger("jitterMs", command.jitterMs ?? 0, 0);
   }
   return { protocol, all, selves, names, commands, faults: [...faults], timing, unsafe };
 }
 
-export function integer(
+export function requireInteger(
   name: string,
   value: number,
   least: number,
@@ -114,12 +120,12 @@ export function integer(
   throw invalid(`${name} ${String(value)}`, `a whole number from ${least} to ${most}`);
 }
 
-function oneOf<T>(name: string, value: T, accepted: readonly T[]): T {
+function requireOneOf<T>(name: string, value: T, accepted: readonly T[]): T {
   if (accepted.includes(value)) return value;
   throw invalid(`${name} ${String(value)}`, `one of: ${accepted.join(", ")}`, "is unknown");
 }
 
-function list<T>(name: string, value: readonly T[]): readonly T[] {
+function requireArray<T>(name: string, value: readonly T[]): readonly T[] {
   if (Array.isArray(value)) return value;
   throw invalid(name, "an array");
 }

@@ -12,7 +12,7 @@ const ROW = 21;
 const CHARACTER = 7.3;
 const RED = "#c81e1e";
 const GREY = "#6b7280";
-/** One for each kind of message. Red is kept for faults and violations. */
+/** One color per message kind. Red is reserved for faults and violations. */
 const COLORS = [
   "#1d4ed8",
   "#047857",
@@ -35,16 +35,19 @@ const BOXES: Partial<Record<RunEvent["kind"], string>> = {
   crash: "#fecaca",
   restart: "#fecaca",
 };
-const FATES: Partial<Record<RunEvent["kind"], string>> = {
+const LABEL_PREFIXES: Partial<Record<RunEvent["kind"], string>> = {
   lost: "lost: ",
   late: "later: ",
   lie: "LIE: ",
 };
 
-/** Returns the x of the line of a node. */
+/** Returns the x coordinate of a node's line. */
 type Columns = (node: number) => number;
 
-/** The space-time diagram as an SVG document. It needs no script, font or other file. */
+/**
+ * Returns the space-time diagram as an SVG document. The document needs no script, font or other
+ * file.
+ */
 export function toSvg(run: Run): string {
   const { names, events } = requireRun(run);
   const room = (node: number): number =>
@@ -53,7 +56,8 @@ export function toSvg(run: Run): string {
         each.node === node
           ? Math.max(
               most,
-              widthOf((FATES[each.kind] ?? "") + each.text) / (each.cause === undefined ? 2 : 1),
+              widthOf((LABEL_PREFIXES[each.kind] ?? "") + each.text) /
+                (each.cause === undefined ? 2 : 1),
             )
           : most,
       40,
@@ -118,7 +122,7 @@ function lifeline(events: readonly RunEvent[], node: number, x: Columns): string
   return drawn + segment(y(events.length));
 }
 
-/** The arrows, then their labels on top of them. */
+/** Returns the SVG elements of the arrows. The labels come last, so they are drawn on top. */
 function arrows(events: readonly RunEvent[], x: Columns): readonly string[] {
   const colors = new Map<string, string>();
   const groups = new Map<string, string>();
@@ -138,7 +142,7 @@ function arrows(events: readonly RunEvent[], x: Columns): readonly string[] {
       color,
       `${groups.get(color) ?? ""}<path d="M${x(sent.node)} ${y(cause)}${bend(events, cause, row, x)} ${end} ${y(row)}"${dashes}/>`,
     );
-    const shown = (FATES[kind] ?? "") + label;
+    const shown = (LABEL_PREFIXES[kind] ?? "") + label;
     const start = x(node) + side * 9;
     backing += `M${start} ${y(row)}h${side * widthOf(shown)}`;
     labels.push(text(start, y(row) + 4, shown, ` fill="${color}"${side < 0 ? ' class="e"' : ""}`));
@@ -155,7 +159,9 @@ function arrows(events: readonly RunEvent[], x: Columns): readonly string[] {
   ];
 }
 
-/** A straight arrow through an event of a third node would seem to stop there. This curves it. */
+/**
+ * Curves an arrow that would pass through an event of a third node, where it would appear to end.
+ */
 function bend(events: readonly RunEvent[], first: number, last: number, x: Columns): string {
   const [from = 0, to = 0] = [events[first]?.node, events[last]?.node];
   for (let node = Math.min(from, to) + 1; node < Math.max(from, to); node++) {

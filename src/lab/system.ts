@@ -1,16 +1,17 @@
 /**
- * The nodes of a protocol and their pending inputs. `run` and `explore` decide what comes next.
+ * Holds the nodes of a protocol and their pending inputs. `run` and `explore` decide which input to
+ * deliver next.
  *
  * Invariants:
  * - I1 A step is atomic and changes the state of one node.
- * - I2 Nodes share no memory: messages are copied.
- * - I3 A crashed node takes no step, and its timers are gone.
+ * - I2 Nodes share no memory, because messages are copied.
+ * - I3 A crashed node takes no step, and its timers are cancelled.
  */
 import { must } from "../base/assert.ts";
 import { QuorateError } from "../base/errors.ts";
 import { copy } from "./plain-data.ts";
 import type { Effect, Input, Message, View } from "./protocol.ts";
-import { integer, invalid, type Setup } from "./setup.ts";
+import { requireInteger, invalid, type Setup } from "./setup.ts";
 import { defaultLabel, type Run, type RunEvent } from "./trace.ts";
 
 export const LIAR = 1;
@@ -58,7 +59,10 @@ export class System {
   events: RunEvent[] | undefined;
   readonly #messages: Record<string, number> = {};
 
-  /** With `parent`, a branch of it. They share the states: copy one before its node takes a step. */
+  /**
+   * If `parent` is given, creates a branch that shares its node states. Copy a node's state before
+   * that node takes a step.
+   */
   constructor(setup: Setup, parent?: System) {
     this.setup = setup;
     this.states = parent?.states.slice() ?? setup.selves.map((self) => setup.protocol.init(self));
@@ -72,13 +76,16 @@ export class System {
     if (parent === undefined) this.#check();
   }
 
-  /** All commands are handled and the goal holds. */
+  /** True if all commands are handled and the goal holds. */
   get finished(): boolean {
     for (const { kind } of this.pending) if (kind === "command") return false;
     return this.setup.protocol.goal?.(this.#view()) ?? true;
   }
 
-  /** Gives an input to its node. `variant` selects the lie of a message or the value of a choice. */
+  /**
+   * Delivers an input to its node. `variant` is an index into a message's `variants`, or the value
+   * of a random choice.
+   */
   deliver(pending: Pending, variant = 0): void {
     const { node } = pending;
     if (pending.kind === "restart") this.crashed = this.crashed.filter((id) => id !== node);
@@ -98,7 +105,7 @@ export class System {
     const last = this.events?.pop();
     if (last === undefined) return;
     const holds = this.#holds(node);
-    // Ticks and random choices that lead to nothing would fill the diagram.
+    // Omit timers and random choices with no visible effect, which would clutter the diagram.
     const isSilent =
       !isVisible && holds === held && this.violation === undefined && this.events?.length === first;
     if (!isSilent || (pending.kind !== "timer" && pending.kind !== "choice"))
@@ -111,7 +118,7 @@ export class System {
     this.#check();
   }
 
-  /** The messages of `node` that are on their way, oldest first. */
+  /** Returns the in-flight messages from `node`, oldest first. */
   sentBy(node: number): readonly Pending[] {
     return [...this.pending].filter((each) => each.kind === "message" && each.from === node);
   }
@@ -130,11 +137,11 @@ export class System {
     this.events?.push({ kind, at: this.nowMs, node, text, cause, holds: this.#holds(node) });
   }
 
-  /** Ends the run. */
+  /** Ends the run and returns its trace. */
   result(seed: number | undefined): Run {
     const { protocol, unsafe, timing, faults, names } = this.setup;
     const { steps, violation, finished, events = [] } = this;
-    // What the last step sent had no part in the outcome.
+    // Omit the messages sent in the last step, because they did not affect the outcome.
     const lastStep = events.findLastIndex(({ kind }) => kind !== "note");
     for (const each of this.pending)
       if (each.kind === "message" && each.cause < lastStep) this.#logMessage("late", each, 0);
@@ -206,7 +213,7 @@ export class System {
       case "send":
         return this.#send(node, effect.to, copy(effect.message));
       case "setTimer": {
-        const dueMs = this.nowMs + integer("afterMs", effect.afterMs, 0);
+        const dueMs = this.nowMs + requireInteger("afterMs", effect.afterMs, 0);
         this.#clearTimer(node, effect.name);
         return this.#add({ kind: "timer", node, name: effect.name, dueMs });
       }
@@ -216,7 +223,7 @@ export class System {
         return this.#add({
           kind: "choice",
           node,
-          bound: integer("bound", effect.bound, 1, 10_000),
+          bound: requireInteger("bound", effect.bound, 1, 10_000),
         });
       case "note":
         return this.log("note", node, effect.text);
@@ -245,7 +252,7 @@ export class System {
     const variants = [message, ...copy(lies ?? [])];
     const cause = (this.events?.length ?? 0) - 1;
     for (const node of to) {
-      if (integer("receiver", node, 1, this.states.length) === from) continue;
+      if (requireInteger("receiver", node, 1, this.states.length) === from) continue;
       this.#messages[message.kind] = (this.#messages[message.kind] ?? 0) + 1;
       this.#add({ kind: "message", node, from, variants, cause });
     }

@@ -14,13 +14,16 @@ const MARKS: Partial<Record<RunEvent["kind"], string>> = {
   lost: "✕",
   late: "?",
 };
-const FATES: Partial<Record<RunEvent["kind"], string>> = {
+const LABEL_SUFFIXES: Partial<Record<RunEvent["kind"], string>> = {
   lost: ", LOST",
   late: ", still on its way",
   lie: ", A LIE",
 };
 
-/** The space-time diagram as text. A message is in the row of its arrival. `color` prints a violation in red. */
+/**
+ * Returns the space-time diagram as text. Each message appears in the row where it arrives. `color`
+ * prints a violation in red.
+ */
 export function toText(run: Run, options: { readonly color?: boolean | undefined } = {}): string {
   const { names, events } = requireRun(run);
   const gap = Math.max(names.length > 7 ? 3 : 5, ...names.map((name) => name.length)) + 1;
@@ -34,17 +37,17 @@ export function toText(run: Run, options: { readonly color?: boolean | undefined
       .split("");
     const sent = events[event.cause ?? -1];
     const to = (node - 1) * gap;
-    let story = text;
+    let description = text;
     if (sent !== undefined) {
       const from = (sent.node - 1) * gap;
       cells.fill(MARKS[kind] === undefined ? "─" : "╌", Math.min(from, to) + 1, Math.max(from, to));
       cells[to + Math.sign(from - to)] = MARKS[kind] ?? (from < to ? "▶" : "◀");
-      story = `${names[sent.node - 1]} → ${names[node - 1]}  ${text}  (sent at ${sent.at}${FATES[kind] ?? ""})`;
+      description = `${names[sent.node - 1]} → ${names[node - 1]}  ${text}  (sent at ${sent.at}${LABEL_SUFFIXES[kind] ?? ""})`;
     } else if (node > 0) {
       cells[to] = MARKS[kind] ?? "○";
-      story = `${names[node - 1]} ${text}`;
+      description = `${names[node - 1]} ${text}`;
     }
-    return `${String(at).padStart(5)}  ${cells.join("")}   ${story}`;
+    return `${String(at).padStart(5)}  ${cells.join("")}   ${description}`;
   });
   const heading = `${run.seed === undefined ? " step" : "   ms"}  ${names.map((name) => name.padEnd(gap)).join("")}`;
   const verdict = verdictOf(run).join("\n");

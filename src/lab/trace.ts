@@ -1,10 +1,10 @@
-/** What happened in a run, as plain data. The diagrams are drawn from it. */
+/** The trace of a run, as plain data. Diagrams are drawn from the trace. */
 import { fingerprint } from "./plain-data.ts";
 import type { Fault, Message, Timing } from "./protocol.ts";
 import { invalid } from "./setup.ts";
 
 export interface RunEvent {
-  /** `late`: the message was still on its way when the run ended. */
+  /** `late` means that the message was still in flight when the run ended. */
   readonly kind:
     | "message"
     | "lie"
@@ -17,14 +17,17 @@ export interface RunEvent {
     | "pause"
     | "resume"
     | "network";
-  /** Virtual ms. In a run that `explore` found, the number of the step. */
+  /** Virtual time in ms. In a run that `explore` found, this is the step number. */
   readonly at: number;
-  /** Where it happened. For a message, the receiver. For `network`, 0. */
+  /**
+   * The node where the event happened, which is the receiver for a message. 0 for a `network`
+   * event.
+   */
   readonly node: number;
   readonly text: string;
   /** For a message, the index of the event at which it was sent. */
   readonly cause?: number | undefined;
-  /** What `Protocol.holds` says about the node at this event. */
+  /** The result of `Protocol.holds` for the node at this event. */
   readonly holds: boolean;
 }
 
@@ -62,7 +65,7 @@ export function requireRun(run: Run): Run {
   throw invalid("run", "the result of run(), or `shortest` of a search that found a violation");
 }
 
-/** The first line of a diagram. */
+/** Returns the first line of a diagram. */
 export function titleOf({ protocol, unsafe }: Run): string {
   return unsafe ? `${protocol} without its safeguard` : protocol;
 }
@@ -71,7 +74,7 @@ export function conditionsOf({ seed, timing, faults }: Run): string {
   return `${seed === undefined ? "shortest order" : `seed ${seed}`}; ${timing}; faults: ${faults.join(", ") || "none"}`;
 }
 
-/** The last two lines of a diagram. */
+/** Returns the last two lines of a diagram. */
 export function verdictOf({
   violation,
   invariant,
@@ -87,7 +90,7 @@ export function verdictOf({
   ];
 }
 
-/** How a diagram draws the line of a node. */
+/** The style of a node's line in a diagram. */
 export type Line = "running" | "holding" | "paused" | "crashed";
 
 export function lineAfter(before: Line | undefined, { kind, holds }: RunEvent): Line {

@@ -15,7 +15,7 @@ import type { Keyspace } from "../contract/keyspace.ts";
 import { FILE_GUARANTEE } from "../backends/embedded/embedded.ts";
 import { openRemote } from "../backends/remote/remote.ts";
 import { hostClock } from "../host/clock.ts";
-import { reachHolder, readHolder } from "../host/directory-lock.ts";
+import { connectToHolder, readHolder } from "../host/directory-lock.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import { sleep } from "../base/ports/clock.ts";
 import type { Network } from "../base/ports/network.ts";
@@ -141,7 +141,7 @@ class Succession implements Network {
 
   async dial(...[, attach, signal]: Parameters<Network["dial"]>): ReturnType<Network["dial"]> {
     for (;;) {
-      const stream = await reachHolder(this.#directory, attach);
+      const stream = await connectToHolder(this.#directory, attach);
       if (stream !== undefined) {
         this.#failed = undefined;
         return stream;

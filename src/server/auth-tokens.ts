@@ -1,4 +1,7 @@
-/** The tokens that a server gives, from etcd's `--auth-token`: `simple`, or `jwt` with its options. */
+/**
+ * Creates the server's token provider from etcd's `--auth-token` flag: `simple`, or `jwt` with
+ * options.
+ */
 import type { KeyObject } from "node:crypto";
 import { createPrivateKey, createPublicKey, createSecretKey } from "node:crypto";
 import { readFile } from "node:fs/promises";
@@ -11,64 +14,74 @@ import { isAlgorithm, jwtTokens } from "../host/jwt.ts";
 import type { Tokens } from "../base/ports/tokens.ts";
 import { simpleTokens } from "../store/service/auth/simple-tokens.ts";
 
-/** How long a simple token lives after its last use, unless the options say. */
+/** Default lifetime of a simple token after its last use. */
 export const TOKEN_TTL_S = 300;
-const KNOWN: ReadonlySet<string> = new Set(["sign-method", "pub-key", "priv-key", "ttl"]);
-const FORMS = "Give simple, or jwt,sign-method=RS256,priv-key=FILE[,pub-key=FILE][,ttl=10m].";
+const JWT_OPTIONS: ReadonlySet<string> = new Set(["sign-method", "pub-key", "priv-key", "ttl"]);
+const USAGE = "Use simple, or jwt,sign-method=RS256,priv-key=FILE[,pub-key=FILE][,ttl=10m].";
 const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
 
-/** Throws CONFIG. */
+/** Returns the token provider that the flag value `text` describes. Throws CONFIG. */
 export async function tokensFor(text: string, ttlS: number = TOKEN_TTL_S): Promise<Tokens> {
   const [kind, ...pairs] = text.split(",");
   if (kind === "simple" && pairs.length === 0)
     return simpleTokens(hostClock, hostEntropy, ttlS * 1_000);
-  if (kind !== "jwt") throw wrong(text, "is no kind of token that is known here", FORMS);
+  if (kind !== "jwt") throw configError(text, "is not a supported token type", USAGE);
   const options = new Map<string, string>();
   for (const pair of pairs) {
     const [name = "", value = "", ...more] = pair.split("=");
-    if (!KNOWN.has(name) || value === "" || more.length > 0 || options.has(name))
-      throw wrong(text, `has ${JSON.stringify(pair)}, which is no option of it`, FORMS);
+    if (!JWT_OPTIONS.has(name) || value === "" || more.length > 0 || options.has(name))
+      throw configError(text, `has an invalid option ${JSON.stringify(pair)}`, USAGE);
     options.set(name, value);
   }
-  return jwtTokens(await signingOf(text, options), hostClock);
+  return jwtTokens(await loadSigning(text, options), hostClock);
 }
 
-async function signingOf(text: string, options: ReadonlyMap<string, string>): Promise<Signing> {
+async function loadSigning(text: string, options: ReadonlyMap<string, string>): Promise<Signing> {
   const algorithm = options.get("sign-method") ?? "";
-  if (!isAlgorithm(algorithm)) throw wrong(text, "has no sign-method that is known here", FORMS);
-  const ttlMs = durationMs(options.get("ttl") ?? `${TOKEN_TTL_S}s`);
-  if (ttlMs === undefined) throw wrong(text, "has a ttl that is no duration", "Give one as 10m.");
+  if (!isAlgorithm(algorithm))
+    throw configError(text, "has a missing or unsupported sign-method", USAGE);
+  const ttlMs = parseDurationMs(options.get("ttl") ?? `${TOKEN_TTL_S}s`);
+  if (ttlMs === undefined)
+    throw configError(text, "has an invalid ttl", "Use a duration such as 10m.");
   const [privateFile, publicFile] = [options.get("priv-key"), options.get("pub-key")];
   if (algorithm.startsWith("HS")) {
-    if (privateFile === undefined) throw wrong(text, "has no priv-key", FORMS);
-    const secret = await read(text, privateFile, (content) => createSecretKey(content));
+    if (privateFile === undefined) throw configError(text, "has no priv-key", USAGE);
+    const secret = await readKey(text, privateFile, (content) => createSecretKey(content));
     return { algorithm, ttlMs, privateKey: secret };
   }
   const privateKey =
     privateFile === undefined
       ? undefined
-      : await read(text, privateFile, (content) => createPrivateKey(content));
+      : await readKey(text, privateFile, (content) => createPrivateKey(content));
   const given =
     publicFile === undefined
       ? undefined
-      : await read(text, publicFile, (content) => createPublicKey(content));
+      : await readKey(text, publicFile, (content) => createPublicKey(content));
   const derived = privateKey === undefined ? undefined : createPublicKey(privateKey);
   const publicKey = given ?? derived;
-  if (publicKey === undefined) throw wrong(text, "has neither priv-key nor pub-key", FORMS);
+  if (publicKey === undefined) throw configError(text, "has neither priv-key nor pub-key", USAGE);
   if (derived !== undefined && !publicKey.equals(derived))
-    throw wrong(text, "has a priv-key and a pub-key of two pairs", "Give two of one pair.");
-  if (publicKey.asymmetricKeyType !== familyOf(algorithm))
-    throw wrong(text, `has a key that is not for ${algorithm}`, "Give one that is.");
+    throw configError(
+      text,
+      "has a priv-key and a pub-key that do not match",
+      "Use both keys of the same key pair.",
+    );
+  if (publicKey.asymmetricKeyType !== keyTypeOf(algorithm))
+    throw configError(
+      text,
+      `has the wrong type of key for ${algorithm}`,
+      "Use a key that matches the sign-method.",
+    );
   return { algorithm, ttlMs, privateKey, publicKey };
 }
 
-function familyOf(algorithm: string): string {
+function keyTypeOf(algorithm: string): string {
   if (algorithm === "EdDSA") return "ed25519";
   return algorithm.startsWith("ES") ? "ec" : "rsa";
 }
 
-/** As Go writes durations: `1h30m`. */
-function durationMs(text: string): number | undefined {
+/** Parses a Go duration such as `1h30m`. Returns undefined if it is invalid or zero. */
+function parseDurationMs(text: string): number | undefined {
   if (!/^(\d+(\.\d+)?(ms|s|m|h))+$/.test(text)) return undefined;
   let sum = 0;
   for (const [, number, unit = ""] of text.matchAll(/(\d+(?:\.\d+)?)(ms|s|m|h)/g))
@@ -76,7 +89,7 @@ function durationMs(text: string): number | undefined {
   return sum > 0 ? sum : undefined;
 }
 
-async function read(
+async function readKey(
   text: string,
   file: string,
   parse: (content: Buffer) => KeyObject,
@@ -85,10 +98,10 @@ async function read(
     return parse(await readFile(file));
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
-    throw wrong(text, `names ${file}, which holds no key that can be read: ${why}`, FORMS);
+    throw configError(text, `cannot read a key from ${file}: ${why}`, USAGE);
   }
 }
 
-function wrong(text: string, what: string, remedy: string): QuorateError {
+function configError(text: string, what: string, remedy: string): QuorateError {
   return fail("CONFIG", { object: `auth-token ${text}`, what, remedy });
 }

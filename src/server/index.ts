@@ -1,11 +1,14 @@
 /**
- * The server: one port for the native protocol, gRPC and JSON (etcd v3), and plain pages (health, metrics,
- * version), in the clear or all of them over TLS.
+ * The server. One port serves the native protocol, the etcd v3 API (gRPC and JSON) and the status
+ * pages, either all in plaintext or all over TLS.
  *
- * Invariants: I1 the first bytes decide (`greeting.ts`). I2 an address that others can reach is served only over TLS and
- * to clients who say who they are, by a certificate or as users, unless another thing is asked for by name; users stay
- * enabled while it is served. I3 `close` stops admitting, answers what is in flight, then closes the replica with a
- * snapshot.
+ * Invariants:
+ * - I1 A connection's first bytes select its protocol (`net/detect-protocol.ts`).
+ * - I2 An address that other machines can reach requires TLS, plus client certificates or user
+ *   authentication, unless `insecureBind` is set. User authentication cannot be disabled while the
+ *   address depends on it.
+ * - I3 `close` stops accepting requests, completes those in flight, then closes the replica with a
+ *   snapshot.
  */
 import type { Server, Socket } from "node:net";
 import type { Failure } from "../base/errors.ts";
@@ -30,17 +33,17 @@ import { Authenticator } from "../store/service/auth/authenticator.ts";
 import { sharedTokens } from "../store/service/auth/shared-tokens.ts";
 import { requireAuth } from "../store/service/auth/require-auth.ts";
 import type { Cluster } from "../store/service/cluster/cluster.ts";
-import type { Presented } from "./etcd/context.ts";
+import type { EtcdSettings } from "./etcd/context.ts";
 import { EtcdContext } from "./etcd/context.ts";
 import { etcdMethods } from "./etcd/services.ts";
-import { forwarding } from "../store/service/cluster/forwarding.ts";
+import { withForwarding } from "../store/service/cluster/forwarding.ts";
 import type { Methods } from "./grpc/method.ts";
 import { FairScheduler } from "../store/service/fair-scheduler.ts";
 import { ResetLimiter } from "./http2/reset-limiter.ts";
 import type { Address, Bound } from "./net/addresses.ts";
-import { bindAll, parseListen, unguarded, usersNeeded } from "./net/addresses.ts";
+import { bindAll, parseListen, authRequiredError, addressNeedingAuth } from "./net/addresses.ts";
 import { TOKEN_TTL_S, tokensFor } from "./auth-tokens.ts";
-import type { MemberPlace } from "./cluster/member.ts";
+import type { MemberContext } from "./cluster/member.ts";
 import { Member } from "./cluster/member.ts";
 import { acceptPeer } from "./cluster/peer-sockets.ts";
 import { detectProtocol } from "./net/detect-protocol.ts";
@@ -57,18 +60,21 @@ import type { TlsGate } from "./net/tls.ts";
 import { peerNameOf, tlsGate } from "./net/tls.ts";
 
 export interface RunningServer {
-  /** For `connect()`. */
+  /** The URL to pass to `connect()`. */
   readonly url: string;
-  /** The urls of the addresses that were bound, as clients of etcd write them: `http://HOST:PORT`. */
+  /** The bound addresses as URLs for etcd clients: `http://HOST:PORT`. */
   readonly clientUrls: readonly string[];
   readonly driver: Driver;
-  /** Calls `listener` if it stops by itself: a failed flush, a bug, the other members turned it away. */
+  /**
+   * Calls `listener` if the server stops by itself, after a failed flush, a bug, or rejection by
+   * the other members.
+   */
   onStopped(listener: (failure: Failure) => void): void;
   /** Drains, then closes. Idempotent. */
   close(): Promise<void>;
 }
 
-/** The version of etcd whose interface the etcd face has. */
+/** The version of the etcd API that the server implements. */
 export const ETCD_VERSION = "3.5.16";
 const WATCH_PROGRESS_MS = 600_000;
 
@@ -77,14 +83,15 @@ export type { ServerOptions } from "./options.ts";
 
 export async function startServer(options: ServerOptions = {}): Promise<RunningServer> {
   const addresses = [options.listen ?? "127.0.0.1:2379"].flat().map(parseListen);
-  const turns = new FairScheduler(hostClock);
-  const tls = tlsGate(options, turns, options.warn ?? ((): void => {}));
-  const exposed = usersNeeded(addresses, tls, options.insecureBind === true);
+  const scheduler = new FairScheduler(hostClock);
+  const tls = tlsGate(options, scheduler, options.warn ?? ((): void => {}));
+  const exposed = addressNeedingAuth(addresses, tls, options.insecureBind === true);
   const meter = registry();
   const tokens = await tokensFor(options.authToken ?? "simple", options.authTokenTtlS);
   const bound = await bindAll(addresses);
   const listeners = bound.map(({ listener }) => listener);
-  // Whoever connects while the data is being read waits for it; without a listener the connection would be lost.
+  // Queue the connections that arrive while the data is loading. Without a listener, they would be
+  // lost.
   const early: Socket[] = [];
   const keep = (socket: Socket): void => void early.push(socket);
   for (const listener of listeners) listener.on("connection", keep);
@@ -92,26 +99,28 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
   let member: Member | undefined;
   let driver: Driver;
   try {
-    member = await Member.prepare(options, memberPlace(options, bound, meter, turns));
+    member = await Member.prepare(options, memberContext(options, bound, meter, scheduler));
     driver = await openDriver(driverOptions(options, meter, member.clusterOptions, log));
-    if (exposed !== undefined) driver = await keepingUsers(driver, exposed);
+    if (exposed !== undefined) driver = await enforceAuth(driver, exposed);
   } catch (error) {
     for (const listener of listeners) listener.close();
     for (const socket of early) socket.destroy();
     await member?.close();
     throw error;
   }
-  // One that makes no difference between its tokens and others' has nothing to tell.
-  const isTold = tokens.renewed && member.links !== undefined;
-  const good = isTold ? sharedBy(driver, tokens, options, () => running) : tokens;
-  const gate = new Authenticator(driver, hostPasswords, good);
+  // Only simple tokens need replication. Every member can verify a JWT by itself.
+  const needsReplication = tokens.renewed && member.links !== undefined;
+  const provider = needsReplication
+    ? replicateTokens(driver, tokens, options, () => running)
+    : tokens;
+  const authenticator = new Authenticator(driver, hostPasswords, provider);
   const running: Running = new Running(bound, {
     tls,
     driver,
     member,
     meter,
-    gate,
-    turns,
+    authenticator,
+    scheduler,
     options,
     log,
   });
@@ -121,31 +130,35 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
   return running;
 }
 
-/** `own`, known to all members. */
-function sharedBy(
+/** Wraps `own` so that its tokens are valid on all members. */
+function replicateTokens(
   driver: Driver,
   own: Tokens,
   { authTokenTtlS = TOKEN_TTL_S }: ServerOptions,
   running: () => Running,
 ): Tokens {
-  const order = (ordered: AuthOrder, done: () => void): void => running().order(ordered, done);
+  const submitCommand = (command: AuthOrder, done: () => void): void =>
+    running().submitCommand(command, done);
   const ttlMs = authTokenTtlS * 1_000;
-  return sharedTokens({ own, driver, order, clock: hostClock, sha256: hostSha256, ttlMs });
+  return sharedTokens({ own, driver, submitCommand, clock: hostClock, sha256: hostSha256, ttlMs });
 }
 
-/** `driver`, in which users are enabled and stay so. Throws CONFIG (definite), having closed it, if they are not. */
-async function keepingUsers(driver: Driver, exposed: Address): Promise<Driver> {
+/**
+ * Wraps `driver` so that authentication stays enabled. If it is not enabled, closes the driver and
+ * throws CONFIG (definite).
+ */
+async function enforceAuth(driver: Driver, exposed: Address): Promise<Driver> {
   if (driver.users.state.enabled) return requireAuth(driver);
   await driver.close();
-  throw unguarded(exposed);
+  throw authRequiredError(exposed);
 }
 
-function memberPlace(
+function memberContext(
   options: VersionedOptions,
   bound: readonly Bound[],
   meter: Registry,
-  turns: FairScheduler,
-): MemberPlace {
+  scheduler: FairScheduler,
+): MemberContext {
   const isSecure = options.certFile !== undefined;
   const scheme = isSecure ? "https" : "http";
   return {
@@ -156,20 +169,20 @@ function memberPlace(
     isSecure,
     insecureBind: options.insecureBind === true,
     meter,
-    turns,
+    scheduler,
     warn: options.warn ?? ((): void => {}),
     formats: options.formats ?? FORMATS,
   };
 }
 
-/** What a running server is made of. */
+/** The components of a running server. */
 interface Parts {
   readonly tls: TlsGate | undefined;
   readonly driver: Driver;
   readonly member: Member;
   readonly meter: Registry;
-  readonly gate: Authenticator;
-  readonly turns: FairScheduler;
+  readonly authenticator: Authenticator;
+  readonly scheduler: FairScheduler;
   readonly options: ServerOptions;
   readonly log: OperatorLog | undefined;
 }
@@ -181,20 +194,20 @@ class Running implements RunningServer {
   readonly #listeners: readonly Server[];
   readonly #tls: TlsGate | undefined;
   readonly #acceptor: Acceptor;
-  /** For whoever may open the data directory. */
+  /** Serves local processes that have access to the data directory. */
   readonly #local: Acceptor;
   readonly #grpcConnections = new Map<GrpcConnection, Socket>();
-  /** Over connections that have closed. */
+  /** Byte totals of the gRPC connections that have closed. */
   #grpcReceived = 0;
   #grpcSent = 0;
-  readonly #turns: FairScheduler;
-  readonly #wastes = new ResetLimiter();
-  readonly #gate: Authenticator;
+  readonly #scheduler: FairScheduler;
+  readonly #resetLimiter = new ResetLimiter();
+  readonly #authenticator: Authenticator;
   readonly #member: Member;
   readonly #cluster: Cluster;
-  /** What it may not answer goes to the member that leads. */
+  /** A driver that forwards requests to the leader when necessary. */
   readonly #forwarding: Driver;
-  readonly #presented: Presented;
+  readonly #settings: EtcdSettings;
   readonly #sockets = new Set<Socket>();
   readonly #metrics: ServerMetrics;
   readonly #rpcs: RpcMetrics;
@@ -204,47 +217,48 @@ class Running implements RunningServer {
   #closing: Promise<void> | undefined;
 
   constructor(bound: readonly Bound[], parts: Parts) {
-    const { tls, driver, member, meter, gate, turns, options } = parts;
-    this.#turns = turns;
+    const { tls, driver, member, meter, authenticator, scheduler, options } = parts;
+    this.#scheduler = scheduler;
     this.#tls = tls;
-    this.#gate = gate;
+    this.#authenticator = authenticator;
     this.#member = member;
     const { cluster, forwarder } = member.begin(driver);
     this.#cluster = cluster;
     this.#log = parts.log;
     this.#log?.follow(driver, cluster);
-    this.#forwarding = forwarding(driver, forwarder);
+    this.#forwarding = withForwarding(driver, forwarder);
     const [scheme, own] = tls === undefined ? ["http", "quorate"] : ["https", "quorates"];
     this.url = `${own}://${bound[0]?.authority ?? ""}`;
     this.clientUrls = bound.map(({ authority }) => `${scheme}://${authority}`);
     this.driver = driver;
     this.#listeners = bound.map(({ listener }) => listener);
-    this.#presented = {
+    this.#settings = {
       version: options.reportVersion ?? ETCD_VERSION,
       watchProgressMs: options.watchProgressMs ?? WATCH_PROGRESS_MS,
     };
-    const shared = { clock: hostClock, meter, cluster, turns };
+    const shared = { clock: hostClock, meter, cluster, scheduler };
     this.#acceptor = new Acceptor(
-      { ...shared, driver, forwarding: this.#forwarding, gate },
+      { ...shared, driver, forwarding: this.#forwarding, authenticator },
       this.url,
     );
     const asSystem = (by: Driver): Driver => asUser(by, () => SYSTEM);
     const system = { driver: asSystem(driver), forwarding: asSystem(this.#forwarding) };
     this.#local = new Acceptor({ ...shared, ...system }, this.url);
-    // Programs that open the same data directory come over a local socket.
+    // Processes that open the same data directory connect over a local socket.
     driver.accept(this.#local.accept);
     const context = this.#contextOf(system.forwarding);
     this.#metrics = new ServerMetrics(meter);
     this.#rpcs = new RpcMetrics(this.#methodsFor({}));
     const pages: PageSource = {
-      etcdVersion: this.#presented.version,
+      etcdVersion: this.#settings.version,
       status: () => driver.status(),
-      metrics: () => this.#metrics.render(driver.status(), this.#connected()) + this.#rpcs.render(),
+      metrics: () =>
+        this.#metrics.render(driver.status(), this.#connectionStats()) + this.#rpcs.render(),
       isLearner: () => this.#cluster.isLearner,
       ready: () => !this.#draining,
       read: async () => void (await context.submit({ kind: "range", key: OPEN_END })),
     };
-    this.#http = new HttpRouter((token) => this.#methodsFor({ token }), pages, turns);
+    this.#http = new HttpRouter((token) => this.#methodsFor({ token }), pages, scheduler);
     if (tls !== undefined) tls.onSecure = (socket): void => this.#accept(socket);
     for (const listener of this.#listeners)
       listener.on("connection", (socket) =>
@@ -252,8 +266,8 @@ class Running implements RunningServer {
       );
   }
 
-  /** Has it carried out wherever that is decided. */
-  order(order: AuthOrder, done: () => void): void {
+  /** Runs an auth command on the leader. */
+  submitCommand(order: AuthOrder, done: () => void): void {
     this.#forwarding.submit({ kind: "auth", order }, undefined, done, SYSTEM);
   }
 
@@ -285,8 +299,8 @@ class Running implements RunningServer {
     const bound = setTimeout(() => this.#destroyAll(), DRAIN_MS);
     await drained;
     clearTimeout(bound);
-    // Where there are other members a client has somewhere to go at once.
-    if (this.#cluster.isShared) this.#acceptor.end();
+    // In a cluster, disconnect clients now so that they can move to another member.
+    if (this.#cluster.isClustered) this.#acceptor.end();
     try {
       await this.driver.close();
     } finally {
@@ -310,7 +324,7 @@ class Running implements RunningServer {
     socket.on("error", () => socket.destroy());
     detectProtocol(socket, (protocol, first) => {
       if (protocol === "native") return this.#native(socket, first);
-      const { links, isShared } = this.#member;
+      const { links, sharesClientPort: isShared } = this.#member;
       if (protocol === "peer")
         return links !== undefined && isShared
           ? acceptPeer(socket, first, links)
@@ -320,9 +334,12 @@ class Running implements RunningServer {
     });
   }
 
-  /** Who comes back from where too much was wasted waits for being read. */
+  /** Serves an HTTP/2 connection, after a delay if its address has exceeded the reset limit. */
   #http2(socket: Socket, first: Buffer): void {
-    const penaltyMs = this.#wastes.penaltyMs(socket.remoteAddress ?? "", hostClock.monotonicMs());
+    const penaltyMs = this.#resetLimiter.penaltyMs(
+      socket.remoteAddress ?? "",
+      hostClock.monotonicMs(),
+    );
     if (penaltyMs === 0) return this.#grpc(socket, first);
     socket.pause();
     const over = setTimeout(() => {
@@ -337,8 +354,8 @@ class Running implements RunningServer {
     const connection = new GrpcConnection(socket, first, {
       methodsFor: (token) => this.#methodsFor({ token, peerName: peerNameOf(socket) }),
       metrics: this.#rpcs,
-      turns: this.#turns,
-      wastes: this.#wastes,
+      scheduler: this.#scheduler,
+      resetLimiter: this.#resetLimiter,
       serveHttp: (request, response) => this.#http.serve(request, response),
     });
     this.#grpcConnections.set(connection, socket);
@@ -349,9 +366,9 @@ class Running implements RunningServer {
     });
   }
 
-  /** What clients of etcd can call, as whoever shows these credentials. */
+  /** Returns the etcd methods, bound to the user that `credentials` identify. */
   #methodsFor(credentials: Credentials): Methods {
-    const driver = asUser(this.#forwarding, () => this.#gate.identify(credentials));
+    const driver = asUser(this.#forwarding, () => this.#authenticator.identify(credentials));
     return etcdMethods(this.#contextOf(driver), () => !this.#draining);
   }
 
@@ -359,9 +376,9 @@ class Running implements RunningServer {
     return new EtcdContext({
       driver,
       clock: hostClock,
-      presented: this.#presented,
+      settings: this.#settings,
       sha256: hostSha256,
-      gate: this.#gate,
+      authenticator: this.#authenticator,
       cluster: this.#cluster,
     });
   }
@@ -375,7 +392,7 @@ class Running implements RunningServer {
     handler?.received(first);
   }
 
-  #connected(): Connections {
+  #connectionStats(): Connections {
     const open = [...this.#grpcConnections.values()];
     return {
       native: this.#acceptor.count + this.#local.count,

@@ -1,6 +1,6 @@
 /**
- * What `/metrics` shows: ours, and under etcd's names what etcd's dashboards and alerts look for and what means the same
- * here.
+ * The metrics for `/metrics`. Metrics with an etcd equivalent also appear under etcd's name, for
+ * etcd's dashboards and alerts.
  */
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import type { StatusResponse } from "../contract/requests.ts";
@@ -9,26 +9,26 @@ import type { Meter } from "../base/ports/meter.ts";
 
 type Value = readonly [name: string, help: string, value: number];
 
-/** Etcd measures in seconds, in buckets that double from a millisecond on. */
+/** etcd's histogram buckets, in seconds. They start at 1 ms and double. */
 const ETCD_BUCKETS: readonly number[] = Array.from({ length: 14 }, (_, at) => 2 ** at / 1_000);
-/** Our measurements in ms that have a name at etcd. */
-const ALSO: Readonly<Record<string, readonly [name: string, help: string]>> = {
+/** The etcd names of Quorate's millisecond histograms. */
+const ETCD_ALIASES: Readonly<Record<string, readonly [name: string, help: string]>> = {
   quorate_log_flush_ms: [
     "etcd_disk_wal_fsync_duration_seconds",
     "The latency distributions of fsync called by WAL.",
   ],
 };
 
-/** A meter that writes into `all` what it is told, and under etcd's name too. */
+/** Returns a meter that records into `all`, and duplicates histograms under their etcd names. */
 export function dashboardMeter(all: Registry): Meter {
   return {
     counter: (name, help) => all.counter(name, help),
     gauge: (name, help) => all.gauge(name, help),
     histogram: (name, help, bounds) => {
       const own = all.histogram(name, help, bounds);
-      const also = ALSO[name];
-      if (also === undefined) return own;
-      const theirs = all.histogram(...also, ETCD_BUCKETS);
+      const alias = ETCD_ALIASES[name];
+      if (alias === undefined) return own;
+      const theirs = all.histogram(...alias, ETCD_BUCKETS);
       return {
         record: (ms) => {
           own.record(ms);
@@ -39,7 +39,7 @@ export function dashboardMeter(all: Registry): Meter {
   };
 }
 
-/** Open connections by protocol, and what has gone over those of gRPC. */
+/** Open connections by protocol, and total gRPC traffic in bytes. */
 export interface Connections {
   readonly native: number;
   readonly grpc: number;
@@ -62,9 +62,9 @@ export class ServerMetrics {
 
   render(status: StatusResponse, connections: Connections): string {
     const values = [
-      ...ours(status, connections),
+      ...quorateMetrics(status, connections),
       ...this.#process(),
-      ...etcds(status, connections),
+      ...etcdMetrics(status, connections),
     ];
     for (const [name, help, value] of values) this.#all.gauge(name, help).set(value);
     return this.#all.render();
@@ -88,14 +88,14 @@ export class ServerMetrics {
   }
 }
 
-function ours(status: StatusResponse, connections: Connections): readonly Value[] {
+function quorateMetrics(status: StatusResponse, connections: Connections): readonly Value[] {
   return [
-    ["quorate_term", "Term that this member is in.", status.term],
+    ["quorate_term", "Current Raft term of this member.", status.term],
     ["quorate_revision", "Newest committed revision.", status.revision],
     ["quorate_compact_revision", "Oldest readable revision.", status.compactRevision],
     ["quorate_keys", "Live keys.", status.keys],
     ["quorate_bytes", "Bytes of keys, values and history.", status.bytes],
-    ["quorate_quota_bytes", "Most bytes allowed.", status.quotaBytes],
+    ["quorate_quota_bytes", "Storage quota, bytes.", status.quotaBytes],
     ["quorate_leases", "Leases granted.", status.leases],
     ["quorate_watchers", "Open watches.", status.watchers],
     ["quorate_connections", "Open native connections.", connections.native],
@@ -104,7 +104,7 @@ function ours(status: StatusResponse, connections: Connections): readonly Value[
   ];
 }
 
-function etcds(status: StatusResponse, connections: Connections): readonly Value[] {
+function etcdMetrics(status: StatusResponse, connections: Connections): readonly Value[] {
   const leads = status.leader === status.memberId ? 1 : 0;
   const { commitIndex, bytes } = status;
   return [
@@ -115,7 +115,7 @@ function etcds(status: StatusResponse, connections: Connections): readonly Value
     ["etcd_server_quota_backend_bytes", "Backend storage quota, bytes.", status.quotaBytes],
     ["etcd_mvcc_db_total_size_in_bytes", "Size of the database, bytes.", bytes],
     ["etcd_mvcc_db_total_size_in_use_in_bytes", "Size of the database in use, bytes.", bytes],
-    // Alone, a member becomes leader once.
+    // A standalone member becomes leader exactly once.
     ["etcd_server_leader_changes_seen_total", "Leader changes seen.", leads],
     [
       "etcd_network_client_grpc_received_bytes_total",

@@ -1,10 +1,12 @@
 /**
- * What a server tells its operator: one event for each leader change, lost session, slow disk, alarm, and member that
- * joined or left. Never one for a request.
+ * Logs events for the operator: leader changes, lost sessions, slow disks, alarms and membership
+ * changes. Requests are never logged.
  *
- * Invariants: I1 a lost session is reported once, by the leader, after its end was committed. I2 only sessions that held or
- * waited for something are reported: programs let leases of their own expire all the time. I3 a slow disk gives one event
- * in 10 s at most.
+ * Invariants:
+ * - I1 The leader reports a lost session once, after its expiry is committed.
+ * - I2 Only sessions that held or waited for an object are reported, because applications routinely
+ *   let their own leases expire.
+ * - I3 A slow disk is reported at most once every 10 s.
  */
 import { SYSTEM } from "../contract/auth.ts";
 import type { KeyValue } from "../contract/requests.ts";
@@ -17,7 +19,7 @@ import { text } from "../base/bytes.ts";
 import type { Meter } from "../base/ports/meter.ts";
 import type { Cluster } from "../store/service/cluster/cluster.ts";
 
-/** One event. `message` says it to people, `details` to programs. */
+/** A log event. `message` is human-readable, and `details` is machine-readable. */
 export interface ServerEvent {
   readonly level: "info" | "warn";
   readonly event:
@@ -33,55 +35,55 @@ export interface ServerEvent {
   readonly details: Readonly<Record<string, string | number | readonly string[]>>;
 }
 
-/** What is read of a server's driver. */
-type Followed = Pick<Driver, "members" | "standing" | "status" | "submit">;
+/** The driver methods that the log uses. */
+type ObservedDriver = Pick<Driver, "members" | "memberState" | "status" | "submit">;
 
-/** A flush that takes longer delays every write, and in a cluster may cost the leader its place. */
+/** A slower flush delays every write, and may cause a leader election. */
 const SLOW_FLUSH_MS = 500;
 const SLOW_EVERY_MS = 10_000;
-/** An election takes less. */
+/** Time without a leader before a warning is logged. A normal election is faster. */
 const LEADERLESS_MS = 5_000;
-const LOOK_MS = 1_000;
-/** Objects that are named in one message. */
+const POLL_MS = 1_000;
+/** Maximum number of objects listed in one message. */
 const NAMED_MAX = 5;
 
 export class OperatorLog {
-  readonly #tell: (event: ServerEvent) => void;
-  #driver: Followed | undefined;
-  #looking: ReturnType<typeof setInterval> | undefined;
+  readonly #emit: (event: ServerEvent) => void;
+  #driver: ObservedDriver | undefined;
+  #pollTimer: ReturnType<typeof setInterval> | undefined;
   #members: ReadonlyMap<number, PeerAddress> = new Map();
   #leader = 0;
   #leaderlessSince: number | undefined;
   #alarms: readonly string[] = [];
   #slowUntil = -Infinity;
 
-  constructor(tell: (event: ServerEvent) => void) {
-    this.#tell = tell;
+  constructor(emit: (event: ServerEvent) => void) {
+    this.#emit = emit;
   }
 
-  /** Begins with the members as they are. */
-  follow(driver: Followed, cluster: Pick<Cluster, "observe">): void {
+  /** Starts observing the server. Existing members are not reported as having joined. */
+  follow(driver: ObservedDriver, cluster: Pick<Cluster, "observe">): void {
     this.#driver = driver;
     this.#members = byId(driver.members());
-    const look = (): void => {
-      this.#lookAtMembers(driver);
-      this.#lookAtLeader(driver);
+    const check = (): void => {
+      this.#checkMembers(driver);
+      this.#checkLeader(driver);
     };
-    cluster.observe(look);
-    look();
-    this.#looking = setInterval(() => {
-      this.#lookAtAlarms(driver);
-      this.#lookForLeader();
-    }, LOOK_MS);
-    this.#looking.unref();
+    cluster.observe(check);
+    check();
+    this.#pollTimer = setInterval(() => {
+      this.#checkAlarms(driver);
+      this.#checkLeaderMissing();
+    }, POLL_MS);
+    this.#pollTimer.unref();
   }
 
   close(): void {
-    clearInterval(this.#looking);
+    clearInterval(this.#pollTimer);
   }
 
-  /** `meter`, with an eye on the time that flushes take. */
-  watching(meter: Meter): Meter {
+  /** Wraps `meter` to detect slow flushes. */
+  wrapMeter(meter: Meter): Meter {
     return {
       ...meter,
       histogram: (name, help, bounds) => {
@@ -90,22 +92,22 @@ export class OperatorLog {
         return {
           record: (ms) => {
             histogram.record(ms);
-            if (ms >= SLOW_FLUSH_MS) this.#slow(Math.round(ms));
+            if (ms >= SLOW_FLUSH_MS) this.#reportSlowFlush(Math.round(ms));
           },
         };
       },
     };
   }
 
-  #slow(ms: number): void {
+  #reportSlowFlush(ms: number): void {
     const now = performance.now();
     if (now < this.#slowUntil) return;
     this.#slowUntil = now + SLOW_EVERY_MS;
     const message = `the disk is slow: one flush of the log took ${ms} ms`;
-    this.#tell({ level: "warn", event: "disk-slow", message, details: { flushMs: ms } });
+    this.#emit({ level: "warn", event: "disk-slow", message, details: { flushMs: ms } });
   }
 
-  /** A lease is about to end because nobody renewed it; `held` are its keys. */
+  /** Called just before a lease expires. `held` lists its keys. */
   readonly expired = (held: readonly KeyValue[], ttlMs: number): void => {
     const [first] = held;
     const objects = [...new Set(held.flatMap(({ key }) => objectOf(key)))];
@@ -122,35 +124,39 @@ export class OperatorLog {
       message,
       details: { client, ttlMs, objects },
     };
-    // This read is answered when everything evaluated before it is committed.
+    // This read completes only after all earlier commands, including the expiry, are committed.
     const read = { kind: "range", key: first.key } as const;
     setImmediate(() =>
-      driver.submit(read, undefined, ({ ok }) => (ok ? this.#tell(event) : undefined), SYSTEM),
+      driver.submit(read, undefined, ({ ok }) => (ok ? this.#emit(event) : undefined), SYSTEM),
     );
   };
 
-  #lookAtMembers(driver: Followed): void {
+  #checkMembers(driver: ObservedDriver): void {
     const now = byId(driver.members());
     const before = this.#members;
     this.#members = now;
     for (const [id, member] of now) {
       if (before.has(id)) continue;
       const as = member.learner === true ? " as a learner" : "";
-      this.#tellOf("member-joined", member, `member ${nameOf(member)} joined the cluster${as}`);
+      this.#emitMemberEvent(
+        "member-joined",
+        member,
+        `member ${nameOf(member)} joined the cluster${as}`,
+      );
     }
     for (const [id, member] of before)
       if (!now.has(id))
-        this.#tellOf("member-left", member, `member ${nameOf(member)} left the cluster`);
+        this.#emitMemberEvent("member-left", member, `member ${nameOf(member)} left the cluster`);
   }
 
-  #tellOf(event: ServerEvent["event"], member: PeerAddress, message: string): void {
+  #emitMemberEvent(event: ServerEvent["event"], member: PeerAddress, message: string): void {
     const details = { member: nameOf(member), peerUrls: member.peerUrls };
-    this.#tell({ level: "info", event, message, details });
+    this.#emit({ level: "info", event, message, details });
   }
 
-  /** A server that is alone always leads. */
-  #lookAtLeader(driver: Followed): void {
-    const { leader, term } = driver.standing();
+  /** Logs a leader change, unless the server is the only member. */
+  #checkLeader(driver: ObservedDriver): void {
+    const { leader, term } = driver.memberState();
     if (leader === 0) {
       this.#leaderlessSince ??= performance.now();
       return;
@@ -163,18 +169,18 @@ export class OperatorLog {
     const name = this.#nameOf(leader);
     const message = `member ${name} is the leader now${before === "" ? "" : `, after ${before}`} (term ${term})`;
     const details = { leader: name, before, term };
-    this.#tell({ level: "info", event: "leader-changed", message, details });
+    this.#emit({ level: "info", event: "leader-changed", message, details });
   }
 
-  #lookForLeader(): void {
+  #checkLeaderMissing(): void {
     const since = this.#leaderlessSince;
     if (since === undefined || performance.now() - since < LEADERLESS_MS) return;
     this.#leaderlessSince = Infinity;
     const message = `there has been no leader for ${LEADERLESS_MS / 1_000} s: writes fail until a majority of the members is connected`;
-    this.#tell({ level: "warn", event: "leader-missing", message, details: {} });
+    this.#emit({ level: "warn", event: "leader-missing", message, details: {} });
   }
 
-  #lookAtAlarms(driver: Followed): void {
+  #checkAlarms(driver: ObservedDriver): void {
     const { alarms } = driver.status();
     const before = this.#alarms;
     this.#alarms = alarms;
@@ -190,7 +196,7 @@ export class OperatorLog {
     alarm: string,
   ): void {
     const message = `alarm ${alarm} was ${event === "alarm-raised" ? "raised" : "cleared"}`;
-    this.#tell({ level, event, message, details: { alarm } });
+    this.#emit({ level, event, message, details: { alarm } });
   }
 
   #nameOf(id: number): string {
@@ -203,12 +209,18 @@ function byId(members: readonly PeerAddress[]): ReadonlyMap<number, PeerAddress>
   return new Map(members.map((member) => [member.id, member]));
 }
 
-/** A member that was added and never started has no name. */
+/**
+ * Returns a display name. Falls back to the URL or id, because a member has no name until it first
+ * starts.
+ */
 function nameOf({ name, peerUrls, id }: PeerAddress): string {
   return name || peerUrls[0] || id.toString(16);
 }
 
-/** The object that a key holds or waits for, as `lock orders/42`; none if the key is any other program's. */
+/**
+ * Describes the object that a key belongs to, such as `lock orders/42`. Returns an empty list for
+ * an application's own key.
+ */
 function objectOf(key: Bytes): readonly string[] {
   const place = placeOf("" as Bytes, key);
   if (place === undefined) return [];

@@ -1,4 +1,4 @@
-/** How a server is started, and what that is to its driver. */
+/** The server's options, and their conversion to driver options. */
 import { procedureSet } from "../contract/procedure.ts";
 import type { Formats } from "../contract/formats.ts";
 import type { DriverOptions } from "../store/driver/driver.ts";
@@ -13,52 +13,62 @@ import { dashboardMeter } from "./metrics.ts";
 import type { OperatorLog, ServerEvent } from "./operator-log.ts";
 import type { TlsOptions } from "./net/tls.ts";
 
-/** How a server is started. */
+/** Options for `startServer`. */
 export interface ServerOptions extends TlsOptions, MemberOptions {
-  /** `HOST:PORT`, or several; port 0 takes a free one. Default `127.0.0.1:2379`. */
+  /** One or more `HOST:PORT` addresses. Port 0 picks a free port. Default `127.0.0.1:2379`. */
   readonly listen?: string | readonly string[] | undefined;
-  /** Where the data lies; absent: in memory, lost with the process. */
+  /** The data directory. If omitted, the data is kept in memory and lost on exit. */
   readonly dataDir?: string | undefined;
-  /** Bytes that keys, values and history may occupy; default 1 GiB. */
+  /** Maximum total size of keys, values and history, in bytes. Default 1 GiB. */
   readonly quotaBytes?: number | undefined;
-  /** Shortest time to live granted, seconds; default 1. */
+  /** Minimum lease TTL in seconds. Default 1. */
   readonly minLeaseTtlS?: number | undefined;
-  /** How long history can be read and watched, seconds; 0 keeps all until compaction; default 600. */
+  /**
+   * How long to keep history for reads and watches, in seconds. 0 keeps it until compaction.
+   * Default 600.
+   */
   readonly historyKeep?: number | undefined;
-  /** How many revisions can be read and watched, at most; default all. */
+  /** Maximum number of revisions to keep for reads and watches. Default: no limit. */
   readonly historyRevisions?: number | undefined;
-  /** Allows an address that other machines can reach, without TLS, or without anybody saying who they are. */
+  /** Allows listening on a non-loopback address without TLS or authentication. */
   readonly insecureBind?: boolean | undefined;
   /**
-   * After this long without a change, etcd watches that ask for it are told how far they are, ms; default ten minutes.
-   * Shorter means that clients can resume from a newer revision, and more messages.
+   * Interval between progress notifications for idle etcd watches that request them, in ms. Default
+   * ten minutes. A shorter interval lets clients resume from a newer revision, but sends more
+   * messages.
    */
   readonly watchProgressMs?: number | undefined;
-  /** The version of etcd that clients are told, which switch features by it. Default 3.5.16. */
+  /** The etcd version to report. Clients use it to enable features. Default 3.5.16. */
   readonly reportVersion?: string | undefined;
-  /** The member's name; default `default`. */
+  /** The member's name. Defaults to `"default"`. */
   readonly memberName?: string | undefined;
-  /** Where clients are told to reach it; default where it listens. */
+  /** The URLs to advertise to clients. Default: the listen addresses. */
   readonly advertise?: readonly string[] | undefined;
-  /** Told what an operator should know: certificates that cannot be renewed. Default silence. */
+  /**
+   * Receives warnings, such as a failure to reload certificates. By default, warnings are
+   * discarded.
+   */
   readonly warn?: ((message: string) => void) | undefined;
-  /** Called for each event that an operator should know (`operator-log.ts`), never for a request. Default none. */
+  /**
+   * Receives operator events, such as leader changes and alarms. It is never called per request.
+   */
   readonly log?: ((event: ServerEvent) => void) | undefined;
   /**
-   * The tokens that users get: `simple` (random, forgotten at a restart; the default) or `jwt,sign-method=…` with
-   * `priv-key=FILE`, `pub-key=FILE` and `ttl=DURATION`, as etcd takes them.
+   * The token type, in etcd's syntax. The default is `simple`: random tokens that are lost on
+   * restart. The alternative is `jwt,sign-method=…` with `priv-key=FILE`, `pub-key=FILE` and
+   * `ttl=DURATION`.
    */
   readonly authToken?: string | undefined;
-  /** How long a simple token lives after its last use, seconds; default 300. */
+  /** Lifetime of a simple token after its last use, in seconds. Default 300. */
   readonly authTokenTtlS?: number | undefined;
 }
 
-/** How a test starts a server as the version before would: no part of what is published. */
+/** Lets tests run a server with the previous release's formats. Not part of the public API. */
 export interface VersionedOptions extends ServerOptions {
   readonly formats?: Formats | undefined;
 }
 
-/** What the driver is opened with. */
+/** Converts server options to driver options. */
 export function driverOptions(
   options: VersionedOptions,
   meter: Registry,
@@ -81,7 +91,7 @@ export function driverOptions(
           : options.historyKeep * 1_000,
     historyRevisions: options.historyRevisions,
     snapshotLogShare: 1 / 2,
-    meter: log?.watching(dashboardMeter(meter)) ?? dashboardMeter(meter),
+    meter: log?.wrapMeter(dashboardMeter(meter)) ?? dashboardMeter(meter),
     onExpired: log?.expired,
     cluster,
     formats: options.formats,

@@ -1,12 +1,15 @@
-/** Checks of arguments, which may come from programs without types. Each throws INVALID (definite). */
+/**
+ * Run-time argument checks, for callers without type checking. Each check throws INVALID
+ * (definite).
+ */
 import type { QuorateError } from "../base/errors.ts";
 import { fail } from "../base/errors.ts";
 import { shownValue } from "../contract/call-options.ts";
 
-/** The most memory that one table of a structure may take: 256 MiB. */
+/** The maximum size of one table: 256 MiB. */
 export const TABLE_BYTES_MAX: number = 2 ** 28;
 
-/** The error for the argument `name`. `accepted` completes the sentence "Give …". */
+/** Returns the error for the invalid argument `name`. `accepted` completes the remedy "Give …". */
 export function invalid(
   object: string,
   name: string,
@@ -51,14 +54,14 @@ export function requireText(object: string, name: string, given: unknown): strin
   throw invalid(object, name, given, "a string that is not empty");
 }
 
-/** Returns `bytes` if a table may be that large. */
+/** Returns `bytes` if it is within the size limit of a table. */
 export function requireTableSize(object: string, bytes: number): number {
   if (bytes <= TABLE_BYTES_MAX) return bytes;
   const what = `would need ${Math.ceil(bytes / 2 ** 20)} MiB, and the limit is 256 MiB`;
   throw fail("INVALID", {
     object,
     what,
-    remedy: "Accept a larger error, or split the keys among several.",
+    remedy: "Accept a larger error, or split the keys among several instances.",
   });
 }
 
@@ -77,7 +80,7 @@ export function isByteArray(value: unknown): value is Uint8Array {
   return ArrayBuffer.isView(value) && (value as Uint8Array)[Symbol.toStringTag] === "Uint8Array";
 }
 
-/** Returns the sum of all counts of a sketch, if a number can hold it exactly. */
+/** Returns `total`, the sum of a sketch's counts, if it is a safe integer. */
 export function requireTotal(object: string, total: number): number {
   if (total <= Number.MAX_SAFE_INTEGER) return total;
   throw invalid(object, "the sum of all counts", total, "counts that add up to less than 2^53");

@@ -12,7 +12,7 @@ import { invalid, isByteArray } from "./arguments.ts";
 /** A value that can be hashed. `42`, `42n`, `"42"` and the UTF-8 bytes of `"42"` are the same key. */
 export type Key = string | number | bigint | Uint8Array;
 
-/** Four signed 32-bit words. The next call overwrites them, so that hashing allocates nothing. */
+/** Four signed 32-bit words. The next hash overwrites them, which avoids an allocation. */
 export type Hash = Readonly<Record<0 | 1 | 2 | 3, number>>;
 
 const SEED = 0x51756f72;
@@ -25,7 +25,7 @@ const result = new Int32Array(4) as Int32Array & Record<keyof Hash, number>;
 const scratch = new Uint8Array(256);
 const encoder = new TextEncoder();
 
-/** Hashes a key. Throws INVALID, in the name of `object`, for a value that is no key. */
+/** Hashes a key. Throws an INVALID error about `object` if the value is not a valid key. */
 export function hashKey(object: string, key: Key): Hash {
   if (typeof key === "string") return hashText(key);
   if (isByteArray(key)) return murmur3(key, key.length, SEED);
@@ -56,7 +56,7 @@ function hashText(text: string): Hash {
   return murmur3(bytes, bytes.length, SEED);
 }
 
-/** The hash of the first `length` bytes. */
+/** Returns the hash of the first `length` bytes. */
 export function murmur3(bytes: Uint8Array, length: number, seed: number): Hash {
   let a = seed;
   let b = seed;
@@ -85,7 +85,7 @@ export function murmur3(bytes: Uint8Array, length: number, seed: number): Hash {
   return result;
 }
 
-/** Four bytes, little-endian. Bytes from `end` on count as zero. */
+/** Reads a little-endian 32-bit word. Bytes at or beyond `end` count as zero. */
 function wordAt(bytes: Uint8Array, at: number, end: number): number {
   let word = 0;
   for (let next = Math.min(at + 4, end) - 1; next >= at; next--)

@@ -1,6 +1,7 @@
 /**
- * State that belongs to a process. Simulated processes share their modules, so a clock or a policy at module level is one
- * object for all of them. Each still needs its own state, as in production, or a seed would not repeat its run.
+ * Per-process state. Simulated processes share their modules, so they also share any module-level
+ * clock or policy. Each process still needs its own state, as in production. Otherwise a seed would
+ * not reproduce its run.
  */
 import type { Environment } from "../base/ports/environment.ts";
 
@@ -12,7 +13,7 @@ export interface ClockOptions {
 /** Returns the environment of the calling process. */
 export type CurrentEnvironment = () => Environment;
 
-/** Calls `create` once for each environment. */
+/** Returns a getter that calls `create` once per environment and caches the result. */
 export function perProcess<S>(
   create: (environment: Environment) => S,
 ): (environment: Environment) => S {

@@ -10,7 +10,7 @@ import { crc32cOf } from "../base/crc32c.ts";
 import { fail } from "../base/errors.ts";
 import { invalid, isByteArray } from "./arguments.ts";
 
-/** The position in this list is stored: only append. */
+/** Only append to this list, because the stored bytes contain an index into it. */
 const KINDS = [
   "bloomFilter",
   "blockedBloomFilter",
@@ -39,7 +39,7 @@ export interface Restorable<Arguments extends unknown[], Structure> {
   fromBytes(bytes: Uint8Array): Structure;
 }
 
-/** Adds `fromBytes` to `create`. `read` throws `Malformed` for a body that makes no sense. */
+/** Adds `fromBytes` to `create`. `read` must throw `Malformed` for an invalid body. */
 export function restorable<A extends unknown[], S>(
   kind: Kind,
   create: (...given: A) => S,

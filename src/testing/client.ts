@@ -1,4 +1,7 @@
-/** What a simulated process reaches the backend with: the product's own remote backend and SDK, on its machine's time. */
+/**
+ * Connects a simulated process to the servers. Uses the production SDK and remote backend with the
+ * simulated machine's clock.
+ */
 import type { Identity } from "../contract/layer.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { optimistic } from "../backends/optimistic/pump.ts";
@@ -10,21 +13,21 @@ import type { Machine } from "./simulator/machine.ts";
 import type { SimNetwork } from "./simulator/network.ts";
 import { CLIENT_PORT } from "./simulator/network.ts";
 
-/** As `connect` has it. */
+/** The same default as in `connect`. */
 export const SESSION_TTL_MS = 10_000;
 
 export interface ClientParts {
   readonly machine: Machine;
   readonly network: SimNetwork;
-  /** The names of the machines that serve. */
+  /** The machine names of the servers. */
   readonly servers: readonly string[];
   readonly identity: Identity;
   readonly sessionTtlMs: number;
-  /** What its keyspace is looked at through. */
+  /** Wraps the client's keyspace, for example to record its calls. */
   readonly through?: ((keyspace: Keyspace) => Keyspace) | undefined;
 }
 
-/** Connects from `machine`. Rejects with UNAVAILABLE if nobody answers in time. */
+/** Connects from `machine`. Rejects with UNAVAILABLE if no server replies in time. */
 export async function connectTo(parts: ClientParts, signal?: AbortSignal): Promise<Quorate> {
   const { machine, network, servers, identity, sessionTtlMs, through = (same) => same } = parts;
   const { clock, random: entropy } = machine;
@@ -36,14 +39,17 @@ export async function connectTo(parts: ClientParts, signal?: AbortSignal): Promi
     label: `quorate://${servers.join()}`,
     guarantee: REMOTE_GUARANTEE,
     program: identity.service,
-    evaluate: evaluateHere(machine),
+    evaluate: localEvaluator(machine),
   };
   const keyspace = through(await openRemote(options, signal));
   return new Quorate(keyspace, { identity, sessionTtlMs, clock, entropy });
 }
 
-/** Evaluates on `machine` what the backend does not know. */
-export function evaluateHere({ clock, random }: Machine): NonNullable<RemoteOptions["evaluate"]> {
+/**
+ * Returns an evaluator that runs procedures on the client's machine if the backend does not know
+ * them.
+ */
+export function localEvaluator({ clock, random }: Machine): NonNullable<RemoteOptions["evaluate"]> {
   return (keyspace, procedure, args, options) => {
     const time = keyspaceTime(keyspace, clock);
     return optimistic(keyspace, { clock, entropy: random, ...time })(procedure, args, options);

@@ -1,9 +1,11 @@
 /**
- * The globals of simulated user code: time, timers and randomness come from the machine that the code runs on. Code that
- * runs outside of a simulation, in the same process and at the same time, gets the host's as ever.
+ * Replaces the global clocks, timers and random sources. Simulated code gets those of its simulated
+ * machine. Other code in the same process still gets the real ones.
  *
- * Invariants: I1 what is replaced is put back when the last simulation has ended. I2 whoever took a reference before, as
- * `const { setTimeout } = globalThis`, keeps the host's: real time, which no seed repeats.
+ * Invariants:
+ * - I1 The original globals are restored when the last simulation ends.
+ * - I2 A reference saved earlier, such as `const { setTimeout } = globalThis`, still uses real time
+ *   and is not reproducible.
  */
 import crypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
@@ -11,13 +13,13 @@ import { performance } from "node:perf_hooks";
 import timers from "node:timers";
 import timersPromises from "node:timers/promises";
 import { SIMULATED } from "../base/ports/environment.ts";
-import type { MachineLife } from "./simulator/machine.ts";
+import type { MachineIncarnation } from "./simulator/machine.ts";
 import { hexUuid, randomFill } from "./random-bytes.ts";
-import { lifeHere } from "./stage.ts";
+import { currentIncarnation } from "./stage.ts";
 import { simulatedPromises } from "./timers-promises.ts";
 import { SimTimer } from "./timers.ts";
 
-type Anything = (...args: never[]) => unknown;
+type AnyFunction = (...args: never[]) => unknown;
 interface Replacement {
   readonly on: object;
   readonly name: string | symbol;
@@ -49,7 +51,7 @@ function install(all: readonly Replacement[]): () => void {
   }));
   for (const { on, name, by } of all)
     Object.defineProperty(on, name, { value: by, writable: true, configurable: true });
-  // So that `import { setTimeout } from "node:timers/promises"` sees it as well.
+  // Also update named imports such as `import { setTimeout } from "node:timers/promises"`.
   syncBuiltinESMExports();
   return () => {
     for (const { on, name, descriptor } of before) {
@@ -60,18 +62,21 @@ function install(all: readonly Replacement[]): () => void {
   };
 }
 
-/** `simulated` on a life, the host's own elsewhere. */
-function either<F extends Anything>(
+/**
+ * Returns a replacement that calls `simulated` inside a simulation and the original function
+ * elsewhere.
+ */
+function simulatedOrReal<F extends AnyFunction>(
   on: object,
   name: string,
-  simulated: (life: MachineLife) => F,
+  simulated: (incarnation: MachineIncarnation) => F,
 ): Replacement {
-  const host = Reflect.get(on, name) as Anything;
+  const host = Reflect.get(on, name) as AnyFunction;
   const by = function (this: unknown, ...args: never[]): unknown {
-    const life = lifeHere();
-    return life === undefined ? host.apply(this, args) : simulated(life)(...args);
+    const incarnation = currentIncarnation();
+    return incarnation === undefined ? host.apply(this, args) : simulated(incarnation)(...args);
   };
-  // What `util.promisify` and others look for on it.
+  // Copy extra properties, such as the symbol that `util.promisify` looks for.
   for (const key of Reflect.ownKeys(host)) {
     if (key in by) continue;
     Object.defineProperty(by, key, Object.getOwnPropertyDescriptor(host, key) ?? {});
@@ -81,25 +86,29 @@ function either<F extends Anything>(
 
 function replacements(): readonly Replacement[] {
   return [
-    { on: globalThis, name: SIMULATED, by: lifeHere },
+    { on: globalThis, name: SIMULATED, by: currentIncarnation },
     { on: globalThis, name: "Date", by: simulatedDate() },
-    either(
+    simulatedOrReal(
       performance,
       "now",
       ({ clock }) =>
         () =>
           clock.monotonicMs(),
     ),
-    either(
+    simulatedOrReal(
       Math,
       "random",
       ({ random }) =>
         () =>
           random.u32() / 0x1_0000_0000,
     ),
-    either(AbortSignal, "timeout", (life) => (ms: number) => signalAfter(life, ms)),
+    simulatedOrReal(
+      AbortSignal,
+      "timeout",
+      (incarnation) => (ms: number) => signalAfter(incarnation, ms),
+    ),
     ...[globalThis, timers].flatMap(timerFunctions),
-    ...simulatedPromises(timersPromises).map(({ on, name, by }) => either(on, name, by)),
+    ...simulatedPromises(timersPromises).map(({ on, name, by }) => simulatedOrReal(on, name, by)),
     ...randomness(),
     ...highResolution(),
   ];
@@ -116,26 +125,26 @@ function timerFunctions(on: object): readonly Replacement[] {
     return { on, name, by };
   };
   return [
-    either<Timed>(
+    simulatedOrReal<Timed>(
       on,
       "setTimeout",
-      (life) =>
+      (incarnation) =>
         (callback, delay, ...args) =>
-          SimTimer.timeout(life, callback, delay, args),
+          SimTimer.timeout(incarnation, callback, delay, args),
     ),
-    either<Timed>(
+    simulatedOrReal<Timed>(
       on,
       "setInterval",
-      (life) =>
+      (incarnation) =>
         (callback, delay, ...args) =>
-          SimTimer.interval(life, callback, delay, args),
+          SimTimer.interval(incarnation, callback, delay, args),
     ),
-    either<Immediate>(
+    simulatedOrReal<Immediate>(
       on,
       "setImmediate",
-      (life) =>
+      (incarnation) =>
         (callback, ...args) =>
-          SimTimer.immediate(life, callback, args),
+          SimTimer.immediate(incarnation, callback, args),
     ),
     ...["clearTimeout", "clearInterval", "clearImmediate"].map(clear),
   ];
@@ -144,28 +153,28 @@ function timerFunctions(on: object): readonly Replacement[] {
 function randomness(): readonly Replacement[] {
   const web = globalThis.crypto;
   return [
-    either(
+    simulatedOrReal(
       web,
       "randomUUID",
       ({ random }) =>
         () =>
           hexUuid(random),
     ),
-    either(
+    simulatedOrReal(
       web,
       "getRandomValues",
       ({ random }) =>
         <T extends ArrayBufferView>(into: T): T =>
           randomFill(random, into),
     ),
-    either(
+    simulatedOrReal(
       crypto,
       "randomUUID",
       ({ random }) =>
         () =>
           hexUuid(random),
     ),
-    either(
+    simulatedOrReal(
       crypto,
       "randomBytes",
       ({ random }) =>
@@ -176,14 +185,14 @@ function randomness(): readonly Replacement[] {
           return undefined;
         },
     ),
-    either(
+    simulatedOrReal(
       crypto,
       "randomFillSync",
       ({ random }) =>
         <T extends ArrayBufferView>(into: T): T =>
           randomFill(random, into),
     ),
-    either(
+    simulatedOrReal(
       crypto,
       "randomInt",
       ({ random }) =>
@@ -195,29 +204,34 @@ function randomness(): readonly Replacement[] {
 
 function highResolution(): readonly Replacement[] {
   const host = process.hrtime;
-  const nanoseconds = ({ clock }: MachineLife): bigint =>
+  const nanoseconds = ({ clock }: MachineIncarnation): bigint =>
     BigInt(Math.floor(clock.monotonicMs() * 1_000)) * 1_000n;
   const by = Object.assign(
     (since?: [number, number]): [number, number] => {
-      const life = lifeHere();
-      if (life === undefined) return host(since);
+      const incarnation = currentIncarnation();
+      if (incarnation === undefined) return host(since);
       const at =
-        nanoseconds(life) - BigInt(since?.[0] ?? 0) * 1_000_000_000n - BigInt(since?.[1] ?? 0);
+        nanoseconds(incarnation) -
+        BigInt(since?.[0] ?? 0) * 1_000_000_000n -
+        BigInt(since?.[1] ?? 0);
       return [Number(at / 1_000_000_000n), Number(at % 1_000_000_000n)];
     },
     {
       bigint: (): bigint => {
-        const life = lifeHere();
-        return life === undefined ? host.bigint() : nanoseconds(life);
+        const incarnation = currentIncarnation();
+        return incarnation === undefined ? host.bigint() : nanoseconds(incarnation);
       },
     },
   );
   return [{ on: process, name: "hrtime", by }];
 }
 
-/** `Date` that says what the machine's wall clock says; otherwise Date itself, prototype and all. */
+/**
+ * Returns a proxy for `Date` that reads the simulated wall clock. Everything else, including the
+ * prototype, is unchanged.
+ */
 function simulatedDate(): DateConstructor {
-  const now = (): number => lifeHere()?.clock.wallMs() ?? HostDate.now();
+  const now = (): number => currentIncarnation()?.clock.wallMs() ?? HostDate.now();
   return new Proxy(HostDate, {
     construct: (target, args, made) =>
       Reflect.construct(target, args.length === 0 ? [now()] : args, made) as Date,
@@ -227,7 +241,7 @@ function simulatedDate(): DateConstructor {
   });
 }
 
-function signalAfter({ clock }: MachineLife, ms: number): AbortSignal {
+function signalAfter({ clock }: MachineIncarnation, ms: number): AbortSignal {
   const controller = new AbortController();
   clock.after(ms, () =>
     controller.abort(new DOMException("The operation was aborted due to timeout", "TimeoutError")),

@@ -1,4 +1,4 @@
-/** What `import … from "quorate/testing"` gives. */
+/** The public API of `quorate/testing`. */
 export { virtual } from "./virtual.ts";
 export type { Virtual, VirtualOptions, VirtualProcess } from "./virtual.ts";
 export type { VirtualClock } from "./virtual-time.ts";

@@ -1,11 +1,11 @@
-/** A history that writes one line for each operation into the timeline: what a client asked, and how it ended. */
+/** A recorder that adds one timeline line per operation, with the request and its outcome. */
 import { text } from "../base/bytes.ts";
 import { QuorateError } from "../base/errors.ts";
 import type { Request } from "../contract/requests.ts";
 import type { Ending, Recorder, Invocation } from "./simulator/recorded.ts";
 import type { Timeline } from "./simulator/timeline.ts";
 
-/** Asked all the time, and telling nothing unless they fail. */
+/** Frequent requests that are shown only if they fail. */
 const QUIET: ReadonlySet<Request["kind"]> = new Set(["leaseKeepAlive", "range", "status"]);
 const SHOWN_MAX = 70;
 
@@ -20,20 +20,23 @@ export function operationLines(timeline: Timeline): Recorder {
       const { request, process } = invocation;
       if (ending.kind === "ok" && QUIET.has(request.kind)) return;
       const tookMs = Math.round(atMs - invocation.atMs);
-      timeline.detail(process, `${asked(request)} → ${answered(ending)} (${tookMs} ms)`);
+      timeline.detail(
+        process,
+        `${formatRequest(request)} → ${formatOutcome(ending)} (${tookMs} ms)`,
+      );
     },
   };
 }
 
-function asked(request: Request): string {
+function formatRequest(request: Request): string {
   switch (request.kind) {
     case "run":
       return procedureText(request.procedure, text(request.args));
     case "put":
-      return `put ${shown(request.key)} ${cut(shown(request.value))}`;
+      return `put ${decode(request.key)} ${truncate(decode(request.value))}`;
     case "range":
     case "deleteRange":
-      return `${request.kind} ${shown(request.key)}`;
+      return `${request.kind} ${decode(request.key)}`;
     case "leaseKeepAlive":
     case "leaseRevoke":
       return `${request.kind} ${request.id.toString(16)}`;
@@ -42,7 +45,7 @@ function asked(request: Request): string {
   }
 }
 
-function answered(ending: Ending): string {
+function formatOutcome(ending: Ending): string {
   if (ending.kind === "ok") {
     const { response } = ending;
     if (typeof response !== "object" || response === null) return "ok";
@@ -54,28 +57,34 @@ function answered(ending: Ending): string {
   return `${error instanceof Error ? error.message : String(error)} (${ending.kind})`;
 }
 
-/** `selection/contention/enter@2` with its arguments: the verb, and on what. */
+/**
+ * Formats a procedure call as its short name and its key. For example,
+ * `selection/contention/enter@2` becomes `enter <key>`.
+ */
 function procedureText(name: string, args: string): string {
   const verb = /([^/@]+)@\d+$/.exec(name)?.[1] ?? name;
   const { key, prefix } = JSON.parse(args) as { readonly key?: unknown; readonly prefix?: unknown };
   const on = [key, prefix].find((each) => typeof each === "string");
-  return `${verb} ${cut(on ?? args)}`;
+  return `${verb} ${truncate(on ?? args)}`;
 }
 
-/** What a procedure answered: how the asker stands, if it says so. */
+/**
+ * Summarises a procedure's result. Prefers the caller's state or the current holder, if present.
+ */
 function resultText(result: unknown): string {
-  if (typeof result !== "object" || result === null) return cut(JSON.stringify(result) ?? "ok");
+  if (typeof result !== "object" || result === null)
+    return truncate(JSON.stringify(result) ?? "ok");
   const { state, holder } = result as { readonly state?: unknown; readonly holder?: unknown };
   if (typeof state === "string") return state;
   if (typeof holder === "object" && holder !== null && "key" in holder)
     return `behind ${String(holder.key)}`;
-  return cut(JSON.stringify(result));
+  return truncate(JSON.stringify(result));
 }
 
-function shown(bytes: Request extends { key: infer K } ? K : string): string {
+function decode(bytes: Request extends { key: infer K } ? K : string): string {
   return text(bytes as Parameters<typeof text>[0]);
 }
 
-function cut(told: string): string {
-  return told.length > SHOWN_MAX ? `${told.slice(0, SHOWN_MAX - 1)}…` : told;
+function truncate(value: string): string {
+  return value.length > SHOWN_MAX ? `${value.slice(0, SHOWN_MAX - 1)}…` : value;
 }

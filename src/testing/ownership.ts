@@ -1,13 +1,15 @@
 /**
- * Tells the history of a run who owned what, and until when it certainly did.
+ * Records lock and election holds in the history of a run.
  *
- * Invariant: what is given back while it certainly was owned, by the owner's own clock, is told as held; what may have been
- * lost is not. A wait that failed or was refused is told as one that may have owned: it stood in line, where others may have
- * seen it. That somebody was refused what nobody had is not looked for: a release may not have reached the backend yet.
+ * A release is recorded as `held` only if the hold is still valid by the holder's own clock.
+ *
+ * A failed or refused acquisition is recorded as indefinite, because other clients may have seen
+ * its contender in the queue. So refusals are not checked. A lock that appears free may rightly be
+ * refused if its release has not reached the backend yet.
  */
 import type { World } from "./world.ts";
 
-/** What is owned: a lock or a leadership. */
+/** A held lock or leadership. */
 export interface Owned {
   readonly ok?: true | undefined;
   readonly token: number;
@@ -20,8 +22,11 @@ interface NotOwned {
 }
 type Primitive = "lock" | "election";
 
-/** Owns `name` as `get` gives it, for as long as `use` takes, then lets it go by `end`. Does nothing if it was not got. */
-export async function owning<G extends Owned | NotOwned>(
+/**
+ * Acquires `name` with `get`, runs `use`, and releases with `end`. Skips `use` and `end` if the
+ * acquisition is refused.
+ */
+export async function withRecordedHold<G extends Owned | NotOwned>(
   { history }: World,
   {
     process,
@@ -50,8 +55,8 @@ export async function owning<G extends Owned | NotOwned>(
     await use(owned);
   } finally {
     const held = !owned.signal.aborted && owned.remainingMs() > 0;
-    const giving = history?.begin(process, { kind: give, name, token });
+    const releaseOp = history?.begin(process, { kind: give, name, token });
     await end(owned);
-    if (giving !== undefined) history?.answer(giving, { held });
+    if (releaseOp !== undefined) history?.answer(releaseOp, { held });
   }
 }

@@ -1,4 +1,4 @@
-/** Bytes and UUIDs from a machine's generator, in the forms that Node's crypto gives them. */
+/** Generates bytes and UUIDs from a seeded generator, in the same formats as `node:crypto`. */
 import type { Prng } from "../base/prng.ts";
 
 export function randomFill<T extends ArrayBufferView>(random: Prng, into: T): T {
@@ -7,7 +7,7 @@ export function randomFill<T extends ArrayBufferView>(random: Prng, into: T): T 
   return into;
 }
 
-/** A UUID of version 4. */
+/** Returns a version 4 UUID. */
 export function hexUuid(random: Prng): string {
   const bytes = randomFill(random, Buffer.alloc(16));
   bytes[6] = ((bytes[6] as number) & 0x0f) | 0x40;

@@ -1,21 +1,24 @@
-/** What a failed simulation says: what is wrong, how to see it again, and the story that led to it. */
+/**
+ * Builds the report of a failed simulation: the violation, the command that reproduces it, and the
+ * timeline.
+ */
 import { relative } from "node:path";
 import type { Plan, PlanSpace } from "./simulator/plan.ts";
 import { planText } from "./simulator/plan.ts";
 import { seconds, timelineText } from "./simulator/timeline.ts";
 import type { Outcome } from "./run.ts";
 
-/** Lines of the story that are printed; the last ones. */
+/** The report shows at most this many lines from the end of the timeline. */
 const LINES_MAX = 200;
 
-/** A simulation that found something. */
+/** Thrown when a simulation finds a violation. */
 export class SimulationError extends Error {
   override readonly name = "SimulationError";
-  /** What `seed` takes to see it again: the seed and what was left out of its plan. */
+  /** Pass this value as the `seed` option to reproduce the minimised run. */
   readonly seed: string;
-  /** What was broken, as a short name. */
+  /** The short name of the violated rule. */
   readonly rule: string;
-  /** The story that led to it. */
+  /** The events that led to the violation, one per line. */
   readonly timeline: string;
 
   constructor(message: string, seed: string, rule: string, timeline: string, cause: unknown) {
@@ -26,10 +29,10 @@ export class SimulationError extends Error {
   }
 }
 
-/** `whole`: the plan before it was made smaller. */
-export function failed(
+/** Creates the error for a failed run. `original` is the plan before minimisation. */
+export function createSimulationError(
   outcome: Outcome,
-  whole: Plan,
+  original: Plan,
   space: PlanSpace,
   replay: string | undefined,
 ): SimulationError {
@@ -40,27 +43,27 @@ export function failed(
   const left = lines.length - shown.length;
   const message = [
     `seed ${seed}: ${violation?.rule ?? "?"} at ${seconds(violation?.atMs ?? 0)}: ${violation?.text ?? ""}`,
-    `  again: ${replay?.replaceAll("SEED", seed) ?? replayCommand(seed)}`,
-    `  ${smaller(outcome, whole)}`,
-    ...(left > 0 ? [`  ${left} earlier lines are left out`] : []),
+    `  reproduce: ${replay?.replaceAll("SEED", seed) ?? replayCommand(seed)}`,
+    `  ${describeReduction(outcome, original)}`,
+    ...(left > 0 ? [`  ${left} earlier lines omitted`] : []),
     timeline,
   ].join("\n");
   return new SimulationError(message, seed, violation?.rule ?? "?", timeline, violation?.cause);
 }
 
-function smaller({ plan, asksClients }: Outcome, whole: Plan): string {
-  const [before, after] = [whole, plan].map(({ servers, faults, clients, faultsMs }) =>
+function describeReduction({ plan, usesClientCount }: Outcome, original: Plan): string {
+  const [before, after] = [original, plan].map(({ servers, faults, clients, faultsMs }) =>
     [
       `${servers} servers`,
       `${faults.length} faults`,
-      ...(asksClients ? [`${clients} clients`] : []),
+      ...(usesClientCount ? [`${clients} clients`] : []),
       `${faultsMs / 1_000} s`,
     ].join(", "),
   );
-  return before === after ? `${before}` : `made smaller: ${before}; now ${after}`;
+  return before === after ? `${before}` : `minimised from ${before} to ${after}`;
 }
 
-/** The line that runs this program again with `seed` alone. */
+/** Returns the shell command that reruns the current program with only `seed`. */
 function replayCommand(seed: string): string {
   const { argv, env } = process;
   const script = relative(process.cwd(), argv[1] ?? "");

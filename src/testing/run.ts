@@ -1,80 +1,87 @@
 /**
- * One run of a scenario: a world made from a plan, faults, calm, rest, a last look.
+ * Runs a scenario once. Builds a simulation from a plan, injects the faults, waits for recovery and
+ * runs the final checks.
  *
- * Invariants: I1 the same plan and scenario give the same run, event by event. I2 a run ends: after the time of faults
- * everything must come to rest within `calmMs`, or that is the finding. I3 after that a new client must be served.
+ * Invariants:
+ * - I1 The same plan and scenario produce the same sequence of events.
+ * - I2 Every run ends. If anything is still running `calmMs` after the faults end, that is a
+ *   violation.
+ * - I3 After recovery, a new client must be served.
  */
 import { fail } from "../base/errors.ts";
 import type { Header } from "./checker/history/history.ts";
-import type { KeptHistory } from "./simulator/kept-history.ts";
+import type { RunHistory } from "./simulator/kept-history.ts";
 import type { FaultKind, Plan } from "./simulator/plan.ts";
-import { agreed, recover } from "./simulator/recovery.ts";
+import { checkConvergence, recover } from "./simulator/recovery.ts";
 import type { Recorder } from "./simulator/recorded.ts";
 import type { Line } from "./simulator/timeline.ts";
 import type { Violation } from "./simulator/violation.ts";
 import { SimWorld } from "./simulator/world.ts";
 import { replaceGlobals } from "./globals.ts";
 import { operationLines } from "./operation-lines.ts";
-import { userStage } from "./stage.ts";
+import { simulationScheduler } from "./stage.ts";
 import { World } from "./world.ts";
 
-/** What a simulation does in one world. */
+/** The test code that sets up and drives one simulation run. */
 export type Scenario = (world: World) => unknown;
 
 export interface RunOptions {
   readonly scenario: Scenario;
-  /** How long everything may take to come to rest after the faults, ms. */
+  /** Time allowed for all processes to finish after the faults end, in ms. */
   readonly calmMs: number;
-  /** `lies`: the server's disk says that it has written what it has not. */
+  /** With `lies`, server disks acknowledge writes that are not durable. */
   readonly disk: "honest" | "lies";
-  /** Keeps a history of the run. */
+  /** Creates a recorder for the calls of the run. */
   readonly history?: (() => Recorder) | undefined;
-  /** Has the checkers judge a history that is kept under this header. */
-  readonly judged?: Header | undefined;
+  /** If set, the run records a history with this header and checks it at the end. */
+  readonly historyHeader?: Header | undefined;
 }
 
-/** How a run went. */
+/** The result of one run. */
 export interface Outcome {
   readonly plan: Plan;
   readonly violation: Violation | undefined;
   readonly lines: readonly Line[];
-  /** Fingerprint of all that happened. */
+  /** A hash of all events of the run. */
   readonly trace: string;
   readonly events: number;
   readonly operations: number;
   readonly faults: number;
-  /** How many faults of each kind of the plan hit something. */
+  /** The number of planned faults that took effect, by kind. */
   readonly hits: ReadonlyMap<FaultKind, number>;
-  /** Terms in which a server led, after the first. */
+  /** The number of terms that had a leader, not counting the first. */
   readonly leaderChanges: number;
   readonly virtualMs: number;
-  /** Whether the scenario asked how many clients it should make. */
-  readonly asksClients: boolean;
-  readonly history: KeptHistory | undefined;
+  /** Whether the scenario read `world.clients`. */
+  readonly usesClientCount: boolean;
+  readonly history: RunHistory | undefined;
 }
 
-/** How long a new client may take to be served in the end, ms. */
+/** Time limit for each final check, such as serving a new client, in ms. */
 const PROBE_MS = 60_000;
 
-/** `detailed`: with a line for each operation, which costs time and changes nothing. */
+/**
+ * Runs `plan`. If `detailed` is set, the timeline gets a line per operation. That is slower but
+ * does not affect the run.
+ */
 export async function runPlan(plan: Plan, options: RunOptions, detailed = false): Promise<Outcome> {
   const world = new SimWorld({
     plan,
-    stage: userStage,
+    scheduler: simulationScheduler,
     honestDisk: options.disk === "honest",
-    history: options.judged,
+    history: options.historyHeader,
   });
-  const histories: Recorder[] = options.history === undefined ? [] : [options.history()];
-  if (world.history !== undefined) histories.push(world.history);
-  if (detailed) histories.push(operationLines(world.timeline));
-  const face = new World(world, histories);
-  const putBack = replaceGlobals();
+  const recorders: Recorder[] = options.history === undefined ? [] : [options.history()];
+  if (world.history !== undefined) recorders.push(world.history);
+  if (detailed) recorders.push(operationLines(world.timeline));
+  const api = new World(world, recorders);
+  const restoreGlobals = replaceGlobals();
   try {
-    await passThrough(world, face, options);
+    await runPhases(world, api, options);
   } finally {
-    putBack();
+    restoreGlobals();
   }
-  judge(world);
+  checkHistory(world);
   return {
     plan,
     violation: world.violation,
@@ -84,59 +91,63 @@ export async function runPlan(plan: Plan, options: RunOptions, detailed = false)
     operations: world.operations,
     faults: world.faultCount,
     hits: world.hits,
-    leaderChanges: world.reigns.changes,
-    virtualMs: world.agenda.nowMs,
-    asksClients: face.asksClients,
+    leaderChanges: world.leaderTerms.changes,
+    virtualMs: world.queue.nowMs,
+    usesClientCount: api.usesClientCount,
     history: world.history,
   };
 }
 
-/** What checkers find in the history of a run in which nothing else was found. */
-function judge(world: SimWorld): void {
-  const wrong = world.violation === undefined ? world.history?.judge() : undefined;
-  if (wrong !== undefined) world.found(wrong.rule, `the history is not right: ${wrong.text}`);
+/** Checks the recorded history, unless the run already has a violation. */
+function checkHistory(world: SimWorld): void {
+  const wrong = world.violation === undefined ? world.history?.findViolation() : undefined;
+  if (wrong !== undefined)
+    world.reportViolation(wrong.rule, `the history check failed: ${wrong.text}`);
 }
 
-async function passThrough(world: SimWorld, face: World, options: RunOptions): Promise<void> {
+async function runPhases(world: SimWorld, api: World, options: RunOptions): Promise<void> {
   const { scenario, calmMs } = options;
   const { faultsMs } = world.plan;
-  const isOver = beginScenario(world, () => scenario(face));
+  const isOver = beginScenario(world, () => scenario(api));
   let isRecovered = false;
   world.whenCalm(() => {
     const recovering = (): Promise<void> => recover(world).then(() => void (isRecovered = true));
-    world.fate.in(0, () => void recovering());
+    world.control.in(0, () => void recovering());
   });
   const isDone = (): boolean => isOver() && world.processes.every((each) => each.isDone);
   const isAtRest = (): boolean => isDone() && isRecovered;
   world.begin();
   await world.run(faultsMs, isDone);
-  world.pacify();
-  await world.run(Math.max(faultsMs, world.agenda.nowMs) + calmMs, isAtRest);
+  world.endFaults();
+  await world.run(Math.max(faultsMs, world.queue.nowMs) + calmMs, isAtRest);
   if (world.violation !== undefined) return;
-  if (!isAtRest()) return unrest(world, calmMs, isOver());
-  await during(world, PROBE_MS, "liveness", "a new client was not served", () =>
-    probe(world, face),
+  if (!isAtRest()) return reportUnfinished(world, calmMs, isOver());
+  await runWithin(world, PROBE_MS, "liveness", "a new client was not served", () =>
+    probe(world, api),
   );
-  await during(world, PROBE_MS, "liveness", "the checks did not end", () => face.verify());
-  await during(world, PROBE_MS, "liveness", "the servers did not agree", async () => {
-    for (const { member, revision, compactRevision, sum } of await agreed(world)) {
+  await runWithin(world, PROBE_MS, "liveness", "the checks did not finish", () => api.verify());
+  await runWithin(world, PROBE_MS, "liveness", "the servers did not converge", async () => {
+    for (const { member, revision, compactRevision, sum } of await checkConvergence(world)) {
       const hash = sum.toString(16);
-      world.history?.tell({ type: "state", member, revision, compactRevision, hash });
+      world.history?.record({ type: "state", member, revision, compactRevision, hash });
     }
   });
 }
 
-/** Starts the scenario on the machine to which nothing happens. Returns whether it has ended. */
+/**
+ * Starts the scenario on the fault-free machine. Returns a function that reports whether the
+ * scenario has finished.
+ */
 function beginScenario(world: SimWorld, scenario: () => unknown): () => boolean {
   let isOver = false;
-  world.fate.in(0, () => {
+  world.control.in(0, () => {
     const run = async (): Promise<void> => void (await scenario());
     run().then(
       () => {
         isOver = true;
       },
       (error: unknown) =>
-        world.found(
+        world.reportViolation(
           "error",
           `the scenario failed: ${error instanceof Error ? error.message : String(error)}`,
           error,
@@ -146,17 +157,20 @@ function beginScenario(world: SimWorld, scenario: () => unknown): () => boolean 
   return () => isOver;
 }
 
-function unrest(world: SimWorld, calmMs: number, isOver: boolean): void {
+function reportUnfinished(world: SimWorld, calmMs: number, isOver: boolean): void {
   const waiting = world.processes.filter(({ isDone }) => !isDone).map(({ name }) => name);
   if (!isOver) waiting.push("the scenario");
-  world.found(
+  world.reportViolation(
     "liveness",
-    `nothing has gone wrong for ${calmMs / 1_000} s, and still not done: ${waiting.join(", ")}`,
+    `${calmMs / 1_000} s after the faults ended, still not done: ${waiting.join(", ")}`,
   );
 }
 
-/** Does `act` in the world; that it does not end in time, or fails, is a finding. */
-async function during(
+/**
+ * Runs `act` in the simulation. Reports a violation if it fails or does not finish within
+ * `withinMs`.
+ */
+async function runWithin(
   world: SimWorld,
   withinMs: number,
   rule: string,
@@ -164,25 +178,28 @@ async function during(
   act: () => Promise<void>,
 ): Promise<void> {
   let isOver = false;
-  world.fate.in(0, () => {
+  world.control.in(0, () => {
     act().then(
       () => {
         isOver = true;
       },
       (error: unknown) =>
-        world.found(rule, `${text}: ${error instanceof Error ? error.message : String(error)}`),
+        world.reportViolation(
+          rule,
+          `${text}: ${error instanceof Error ? error.message : String(error)}`,
+        ),
     );
   });
-  await world.run(world.agenda.nowMs + withinMs, () => isOver);
-  if (!isOver) world.found(rule, `${text} within ${withinMs / 1_000} s`);
+  await world.run(world.queue.nowMs + withinMs, () => isOver);
+  if (!isOver) world.reportViolation(rule, `${text} within ${withinMs / 1_000} s`);
 }
 
-/** All must be able to go on: somebody new takes a lock and lets go of it. */
-async function probe(world: SimWorld, face: World): Promise<void> {
-  const q = await face.connect(world.fate, 1, {});
+/** Checks liveness by having a new client acquire and release a lock. */
+async function probe(world: SimWorld, api: World): Promise<void> {
+  const q = await api.connect(world.control, 1, {});
   const held = await q.lock("a new client").acquire({ timeoutMs: PROBE_MS });
   if (held.signal.aborted)
-    throw fail("LOST", { object: "lock", what: "was lost in a calm world", remedy: "" });
+    throw fail("LOST", { object: "lock", what: "was lost after the faults had ended", remedy: "" });
   await held.release();
   await q.close();
 }

@@ -1,6 +1,6 @@
 /**
- * `simulate()`: a scenario in many simulated worlds, in each of which other things go wrong. A failure is made small,
- * told as a story, and comes back with its seed.
+ * `simulate()` runs a scenario many times, each time with different faults. It minimises a failing
+ * run and reports its timeline and a seed that reproduces it.
  */
 import { fail } from "../base/errors.ts";
 import { minimise } from "./simulator/minimise.ts";
@@ -12,66 +12,87 @@ import type { Recorder } from "./simulator/recorded.ts";
 import type { Violation } from "./simulator/violation.ts";
 import { Trace } from "./simulator/trace.ts";
 import type { SimulationError } from "./report.ts";
-import { failed } from "./report.ts";
+import { createSimulationError } from "./report.ts";
 import type { Outcome, RunOptions, Scenario } from "./run.ts";
 import { runPlan } from "./run.ts";
-import { outside } from "./stage.ts";
+import { outsideSimulation } from "./stage.ts";
 
-/** How scenarios are run. */
+/** Options for `simulate()`. */
 export interface SimulateOptions {
   /**
-   * The first seed, or what a report printed, which is one run. Default 1. The environment's QUORATE_SEED goes before it
-   * and makes it one run.
+   * The first seed. Default 1. A seed string from a failure report replays that single run. The
+   * environment variable QUORATE_SEED overrides this option and also selects a single run.
    */
   readonly seed?: number | string | undefined;
-  /** How many seeds, one after the other; default 1. More finds more. */
+  /** The number of consecutive seeds to run. Default 1. More runs find more bugs. */
   readonly runs?: number | undefined;
-  /** What stands behind the clients; today only `server`: Quorate servers, each with its disk, over the native protocol. */
+  /**
+   * The backend to simulate. Only `server` is supported: Quorate servers with their own disks,
+   * using the native protocol.
+   */
   readonly backend?: "server" | undefined;
-  /** How many servers: 1 to 7. Default: each seed draws 1, 3 (most often) or 5. */
+  /** The number of servers, from 1 to 7. By default each seed picks 1, 3 (most often) or 5. */
   readonly servers?: number | undefined;
-  /** What may go wrong; default everything, of which each seed leaves out a part. Empty: only what the scenario does. */
+  /**
+   * The kinds of fault to inject. Each seed uses a random subset. Default: all kinds. If empty,
+   * only the scenario injects faults.
+   */
   readonly faults?: readonly FaultKind[] | undefined;
-  /** How long things go wrong, ms; default 60,000. Then everything heals and must come to rest. */
+  /**
+   * How long faults are injected, in ms. Default 60,000. Afterwards all faults heal and the
+   * processes must finish.
+   */
   readonly faultsMs?: number | undefined;
-  /** How long it may take to come to rest, ms; default 120,000. */
+  /** Time allowed for all processes to finish after the faults end, in ms. Default 120,000. */
   readonly calmMs?: number | undefined;
-  /** Most of what `world.clients` says; each seed draws from 1 on. Default 4. */
+  /**
+   * The maximum value of `world.clients`. Each seed picks a number from 1 to this value. Default 4.
+   */
   readonly clients?: number | undefined;
-  /** `lies`: the servers' disks say that they have written what they have not; to see a check find it. Default `honest`. */
+  /**
+   * With `lies`, server disks acknowledge writes that are not durable. Use it to test that your
+   * checks detect data loss. Default `honest`.
+   */
   readonly disk?: "honest" | "lies" | undefined;
-  /** Makes whoever keeps a history of a run. */
+  /** Creates a recorder for the client calls. Called once per run. */
   readonly history?: (() => Recorder) | undefined;
-  /** Runs that may be spent on making a failure small; default 60. */
+  /** The maximum number of extra runs spent on minimising a failure. Default 60. */
   readonly smallerRuns?: number | undefined;
-  /** The command that repeats a failure, with SEED where the seed goes; default a guess. */
+  /**
+   * The command that the report prints to reproduce a failure, with SEED as a placeholder. By
+   * default it is guessed from the test runner.
+   */
   readonly replay?: string | undefined;
 }
 
-/** Of how many servers seeds draw. */
+/** The server counts that a seed picks from. */
 const SERVERS: readonly number[] = [1, 3, 3, 3, 5];
 
-/** How a simulation went that found nothing. */
+/** Statistics of a simulation that found no violation. */
 export interface Simulated {
   readonly runs: number;
-  /** Calls of clients to the backend. */
+  /** The number of client calls to the backend. */
   readonly operations: number;
-  /** Faults that hit something. */
+  /** The number of faults that took effect. */
   readonly faults: number;
-  /** Terms in which a server led, after the first of each run. */
+  /** The number of terms that had a leader, not counting the first of each run. */
   readonly leaderChanges: number;
   readonly events: number;
   readonly virtualMs: number;
-  /** Fingerprint of all runs: equal for equal seeds, on every machine. */
+  /** A hash of all runs. The same seeds give the same hash on every machine. */
   readonly trace: string;
 }
 
 /**
- * Runs `scenario` in `runs` simulated worlds: clients, server, network and disk in this process, under virtual time. Code
- * of the scenario gets virtual time and randomness from the usual globals. What it cannot do: a pause in the middle of
- * synchronous code. Real I/O in it (files, sockets, `import()`) takes real time, which no seed repeats.
+ * Runs `scenario` once per seed. Clients, servers, network and disks are simulated in this process
+ * under virtual time. Inside the scenario, the usual globals provide virtual time and seeded
+ * randomness.
  *
- * Throws `SimulationError` with the report of the first seed that fails, made small; INVALID for options.
+ * A pause inside synchronous code cannot be simulated. Real I/O (files, sockets, `import()`) takes
+ * real time and is not reproducible.
+ *
+ * Throws `SimulationError` with a minimised report for the first seed that fails. Throws INVALID if
+ * an option is invalid.
  */
 export async function simulate(options: SimulateOptions, scenario: Scenario): Promise<Simulated> {
   const space = spaceOf(options);
@@ -81,9 +102,9 @@ export async function simulate(options: SimulateOptions, scenario: Scenario): Pr
   const trace = new Trace();
   const sum = { runs: 0, operations: 0, faults: 0, leaderChanges: 0, events: 0, virtualMs: 0 };
   for (const plan of plansOf(options, space)) {
-    const outcome = await outside(() => runPlan(plan, run));
+    const outcome = await outsideSimulation(() => runPlan(plan, run));
     if (outcome.violation !== undefined) {
-      throw (await explained(outcome, space, run, options)).error;
+      throw (await minimiseFailure(outcome, space, run, options)).error;
     }
     trace.text(outcome.trace);
     sum.runs++;
@@ -96,7 +117,7 @@ export async function simulate(options: SimulateOptions, scenario: Scenario): Pr
   return { ...sum, trace: trace.hash };
 }
 
-/** What plans are drawn from, of these options. */
+/** Validates the options and returns the bounds for random plans. */
 export function spaceOf(options: SimulateOptions): PlanSpace {
   const { backend = "server", faults = FAULT_KINDS, faultsMs = 60_000, clients = 4 } = options;
   const { servers } = options;
@@ -104,13 +125,13 @@ export function spaceOf(options: SimulateOptions): PlanSpace {
     throw fail("CONFIG", {
       object: `backend ${String(backend)}`,
       what: "is not simulated",
-      remedy: "Leave it out: the simulated backend is a Quorate server.",
+      remedy: "Omit the option: only Quorate servers can be simulated.",
     });
   }
   const unknown = faults.find((kind) => !FAULT_KINDS.includes(kind));
   if (unknown !== undefined) throw invalid(`fault ${unknown}`, FAULT_KINDS.join(", "));
-  if (!(faultsMs > 0)) throw invalid(`faultsMs ${faultsMs}`, "milliseconds above 0");
-  if (!(clients >= 1)) throw invalid(`clients ${clients}`, "a number from 1 on");
+  if (!(faultsMs > 0)) throw invalid(`faultsMs ${faultsMs}`, "a positive number of milliseconds");
+  if (!(clients >= 1)) throw invalid(`clients ${clients}`, "a number of at least 1");
   if (
     servers !== undefined &&
     !(Number.isInteger(servers) && servers >= 1 && servers <= SERVERS_MAX)
@@ -124,7 +145,7 @@ export function spaceOf(options: SimulateOptions): PlanSpace {
   };
 }
 
-/** How a run of these options goes. */
+/** Returns the options for a single run, with defaults applied. */
 export function runOptions(options: SimulateOptions, scenario: Scenario): RunOptions {
   const { calmMs = 120_000, disk = "honest", history } = options;
   return { scenario, calmMs, disk, history };
@@ -134,44 +155,51 @@ function plansOf(options: SimulateOptions, space: PlanSpace): readonly Plan[] {
   const given = process.env["QUORATE_SEED"] ?? options.seed ?? 1;
   if (typeof given === "string") return [parsePlan(given, space)];
   const { runs = 1 } = options;
-  if (!(runs >= 1)) throw invalid(`runs ${runs}`, "a number from 1 on");
+  if (!(runs >= 1)) throw invalid(`runs ${runs}`, "a number of at least 1");
   return Array.from({ length: runs }, (_, at) => parsePlan(String(given + at), space));
 }
 
-/** The failure of `outcome`, made small and told. */
-export async function explained(
+/** Minimises a failed run. Returns the error to report and the run that it describes. */
+export async function minimiseFailure(
   outcome: Outcome,
   space: PlanSpace,
   run: RunOptions,
   options: Pick<SimulateOptions, "smallerRuns" | "replay">,
-): Promise<{ readonly error: SimulationError; readonly told: Outcome }> {
-  const mistake = mistakeOf(outcome.violation);
-  const again = (plan: Plan): Promise<Outcome> => outside(() => runPlan(plan, run));
+): Promise<{ readonly error: SimulationError; readonly reported: Outcome }> {
+  const key = failureKey(outcome.violation);
+  const rerun = (plan: Plan): Promise<Outcome> => outsideSimulation(() => runPlan(plan, run));
   const plan = await minimise(outcome.plan, {
     runsMax: options.smallerRuns ?? 60,
-    fewerClients: outcome.asksClients,
+    fewerClients: outcome.usesClientCount,
     servers: space.servers,
     fails: async (smaller) => {
-      const { violation } = await again(smaller);
-      return mistakeOf(violation) === mistake ? violation : undefined;
+      const { violation } = await rerun(smaller);
+      return failureKey(violation) === key ? violation : undefined;
     },
   });
-  const told = await outside(() => runPlan(plan, run, true));
-  if (mistakeOf(told.violation) === mistake)
-    return { error: failed(told, outcome.plan, space, options.replay), told };
-  // It does not repeat: something in the scenario goes by the host's time or chance. Still worth telling.
-  const error = failed(outcome, outcome.plan, space, options.replay);
+  const reported = await outsideSimulation(() => runPlan(plan, run, true));
+  if (failureKey(reported.violation) === key)
+    return {
+      error: createSimulationError(reported, outcome.plan, space, options.replay),
+      reported,
+    };
+  // The failure did not recur, so the scenario depends on real time or unseeded randomness. Report
+  // the original run.
+  const error = createSimulationError(outcome, outcome.plan, space, options.replay);
   error.message = `not repeatable: the scenario depends on more than its seed\n${error.message}`;
-  return { error, told: outcome };
+  return { error, reported: outcome };
 }
 
-/** What is taken for the same mistake: the rule; of errors and expectations, of which any may break, their text as well. */
-function mistakeOf(violation: Violation | undefined): string | undefined {
+/**
+ * Returns a key that is equal for violations of the same bug. The key is normally the rule. Errors
+ * and expectations have many possible causes, so their key also includes the message.
+ */
+function failureKey(violation: Violation | undefined): string | undefined {
   if (violation === undefined) return undefined;
   const { rule, text } = violation;
   return /^(error|expectation)$/.test(rule) ? `${rule} ${text.replaceAll(/\d+/g, "")}` : rule;
 }
 
 function invalid(object: string, wanted: string): Error {
-  return fail("INVALID", { object, what: "cannot be simulated", remedy: `Give ${wanted}.` });
+  return fail("INVALID", { object, what: "cannot be simulated", remedy: `Use ${wanted}.` });
 }

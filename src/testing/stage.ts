@@ -1,49 +1,50 @@
 /**
- * Where simulations run: this process. Each appointment has a macrotask of its own, and what comes of it (its promises,
- * its callbacks) belongs to its machine, which is how the replaced globals know whose time is asked for.
+ * Schedules simulation events in the current process. Each event gets its own macrotask. Its
+ * promises and callbacks inherit its machine, so the replaced globals know which clock to use.
  *
- * Source: decision 0015 (AsyncLocalStorage rather than a worker or a context of `node:vm`).
+ * Source: decision 0015 (AsyncLocalStorage rather than a worker or a `node:vm` context).
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { setImmediate as hostImmediate } from "node:timers";
-import type { MachineLife } from "./simulator/machine.ts";
-import type { Stage } from "./simulator/runner.ts";
+import type { MachineIncarnation } from "./simulator/machine.ts";
+import type { Scheduler } from "./simulator/runner.ts";
 
-const lives = new AsyncLocalStorage<MachineLife | undefined>();
+const incarnations = new AsyncLocalStorage<MachineIncarnation | undefined>();
 
-/** The life, of a machine, that the present code is part of; undefined outside of simulations. */
-export function lifeHere(): MachineLife | undefined {
-  return lives.getStore();
+/** Returns the incarnation that the calling code runs in, or undefined outside a simulation. */
+export function currentIncarnation(): MachineIncarnation | undefined {
+  return incarnations.getStore();
 }
 
-/** Does `act` as nobody in the simulation: host functions are the host's there. */
-export function outside<T>(act: () => T): T {
-  return lives.run(undefined, act);
+/** Runs `act` outside any simulated machine, so that it uses the real globals. */
+export function outsideSimulation<T>(act: () => T): T {
+  return incarnations.run(undefined, act);
 }
 
-// Taken when this module loads: whoever fakes timers later does not fake these.
+// Captured at load time, so fake timers installed later do not affect it.
 const immediate = hostImmediate;
 
-/** Where simulated user code runs. */
-export const userStage: Stage = {
+/** The scheduler for `simulate()`, which also simulates user code. */
+export const simulationScheduler: Scheduler = {
   turn: (next) => void immediate(next),
   rest: (next) => void immediate(next),
-  as: (life, act) => lives.run(life, act),
+  as: (incarnation, act) => incarnations.run(incarnation, act),
 };
 
-/** Things that happen before the host's own have their turn. */
+/** The number of events between two yields to the host's event loop. */
 const TURNS = 32;
 let turns = 0;
 
 /**
- * Where only Quorate is simulated: the test around it stays in the host's time. Promises come to rest before what is
- * queued behind them for the next tick, which costs a third of a macrotask; every so often the host has a whole one.
+ * The scheduler for `virtual()`, where only Quorate uses virtual time. It waits for microtasks with
+ * `nextTick`, which costs a third as much as a macrotask. Every `TURNS` events it yields to the
+ * event loop.
  */
-export const plainStage: Stage = {
+export const virtualScheduler: Scheduler = {
   turn: (next) => {
     if (++turns % TURNS === 0) immediate(next);
     else queueMicrotask(() => process.nextTick(next));
   },
   rest: (next) => void immediate(next),
-  as: (_life, act) => act(),
+  as: (_incarnation, act) => act(),
 };

@@ -1,12 +1,12 @@
 /**
- * The seeds of a swarm in several threads. Each takes the next few seeds when it is done with its last ones; what a seed
- * comes to depends on nothing but the seed.
+ * Runs the seeds of a swarm test in worker threads. An idle thread takes the next batch. A result
+ * depends only on its seed.
  */
 import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
 import type { SeedResult, SwarmOptions } from "./swarm.ts";
 import { runSeed } from "./swarm.ts";
 
-/** Seeds that are given out at a time. */
+/** Seeds per batch. */
 const BATCH = 4;
 
 interface Work {
@@ -16,11 +16,11 @@ interface Work {
 
 export interface JobsOptions extends SwarmOptions {
   readonly jobs: number;
-  /** The program that calls `workHere` in a thread. */
+  /** The path of the worker script, which must call `runWorker`. */
   readonly program: string;
-  /** Aborts it: what has been run by then is told. */
+  /** Stops the test early. The results so far are still returned. */
   readonly signal: AbortSignal;
-  /** Told of each seed that is done. */
+  /** Called after each seed. */
   readonly done: (result: SeedResult) => void;
 }
 
@@ -35,52 +35,52 @@ export async function runSeeds(options: JobsOptions): Promise<readonly SeedResul
     next += taken;
     return Array.from({ length: taken }, (_, at) => next - taken + at);
   };
-  const took = (result: SeedResult): void => {
+  const onResult = (result: SeedResult): void => {
     results.push(result);
     done(result);
   };
   if (jobs <= 1) {
     for (let [seed] = take(1); seed !== undefined; [seed] = take(1))
-      took(await runSeed(seed, options));
+      onResult(await runSeed(seed, options));
   } else {
     const count = Math.min(jobs, Math.ceil(seeds / BATCH));
-    await Promise.all(Array.from({ length: count }, () => inThread(options, take, took)));
+    await Promise.all(Array.from({ length: count }, () => startWorker(options, take, onResult)));
   }
   return results.sort((a, b) => a.seed - b.seed);
 }
 
-function inThread(
+function startWorker(
   { program, ...all }: JobsOptions,
   take: (count: number) => readonly number[],
-  took: (result: SeedResult) => void,
+  onResult: (result: SeedResult) => void,
 ): Promise<void> {
   const { first, seeds, servers, history } = all;
   const work: Work = { kind: "seeds of a swarm", options: { first, seeds, servers, history } };
   const worker = new Worker(program, { argv: ["sim"], workerData: work });
   return new Promise((resolve, reject) => {
     let left = 0;
-    const give = (): void => {
+    const sendBatch = (): void => {
       const batch = take(BATCH);
       left = batch.length;
       if (left > 0) worker.postMessage(batch);
       else void worker.terminate().then(() => resolve());
     };
     worker.on("message", (result: SeedResult) => {
-      took(result);
-      if (--left === 0) give();
+      onResult(result);
+      if (--left === 0) sendBatch();
     });
     worker.on("error", reject);
-    worker.once("online", give);
+    worker.once("online", sendBatch);
   });
 }
 
-/** Whether this is a thread that was begun here. */
-export function isThread(): boolean {
+/** Reports whether the current thread is a worker started by `runSeeds`. */
+export function isWorker(): boolean {
   return !isMainThread && (workerData as Partial<Work> | null)?.kind === "seeds of a swarm";
 }
 
-/** In a thread: runs what it is given, until it is ended from outside. */
-export function workHere(): Promise<never> {
+/** Runs the batches that the main thread sends, until the worker is terminated. */
+export function runWorker(): Promise<never> {
   const { options } = workerData as Work;
   const port = parentPort;
   const run = async (batch: readonly number[]): Promise<void> => {

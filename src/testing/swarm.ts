@@ -1,8 +1,8 @@
 /**
- * The workload that comes with the simulator over many seeds, and its figures.
+ * The swarm test: runs the built-in workload with many seeds and collects statistics.
  *
- * Rule: SIM-SWARM-1 each seed of a swarm does enough, and enough goes wrong in it, to mean anything: 500 operations, ten
- * faults that hit, and one change of leader where there are several servers. One that does not counts as a violation.
+ * Rule SIM-SWARM-1: each seed must reach 500 operations, ten effective faults and, with several
+ * servers, one leader change. A seed that tests less counts as a violation.
  */
 import type { FaultKind, Plan, PlanSpace } from "./simulator/plan.ts";
 import { parsePlan } from "./simulator/plan.ts";
@@ -11,28 +11,30 @@ import { Trace } from "./simulator/trace.ts";
 import { writeHistory } from "./history-files.ts";
 import type { Outcome, RunOptions } from "./run.ts";
 import { runPlan } from "./run.ts";
-import { explained, runOptions, spaceOf } from "./simulate.ts";
-import { JUDGED, OPERATIONS_MIN, workload } from "./workload.ts";
+import { minimiseFailure, runOptions, spaceOf } from "./simulate.ts";
+import { HISTORY_HEADER, OPERATIONS_MIN, workload } from "./workload.ts";
 
 const OPTIONS = { clients: 6, faultsMs: 40_000, replay: "quorate sim --seed SEED" } as const;
-/** Of how many servers each seed draws: a lone one changes no leader. */
+/**
+ * The server counts that a seed picks from. A single server is excluded because it has no failover.
+ */
 const SERVERS: readonly number[] = [3, 3, 3, 5];
 const FAULTS_MIN = 10;
-/** Drawn, of which some find nothing to hit. */
+/**
+ * The minimum number of planned faults. It exceeds `FAULTS_MIN` because some faults have no effect.
+ */
 const FAULTS_DRAWN_MIN = 20;
 
-/** What a swarm is made of. */
 export interface SwarmOptions {
   /** The first seed. */
   readonly first: number;
   readonly seeds: number;
-  /** How many servers; absent: each seed draws 3 (most often) or 5. */
+  /** The number of servers. By default each seed picks 3 (most often) or 5. */
   readonly servers?: number | undefined;
-  /** Where the history of each seed that fails is written. */
+  /** The directory for the histories of failing seeds. */
   readonly history?: string | undefined;
 }
 
-/** What one seed came to. */
 export interface SeedResult {
   readonly seed: number;
   readonly operations: number;
@@ -40,33 +42,36 @@ export interface SeedResult {
   readonly leaderChanges: number;
   readonly events: number;
   readonly virtualMs: number;
-  /** What its run took in this process, ms. */
+  /** The real duration of the run, in ms. */
   readonly realMs: number;
   readonly trace: string;
   readonly hits: Readonly<Partial<Record<FaultKind, number>>>;
-  /** What was violated, told. */
+  /** The failure report, if the seed failed. */
   readonly violation: string | undefined;
 }
 
-/** What a swarm has done. */
-export interface SwarmFigures {
+/** The statistics of a swarm test. */
+export interface SwarmStats {
   readonly seeds: number;
-  /** Calls of clients to the backend. */
+  /** The number of client calls to the backend. */
   readonly operations: number;
-  /** Faults that hit something. */
+  /** The number of faults that took effect. */
   readonly faults: number;
-  /** Terms in which a server led, after the first of each seed. */
+  /** The number of terms that had a leader, not counting the first of each run. */
   readonly leaderChanges: number;
-  /** Virtual time of all worlds, hours. */
+  /** The total virtual time of all runs, in hours. */
   readonly clusterHours: number;
-  /** Of one core. */
+  /** Measured per core. */
   readonly eventsPerSecond: number;
-  /** Virtual time over real time, of one core. */
+  /** Virtual time divided by real time, per core. */
   readonly timesRealTime: number;
   readonly violations: number;
-  /** Faults of the plans that hit something, by kind. */
+  /** The number of planned faults that took effect, by kind. */
   readonly hits: Readonly<Partial<Record<FaultKind, number>>>;
-  /** Fingerprint of all seeds: equal for equal seeds, on every machine and in however many jobs. */
+  /**
+   * A hash of all runs. The same seeds give the same hash on any machine and with any number of
+   * jobs.
+   */
   readonly trace: string;
 }
 
@@ -74,30 +79,35 @@ function spaceFor(servers: number | undefined): PlanSpace {
   const own = { clientsMin: 4, faultsMin: FAULTS_DRAWN_MIN };
   return { ...spaceOf(OPTIONS), servers: servers === undefined ? SERVERS : [servers], ...own };
 }
-function runsOf(): RunOptions {
-  return { ...runOptions(OPTIONS, workload), judged: JUDGED };
+function workloadOptions(): RunOptions {
+  return { ...runOptions(OPTIONS, workload), historyHeader: HISTORY_HEADER };
 }
 
-/** The story of one seed of the workload, each operation in it, whether or not it ends well. */
-export async function story(
+/**
+ * Runs the workload with one seed. Returns the detailed timeline, whether the run passes or fails.
+ */
+export async function runDetailed(
   seed: string,
   { servers, history }: Pick<SwarmOptions, "servers" | "history">,
 ): Promise<{ readonly text: string; readonly outcome: Outcome }> {
-  const outcome = await replayed(parsePlan(seed, spaceFor(servers)));
+  const outcome = await replayPlan(parsePlan(seed, spaceFor(servers)));
   if (history !== undefined) writeHistory(history, seed, outcome);
   return { text: timelineText(outcome.lines), outcome };
 }
 
-/** The run of a plan, whatever its seed would draw now. Plans of old have one server. */
-export function replayed(plan: Omit<Plan, "servers"> & Partial<Plan>): Promise<Outcome> {
-  return runPlan({ servers: 1, ...plan }, runsOf(), true);
+/**
+ * Runs the workload with a stored plan instead of generating one. Old plans lack `servers` and use
+ * one server.
+ */
+export function replayPlan(plan: Omit<Plan, "servers"> & Partial<Plan>): Promise<Outcome> {
+  return runPlan({ servers: 1, ...plan }, workloadOptions(), true);
 }
 
-/** Runs one seed; if it fails, makes it small and tells it. */
+/** Runs one seed. If it fails, the result includes a minimised report. */
 export async function runSeed(seed: number, options: SwarmOptions): Promise<SeedResult> {
   const space = spaceFor(options.servers);
   const from = performance.now();
-  const outcome = await runPlan(parsePlan(String(seed), space), runsOf());
+  const outcome = await runPlan(parsePlan(String(seed), space), workloadOptions());
   const realMs = performance.now() - from;
   const { operations, faults, leaderChanges, events, virtualMs, trace, hits } = outcome;
   return {
@@ -112,22 +122,22 @@ async function violationOf(
   space: PlanSpace,
   { history }: SwarmOptions,
 ): Promise<string | undefined> {
-  if (outcome.violation === undefined) return tooLittle(outcome);
-  const { error, told } = await explained(outcome, space, runsOf(), OPTIONS);
+  if (outcome.violation === undefined) return checkCoverage(outcome);
+  const { error, reported } = await minimiseFailure(outcome, space, workloadOptions(), OPTIONS);
   if (history === undefined) return error.message;
-  return `${error.message}\n  history: ${writeHistory(history, error.seed, told)}`;
+  return `${error.message}\n  history: ${writeHistory(history, error.seed, reported)}`;
 }
 
-/** SIM-SWARM-1. */
-function tooLittle({ plan, operations, faults, leaderChanges }: Outcome): string | undefined {
+/** Returns a report if the run had too few operations, faults or leader changes (SIM-SWARM-1). */
+function checkCoverage({ plan, operations, faults, leaderChanges }: Outcome): string | undefined {
   const changes = plan.servers > 1 ? 1 : 0;
   const isEnough = operations >= OPERATIONS_MIN && faults >= FAULTS_MIN && leaderChanges >= changes;
   if (isEnough) return undefined;
-  return `seed ${plan.seed}: SIM-SWARM-1: ${operations} operations, ${faults} faults and ${leaderChanges} changes of leader are too few to mean anything`;
+  return `seed ${plan.seed}: SIM-SWARM-1: ${operations} operations, ${faults} faults and ${leaderChanges} leader changes are too few for a meaningful test`;
 }
 
-/** The figures of all seeds, in the order of these. */
-export function figuresOf(results: readonly SeedResult[]): SwarmFigures {
+/** Aggregates the results. Traces are hashed in seed order. */
+export function aggregateStats(results: readonly SeedResult[]): SwarmStats {
   const sum = (of: (result: SeedResult) => number): number =>
     results.reduce((total, each) => total + of(each), 0);
   const trace = new Trace();

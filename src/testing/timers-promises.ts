@@ -1,61 +1,65 @@
-/** `node:timers/promises` in a simulation. */
-import type { MachineLife } from "./simulator/machine.ts";
+/** Simulated versions of the functions in `node:timers/promises`. */
+import type { MachineIncarnation } from "./simulator/machine.ts";
 
 interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
 }
 type Waiting = (...args: never[]) => unknown;
 
-/** What is replaced in `module`, and by what. */
+/** Returns the replacements for the functions of `module`. */
 export function simulatedPromises(module: {
   readonly scheduler: object;
-}): readonly { on: object; name: string; by: (life: MachineLife) => Waiting }[] {
+}): readonly { on: object; name: string; by: (incarnation: MachineIncarnation) => Waiting }[] {
   return [
     {
       on: module,
       name: "setTimeout",
       by:
-        (life) =>
+        (incarnation) =>
         <T>(delayMs?: number, value?: T, options?: WaitOptions) =>
-          wait(life, Math.max(1, delayMs ?? 1), value, options),
+          wait(incarnation, Math.max(1, delayMs ?? 1), value, options),
     },
     {
       on: module,
       name: "setImmediate",
       by:
-        (life) =>
+        (incarnation) =>
         <T>(value?: T, options?: WaitOptions) =>
-          wait(life, 0, value, options),
+          wait(incarnation, 0, value, options),
     },
     {
       on: module,
       name: "setInterval",
       by:
-        (life) =>
+        (incarnation) =>
         <T>(delayMs?: number, value?: T, options?: WaitOptions) =>
-          beats(life, Math.max(1, delayMs ?? 1), value, options),
+          ticks(incarnation, Math.max(1, delayMs ?? 1), value, options),
     },
     {
       on: module.scheduler,
       name: "wait",
-      by: (life) => (delayMs: number, options?: WaitOptions) =>
-        wait(life, Math.max(1, delayMs), undefined, options),
+      by: (incarnation) => (delayMs: number, options?: WaitOptions) =>
+        wait(incarnation, Math.max(1, delayMs), undefined, options),
     },
-    { on: module.scheduler, name: "yield", by: (life) => () => wait(life, 0, undefined) },
+    {
+      on: module.scheduler,
+      name: "yield",
+      by: (incarnation) => () => wait(incarnation, 0, undefined),
+    },
   ];
 }
 
 function wait<T>(
-  { clock }: MachineLife,
+  { clock }: MachineIncarnation,
   delayMs: number,
   value: T,
   { signal }: WaitOptions = {},
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    if (signal?.aborted === true) return reject(aborted(signal));
+    if (signal?.aborted === true) return reject(abortError(signal));
     const onAbort = (): void => {
       cancel();
-      reject(aborted(signal));
+      reject(abortError(signal));
     };
     const cancel = clock.after(delayMs, () => {
       signal?.removeEventListener("abort", onAbort);
@@ -65,23 +69,23 @@ function wait<T>(
   });
 }
 
-async function* beats<T>(
-  life: MachineLife,
+async function* ticks<T>(
+  incarnation: MachineIncarnation,
   delayMs: number,
   value: T,
   options?: WaitOptions,
 ): AsyncGenerator<T, void> {
-  // As Node's: beats that nobody took meanwhile are given one after the other.
-  const { clock } = life;
+  // As in Node, ticks that the consumer missed are delivered back to back.
+  const { clock } = incarnation;
   for (let nextMs = clock.monotonicMs() + delayMs; ; nextMs += delayMs) {
     const leftMs = nextMs - clock.monotonicMs();
-    if (leftMs > 0) await wait(life, leftMs, undefined, options);
-    else if (options?.signal?.aborted === true) throw aborted(options.signal);
+    if (leftMs > 0) await wait(incarnation, leftMs, undefined, options);
+    else if (options?.signal?.aborted === true) throw abortError(options.signal);
     yield value;
   }
 }
 
-function aborted(signal: AbortSignal | undefined): Error {
+function abortError(signal: AbortSignal | undefined): Error {
   return Object.assign(new Error("The operation was aborted", { cause: signal?.reason }), {
     name: "AbortError",
     code: "ABORT_ERR",

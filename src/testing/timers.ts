@@ -1,51 +1,61 @@
-/** Timers of simulated user code, with the shape that Node's have. */
+/** Timers for simulated user code, with the same interface as Node's timers. */
 import type { Cancel } from "../base/ports/clock.ts";
-import type { MachineLife } from "./simulator/machine.ts";
+import type { MachineIncarnation } from "./simulator/machine.ts";
 
 type Callback = (...args: unknown[]) => unknown;
 
-/** As Node has it: a delay that is no number, or none, is one millisecond. */
+/** Normalises a delay as Node does: a missing, non-numeric or out-of-range delay becomes 1 ms. */
 function delayOf(given: unknown): number {
   const delayMs = Number(given);
   return delayMs >= 1 && delayMs <= 0x7fff_ffff ? delayMs : 1;
 }
 
-/** What setTimeout, setInterval and setImmediate return in a simulation. */
+/** The handle that `setTimeout`, `setInterval` and `setImmediate` return in a simulation. */
 export class SimTimer {
   static #count = 0;
   static readonly #byId = new Map<number, SimTimer>();
   readonly #id = ++SimTimer.#count;
-  readonly #life: MachineLife;
+  readonly #incarnation: MachineIncarnation;
   readonly #fire: () => void;
   readonly #delayMs: number;
   readonly #repeats: boolean;
   #cancel: Cancel = () => {};
   #isRef = true;
 
-  private constructor(life: MachineLife, delayMs: number, repeats: boolean, fire: () => void) {
-    this.#life = life;
+  private constructor(
+    incarnation: MachineIncarnation,
+    delayMs: number,
+    repeats: boolean,
+    fire: () => void,
+  ) {
+    this.#incarnation = incarnation;
     this.#delayMs = delayMs;
     this.#repeats = repeats;
     this.#fire = fire;
-    this.#arm();
+    this.#schedule();
   }
 
-  static timeout(life: MachineLife, callback: Callback, delay: unknown, args: unknown[]): SimTimer {
-    return new SimTimer(life, delayOf(delay), false, () => callback(...args));
-  }
-  static interval(
-    life: MachineLife,
+  static timeout(
+    incarnation: MachineIncarnation,
     callback: Callback,
     delay: unknown,
     args: unknown[],
   ): SimTimer {
-    return new SimTimer(life, delayOf(delay), true, () => callback(...args));
+    return new SimTimer(incarnation, delayOf(delay), false, () => callback(...args));
   }
-  static immediate(life: MachineLife, callback: Callback, args: unknown[]): SimTimer {
-    return new SimTimer(life, 0, false, () => callback(...args));
+  static interval(
+    incarnation: MachineIncarnation,
+    callback: Callback,
+    delay: unknown,
+    args: unknown[],
+  ): SimTimer {
+    return new SimTimer(incarnation, delayOf(delay), true, () => callback(...args));
+  }
+  static immediate(incarnation: MachineIncarnation, callback: Callback, args: unknown[]): SimTimer {
+    return new SimTimer(incarnation, 0, false, () => callback(...args));
   }
 
-  /** Clears `given` if it is one of these, or the number of one. */
+  /** Cancels a simulated timer, given its handle or id. Returns false for any other value. */
   static clear(given: unknown): boolean {
     const timer =
       typeof given === "number" || typeof given === "string"
@@ -56,9 +66,9 @@ export class SimTimer {
     return true;
   }
 
-  #arm(): void {
-    this.#cancel = this.#life.clock.after(this.#delayMs, () => {
-      if (this.#repeats) this.#arm();
+  #schedule(): void {
+    this.#cancel = this.#incarnation.clock.after(this.#delayMs, () => {
+      if (this.#repeats) this.#schedule();
       else SimTimer.#byId.delete(this.#id);
       this.#fire();
     });
@@ -71,7 +81,7 @@ export class SimTimer {
   }
   refresh(): this {
     this.#cancel();
-    this.#arm();
+    this.#schedule();
     return this;
   }
   ref(): this {

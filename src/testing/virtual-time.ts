@@ -1,24 +1,26 @@
 /**
- * Virtual time for a user's own test: what is due now happens by itself, anything later only when the test lets time
- * pass. Nothing global is replaced: only Quorate goes by this clock.
+ * Virtual time for users' tests. Events that are due now run automatically. Later events run only
+ * when the test advances the clock. No globals are replaced, so only Quorate uses this clock.
  *
- * Invariants: I1 timers fire in the order of their times, each by itself, with everything that an earlier
- * one set off already done. I2 time never passes by itself. I3 advances that are asked for at once come one after the
- * other.
+ * Invariants:
+ * - I1 Timers fire one at a time, in order. The work triggered by one timer finishes before the
+ *   next timer fires.
+ * - I2 Time never advances on its own.
+ * - I3 Concurrent calls that advance time run one after another.
  */
 import { fail } from "../base/errors.ts";
 import { SIMULATED } from "../base/ports/environment.ts";
 import type { EventQueue } from "./simulator/event-queue.ts";
 import type { Machine } from "./simulator/machine.ts";
 import type { Runner } from "./simulator/runner.ts";
-import { plainStage } from "./stage.ts";
+import { virtualScheduler } from "./stage.ts";
 
-/** How long `runUntil` lets pass at most, by default, ms: an hour. */
+/** The default time limit of `runUntil`: one hour. */
 const WITHIN_MS = 3_600_000;
 
 /** The clock of a virtual Quorate. */
 export class VirtualClock {
-  readonly #agenda: EventQueue;
+  readonly #queue: EventQueue;
   readonly #runner: Runner;
   readonly #machine: Machine;
   #tail: Promise<void> = Promise.resolve();
@@ -26,40 +28,41 @@ export class VirtualClock {
   #advancing = 0;
 
   /** @internal */
-  constructor(agenda: EventQueue, runner: Runner, machine: Machine) {
-    this.#agenda = agenda;
+  constructor(queue: EventQueue, runner: Runner, machine: Machine) {
+    this.#queue = queue;
     this.#runner = runner;
     this.#machine = machine;
-    Object.defineProperty(this, SIMULATED, { value: () => machine.life });
-    agenda.onDue = () => this.#settleSoon();
+    Object.defineProperty(this, SIMULATED, { value: () => machine.incarnation });
+    queue.onDue = () => this.#settleSoon();
   }
 
-  /** Virtual time since it began, ms. */
+  /** Virtual time since the clock was created, in ms. */
   get elapsedMs(): number {
-    return this.#agenda.nowMs;
+    return this.#queue.nowMs;
   }
-  /** What Quorate's wall clock says; 2026-01-01T00:00:00Z at the beginning. */
+  /** Returns Quorate's wall clock time, which starts at 2026-01-01T00:00:00Z. */
   now(): Date {
     return new Date(this.#machine.clock.wallMs());
   }
 
   /**
-   * Lets `ms` of virtual time pass: every timer of Quorate that is due by then fires, in order. Resolves when all that
-   * came of it is done, as far as it needs neither more time nor the outside world. Throws INVALID if `ms` is negative.
+   * Advances virtual time by `ms` and fires Quorate's due timers in order. Resolves when the
+   * resulting work is done, except work that waits for a later time or for real I/O. Throws INVALID
+   * if `ms` is negative.
    */
   advance(ms: number): Promise<void> {
     if (!(ms >= 0) || ms === Infinity) return Promise.reject(badTime(ms));
-    return this.#inTurn(() => this.#runner.run(this.#agenda.nowMs + ms));
+    return this.#enqueue(() => this.#runner.run(this.#queue.nowMs + ms));
   }
 
-  /** Lets what is due now be done: the same as `advance(0)`. */
+  /** Runs the work that is due now. Equivalent to `advance(0)`. */
   settle(): Promise<void> {
     return this.advance(0);
   }
 
   /**
-   * Lets time pass until `work` is settled, and no longer; gives its value or throws its reason. Throws TIMEOUT if it is
-   * not settled after `withinMs` of virtual time, by default an hour.
+   * Advances time just until `work` settles, then returns its value or throws its error. Throws
+   * TIMEOUT if `work` is still pending after `withinMs` of virtual time, by default one hour.
    */
   async runUntil<T>(
     work: PromiseLike<T>,
@@ -72,27 +75,30 @@ export class VirtualClock {
       isSettled = true;
     };
     work.then(settled, settled);
-    await this.#inTurn(() => this.#runner.run(this.#agenda.nowMs + withinMs, () => isSettled));
+    await this.#enqueue(() => this.#runner.run(this.#queue.nowMs + withinMs, () => isSettled));
     if (isSettled) return await work;
     throw fail("TIMEOUT", {
       object: "virtual time",
-      what: `what was waited for was not settled within ${withinMs} ms`,
+      what: `the promise did not settle within ${withinMs} ms`,
       remedy:
-        "Give withinMs, or look for what it waits for: time outside of Quorate does not pass.",
+        "Raise withinMs, or check what the promise waits for. This clock does not advance timers outside Quorate.",
     });
   }
 
-  /** Resolves when `ms` of virtual time have passed. For fakes in the test: somebody must let time pass. */
+  /** Resolves after `ms` of virtual time. Use it in your fakes. It does not advance the clock. */
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => void this.#machine.in(Math.max(0, ms), resolve));
   }
 
-  /** Moves the wall clock by `byMs`, either way, as an operator or NTP would; timers and leases do not notice. */
+  /**
+   * Moves the wall clock forwards or backwards by `byMs`, as an operator or NTP would. Timers and
+   * leases are unaffected.
+   */
   jump(byMs: number): void {
     this.#machine.jump(byMs);
   }
 
-  #inTurn(act: () => Promise<void>): Promise<void> {
+  #enqueue(act: () => Promise<void>): Promise<void> {
     const run = async (): Promise<void> => {
       this.#advancing++;
       try {
@@ -100,21 +106,21 @@ export class VirtualClock {
       } finally {
         this.#advancing--;
       }
-      if (this.#agenda.isDue) this.#settleSoon();
+      if (this.#queue.isDue) this.#settleSoon();
     };
     const done = this.#tail.then(run);
     this.#tail = done.catch(() => {});
     return done;
   }
 
-  /** What is due at once does not wait for the test to let time pass. */
+  /** Runs the events that are due now, without waiting for the test to advance the clock. */
   #settleSoon(): void {
     if (this.#settling || this.#advancing > 0) return;
     this.#settling = true;
-    plainStage.turn(() => {
+    virtualScheduler.turn(() => {
       this.#settling = false;
       if (this.#advancing > 0) return;
-      void this.#inTurn(() => this.#runner.run(this.#agenda.nowMs));
+      void this.#enqueue(() => this.#runner.run(this.#queue.nowMs));
     });
   }
 }
@@ -122,7 +128,7 @@ export class VirtualClock {
 function badTime(ms: number): Error {
   return fail("INVALID", {
     object: "virtual time",
-    what: `${ms} ms cannot pass`,
-    remedy: "Give milliseconds from 0 on.",
+    what: `cannot advance by ${ms} ms`,
+    remedy: "Use a finite, non-negative number of milliseconds.",
   });
 }

@@ -1,14 +1,15 @@
 /**
- * What the simulated workload does with each way to own something: ranked, handed over, revoked, several names at once,
- * for reading and writing, until a deadline, and together. Every owner writes to a resource that belongs to what it owns.
+ * The lock actions of the built-in workload: priorities, handover, revocation, multi-locks,
+ * read-write locks, leases and barriers. Each exclusive holder writes to the resource that its lock
+ * protects.
  */
 import type { Quorate } from "../sdk/quorate.ts";
 import type { Resource, Writer } from "./simulator/resource.ts";
 import { pause } from "./pause.ts";
 import type { World } from "./world.ts";
 
-/** The resources. */
-export interface Places {
+/** One resource per lock. */
+export interface Resources {
   readonly ranked: Resource;
   readonly left: Resource;
   readonly right: Resource;
@@ -16,7 +17,7 @@ export interface Places {
   readonly leased: Resource;
 }
 
-export function places(world: World): Places {
+export function createResources(world: World): Resources {
   const of = (name: string): Resource => world.resource(name, { guard: true });
   return {
     ...{ ranked: of("ranked"), left: of("left"), right: of("right") },
@@ -24,22 +25,26 @@ export function places(world: World): Places {
   };
 }
 
-type Act = (on: Places, q: Quorate, calm: AbortSignal) => Promise<undefined>;
+type Action = (on: Resources, q: Quorate, calm: AbortSignal) => Promise<undefined>;
 
-/** The acts. */
-export const CONTENTION: readonly Act[] = [
+/** The actions that a client picks from. */
+export const CONTENTION: readonly Action[] = [
   ranked,
-  one,
-  both,
+  lockOne,
+  lockBoth,
   readPage,
   writePage,
   leased,
-  asksBack,
-  meets,
+  revokeRanked,
+  arriveAtBarrier,
 ];
 
-/** Writes a few times, as long as it is not told that it no longer owns. */
-export async function writes(resource: Resource, held: Writer, calm: AbortSignal): Promise<void> {
+/** Writes up to three rows. Stops early if the hold is lost or the fault phase ends. */
+export async function writeRows(
+  resource: Resource,
+  held: Writer,
+  calm: AbortSignal,
+): Promise<void> {
   for (let at = 0; at < 3 && !calm.aborted; at++) {
     await pause(100 + Math.random() * 1_200);
     if (held.signal?.aborted === true) return;
@@ -48,64 +53,68 @@ export async function writes(resource: Resource, held: Writer, calm: AbortSignal
   }
 }
 
-function sometimes(): boolean {
+function coinFlip(): boolean {
   return Math.random() < 0.5;
 }
 
-/** A lock whose owners are granted: by rank, after a delay when one died, revoked, handed over. */
+/** Uses a lock with a random mix of priority, barging, revocation, lock delay and handover. */
 async function ranked(
-  { ranked: place }: Places,
+  { ranked: resource }: Resources,
   q: Quorate,
   calm: AbortSignal,
 ): Promise<undefined> {
   await using held = await q.lock("ranked").tryAcquire({
     waitMs: 6_000,
     priority: Math.floor(Math.random() * 3),
-    barging: sometimes(),
-    revocable: sometimes(),
-    ...(sometimes() ? { lockDelayMs: 1_000 } : {}),
+    barging: coinFlip(),
+    revocable: coinFlip(),
+    ...(coinFlip() ? { lockDelayMs: 1_000 } : {}),
   });
   if (!held.ok) return;
-  await writes(place, held, calm);
-  if (sometimes() && !held.signal.aborted) await held.handover();
+  await writeRows(resource, held, calm);
+  if (coinFlip() && !held.signal.aborted) await held.handover();
 }
 
-async function asksBack(_: Places, q: Quorate): Promise<undefined> {
+async function revokeRanked(_: Resources, q: Quorate): Promise<undefined> {
   await q.lock("ranked").revoke({ reason: "somebody asks" });
 }
 
-async function one({ left }: Places, q: Quorate, calm: AbortSignal): Promise<undefined> {
+async function lockOne({ left }: Resources, q: Quorate, calm: AbortSignal): Promise<undefined> {
   await using held = await q.lock("left").tryAcquire({ waitMs: 4_000 });
-  if (held.ok) await writes(left, held, calm);
+  if (held.ok) await writeRows(left, held, calm);
 }
 
-async function both({ left, right }: Places, q: Quorate, calm: AbortSignal): Promise<undefined> {
+async function lockBoth(
+  { left, right }: Resources,
+  q: Quorate,
+  calm: AbortSignal,
+): Promise<undefined> {
   await using held = await q.locks(["left", "right"]).tryAcquire({ waitMs: 4_000 });
   if (!held.ok) return;
-  await writes(left, held, calm);
-  if (!held.signal.aborted) await writes(right, held, calm);
+  await writeRows(left, held, calm);
+  if (!held.signal.aborted) await writeRows(right, held, calm);
 }
 
-async function readPage(_: Places, q: Quorate): Promise<undefined> {
+async function readPage(_: Resources, q: Quorate): Promise<undefined> {
   await using held = await q.rwlock("page").tryAcquire({ mode: "read", waitMs: 4_000 });
   if (held.ok) await pause(Math.random() * 500);
 }
 
-async function writePage({ page }: Places, q: Quorate, calm: AbortSignal): Promise<undefined> {
+async function writePage({ page }: Resources, q: Quorate, calm: AbortSignal): Promise<undefined> {
   await using held = await q.rwlock("page").tryAcquire({ waitMs: 4_000 });
-  if (held.ok) await writes(page, held, calm);
+  if (held.ok) await writeRows(page, held, calm);
 }
 
-/** Until a deadline, without a session. */
-async function leased({ leased: place }: Places, q: Quorate): Promise<undefined> {
+/** Holds a lock until a deadline, without a session. */
+async function leased({ leased: resource }: Resources, q: Quorate): Promise<undefined> {
   const lease = await q.lock("leased").lease({ ttlMs: 1_000 + Math.random() * 4_000 });
   if (!lease.ok) return;
   await pause(Math.random() * 1_000);
-  await place.write({ token: lease.token, key: lease.id }, "a row");
-  if (sometimes()) await q.lock("leased").releaseLease(lease.id);
+  await resource.write({ token: lease.token, key: lease.id }, "a row");
+  if (coinFlip()) await q.lock("leased").releaseLease(lease.id);
 }
 
-/** Two parties, for as long as both have the patience. */
-async function meets(_: Places, q: Quorate): Promise<undefined> {
+/** Waits up to 2 s for a second party at a barrier. */
+async function arriveAtBarrier(_: Resources, q: Quorate): Promise<undefined> {
   await q.barrier("meeting", { parties: 2 }).arrive({ waitMs: 2_000 });
 }

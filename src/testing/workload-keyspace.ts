@@ -1,10 +1,13 @@
 /**
- * What the simulated workload does with the keyspace itself: writes, reads, conditions, keys with a lease, all of it within
- * a part of the keyspace of which a history is kept, and followed by a watch.
+ * The keyspace actions of the built-in workload: writes, reads, transactions and leased keys. All
+ * of them use one key range, which is recorded in the history and watched.
  *
- * What must be, beside what checkers find in the history: WL-1 a counter's number is at least what was acknowledged, and at
- * most that and what may have happened; WL-2 no client sees revisions go back; WL-3 a watch is told each version of each
- * counter once, in order, over reconnects and restarts, but for what was forgotten before it was told.
+ * Rules, in addition to the history checks:
+ * - WL-1 A counter is at least the number of acknowledged increments, and at most that number plus
+ *   the indefinite increments.
+ * - WL-2 No client sees the revision decrease.
+ * - WL-3 A watch delivers each version of each counter once and in order, across reconnects and
+ *   restarts. Only compacted versions may be missing.
  */
 import { utf8 } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";
@@ -19,36 +22,36 @@ import type { Incarnation, Process, World } from "./world.ts";
 const COUNTERS = 3;
 const KEYS = 5;
 const COUNTER = "kept/counter/";
-/** Whoever follows the keys stops here. */
+/** The watcher stops when it sees this key. */
 const END = utf8("kept/zz-end");
-/** All that is written here; nothing else is. */
-export const KEPT: Scope = { key: utf8("kept/"), end: utf8("kept0") };
+/** The recorded key range. It contains exactly the keys that this module writes. */
+export const RECORDED_SCOPE: Scope = { key: utf8("kept/"), end: utf8("kept0") };
 
-/** What is known of one counter outside of the backend. */
-interface Known {
+/** The increments of one counter, as counted by the clients. */
+interface Increments {
   acknowledged: number;
-  /** Attempts of which nobody knows whether they happened. */
-  perhaps: number;
+  /** Increments whose outcome is unknown. */
+  indefinite: number;
 }
 
-/** The counters, and what is known of them. */
+/** Increments counters in the keyspace and tracks their expected values. */
 export class Counters {
-  readonly #known: readonly Known[] = Array.from({ length: COUNTERS }, () => ({
+  readonly #known: readonly Increments[] = Array.from({ length: COUNTERS }, () => ({
     acknowledged: 0,
-    perhaps: 0,
+    indefinite: 0,
   }));
 
-  /** Adds one to a counter, if nobody else has meanwhile. */
+  /** Tries to increment a random counter with compare-and-swap. Returns the revision. */
   async count({ commitment: { keyspace } }: Quorate): Promise<number> {
     const at = below(COUNTERS);
-    const known = this.#known[at] as Known;
+    const known = this.#known[at] as Increments;
     const key = utf8(`${COUNTER}${at}`);
     const { kvs } = await keyspace.call({ kind: "range", key });
     const found = kvs[0];
     const value = utf8(String(Number(found?.value ?? 0) + 1));
     const target = { kind: "mod", value: found?.modRevision ?? 0 } as const;
-    // Counted before it is known to have failed: a process that is killed here counts nothing any more.
-    known.perhaps++;
+    // Count the attempt before sending it, because the process may be killed during the call.
+    known.indefinite++;
     try {
       const { succeeded, revision } = await keyspace.call({
         kind: "txn",
@@ -56,25 +59,25 @@ export class Counters {
         success: [{ kind: "put", key, value }],
         failure: [],
       });
-      known.perhaps--;
+      known.indefinite--;
       if (succeeded) known.acknowledged++;
       return revision;
     } catch (error) {
-      if (QuorateError.is(error) && error.outcome === "definite") known.perhaps--;
+      if (QuorateError.is(error) && error.outcome === "definite") known.indefinite--;
       throw error;
     }
   }
 
-  /** Compares what is there in the end with what is known. */
+  /** Checks that the final value of each counter is in the expected range. */
   async check(world: World): Promise<void> {
     const check = world.process("checker", async ({ q }) => {
-      const { kvs } = await q.commitment.keyspace.call({ kind: "range", ...KEPT });
-      for (const [at, { acknowledged, perhaps }] of this.#known.entries()) {
+      const { kvs } = await q.commitment.keyspace.call({ kind: "range", ...RECORDED_SCOPE });
+      for (const [at, { acknowledged, indefinite }] of this.#known.entries()) {
         const found = Number(kvs.find(({ key }) => key === utf8(`${COUNTER}${at}`))?.value ?? 0);
-        const range = `${acknowledged} to ${acknowledged + perhaps}`;
+        const range = `${acknowledged} to ${acknowledged + indefinite}`;
         world.expect(
-          found >= acknowledged && found <= acknowledged + perhaps,
-          `WL-1 counter ${at} is ${found}, it must be ${range}`,
+          found >= acknowledged && found <= acknowledged + indefinite,
+          `WL-1 counter ${at} is ${found}, expected ${range}`,
         );
       }
     });
@@ -82,12 +85,12 @@ export class Counters {
   }
 }
 
-/** Reads everything. */
+/** Reads the whole recorded range and returns the revision. */
 export async function read({ commitment: { keyspace } }: Quorate): Promise<number> {
-  return (await keyspace.call({ kind: "range", ...KEPT })).revision;
+  return (await keyspace.call({ kind: "range", ...RECORDED_SCOPE })).revision;
 }
 
-/** A few operations on keys that others use as well. */
+/** Runs a few random operations on shared keys. Returns the last revision. */
 export async function edit({ commitment: { keyspace } }: Quorate): Promise<number> {
   let last = 0;
   for (let left = 1 + below(4); left > 0; left--) {
@@ -112,7 +115,10 @@ async function editOnce(keyspace: Keyspace): Promise<number> {
             { kind: "deleteRange", key },
             { ...put, key: utf8("kept/key/moved") },
           ],
-          failure: [put, { kind: "range", key: KEPT.key, end: KEPT.end, limit: 2 }],
+          failure: [
+            put,
+            { kind: "range", key: RECORDED_SCOPE.key, end: RECORDED_SCOPE.end, limit: 2 },
+          ],
         })
       ).revision;
     case 2:
@@ -123,8 +129,8 @@ async function editOnce(keyspace: Keyspace): Promise<number> {
   }
 }
 
-/** A key that says who is here, for as long as its lease is renewed. */
-export async function presence({ q, name }: Incarnation): Promise<undefined> {
+/** Writes a presence key with a lease and renews the lease up to twice. */
+export async function announcePresence({ q, name }: Incarnation): Promise<undefined> {
   const { keyspace } = q.commitment;
   const { id } = await keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 1_500 });
   const key = utf8(`kept/here/${name}`);
@@ -134,26 +140,29 @@ export async function presence({ q, name }: Incarnation): Promise<undefined> {
     const { ttlMs } = await keyspace.call({ kind: "leaseKeepAlive", id });
     if (ttlMs <= 0) return;
   }
-  // Else it ends by itself.
+  // Revoke half of the leases and let the others expire.
   if (below(2) === 0) await keyspace.call({ kind: "leaseRevoke", id });
 }
 
-/** Follows all keys to the last, and remembers across its lives how far it has got. */
-export function follow(world: World): Process {
-  const follower = new Follower(world);
+/**
+ * Starts a process that watches the recorded range until it sees `END`. Its position survives
+ * restarts.
+ */
+export function startWatcher(world: World): Process {
+  const watcher = new Watcher(world);
   return world.process("watcher", async ({ q: { commitment } }) => {
-    while (!follower.isOver) {
+    while (!watcher.isOver) {
       try {
-        await follower.follow(commitment.keyspace);
+        await watcher.follow(commitment.keyspace);
       } catch (error) {
         if (!QuorateError.is(error, "COMPACTED")) throw error;
-        await follower.skip(commitment.keyspace);
+        await watcher.skip(commitment.keyspace);
       }
     }
   });
 }
 
-class Follower {
+class Watcher {
   readonly #world: World;
   #next = 1;
   readonly #versions = new Map<Bytes, number>();
@@ -164,7 +173,7 @@ class Follower {
   }
 
   async follow(keyspace: Keyspace): Promise<void> {
-    const request = { ...KEPT, startRevision: this.#next, progress: true };
+    const request = { ...RECORDED_SCOPE, startRevision: this.#next, progress: true };
     for await (const { revision, events } of keyspace.watch(request)) {
       for (const { kv } of events) {
         this.isOver ||= kv.key === END;
@@ -179,28 +188,28 @@ class Follower {
     const before = this.#versions.get(key) ?? 0;
     this.#world.expect(
       version === before + 1,
-      `WL-3 the watch was told version ${version} of ${key} after ${before}`,
+      `WL-3 the watch delivered version ${version} of ${key} after ${before}`,
     );
     this.#versions.set(key, version);
   }
 
-  /** What it was to be told is forgotten: goes on from what is there. */
+  /** Reloads the current state after a compaction, so that the watch can continue from there. */
   async skip(keyspace: Keyspace): Promise<void> {
-    const { kvs, revision } = await keyspace.call({ kind: "range", ...KEPT });
+    const { kvs, revision } = await keyspace.call({ kind: "range", ...RECORDED_SCOPE });
     for (const { key, version } of kvs) this.#versions.set(key, version);
     this.isOver ||= kvs.some(({ key }) => key === END);
     this.#next = revision + 1;
   }
 }
 
-/** Writes the last of the keys: nobody writes after it. */
-export function conclude(world: World): Process {
+/** Starts a process that writes `END`. This must be the last write. */
+export function writeEndKey(world: World): Process {
   return world.process("last", async ({ q }) => {
     await q.commitment.keyspace.call({ kind: "put", key: END, value: utf8("end") });
   });
 }
 
-/** A whole number from 0 to less than `bound`. */
+/** Returns a random integer in [0, bound). */
 function below(bound: number): number {
   return Math.floor(Math.random() * bound);
 }

@@ -1,95 +1,113 @@
 /**
- * The workload that comes with the simulator: locks and elections that write to guarded resources, edits of the keyspace,
- * leases, watches; what was asked and told is kept and judged by the checkers of histories.
+ * The simulator's built-in workload. Clients use locks and elections to write to guarded resources,
+ * and also use keys, leases and watches. The history checker verifies the recorded calls.
  *
- * What must be, beside what they find: SIM-RES-1 to SIM-RES-3 at the resources; WL-1 to WL-3 (`workload-keyspace.ts`).
+ * The workload also checks SIM-RES-1 to SIM-RES-3 at the resources, and WL-1 to WL-3
+ * (`workload-keyspace.ts`).
  */
 import { QuorateError } from "../base/errors.ts";
 import type { Header } from "./checker/history/history.ts";
 import type { Resource } from "./simulator/resource.ts";
-import { owning } from "./ownership.ts";
+import { withRecordedHold } from "./ownership.ts";
 import { pause } from "./pause.ts";
 import type { Incarnation, Process, World } from "./world.ts";
-import type { Places } from "./workload-contention.ts";
-import { CONTENTION, places, writes } from "./workload-contention.ts";
-import { conclude, Counters, edit, follow, KEPT, presence, read } from "./workload-keyspace.ts";
+import type { Resources } from "./workload-contention.ts";
+import { CONTENTION, createResources, writeRows } from "./workload-contention.ts";
+import {
+  writeEndKey,
+  Counters,
+  edit,
+  startWatcher,
+  RECORDED_SCOPE,
+  announcePresence,
+  read,
+} from "./workload-keyspace.ts";
 
-/** Short ones are lost often. */
+/** Includes short TTLs, so that sessions often expire. */
 const SESSION_TTLS_MS: readonly number[] = [10_000, 2_000, 5_000];
-/** Clients go on until so many operations have been begun. */
+/** Clients keep running until at least this many operations have started. */
 export const OPERATIONS_MIN = 500;
-/** Between two acts of a client, ms, at most. */
+/** The maximum idle time between two actions of a client, in ms. */
 const IDLE_MS = 300;
 
-/** What is kept of a run: the clocks of its machines differ by 2 % at most, over leases of ten seconds. */
-export const JUDGED: Header = { unitMs: 1, marginMs: 500, scope: [KEPT] };
+/**
+ * The header of a run's history. The margin covers 2 % clock drift per machine over a ten-second
+ * lease.
+ */
+export const HISTORY_HEADER: Header = { unitMs: 1, marginMs: 500, scope: [RECORDED_SCOPE] };
 
-interface Scene {
+interface Context {
   readonly world: World;
   readonly ledger: Resource;
   readonly decrees: Resource;
-  /** What the acts of contention write to, by name. */
-  readonly others: Places;
+  /** The resources for the actions in `workload-contention.ts`. */
+  readonly others: Resources;
   readonly counters: Counters;
 }
 
-type Act = (scene: Scene, life: Incarnation) => Promise<number | undefined>;
+type Action = (context: Context, incarnation: Incarnation) => Promise<number | undefined>;
 
-/** The scenario. */
+/** The scenario that `quorate sim` runs. */
 export async function workload(world: World): Promise<void> {
-  const scene: Scene = {
+  const context: Context = {
     world,
     ledger: world.resource("ledger", { guard: true }),
     decrees: world.resource("decrees", { guard: true }),
-    others: places(world),
+    others: createResources(world),
     counters: new Counters(),
   };
   const clients = Array.from({ length: world.clients }, (_, at) =>
-    world.process(`client-${at}`, (life) => client(scene, life), {
+    world.process(`client-${at}`, (incarnation) => client(context, incarnation), {
       sessionTtlMs: SESSION_TTLS_MS[at % SESSION_TTLS_MS.length],
     }),
   );
-  const watcher = follow(world);
+  const watcher = startWatcher(world);
   const observer = observe(world);
-  world.check("WL-1", () => scene.counters.check(world));
+  world.check("WL-1", () => context.counters.check(world));
   await Promise.all(clients.map(({ done }) => done));
-  await Promise.all([conclude(world).done, watcher.done, observer.done]);
+  await Promise.all([writeEndKey(world).done, watcher.done, observer.done]);
 }
 
-const ACTS: readonly Act[] = [
+const ACTIONS: readonly Action[] = [
   underLock,
   asLeader,
-  shortly,
+  holdBriefly,
   ({ counters }, { q }) => counters.count(q),
   ({ counters }, { q }) => counters.count(q),
   (_, { q }) => read(q),
   (_, { q }) => edit(q),
   (_, { q }) => edit(q),
   (_, { q }) => edit(q),
-  (_, life) => presence(life),
+  (_, incarnation) => announcePresence(incarnation),
   ...CONTENTION.map(
-    (each): Act =>
+    (each): Action =>
       ({ others }, { q, calm }) =>
         each(others, q, calm),
   ),
 ];
 
-async function client(scene: Scene, life: Incarnation): Promise<void> {
-  const world: World = scene.world;
+async function client(context: Context, incarnation: Incarnation): Promise<void> {
+  const world: World = context.world;
   let revision = 0;
-  while (!life.calm.aborted || world.operations < OPERATIONS_MIN) {
-    const act = ACTS[Math.floor(Math.random() * ACTS.length)] as Act;
-    const seen = await patiently(() => act(scene, life));
+  while (!incarnation.calm.aborted || world.operations < OPERATIONS_MIN) {
+    const act = ACTIONS[Math.floor(Math.random() * ACTIONS.length)] as Action;
+    const seen = await ignoreQuorateError(() => act(context, incarnation));
     if (seen !== undefined) {
-      world.expect(seen >= revision, `WL-2 ${life.name} read revision ${seen} after ${revision}`);
+      world.expect(
+        seen >= revision,
+        `WL-2 ${incarnation.name} read revision ${seen} after ${revision}`,
+      );
       revision = seen;
     }
     await pause(Math.random() * IDLE_MS);
   }
 }
 
-/** A failure of the backend ends the attempt, not the client; anything else is a finding. */
-async function patiently<T>(act: () => Promise<T>): Promise<T | undefined> {
+/**
+ * Runs `act` and ignores a `QuorateError`, so that the client continues. Any other error fails the
+ * run.
+ */
+async function ignoreQuorateError<T>(act: () => Promise<T>): Promise<T | undefined> {
   try {
     return await act();
   } catch (error) {
@@ -99,37 +117,37 @@ async function patiently<T>(act: () => Promise<T>): Promise<T | undefined> {
 }
 
 async function underLock(
-  { world, ledger }: Scene,
+  { world, ledger }: Context,
   { q, name, calm }: Incarnation,
 ): Promise<undefined> {
-  await owning(
+  await withRecordedHold(
     world,
     { process: name, primitive: "lock", name: "ledger" },
     () => q.lock("ledger").tryAcquire({ waitMs: 5_000 }),
-    (held) => writes(ledger, held, calm),
+    (held) => writeRows(ledger, held, calm),
     (held) => held.release(),
   );
 }
 
 async function asLeader(
-  { world, decrees }: Scene,
+  { world, decrees }: Context,
   { q, name, calm }: Incarnation,
 ): Promise<undefined> {
   const signal = AbortSignal.any([calm, AbortSignal.timeout(8_000)]);
-  await owning(
+  await withRecordedHold(
     world,
     { process: name, primitive: "election", name: "decrees" },
     () => q.election("decrees").campaign({ signal, value: "a decree" }),
-    (leading) => writes(decrees, leading, calm),
+    (leading) => writeRows(decrees, leading, calm),
     (leading) => leading.resign(),
   );
 }
 
-/** A semaphore and a lock that are held for a moment: many grants, releases and waiters. */
-async function shortly({ world }: Scene, { q, name }: Incarnation): Promise<undefined> {
+/** Holds a semaphore and a lock briefly, to produce many grants, releases and waiters. */
+async function holdBriefly({ world }: Context, { q, name }: Incarnation): Promise<undefined> {
   await using permit = await q.semaphore("permits", { permits: 2 }).tryAcquire({ waitMs: 1_000 });
   if (!permit.ok) return;
-  await owning(
+  await withRecordedHold(
     world,
     { process: name, primitive: "lock", name: "short" },
     () => q.lock("short").tryAcquire({ waitMs: 1_000 }),
@@ -138,12 +156,12 @@ async function shortly({ world }: Scene, { q, name }: Incarnation): Promise<unde
   );
 }
 
-/** Follows who leads. */
+/** Starts a process that observes the election and records each leader in the history. */
 function observe(world: World): Process {
   return world.process("observer", async ({ q, name, life, calm }) => {
     for await (const leader of q.election("decrees").observe({ signal: calm })) {
       const seen = { process: name, stream: `${name} ${life}`, name: "decrees" };
-      world.history?.tell({ type: "observed", ...seen, token: leader?.token ?? null });
+      world.history?.record({ type: "observed", ...seen, token: leader?.token ?? null });
     }
   });
 }

@@ -1,171 +1,192 @@
 /**
- * The world as a scenario sees it: processes with a Quorate each, what goes wrong, resources, expectations.
+ * The API that a scenario uses to start processes, inject faults, create resources and check
+ * conditions.
  *
- * Invariant: whatever is asked of it is asked in virtual time and determined by the seed.
+ * Invariant: every call runs in virtual time, and the seed determines its result.
  */
 import { fail, QuorateError } from "../base/errors.ts";
 import { sleep } from "../base/ports/clock.ts";
 import type { Quorate } from "../sdk/quorate.ts";
 import * as faults from "./simulator/faults.ts";
-import type { KeptHistory } from "./simulator/kept-history.ts";
+import type { RunHistory } from "./simulator/kept-history.ts";
 import type { Machine } from "./simulator/machine.ts";
 import type { Recorder } from "./simulator/recorded.ts";
-import { recorded } from "./simulator/recorded.ts";
+import { recordCalls } from "./simulator/recorded.ts";
 import type { Resource } from "./simulator/resource.ts";
 import { replaceServer } from "./simulator/replacement.ts";
 import type { SimServer } from "./simulator/server.ts";
 import type { SimProcess } from "./simulator/supervised.ts";
 import type { SimWorld } from "./simulator/world.ts";
 import { connectTo, SESSION_TTL_MS } from "./client.ts";
-import { lifeHere } from "./stage.ts";
+import { currentIncarnation } from "./stage.ts";
 
-/** Between two attempts of a program that starts to reach the server, ms. */
+/** The retry interval for a process's initial connection, in ms. */
 const RECONNECT_MS = 250;
 
-/** One life of a process. */
+/** One run of a process between restarts. */
 export interface Incarnation {
   readonly name: string;
-  /** A connection of this life's own; closed when the program returns. */
+  /** This incarnation's connection. It is closed when the program returns. */
   readonly q: Quorate;
-  /** 1 for the first life, one more after each crash or failure. */
+  /** The incarnation number. It starts at 1 and increases with each restart. */
   readonly life: number;
-  /** Aborts when nothing goes wrong any more: loops should end then. */
+  /** Aborts when the faults end. The program should then leave its loops and return. */
   readonly calm: AbortSignal;
-  /** Writes a line into the timeline. */
+  /** Adds a line to the timeline. */
   note(text: string): void;
 }
 
 export interface ProcessOptions {
-  /** How long what it holds outlives its silence, ms; default 10,000. */
+  /** How long the session and its holds last after the last renewal, in ms. Default 10,000. */
   readonly sessionTtlMs?: number | undefined;
 }
 
-/** A process of the world. */
+/** A simulated process. */
 export interface Process {
   readonly name: string;
-  /** Resolves when the program has returned, in whichever life. */
+  /** Resolves when an incarnation of the program returns. */
   readonly done: Promise<void>;
 }
 
 /**
- * Makes things go wrong on purpose, beside what the seed draws. Nothing outlasts the time of faults. A name is that of a
- * process, or of a server: `server` if there is one, `server-1` and so on if there are several; `leader` is the one that
- * leads now.
+ * Injects specific faults, in addition to the random ones. No fault lasts beyond `faultsMs`.
+ *
+ * `name` identifies a process or a server. A single server is called `server`, and several are
+ * called `server-1`, `server-2` and so on. `leader` means the current leader.
  */
 export interface Faults {
-  /** Pauses the process: no timer fires and nothing arrives, as under SIGSTOP. */
+  /** Pauses a process or server, like SIGSTOP. Its timers and incoming messages wait. */
   pause(name: string, options: { readonly forMs: number }): void;
-  /** Ends it at once; it is started again after `forMs`. A server loses what its disk has not promised. */
+  /**
+   * Kills a process or server and restarts it after `forMs`. A server may lose unflushed writes.
+   */
   crash(name: string, options: { readonly forMs: number }): void;
   /**
-   * Nothing passes between a process and the servers, or a server and everybody else; one way only if `way` says so, as
-   * seen from `name`.
+   * Partitions a process from the servers, or a server from all other servers and processes. By
+   * default both directions are blocked. `to-server` blocks only the messages that `name` sends,
+   * and `from-server` only those it receives.
    */
   partition(
     name: string,
     options: { readonly forMs: number; readonly way?: "to-server" | "from-server" | undefined },
   ): void;
-  /** Breaks its connections. */
+  /** Resets all connections of a process or server. */
   cut(name: string): void;
-  /** Moves its wall clock to `byMs` off the world's. */
+  /** Sets the wall clock of a process or server to the true time plus `byMs`. */
   jumpClock(name: string, options: { readonly byMs: number }): void;
-  /** Each operation of a server's disk takes `eachMs` longer; default that of the leader. */
+  /**
+   * Adds `eachMs` to every disk operation of a server. `of` names the server and defaults to the
+   * leader.
+   */
   slowDisk(options: {
     readonly forMs: number;
     readonly eachMs: number;
     readonly of?: string | undefined;
   }): void;
-  /** Has another server of several lead, if one leads and hears of it. */
+  /** Asks the current leader, if there is one, to transfer leadership to the server `to`. */
   transfer(to: string): void;
   /**
-   * A server is lost for good, with its disk; after `afterMs` the others take another one in, in its place and with its
-   * name. Only if there are three or more, of which none is missing.
+   * Destroys a server and its disk. After `afterMs`, a new member with the same name replaces it.
+   * Does nothing unless there are at least three servers and all are up.
    */
   replace(server: string, options: { readonly afterMs: number }): void;
-  /** The history of the keyspace goes, but for the last `left` revisions: a watch from before ends with COMPACTED. */
+  /**
+   * Compacts the keyspace, keeping the last `left` revisions. A watch from an older revision ends
+   * with COMPACTED.
+   */
   compact(options: { readonly left: number }): void;
 }
 
 type Check = { readonly name: string; readonly holds: () => unknown };
 
-/** What a scenario is given. */
+/** A scenario's handle to the simulation. */
 export class World {
   readonly #world: SimWorld;
-  readonly #histories: readonly Recorder[];
+  readonly #recorders: readonly Recorder[];
   readonly #checks: Check[] = [];
   readonly fault: Faults;
-  /** Whether the number of clients means anything to the scenario. @internal */
-  asksClients = false;
+  /** Whether the scenario has read `clients`. @internal */
+  usesClientCount = false;
 
   /** @internal */
-  constructor(world: SimWorld, histories: readonly Recorder[]) {
+  constructor(world: SimWorld, recorders: readonly Recorder[]) {
     this.#world = world;
-    this.#histories = histories;
+    this.#recorders = recorders;
     this.fault = faultsOf(world);
   }
 
   get seed(): number {
     return this.#world.plan.seed;
   }
-  /** How many clients this run is to have, for scenarios of which that may vary. */
+  /** The number of clients to start in this run, for scenarios that work with any number. */
   get clients(): number {
-    this.asksClients = true;
+    this.usesClientCount = true;
     return this.#world.plan.clients;
   }
-  /** Virtual time since the world began, ms. */
+  /** Virtual time since the simulation began, in ms. */
   get elapsedMs(): number {
-    return this.#world.agenda.nowMs;
+    return this.#world.queue.nowMs;
   }
-  /** Aborts when nothing goes wrong any more. */
+  /** Aborts when the faults end. */
   get calm(): AbortSignal {
     return this.#world.calm.signal;
   }
 
   /**
-   * Runs `program` as a process of its own, with its own connection, clock and randomness. A life that is killed, or ends
-   * with a failure of the backend (`QuorateError`), is followed by another one; any other error is a finding.
+   * Runs `program` as a process with its own connection, clock and randomness. The process restarts
+   * if it is killed or throws a `QuorateError`. Any other error fails the run.
    */
   process(
     name: string,
-    program: (life: Incarnation) => unknown,
+    program: (incarnation: Incarnation) => unknown,
     options: ProcessOptions = {},
   ): Process {
-    const process = this.#world.process(name, (own) => this.#live(own, program, options));
+    const process = this.#world.process(name, (own) => this.#runIncarnation(own, program, options));
     return { name, done: process.done };
   }
 
-  /** A resource that owners write to. With `guard` it refuses replaced owners; without, it takes everything and tells. */
+  /**
+   * Creates a resource that holders write to. With `guard`, it refuses writes from replaced
+   * holders. Without `guard`, such a write takes effect and fails the run.
+   */
   resource(name: string, options: { readonly guard: boolean }): Resource {
-    return this.#world.resource(name, options.guard, () => lifeHere() ?? this.#world.here);
+    return this.#world.resource(
+      name,
+      options.guard,
+      () => currentIncarnation() ?? this.#world.controlIncarnation,
+    );
   }
 
-  /** Looked at when everything has come to rest: `holds` returns false, or throws, if something is wrong. */
+  /**
+   * Registers a check that runs after all processes have finished. The run fails if `holds` returns
+   * false or throws.
+   */
   check(name: string, holds: () => unknown): void {
     this.#checks.push({ name, holds });
   }
 
-  /** Ends the run as failed unless `condition` holds. */
+  /** Fails the run unless `condition` is truthy. */
   expect(condition: unknown, message: string): void {
     if (condition) return;
-    this.#world.found("expectation", message);
+    this.#world.reportViolation("expectation", message);
     throw new Error(message);
   }
 
-  /** Writes a line into the timeline. */
+  /** Adds a line to the timeline. */
   note(text: string): void {
-    this.#world.timeline.add(lifeHere()?.machine.name ?? "world", text);
+    this.#world.timeline.add(currentIncarnation()?.machine.name ?? "world", text);
   }
 
   /** Resolves after `ms` of virtual time. */
   sleep(ms: number): Promise<void> {
-    return sleep((lifeHere() ?? this.#world.here).clock, ms);
+    return sleep((currentIncarnation() ?? this.#world.controlIncarnation).clock, ms);
   }
 
-  /** Kept of the run, if one is. @internal */
-  get history(): KeptHistory | undefined {
+  /** The history of the run, if one is recorded. @internal */
+  get history(): RunHistory | undefined {
     return this.#world.history;
   }
-  /** Calls of clients so far. @internal */
+  /** The number of client calls so far. @internal */
   get operations(): number {
     return this.#world.operations;
   }
@@ -174,15 +195,16 @@ export class World {
   async verify(): Promise<void> {
     for (const { name, holds } of this.#checks) {
       try {
-        if ((await holds()) === false) this.#world.found(`check ${name}`, `${name} does not hold`);
+        if ((await holds()) === false)
+          this.#world.reportViolation(`check ${name}`, `${name} does not hold`);
       } catch (error) {
         const text = error instanceof Error ? error.message : String(error);
-        this.#world.found(`check ${name}`, `${name}: ${text}`, error);
+        this.#world.reportViolation(`check ${name}`, `${name}: ${text}`, error);
       }
     }
   }
 
-  /** A connection from `machine`, however long it takes. @internal */
+  /** Connects from `machine`, retrying until it succeeds. @internal */
   async connect(machine: Machine, life: number, options: ProcessOptions): Promise<Quorate> {
     const world = this.#world;
     const { sessionTtlMs = SESSION_TTL_MS } = options;
@@ -196,12 +218,12 @@ export class World {
           identity,
           sessionTtlMs,
           through: (keyspace) =>
-            recorded(
+            recordCalls(
               keyspace,
               machine.name,
-              () => world.agenda.nowMs,
+              () => world.queue.nowMs,
               () => world.nextInvocation(),
-              this.#histories,
+              this.#recorders,
               world.history,
             ),
         });
@@ -212,20 +234,23 @@ export class World {
     }
   }
 
-  /** What tells the present life of `machine` that nothing goes wrong any more, in a moment of its own. */
+  /**
+   * Returns a signal that aborts when the faults end. The abort runs as an event of the current
+   * incarnation of `machine`.
+   */
   #calmOf(machine: Machine): AbortSignal {
     const own = new AbortController();
-    const { life } = machine;
-    this.#world.whenCalm(() => void life?.in(0, () => own.abort()));
+    const { incarnation } = machine;
+    this.#world.whenCalm(() => void incarnation?.in(0, () => own.abort()));
     return own.signal;
   }
 
-  async #live(
+  async #runIncarnation(
     own: SimProcess,
-    program: (life: Incarnation) => unknown,
+    program: (incarnation: Incarnation) => unknown,
     options: ProcessOptions,
   ): Promise<void> {
-    const { machine, lives: life } = own;
+    const { machine, starts: life } = own;
     const { timeline } = this.#world;
     const calm = this.#calmOf(machine);
     const q = await this.connect(machine, life, options);
@@ -250,17 +275,21 @@ export class World {
 function faultsOf(world: SimWorld): Faults {
   const process = (name: string): SimProcess => {
     const found = world.processes.find((each) => each.name === name);
-    return found ?? nowhere(`process ${name}`, "the name of a process, ");
+    return found ?? throwUnknownName(`process ${name}`, "a process name, ");
   };
   const first = world.servers[0] as SimServer;
   const server = (name: string): SimServer | undefined => {
     if (name === "leader") return world.leader ?? first;
     return name === "server" ? first : world.servers.find((each) => each.name === name);
   };
-  const aServer = (name: string): SimServer => server(name) ?? nowhere(`server ${name}`, "");
+  const requireServer = (name: string): SimServer =>
+    server(name) ?? throwUnknownName(`server ${name}`, "");
   const machine = (name: string): Machine => (server(name) ?? process(name)).machine;
   const within = (forMs: number): number => Math.min(forMs, world.faultsLeftMs);
-  /** From whom nothing passes: of a process all servers, of a server whoever is not the same. */
+  /**
+   * Returns the other side of a partition. For a process, that is all servers. For a server, it is
+   * all other servers and processes.
+   */
   const others = (name: string): readonly Machine[] => {
     const all = server(name) === undefined ? world.servers : [...world.servers, ...world.processes];
     return all.map((each) => each.machine).filter((each) => each !== machine(name));
@@ -279,25 +308,25 @@ function faultsOf(world: SimWorld): Faults {
     cut: (name) => faults.cut(world, machine(name)),
     jumpClock: (name, { byMs }) => faults.jump(world, machine(name), byMs),
     slowDisk: ({ forMs, eachMs, of = "leader" }) =>
-      faults.slowDisk(world, aServer(of), within(forMs), eachMs),
-    transfer: (to) => faults.transfer(world, aServer(to)),
-    replace: (name, { afterMs }) => replaceServer(world, aServer(name), within(afterMs)),
+      faults.slowDisk(world, requireServer(of), within(forMs), eachMs),
+    transfer: (to) => faults.transfer(world, requireServer(to)),
+    replace: (name, { afterMs }) => replaceServer(world, requireServer(name), within(afterMs)),
     compact: ({ left }) => {
       if (!Number.isSafeInteger(left) || left < 0)
         throw fail("INVALID", {
           object: "fault compact",
-          what: `is to leave ${left} revisions`,
-          remedy: "Give a whole number from 0 on.",
+          what: `cannot keep ${left} revisions`,
+          remedy: "Use a non-negative integer.",
         });
       faults.compact(world, left);
     },
   };
 }
 
-function nowhere(object: string, orElse: string): never {
+function throwUnknownName(object: string, orElse: string): never {
   throw fail("INVALID", {
     object,
-    what: "is not in this world",
-    remedy: `Give ${orElse}leader, server, or one of several as server-2.`,
+    what: "does not exist in this simulation",
+    remedy: `Use ${orElse}"leader", "server", or a server name such as "server-2".`,
   });
 }

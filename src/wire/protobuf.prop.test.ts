@@ -1,4 +1,4 @@
-/** The protobuf codec: round trips, skipped fields, and bytes that are no message. */
+/** Tests the protobuf codec with round trips, unknown fields and malformed input. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fc } from "../../test/support/properties.ts";
@@ -14,7 +14,7 @@ const bytes = fc
   .map((codes) => String.fromCharCode(...codes) as Bytes);
 const safe = fc.maxSafeInteger();
 const big = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n });
-/** As a decoder makes them: objects with the usual prototype. */
+/** Generate objects with the normal prototype, as the decoder does. */
 const plain = { noNullPrototype: true } as const;
 const keyValue = fc.record(
   {
@@ -34,7 +34,7 @@ interface Reduced {
 const Reduced: pb.Message<Reduced> = pb.message<Reduced>({ key: pb.bytes(1) });
 
 describe("protobuf", () => {
-  test("[PB-1] what is decoded is what was encoded (random messages)", () => {
+  test("[PB-1] random messages round-trip", () => {
     const fields = {
       header: fc.option(
         fc.record({ clusterId: big, memberId: big, revision: safe, raftTerm: safe }, plain),
@@ -53,7 +53,7 @@ describe("protobuf", () => {
     );
   });
 
-  test("[PB-1] the bytes are those of other implementations (worked by hand)", () => {
+  test("[PB-1] the encoding matches hand-computed protobuf bytes", () => {
     const hex = (array: Uint8Array): string => Buffer.from(array).toString("hex");
     assert.equal(
       hex(KeyValue.encode({ key: "a" as Bytes, lease: -1n })),
@@ -61,7 +61,7 @@ describe("protobuf", () => {
     );
     const compare = { result: 2, target: 2, key: "k" as Bytes, modRevision: 300 };
     assert.equal(hex(Compare.encode(compare)), "080210021a016b30ac02");
-    // An arm of a oneof is there also when it is zero, and a field above 15 has a tag of two bytes.
+    // A oneof field is written even if it is zero. A field number above 15 needs a two-byte tag.
     assert.equal(
       hex(Compare.encode({ version: 0, rangeEnd: "z" as Bytes })),
       "2000820401 7a".replace(" ", ""),
@@ -71,7 +71,7 @@ describe("protobuf", () => {
     assert.equal(TxnRequest.decode(nested).success[0]?.put?.key.length, 200);
   });
 
-  test("[PB-2] fields that are not known are skipped (an older reader)", () => {
+  test("[PB-2] unknown fields are skipped", () => {
     fc.assert(
       fc.property(keyValue, (value) => {
         assert.deepEqual(Reduced.decode(KeyValue.encode(value)), { key: value.key });
@@ -79,7 +79,7 @@ describe("protobuf", () => {
     );
   });
 
-  test("[PB-3] bytes that are no message throw Malformed and nothing else (mutations)", () => {
+  test("[PB-3] decoding corrupt input throws no error other than Malformed", () => {
     const seed = 20_261;
     const random = prng(seed);
     const event = { type: 1, kv: { key: "a/b" as Bytes, value: "v".repeat(40) as Bytes } };
@@ -99,14 +99,14 @@ describe("protobuf", () => {
     assert.ok(refused > 1_000);
   });
 
-  test("[PB-3] an integer beyond 2^53 is refused where a number is read (a revision)", () => {
+  test("[PB-3] decoding an unsafe integer into a number field throws Malformed", () => {
     const beyond = pb.message<{ readonly n: bigint }>({ n: pb.big64(2) });
     const encoded = beyond.encode({ n: 2n ** 53n });
     assert.throws(() => KeyValue.decode(encoded), Malformed);
     assert.throws(() => KeyValue.decode(toArray("\x08" as Bytes)), Malformed);
   });
 
-  test("[PB-4] for what others have written such an integer reads as the nearest safe one (a revision)", () => {
+  test("[PB-4] with saturate, an unsafe integer decodes as the nearest safe integer", () => {
     const beyond = pb.message<{ readonly n: bigint }>({ n: pb.big64(2) });
     const read = (n: bigint): number => KeyValue.decode(beyond.encode({ n }), true).createRevision;
     assert.equal(read(2n ** 63n - 1n), Number.MAX_SAFE_INTEGER);

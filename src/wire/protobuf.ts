@@ -1,10 +1,15 @@
 /**
- * Protocol Buffers (proto3): the codec of a message from the codecs of its fields.
+ * Builds Protocol Buffers (proto3) message codecs from field codecs. Groups, maps, packed floats
+ * and extensions are not supported.
  *
- * Invariants: I1 a decoded message has every field: what is not in the bytes has its zero value. I2 fields that are not
- * known are skipped. I3 bytes that are no message throw `Malformed`. I4 zero values are not written, except in a
- * `present` field, which tells absent from zero (oneofs).
- * Source: the Protocol Buffers encoding specification. Leaves out: groups, maps, packed floats, extensions.
+ * Invariants:
+ * - I1 A decoded message has every field. A field missing from the input gets its zero value.
+ * - I2 Unknown fields are skipped.
+ * - I3 Invalid input throws `Malformed`.
+ * - I4 Zero values are not written, except in `present` fields (oneofs), which distinguish absent
+ *   from zero.
+ *
+ * Source: the Protocol Buffers encoding specification.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { EMPTY, fromArray, text, utf8, writeBytes } from "../base/bytes.ts";
@@ -17,18 +22,18 @@ const FIXED32 = 5;
 const TWO_32 = 0x1_0000_0000;
 const DEPTH_MAX = 64;
 
-/** What may be given to encode a `T`: any field may be left out. */
+/** The input for encoding a `T`. Every field is optional. */
 export type Init<T> = T extends string | number | bigint | boolean | undefined
   ? T
   : T extends readonly (infer U)[]
     ? readonly Init<U>[]
     : { readonly [K in keyof T]?: Init<T[K]> | undefined };
 
-/** One field: its number, and how it is written and read. */
+/** The number and codec of one field. */
 export interface Field<T> {
   readonly number: number;
   readonly zero: T;
-  /** What to read it as: JSON gateways need to know. */
+  /** The field's type, which the JSON gateway needs. */
   readonly type: "bytes" | "string" | "bool" | "int64" | "big64" | "int32" | "message";
   readonly repeated: boolean;
   readonly message?: Message<object> | undefined;
@@ -42,20 +47,23 @@ type Fields<T> = { readonly [K in keyof T]-?: Field<T[K]> };
 export interface Message<T extends object> {
   readonly fields: readonly (readonly [string, Field<unknown>])[];
   encode(value: Init<T>): Uint8Array;
-  /** With `saturate` an integer beyond 2^53 reads as the nearest that is not, for what others have written. */
+  /**
+   * Decodes a message. `saturate` clamps integers to the safe range, for input from other
+   * implementations.
+   */
   decode(bytes: Uint8Array, saturate?: boolean): T;
   write(writer: ProtoWriter, value: Init<T>): void;
   read(reader: ProtoReader): T;
 }
 
-/** Of a writer's buffer, between messages. */
+/** The maximum buffer size that a writer keeps between messages. */
 const KEPT_BYTES: number = 64 << 10;
 
 export class ProtoWriter {
   #array = new Uint8Array(256);
   #length = 0;
 
-  /** A copy of what has been written; the writer is empty afterwards. */
+  /** Returns a copy of the written bytes and empties the writer. */
   take(): Uint8Array {
     const taken = this.#array.slice(0, this.#length);
     this.#length = 0;
@@ -66,39 +74,39 @@ export class ProtoWriter {
     this.#length = 0;
   }
   u8(value: number): void {
-    this.#room(1);
+    this.#reserve(1);
     this.#array[this.#length++] = value;
   }
-  /** Leaves four bytes open, to be filled in by `patchU32`. */
+  /** Reserves four bytes for `patchU32` and returns their offset. */
   openU32(): number {
-    this.#room(4);
+    this.#reserve(4);
     this.#length += 4;
     return this.#length - 4;
   }
-  /** Big-endian. */
+  /** Overwrites four bytes at offset `at`, big-endian. */
   patchU32(at: number, value: number): void {
     new DataView(this.#array.buffer).setUint32(at, value);
   }
   get length(): number {
     return this.#length;
   }
-  /** A copy of what has been written from `start` on. */
+  /** Returns a copy of the written bytes from offset `start` on. */
   since(start: number): Uint8Array {
     return this.#array.slice(start, this.#length);
   }
-  /** Fields that have been written before. */
+  /** Appends fields that are already encoded. */
   raw(fields: Uint8Array): void {
-    this.#room(fields.length);
+    this.#reserve(fields.length);
     this.#array.set(fields, this.#length);
     this.#length += fields.length;
   }
   tag(number: number, wire: number): void {
     this.varint(number * 8 + wire);
   }
-  /** A safe integer; a negative one takes ten bytes, as int64 does. */
+  /** Writes a safe integer. A negative value takes ten bytes, like a protobuf int64. */
   varint(value: number): void {
     if (value < 0) return this.big(BigInt(value));
-    this.#room(10);
+    this.#reserve(10);
     let rest = value;
     while (rest >= 0x80) {
       this.#array[this.#length++] = (rest % 0x80) | 0x80;
@@ -107,7 +115,7 @@ export class ProtoWriter {
     this.#array[this.#length++] = rest;
   }
   big(value: bigint): void {
-    this.#room(10);
+    this.#reserve(10);
     let rest = BigInt.asUintN(64, value);
     while (rest >= 0x80n) {
       this.#array[this.#length++] = Number(rest & 0x7fn) | 0x80;
@@ -117,12 +125,12 @@ export class ProtoWriter {
   }
   bytes(value: Bytes): void {
     this.varint(value.length);
-    this.#room(value.length);
+    this.#reserve(value.length);
     this.#length = writeBytes(value, this.#array, this.#length);
   }
-  /** Writes what `body` writes with its length before it. */
+  /** Runs `body` and prefixes its output with the length. */
   delimited(body: () => void): void {
-    this.#room(1);
+    this.#reserve(1);
     const start = ++this.#length;
     body();
     const size = this.#length - start;
@@ -131,14 +139,14 @@ export class ProtoWriter {
       return;
     }
     const more = size < 0x4000 ? 1 : size < 0x20_0000 ? 2 : size < 0x1000_0000 ? 3 : 4;
-    this.#room(more);
+    this.#reserve(more);
     this.#array.copyWithin(start + more, start, this.#length);
     const end = this.#length + more;
     this.#length = start - 1;
     this.varint(size);
     this.#length = end;
   }
-  #room(more: number): void {
+  #reserve(more: number): void {
     const needed = this.#length + more;
     if (needed <= this.#array.length) return;
     const larger = new Uint8Array(Math.max(needed, this.#array.length * 2));
@@ -163,7 +171,10 @@ export class ProtoReader {
   get done(): boolean {
     return this.#at >= this.#end;
   }
-  /** An int64 as a number. Beyond 2^53: the nearest safe integer if that is allowed, else `Malformed`. */
+  /**
+   * Reads an int64 as a number. An unsafe integer is clamped if `saturate` is set, and otherwise
+   * throws `Malformed`.
+   */
   varint(): number {
     const first = this.#array[this.#at] as number;
     if (this.#at < this.#end && first < 0x80) {
@@ -185,13 +196,14 @@ export class ProtoReader {
     this.#at += length;
     return fromArray(this.#array, this.#at - length, this.#at);
   }
-  /** Reads with `body` what is delimited here. */
+  /** Reads a length prefix, then runs `body` on that many bytes. */
   delimited<T>(body: () => T): T {
     if (++this.#depth > DEPTH_MAX) throw new Malformed("messages nested too deeply");
     const outer = this.#end;
     this.#end = this.#size() + this.#at;
     const value = body();
-    if (this.#at !== this.#end) throw new Malformed("a message that ends early");
+    if (this.#at !== this.#end)
+      throw new Malformed("a nested message does not match its length prefix");
     this.#end = outer;
     this.#depth--;
     return value;
@@ -201,22 +213,23 @@ export class ProtoReader {
     else if (wire === FIXED64) this.#advance(8);
     else if (wire === DELIMITED) this.#advance(this.#size());
     else if (wire === FIXED32) this.#advance(4);
-    else throw new Malformed(`wire type ${wire}`);
+    else throw new Malformed(`unsupported wire type ${wire}`);
   }
   #size(): number {
     const length = this.varint();
-    if (length < 0 || length > this.#end - this.#at) throw new Malformed("a length beyond the end");
+    if (length < 0 || length > this.#end - this.#at)
+      throw new Malformed("a length exceeds the remaining input");
     return length;
   }
   #advance(by: number): void {
-    if (by > this.#end - this.#at) throw new Malformed("ends early");
+    if (by > this.#end - this.#at) throw new Malformed("unexpected end of input");
     this.#at += by;
   }
   #halves(): readonly [low: number, high: number] {
     let low = 0;
     let high = 0;
     for (let shift = 0; shift < 70; shift += 7) {
-      if (this.#at >= this.#end) throw new Malformed("ends early");
+      if (this.#at >= this.#end) throw new Malformed("unexpected end of input");
       const byte = this.#array[this.#at++] as number;
       const bits = byte & 0x7f;
       if (shift < 32) low |= bits << shift;
@@ -228,10 +241,10 @@ export class ProtoReader {
   }
 }
 
-/** Messages are written one after the other, so one buffer does for all. */
-const whole = new ProtoWriter();
+/** Encoding is synchronous, so all messages can share one buffer. */
+const sharedWriter = new ProtoWriter();
 
-/** The codec of the message with these fields. */
+/** Returns the codec for a message with these fields. */
 export function message<T extends object>(fields: Fields<T>): Message<T> {
   const named = Object.entries(fields) as [string, Field<unknown>][];
   const byNumber = new Map(named.map(([name, field]) => [field.number, { name, field }]));
@@ -258,9 +271,9 @@ export function message<T extends object>(fields: Fields<T>): Message<T> {
     write,
     read,
     encode: (value) => {
-      whole.clear();
-      write(whole, value);
-      return whole.take();
+      sharedWriter.clear();
+      write(sharedWriter, value);
+      return sharedWriter.take();
     },
     decode: (bytes, saturate) => read(new ProtoReader(bytes, saturate)),
   };
@@ -311,15 +324,18 @@ const BIG64: Scalar<bigint> = {
   read: (reader) => reader.big(),
 };
 
-/** `value` after those `before`. The zero value is shared: the first element makes a list of its own. */
-function added<T>(before: readonly T[], value: T): readonly T[] {
+/**
+ * Appends `value` to a repeated field. The empty default list is shared, so the first element gets
+ * a new list.
+ */
+function append<T>(before: readonly T[], value: T): readonly T[] {
   if (before.length === 0) return [value];
   (before as T[]).push(value);
   return before;
 }
 
-function expected(wire: number, wanted: number): void {
-  if (wire !== wanted) throw new Malformed("a field of another type");
+function checkWireType(wire: number, wanted: number): void {
+  if (wire !== wanted) throw new Malformed("a field has the wrong wire type");
 }
 
 function single<T>(scalar: Scalar<T>, number: number): Field<T> {
@@ -334,7 +350,7 @@ function single<T>(scalar: Scalar<T>, number: number): Field<T> {
       scalar.write(writer, value);
     },
     read: (reader, wire) => {
-      expected(wire, scalar.wire);
+      checkWireType(wire, scalar.wire);
       return scalar.read(reader);
     },
   };
@@ -354,8 +370,8 @@ function many<T>(scalar: Scalar<T>, number: number): Field<readonly T[]> {
     },
     read: (reader, wire, before) => {
       if (wire !== DELIMITED || scalar.wire === DELIMITED) {
-        expected(wire, scalar.wire);
-        return added(before, scalar.read(reader));
+        checkWireType(wire, scalar.wire);
+        return append(before, scalar.read(reader));
       }
       const packed: T[] = [];
       reader.delimited(() => {
@@ -369,17 +385,17 @@ function many<T>(scalar: Scalar<T>, number: number): Field<readonly T[]> {
 export const bytes = (number: number): Field<Bytes> => single(BYTES, number);
 export const string = (number: number): Field<string> => single(STRING, number);
 export const bool = (number: number): Field<boolean> => single(BOOL, number);
-/** An int64 or uint64 that stays below 2^53: revisions, counts, sizes. */
+/** An int64 or uint64 field that stays below 2^53, such as a revision, count or size. */
 export const int64 = (number: number): Field<number> => single(INT64, number);
-/** An int64 or uint64 that may not: ids. */
+/** An int64 or uint64 field that may exceed 2^53, such as an id. */
 export const big64 = (number: number): Field<bigint> => single(BIG64, number);
-/** An int32, uint32 or an enumeration. */
+/** An int32, uint32 or enum field. */
 export const int32 = (number: number): Field<number> => single(INT32, number);
 export const strings = (number: number): Field<readonly string[]> => many(STRING, number);
 export const byteStrings = (number: number): Field<readonly Bytes[]> => many(BYTES, number);
 export const enums = (number: number): Field<readonly number[]> => many(INT32, number);
 
-/** A scalar that may be absent, which is not the same as zero: an arm of a oneof. */
+/** Makes a scalar field distinguish absent from zero, as in a oneof. */
 export function present<T>(field: Field<T>): Field<T | undefined> {
   const { number, zero } = field;
   const wire = field.type === "bytes" || field.type === "string" ? DELIMITED : VARINT;
@@ -396,7 +412,7 @@ export function present<T>(field: Field<T>): Field<T | undefined> {
   };
 }
 
-/** A message that may be absent. */
+/** An optional message field. */
 export function nested<T extends object>(
   number: number,
   of: () => Message<T>,
@@ -415,14 +431,17 @@ export function nested<T extends object>(
       writer.delimited(() => of().write(writer, value as Init<T>));
     },
     read: (reader, wire) => {
-      expected(wire, DELIMITED);
+      checkWireType(wire, DELIMITED);
       return reader.delimited(() => of().read(reader));
     },
   };
 }
 
-/** As `field`, for values that are written again and again: from the second time on the same one is copied. */
-export function shared<T>(field: Field<T>): Field<T> {
+/**
+ * Wraps `field` with a cache. Once the same value has been written twice in a row, further writes
+ * copy its bytes.
+ */
+export function memoized<T>(field: Field<T>): Field<T> {
   let last: T | undefined;
   let bytes: Uint8Array | undefined;
   return {
@@ -440,7 +459,7 @@ export function shared<T>(field: Field<T>): Field<T> {
   };
 }
 
-/** Messages in a row. */
+/** A repeated message field. */
 export function list<T extends object>(number: number, of: () => Message<T>): Field<readonly T[]> {
   return {
     number,
@@ -457,8 +476,8 @@ export function list<T extends object>(number: number, of: () => Message<T>): Fi
       }
     },
     read: (reader, wire, before) => {
-      expected(wire, DELIMITED);
-      return added(
+      checkWireType(wire, DELIMITED);
+      return append(
         before,
         reader.delimited(() => of().read(reader)),
       );

@@ -37,7 +37,7 @@ describe("users on the command line", { timeout: 480_000 }, () => {
     await says("quorate get a/1", 3, /UNAUTHENTICATED \(definite\)/);
     await says("quorate put a/1 v --user 'ann:hidden too'", 0, /put at/);
     await says("quorate put b v --user 'ann:hidden too'", 3, /PERMISSION_DENIED.*key b/);
-    await says("quorate get a/1 --user ann:wrong", 3, /UNAUTHENTICATED.*do not fit/);
+    await says("quorate get a/1 --user ann:wrong", 3, /UNAUTHENTICATED.*password is wrong/);
     await says("quorate auth user list --user 'ann:hidden too'", 3, /PERMISSION_DENIED/);
     await says("quorate auth user show ann --user 'ann:hidden too'", 0, /^r$/m);
     shell.environment["QUORATE_USER"] = "root:hidden";

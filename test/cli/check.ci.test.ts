@@ -35,10 +35,7 @@ describe("check", { timeout: 480_000 }, () => {
     assert.match(right.stdout, /keyspace +valid +1 operations/);
     const stale = await shell.run("quorate check stale.jsonl");
     assert.equal(stale.code, 1);
-    assert.match(
-      stale.stdout,
-      /HIST-REALTIME at event 4: range 2 of b.+ was answered at revision 1/,
-    );
+    assert.match(stale.stdout, /HIST-REALTIME at event 4: range 2 of b.+ returned revision 1/);
     assert.doesNotMatch(stale.stdout, /\u001b/);
     file(
       "concurrent.log",

@@ -25,12 +25,12 @@ async function placesOf(pid: number): Promise<number> {
   return Number(/^FDSize:\s+(\d+)/m.exec(status)?.[1]);
 }
 
-for (const guise of ["serve", "etcd"] as const)
+for (const command of ["serve", "etcd"] as const)
   test(
-    `[CLI-27] a thousand connections find places in the table of descriptors (quorate ${guise})`,
+    `[CLI-27] a thousand connections find places in the table of descriptors (quorate ${command})`,
     { skip },
     async () => {
-      const cluster = await ProcessCluster.start(1, { guise });
+      const cluster = await ProcessCluster.start(1, { command });
       try {
         const pid = cluster.members[0]?.pid ?? assert.fail("there is one");
         await until(
@@ -86,10 +86,10 @@ test(
       client: `127.0.0.1:${port}`,
       peer: `127.0.0.1:${peer}`,
       directory: join(directory, "data"),
-      guise: "serve",
+      command: "serve",
       flags: () => ["--cert-file", cert, "--key-file", key],
     });
-    const whole = (): number => member.said.split("Mark-Compact").length - 1;
+    const whole = (): number => member.output.split("Mark-Compact").length - 1;
     try {
       await member.start(["sh", "-c", 'node=$1; shift; exec "$node" --trace-gc "$@"', "sh"]);
       const floods: number[] = [];

@@ -42,7 +42,7 @@ describe("quorate over TLS", { skip: noOpenssl() }, () => {
     assert.equal(partial.code, 2);
     assert.match(
       partial.stderr,
-      /^CONFIG \(definite\) TLS of the server: .*--trusted-ca-file|both/,
+      /^CONFIG \(definite\) server TLS configuration: .*--trusted-ca-file|both/,
     );
   });
 });

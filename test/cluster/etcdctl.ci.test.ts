@@ -1,8 +1,11 @@
-/** etcdctl against three members under etcd's flags: members, learners, the transfer of leadership, each one's status. */
+/**
+ * Runs etcdctl against three `quorate etcd` members to test membership, learners, leadership
+ * transfer and status.
+ */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { etcdctlMissing } from "../backends/etcd/etcd-process.ts";
-import { etcdctl, listed } from "./etcdctl.ts";
+import { etcdctl, listMembers } from "./etcdctl.ts";
 import type { Process } from "./processes.ts";
 import { ProcessCluster, statusOf } from "./processes.ts";
 import { until } from "../support/until.ts";
@@ -10,14 +13,14 @@ import { until } from "../support/until.ts";
 describe("etcdctl on a cluster", { skip: etcdctlMissing, timeout: 720_000 }, () => {
   let cluster: ProcessCluster;
   before(async () => {
-    cluster = await ProcessCluster.start(3, { guise: "etcd" });
+    cluster = await ProcessCluster.start(3, { command: "etcd" });
     await cluster.leader();
   });
   after(() => cluster.close());
 
-  const first = (): Process => cluster.members[0] ?? assert.fail("there are three");
+  const first = (): Process => cluster.members[0] ?? assert.fail("expected three members");
 
-  test("[CLS-6] what one member is given, each of them has, whoever leads (3 processes)", async () => {
+  test("[CLS-6] a key written through any member can be read through every member", async () => {
     for (const [at, member] of cluster.members.entries()) {
       assert.equal((await etcdctl([member], "put", `k${at}`, "v")).out.trim(), "OK");
       for (const each of cluster.members)
@@ -30,7 +33,7 @@ describe("etcdctl on a cluster", { skip: etcdctlMissing, timeout: 720_000 }, () 
     assert.match(locked.out, /held/);
   });
 
-  test("[CLS-7] each member says who it is, who leads and how far it is (3 processes)", async () => {
+  test("[CLS-7] each member reports its own id, its role and its health", async () => {
     const leader = await cluster.leader();
     const { out } = await etcdctl(cluster.members, "endpoint", "status");
     const lines = out
@@ -48,9 +51,9 @@ describe("etcdctl on a cluster", { skip: etcdctlMissing, timeout: 720_000 }, () 
     assert.equal([...health.out.matchAll(/is healthy/g)].length, 3, health.out);
   });
 
-  test("[CLS-7] each member is found from one, by the url that it advertises (3 processes)", async () => {
+  test("[CLS-7] `endpoint status --cluster` finds every member at its advertised URL", async () => {
     const { out } = await etcdctl([first()], "endpoint", "status", "--cluster");
-    // etcdctl 3.4 sends the whole url as the authority here.
+    // With `--cluster`, etcdctl 3.4 sends the full URL in the `:authority` header.
     const found = out
       .trim()
       .split("\n")
@@ -59,9 +62,10 @@ describe("etcdctl on a cluster", { skip: etcdctlMissing, timeout: 720_000 }, () 
     assert.deepEqual(new Set(found), new Set(urls));
   });
 
-  test("[CLS-8] leadership moves to whom it is told to, and only the leader is asked (3 processes)", async () => {
+  test("[CLS-8] `move-leader` transfers leadership to the named member and must be sent to the leader", async () => {
     const leader = await cluster.leader();
-    const other = cluster.members.find((each) => each !== leader) ?? assert.fail("there are three");
+    const other =
+      cluster.members.find((each) => each !== leader) ?? assert.fail("expected three members");
     const id = BigInt((await statusOf(other))?.id ?? 0).toString(16);
     assert.match((await etcdctl([other], "move-leader", id)).out, /no leader endpoint given/);
     assert.match((await etcdctl([leader], "move-leader", "99")).out, /bad leader transferee/);
@@ -69,12 +73,12 @@ describe("etcdctl on a cluster", { skip: etcdctlMissing, timeout: 720_000 }, () 
     assert.match(moved.out, /Leadership transferred/);
     await until(
       async () => (await cluster.leader()) === other,
-      () => "the other does not lead",
+      () => "leadership was not transferred",
     );
   });
 
-  test("[CLS-9] a member is added, joins, learns, votes and is removed (3 processes and one more)", async () => {
-    const fourth = await cluster.another("m4", "etcd", () => [
+  test("[CLS-9] a member can be added as a learner, promoted to voter and removed", async () => {
+    const fourth = await cluster.createMember("m4", "etcd", () => [
       "--initial-cluster-state",
       "existing",
       "--initial-cluster",
@@ -95,8 +99,8 @@ describe("etcdctl on a cluster", { skip: etcdctlMissing, timeout: 720_000 }, () 
       (await etcdctl([first()], "member", "add", "m5", `--peer-urls=${peerUrl}`)).out,
       /Peer URLs already exists/,
     );
-    const [id = ""] = (await listed(first())).get("") ?? [];
-    assert.deepEqual((await listed(first())).get("")?.slice(1), [
+    const [id = ""] = (await listMembers(first())).get("") ?? [];
+    assert.deepEqual((await listMembers(first())).get("")?.slice(1), [
       "unstarted",
       "",
       peerUrl,
@@ -110,9 +114,9 @@ describe("etcdctl on a cluster", { skip: etcdctlMissing, timeout: 720_000 }, () 
     await fourth.start();
     await until(
       async () => (await etcdctl([first()], "member", "promote", id)).code === 0,
-      () => fourth.said,
+      () => fourth.output,
     );
-    assert.deepEqual((await listed(fourth)).get("m4")?.slice(1), [
+    assert.deepEqual((await listMembers(fourth)).get("m4")?.slice(1), [
       "started",
       "m4",
       peerUrl,
@@ -128,14 +132,14 @@ describe("etcdctl on a cluster", { skip: etcdctlMissing, timeout: 720_000 }, () 
     assert.equal((await etcdctl([fourth], "get", "k0", "--print-value-only")).out.trim(), "v");
     assert.equal((await etcdctl([first()], "member", "remove", id)).code, 0);
     await fourth.ended();
-    assert.equal(fourth.exitCode, 0, fourth.said);
-    assert.match(fourth.said, /was removed from the cluster/);
-    assert.equal((await listed(first())).size, 3);
+    assert.equal(fourth.exitCode, 0, fourth.output);
+    assert.match(fourth.output, /was removed from the cluster/);
+    assert.equal((await listMembers(first())).size, 3);
     assert.match((await etcdctl([first()], "member", "remove", id)).out, /member not found/);
   });
 
-  test("[CLS-10] a learner answers for itself and refuses the rest (3 processes and a learner)", async () => {
-    const learner = await cluster.another("learner", "serve", () => [
+  test("[CLS-10] a learner serves status and serializable reads, and rejects other requests", async () => {
+    const learner = await cluster.createMember("learner", "serve", () => [
       "--join",
       `quorate://${first().client}`,
       "--learner",
@@ -145,7 +149,7 @@ describe("etcdctl on a cluster", { skip: etcdctlMissing, timeout: 720_000 }, () 
       async () =>
         (await etcdctl([learner], "get", "k0", "--consistency=s", "--print-value-only")).out ===
         "v\n",
-      () => learner.said,
+      () => learner.output,
     );
     const { out } = await etcdctl([learner], "endpoint", "status");
     assert.equal(out.split(", ")[5], "true", out);
@@ -159,7 +163,7 @@ describe("etcdctl on a cluster", { skip: etcdctlMissing, timeout: 720_000 }, () 
         /rpc not supported for learner/,
         words.join(" "),
       );
-    const [id = ""] = (await listed(first())).get("learner") ?? [];
+    const [id = ""] = (await listMembers(first())).get("learner") ?? [];
     assert.equal((await etcdctl([first()], "member", "remove", id)).code, 0);
     await learner.ended();
   });

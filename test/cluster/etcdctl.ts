@@ -1,4 +1,4 @@
-/** etcdctl against members of a cluster of processes. */
+/** Runs etcdctl against the members of a `ProcessCluster`. */
 import { spawn } from "node:child_process";
 import type { Process } from "./processes.ts";
 
@@ -9,12 +9,12 @@ export interface Outcome {
 
 export function etcdctl(
   endpoints: readonly Process[],
-  ...words: readonly string[]
+  ...args: readonly string[]
 ): Promise<Outcome> {
   const at = endpoints.map(({ client }) => client).join(",");
   return new Promise((resolve, reject) => {
-    const child = spawn("etcdctl", ["--endpoints", at, ...words], {
-      // What is slow is not what these tests are about.
+    const child = spawn("etcdctl", ["--endpoints", at, ...args], {
+      // The timeout is generous because these tests do not measure speed.
       env: { ...process.env, ETCDCTL_COMMAND_TIMEOUT: "30s", ETCDCTL_API: "3" },
       stdio: ["ignore", "pipe", "pipe"],
     });
@@ -26,8 +26,13 @@ export function etcdctl(
   });
 }
 
-/** The fields of each line of `member list`, by name; an empty name is one that was not started. */
-export async function listed(...at: readonly Process[]): Promise<Map<string, readonly string[]>> {
+/**
+ * Returns the columns of `member list` by member name. A member that has not started has an empty
+ * name.
+ */
+export async function listMembers(
+  ...at: readonly Process[]
+): Promise<Map<string, readonly string[]>> {
   const { out } = await etcdctl(at, "member", "list");
   const lines = out.trim().split("\n");
   return new Map(lines.map((each) => [each.split(", ")[2] ?? "", each.split(", ")] as const));

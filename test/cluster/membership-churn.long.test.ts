@@ -1,4 +1,7 @@
-/** A cluster grows from three to five members and shrinks to three others, by etcdctl, under load and kills. */
+/**
+ * Uses etcdctl to grow a cluster from three members to five, then removes two original members.
+ * Meanwhile clients run and members are killed.
+ */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,38 +12,38 @@ import { prng } from "../../src/base/prng.ts";
 import { check } from "../../src/testing/checker/check.ts";
 import { readLines } from "../../src/testing/checker/history/lines.ts";
 import { etcdctlMissing } from "../backends/etcd/etcd-process.ts";
-import { Pace } from "./chaos/pace.ts";
-import { crowd, leave, recordWindow } from "./chaos/window.ts";
-import { etcdctl, listed } from "./etcdctl.ts";
+import { Pacer } from "./chaos/pace.ts";
+import { connectClients, closeClients, recordWindow } from "./chaos/window.ts";
+import { etcdctl, listMembers } from "./etcdctl.ts";
 import type { Process } from "./processes.ts";
 import { ProcessCluster } from "./processes.ts";
 import { until } from "../support/until.ts";
 
-/** Operations that begin in a second: a machine with two cores runs five members besides. */
+/** Operations started per second. The rate is low because five members may share two cores. */
 const RATE = 300;
-/** An election, and a member that catches up, on a busy machine. */
+/** Long enough for an election and for a member to catch up on a busy machine. */
 const CHANGE_MS = 240_000;
 
 describe("membership churn", { skip: etcdctlMissing, timeout: 1_200_000 }, () => {
   let cluster: ProcessCluster;
   before(async () => {
-    cluster = await ProcessCluster.start(3, { guise: "etcd" });
+    cluster = await ProcessCluster.start(3, { command: "etcd" });
     await cluster.leader();
   });
   after(() => cluster.close());
 
-  /** Those who are members now. */
-  const present = (): readonly Process[] =>
+  /** Returns the current members. */
+  const currentMembers = (): readonly Process[] =>
     cluster.members.filter(({ exitCode }) => exitCode === null);
 
   async function change(holds: () => Promise<boolean>, what: string): Promise<void> {
     await until(holds, () => what, CHANGE_MS);
   }
 
-  /** Adds a member and starts it; resolves when it votes. */
-  async function grow(name: string): Promise<Process> {
-    const running = [...present()];
-    const joining = await cluster.another(name, "etcd", () => [
+  /** Adds a member, starts it and promotes it to voter. */
+  async function addMember(name: string): Promise<Process> {
+    const running = [...currentMembers()];
+    const joining = await cluster.createMember(name, "etcd", () => [
       ...["--initial-cluster-state", "existing"],
       "--initial-cluster",
       [...running, joining].map((each) => `${each.name}=http://${each.peer}`).join(","),
@@ -49,57 +52,61 @@ describe("membership churn", { skip: etcdctlMissing, timeout: 1_200_000 }, () =>
     await change(async () => {
       const words = ["member", "add", name, "--learner", `--peer-urls=${peerUrl}`];
       const { code, out } = await etcdctl(running, ...words);
-      // One that was answered too late has happened.
+      // An earlier attempt may have timed out and still taken effect.
       return code === 0 || /Peer URLs already exists/.test(out);
-    }, `${name} is not added`);
+    }, `${name} was not added`);
     await joining.start();
-    const id = async (): Promise<string> => (await listed(...running)).get(name)?.[0] ?? "";
+    const id = async (): Promise<string> => (await listMembers(...running)).get(name)?.[0] ?? "";
     await change(async () => {
       const { code, out } = await etcdctl(running, "member", "promote", await id());
       return code === 0 || /can only promote a learner member$/m.test(out);
-    }, `${name} is not promoted: ${joining.said}`);
+    }, `${name} was not promoted: ${joining.output}`);
     return joining;
   }
 
-  async function shrink(member: Process): Promise<void> {
-    const rest = present().filter((each) => each !== member);
+  async function removeMember(member: Process): Promise<void> {
+    const rest = currentMembers().filter((each) => each !== member);
     await change(async () => {
-      const [id] = (await listed(...rest)).get(member.name) ?? [];
+      const [id] = (await listMembers(...rest)).get(member.name) ?? [];
       if (id === undefined) return true;
       return (await etcdctl(rest, "member", "remove", id)).code === 0;
-    }, `${member.name} is not removed`);
+    }, `${member.name} was not removed`);
     await member.ended();
-    assert.match(member.said, /was removed from the cluster/);
+    assert.match(member.output, /was removed from the cluster/);
   }
 
   async function restart(member: Process): Promise<void> {
     await member.kill();
     await member.start();
-    await cluster.leader(present());
+    await cluster.leader(currentMembers());
   }
 
-  test(`[CLS-22] from three members to five and to three others, with kills: nothing lost, all of it linearizable (5 processes, seed ${SEED})`, async (t) => {
-    const people = await crowd(cluster.url, prng(SEED), { editors: 4, counters: 1, lockers: 2 });
+  test(`[CLS-22] the history is linearizable while members are added, removed and killed (seed ${SEED})`, async (t) => {
+    const clients = await connectClients(cluster.url, prng(SEED), {
+      editors: 4,
+      counters: 1,
+      lockers: 2,
+    });
     let isOver = false;
-    const recorded = recordWindow("churn", people, new Pace(RATE), () => isOver);
+    const recorded = recordWindow("churn", clients, new Pacer(RATE), () => isOver);
     const [first, second, third] = cluster.members as [Process, Process, Process];
     try {
-      await grow("m4");
-      await restart(await cluster.leader(present()));
-      const fifth = await grow("m5");
-      assert.equal((await listed(third)).size, 5);
-      // A leader goes for good, and one of those who stay comes back meanwhile.
-      await restart(await cluster.leader(present()));
-      await shrink(first);
+      await addMember("m4");
+      await restart(await cluster.leader(currentMembers()));
+      const fifth = await addMember("m5");
+      assert.equal((await listMembers(third)).size, 5);
+      // Remove two members, and restart another member or the leader around each removal.
+      await restart(await cluster.leader(currentMembers()));
+      await removeMember(first);
       await restart(fifth);
-      await shrink(second);
-      await restart(await cluster.leader(present()));
-      assert.deepEqual([...(await listed(third)).keys()].sort(), ["m3", "m4", "m5"]);
+      await removeMember(second);
+      await restart(await cluster.leader(currentMembers()));
+      assert.deepEqual([...(await listMembers(third)).keys()].sort(), ["m3", "m4", "m5"]);
     } finally {
       isOver = true;
     }
     const { lines, operations, counted } = await recorded;
-    await leave(people);
+    await closeClients(clients);
     const { result, verdicts } = check(readLines(lines));
     if (result !== "valid") {
       const file = join(tmpdir(), `quorate-churn-${process.pid}.jsonl`);
@@ -108,6 +115,6 @@ describe("membership churn", { skip: etcdctlMissing, timeout: 1_200_000 }, () =>
     }
     const { certainly, perhaps, found } = counted;
     assert.ok(found >= certainly && found <= certainly + perhaps, JSON.stringify(counted));
-    t.diagnostic(`${operations} answers`);
+    t.diagnostic(`${operations} operations completed`);
   });
 });

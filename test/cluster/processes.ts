@@ -1,4 +1,6 @@
-/** A cluster of real processes of `quorate serve` for one test file: on free ports, data in a temporary directory. */
+/**
+ * A test cluster of real `quorate serve` processes. It uses free ports and a temporary directory.
+ */
 import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { spawn } from "node:child_process";
@@ -13,27 +15,29 @@ import { until } from "../support/until.ts";
 
 const MAIN = fileURLToPath(new URL("../../src/cli/main.js", import.meta.url));
 const HOST = "127.0.0.1";
-/** A member that starts may have a long log to read. */
+/** The timeout is generous because a starting member may have a long log to read. */
 const START_MS = 240_000;
 
-/** As what a member runs: `quorate serve`, or `quorate etcd` under etcd's flags. */
-export type Guise = "serve" | "etcd";
+/** The CLI command that runs a member: `quorate serve` or `quorate etcd`. */
+export type ServerCommand = "serve" | "etcd";
 
 export interface ProcessOptions {
   readonly name: string;
-  /** `HOST:PORT` for clients, and for the other members. */
+  /** `client` and `peer` are the listen addresses, as `HOST:PORT`. */
   readonly client: string;
   readonly peer: string;
-  /** Where the other members are told to dial it; default where it listens for them. */
+  /** The address that other members dial. Defaults to `peer`. */
   readonly advertised?: string | undefined;
   readonly directory: string;
-  readonly guise: Guise;
+  readonly command: ServerCommand;
   readonly flags: () => readonly string[];
-  /** What the command is put behind, as `ip netns exec NAME`; it must become the command, not start it. */
-  readonly behind?: readonly string[] | undefined;
+  /**
+   * A wrapper command, such as `ip netns exec NAME`. It must exec the server rather than fork it.
+   */
+  readonly wrapper?: readonly string[] | undefined;
 }
 
-/** One member; its process may come and go. */
+/** One member, whose process can be killed and restarted. */
 export class Process {
   readonly name: string;
   readonly client: string;
@@ -42,7 +46,7 @@ export class Process {
   readonly directory: string;
   readonly #options: ProcessOptions;
   #child: ChildProcess | undefined;
-  said = "";
+  output = "";
 
   constructor(options: ProcessOptions) {
     this.#options = options;
@@ -53,32 +57,35 @@ export class Process {
     this.directory = options.directory;
   }
 
-  /** Resolves when it serves. `behind`: what this start alone is put behind. */
-  async start(behind: readonly string[] = []): Promise<void> {
-    const { guise, flags: more, behind: always = [] } = this.#options;
-    const own = guise === "serve" ? this.#ownOfServe() : this.#ownOfEtcd();
+  /**
+   * Starts the member and waits until it is ready. `wrapper` is a wrapper command for this start
+   * only.
+   */
+  async start(wrapper: readonly string[] = []): Promise<void> {
+    const { command, flags: more, wrapper: always = [] } = this.#options;
+    const own = command === "serve" ? this.#serveArgs() : this.#etcdArgs();
     const flags = [...own, "--name", this.name, "--data-dir", this.directory, ...more()];
-    const words = [...always, ...behind, process.execPath, MAIN, ...flags];
-    const child = spawn(words[0] as string, words.slice(1), {
+    const argv = [...always, ...wrapper, process.execPath, MAIN, ...flags];
+    const child = spawn(argv[0] as string, argv.slice(1), {
       stdio: ["pipe", "pipe", "pipe"],
-      // Nothing of a test outlives it.
+      // Makes the member exit when the test process does.
       env: { ...process.env, QUORATE_UNTIL_STDIN_ENDS: "1" },
     });
     this.#child = child;
-    this.said = "";
+    this.output = "";
     child.stdin?.on("error", () => {});
     for (const stream of [child.stdout, child.stderr])
-      stream?.on("data", (text: Buffer) => (this.said += text.toString()));
+      stream?.on("data", (text: Buffer) => (this.output += text.toString()));
     await until(
-      () => / serves |ready to serve/.test(this.said) || this.hasEnded,
-      () => `${this.name}: ${this.said}`,
+      () => / serves |ready to serve/.test(this.output) || this.hasEnded,
+      () => `${this.name}: ${this.output}`,
       START_MS,
     );
     const end = String(child.exitCode ?? child.signalCode ?? "none");
-    assert.ok(!this.hasEnded, `${this.name} ended with ${end}: ${this.said}`);
+    assert.ok(!this.hasEnded, `${this.name} ended with ${end}: ${this.output}`);
   }
 
-  #ownOfServe(): readonly string[] {
+  #serveArgs(): readonly string[] {
     const advertised = `http://${this.advertised}`;
     return [
       ...["serve", "--listen", this.client],
@@ -86,7 +93,7 @@ export class Process {
     ];
   }
 
-  #ownOfEtcd(): readonly string[] {
+  #etcdArgs(): readonly string[] {
     const [client, peer] = [`http://${this.client}`, `http://${this.peer}`];
     const advertised = `http://${this.advertised}`;
     return [
@@ -96,7 +103,7 @@ export class Process {
     ];
   }
 
-  /** By itself or by a signal. */
+  /** Whether the process has exited or was killed by a signal. */
   get hasEnded(): boolean {
     const child = this.#child;
     return child !== undefined && (child.exitCode ?? child.signalCode) !== null;
@@ -129,10 +136,10 @@ export class Process {
 }
 
 export interface ClusterOptions {
-  readonly guise?: Guise | undefined;
-  /** Members reach each other through links that can be disturbed. */
+  readonly command?: ServerCommand | undefined;
+  /** If true, the members connect to each other through the fault proxy. */
   readonly linked?: boolean | undefined;
-  /** Flags of each member beside those that make it one. */
+  /** Extra flags for every member. */
   readonly flags?: readonly string[] | undefined;
 }
 
@@ -146,13 +153,13 @@ export class ProcessCluster {
     this.#links = linked ? new Links() : undefined;
   }
 
-  /** Starts `count` members and resolves when they serve. */
+  /** Starts `count` members and waits until they are ready. */
   static async start(count: number, options: ClusterOptions = {}): Promise<ProcessCluster> {
-    const { guise = "serve", flags = [] } = options;
+    const { command = "serve", flags = [] } = options;
     const cluster = new ProcessCluster(options);
     const initial = (): readonly string[] => ["--initial-cluster", cluster.initial, ...flags];
     try {
-      for (let at = 1; at <= count; at++) await cluster.another(`m${at}`, guise, initial);
+      for (let at = 1; at <= count; at++) await cluster.createMember(`m${at}`, command, initial);
       await Promise.all(cluster.members.map((member) => member.start()));
     } catch (error) {
       await cluster.close();
@@ -161,8 +168,12 @@ export class ProcessCluster {
     return cluster;
   }
 
-  /** One more member, which is not started. */
-  async another(name: string, guise: Guise, flags: () => readonly string[]): Promise<Process> {
+  /** Creates another member without starting it. */
+  async createMember(
+    name: string,
+    command: ServerCommand,
+    flags: () => readonly string[],
+  ): Promise<Process> {
     const [client = 0, peer = 0] = await freePorts(2);
     const through = await this.#links?.add(name, peer);
     const member = new Process({
@@ -171,41 +182,43 @@ export class ProcessCluster {
       peer: `${HOST}:${peer}`,
       advertised: through === undefined ? undefined : `${HOST}:${through}`,
       directory: join(this.directory, name),
-      guise,
+      command,
       flags,
     });
     this.members.push(member);
     return member;
   }
 
-  /** The members as `--initial-cluster` names them. */
+  /** The value for `--initial-cluster`. */
   get initial(): string {
     return this.members.map(({ name, advertised }) => `${name}=http://${advertised}`).join(",");
   }
 
   get links(): Links {
-    return this.#links ?? assert.fail("its members are not linked");
+    return this.#links ?? assert.fail("the cluster was started without `linked`");
   }
 
   get url(): string {
     return `quorate://${this.members.map(({ client }) => client).join(",")}`;
   }
 
-  /** The member that leads, as all of `among` say. */
+  /** Waits until all members in `among` agree on a leader, and returns it. */
   async leader(among: readonly Process[] = this.members): Promise<Process> {
     let found: Process | undefined;
     await until(
       async () => {
-        const told = await Promise.all(among.map((member) => statusOf(member)));
-        const [first] = told;
-        const isAgreed = told.every((each) => each !== undefined && each.leader === first?.leader);
-        const at = told.findIndex((each) => each !== undefined && each.id === each.leader);
+        const reported = await Promise.all(among.map((member) => statusOf(member)));
+        const [first] = reported;
+        const isAgreed = reported.every(
+          (each) => each !== undefined && each.leader === first?.leader,
+        );
+        const at = reported.findIndex((each) => each !== undefined && each.id === each.leader);
         found = isAgreed ? among[at] : undefined;
         return found !== undefined;
       },
-      () => among.map(({ name, said }) => `${name}: ${said}`).join("\n"),
+      () => among.map(({ name, output }) => `${name}: ${output}`).join("\n"),
     );
-    return found ?? assert.fail("it was found");
+    return found ?? assert.fail("no leader was found");
   }
 
   async close(): Promise<void> {
@@ -215,26 +228,26 @@ export class ProcessCluster {
   }
 }
 
-/** What a member says of itself. */
+/** The status that a member reports. */
 export interface MemberStatus {
   readonly id: string;
-  /** As it knows; empty: nobody. */
+  /** The leader's id, or empty if the member knows no leader. */
   readonly leader: string;
   readonly term: number;
 }
 
-/** Who a member is and who leads as it knows, by the JSON gateway. */
+/** Fetches a member's status from the JSON gateway. Returns undefined if the request fails. */
 export async function statusOf({ client }: Process): Promise<MemberStatus | undefined> {
   try {
     const signal = AbortSignal.timeout(1_000);
     const url = `http://${client}/v3/maintenance/status`;
-    const answer = await fetch(url, { method: "POST", body: "{}", signal });
-    const told = (await answer.json()) as {
+    const response = await fetch(url, { method: "POST", body: "{}", signal });
+    const reported = (await response.json()) as {
       readonly header: { readonly member_id: string };
       readonly leader?: string;
       readonly raftTerm?: string;
     };
-    const { header, leader = "", raftTerm } = told;
+    const { header, leader = "", raftTerm } = reported;
     return { id: header.member_id, leader, term: Number(raftTerm ?? 0) };
   } catch {
     return undefined;

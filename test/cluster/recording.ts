@@ -1,4 +1,4 @@
-/** What clients of real members asked and were told, in the order in which this process saw it. */
+/** Records the clients' requests and results in the order in which this process observed them. */
 import { utf8 } from "../../src/base/bytes.ts";
 import { QuorateError } from "../../src/base/errors.ts";
 import type { Prng } from "../../src/base/prng.ts";
@@ -12,14 +12,17 @@ type Reply<C extends KeyspaceCall> = ResponseOf[C["kind"]];
 
 export class Recording {
   readonly events: HistoryEvent[] = [];
-  answered = 0;
+  completed = 0;
   #operations = 0;
 
   record(event: Untimed<HistoryEvent>): void {
     this.events.push({ ...event, at: performance.now() } as HistoryEvent);
   }
 
-  /** Does `act` as the operation `call` of `process`; undefined: it failed, which is recorded as well. */
+  /**
+   * Runs `act` and records it as the operation `call` of `process`. If it fails, records the error
+   * and returns undefined.
+   */
   async operation<T>(
     process: string,
     call: Call,
@@ -31,7 +34,7 @@ export class Recording {
     try {
       const result = await act();
       this.record({ type: "answer", op, answer: answerOf(result) });
-      this.answered++;
+      this.completed++;
       return result;
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
@@ -53,7 +56,10 @@ export class Recording {
     );
   }
 
-  /** Watches `scope` from the revision `from` until `stop` aborts; `seen` is told how far it is. */
+  /**
+   * Watches `scope` from the revision `from` until `stop` aborts. Calls `seen` with the revision of
+   * each batch.
+   */
   async watch(
     { process, watch, resumes }: { process: string; watch: string; resumes?: string | undefined },
     keyspace: Keyspace,
@@ -78,8 +84,8 @@ export class Recording {
   }
 }
 
-/** One of the calls that clients make, on one of so many keys below a prefix. */
-export function drawnCall(
+/** Returns a random request on the keys under `prefix`. `keys` is the number of distinct keys. */
+export function randomCall(
   random: Prng,
   { prefix, scope }: { readonly prefix: string; readonly scope: Scope },
   keys: number,

@@ -1,4 +1,7 @@
-/** A real member whose log is damaged on its disk: it says so, gets back from the others what it held, and serves. */
+/**
+ * Corrupts the log file of a real member. The member must report the corruption, recover its data
+ * from the others and serve again.
+ */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -25,43 +28,46 @@ async function put(q: Quorate, key: string): Promise<void> {
   await q.commitment.keyspace.call(request, { timeoutMs: 20_000 });
 }
 
-describe("a damaged member", { timeout: 480_000 }, () => {
+describe("a member with a corrupt log", { timeout: 480_000 }, () => {
   let cluster: ProcessCluster;
   before(async () => {
     cluster = await ProcessCluster.start(3);
   });
   after(() => cluster.close());
 
-  test("[REP-14] it says that it is damaged, is repaired by the others, and is counted again (3 processes)", async () => {
+  test("[REP-14] the member reports the corruption, is repaired by its peers and rejoins the quorum", async () => {
     const leader = await cluster.leader();
     {
       await using q = await connect(cluster.url);
       for (let at = 0; at < 200; at++) await put(q, `key-${at}`);
     }
-    const [harmed, other] = cluster.members.filter((each) => each !== leader) as [Process, Process];
+    const [corrupted, other] = cluster.members.filter((each) => each !== leader) as [
+      Process,
+      Process,
+    ];
     for (const each of cluster.members) await each.kill();
-    const file = join(harmed.directory, SEGMENT);
+    const file = join(corrupted.directory, SEGMENT);
     const bytes = readFileSync(file);
     bytes[1_100] = (bytes[1_100] ?? 0) ^ 0x10;
     writeFileSync(file, bytes);
-    await harmed.start();
-    assert.match(harmed.said, /is damaged and was set aside/);
-    assert.ok(readdirSync(harmed.directory).includes(`${SEGMENT}.damaged`));
-    assert.match(quorate(harmed, "status"), /alarms +CORRUPT/);
+    await corrupted.start();
+    assert.match(corrupted.output, /is damaged and was set aside/);
+    assert.ok(readdirSync(corrupted.directory).includes(`${SEGMENT}.damaged`));
+    assert.match(quorate(corrupted, "status"), /alarms +CORRUPT/);
     await Promise.all([leader, other].map((each) => each.start()));
     await until(
-      () => /is repaired/.test(harmed.said),
-      () => harmed.said,
+      () => /is repaired/.test(corrupted.output),
+      () => corrupted.output,
     );
     await cluster.leader();
-    const shown = quorate(harmed, "cluster", "status");
+    const shown = quorate(corrupted, "cluster", "status");
     assert.equal(
       shown.split("\n").filter((line) => /(leader|follower)/.test(line)).length,
       3,
       shown,
     );
     assert.ok(!shown.includes("CORRUPT"), shown);
-    // Without the one that was whole all the time it is needed.
+    // With the healthy follower down, the quorum needs the repaired member.
     await other.kill();
     await using q = await connect(cluster.url);
     await put(q, "after");

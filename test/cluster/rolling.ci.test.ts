@@ -1,4 +1,7 @@
-/** Members of two adjacent versions as one cluster, and the way from one to the next under clients that hold, lead and watch. */
+/**
+ * Tests a rolling upgrade between two adjacent versions while clients hold a lock, lead an election
+ * and watch.
+ */
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -17,7 +20,7 @@ import { Workload } from "./workload.ts";
 
 const BEFORE: Formats = { oldest: FORMATS.newest - 1, newest: FORMATS.newest - 1 };
 
-/** Three servers in this process, each of which can be started as another version. */
+/** Three in-process servers, each of which can be restarted as another version. */
 class Versions {
   readonly directory = mkdtempSync(join(tmpdir(), "quorate-rolling-"));
   readonly servers: (RunningServer | undefined)[] = [];
@@ -78,29 +81,29 @@ describe("members of two versions", { timeout: 480_000 }, () => {
   });
   after(() => versions.close());
 
-  test("[FMT-2] one restarted after the other as the next version, a lock is held, an election led, a watch told all once; then there is no way back (3 servers)", async () => {
+  test("[FMT-2] a rolling upgrade preserves locks, elections and watches, and cannot be undone once complete", async () => {
     const work = await Workload.begin(versions.url);
     await using leading = await connect(versions.url, { sessionTtlMs: 10_000 });
     const led = await leading.election("who leads").campaign();
     const token = led.token;
     try {
-      await work.goesOn(20);
+      await work.waitForWrites(20);
       for (const at of [0, 1, 2]) {
         assert.deepEqual(
           [0, 1, 2].map((each) => versions.formatOf(each)),
           [2, 2, 2],
-          "the gate is shut",
+          "the format must not change until all members are upgraded",
         );
         await versions.stop(at);
-        await work.goesOn(20);
+        await work.waitForWrites(20);
         await versions.start(at, FORMATS);
-        await work.goesOn(20);
+        await work.waitForWrites(20);
       }
       await until(
         () => [0, 1, 2].every((at) => versions.formatOf(at) === FORMATS.newest),
-        () => "the gate opens after the last",
+        () => "the format did not change after the last member was upgraded",
       );
-      await work.goesOn(20);
+      await work.waitForWrites(20);
       assert.equal(led.token, token);
       led.assertHeld();
       await work.verify();
@@ -113,14 +116,14 @@ describe("members of two versions", { timeout: 480_000 }, () => {
       assert.ok(QuorateError.is(error, "LAYOUT") && error.outcome === "definite");
       assert.match(
         error.message,
-        /identity\.json.*is of format 3, and this version reads formats 2 to 2/,
+        /identity\.json.*has format 3, but this version reads formats 2 to 2/,
       );
       return true;
     });
     await versions.start(2, FORMATS);
   });
 
-  test("[FMT-2] one of the version before that comes with an older directory is refused by the others, and told why (3 servers and one)", async () => {
+  test("[FMT-2] an upgraded cluster rejects a member of the previous version, which logs the reason", async () => {
     const [first] = versions.servers;
     assert.ok(first !== undefined);
     const [listen, peer] = await freePorts(2);
@@ -138,7 +141,7 @@ describe("members of two versions", { timeout: 480_000 }, () => {
       await until(
         () =>
           versions.warnings.some((text) =>
-            /does not let this one in: .*reads formats up to 2, and the cluster writes format 3/.test(
+            /rejected this member: .*reads formats up to 2, but the cluster writes format 3/.test(
               text,
             ),
           ),

@@ -1,4 +1,7 @@
-/** How a server becomes a member: what is refused at start, what its pages say, what a directory remembers. */
+/**
+ * Tests how a member starts: option validation, health endpoints, and the identity stored in its
+ * data directory.
+ */
 import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -27,22 +30,25 @@ describe("starting members", { timeout: 240_000 }, () => {
     return server;
   }
   const at = (name: string): string => join(directory, name);
-  const led = (server: RunningServer): Promise<unknown> =>
+  const waitForLeader = (server: RunningServer): Promise<unknown> =>
     until(
-      () => server.driver.standing().leader > 0,
-      () => JSON.stringify(server.driver.standing()),
+      () => server.driver.memberState().leader > 0,
+      () => JSON.stringify(server.driver.memberState()),
     );
   const page = async (server: RunningServer, path: string): Promise<string> => {
-    const answer = await fetch(`${server.url.replace("quorate", "http")}${path}`);
-    return `${answer.status} ${(await answer.text()).trim()}`;
+    const response = await fetch(`${server.url.replace("quorate", "http")}${path}`);
+    return `${response.status} ${(await response.text()).trim()}`;
   };
 
-  test("[CLS-12] invalid input is refused before anything is made (no members)", async () => {
+  test("[CLS-12] invalid cluster options are rejected at startup with a definite error", async () => {
     const [port] = await freePorts(1);
     const url = `http://127.0.0.1:${port}`;
     const peerListen = `127.0.0.1:${port}`;
     const cases: readonly (readonly [ServerOptions, RegExp])[] = [
-      [{ peerListen, initialCluster: [{ name: "b", peerUrls: [url] }] }, /does not name default/],
+      [
+        { peerListen, initialCluster: [{ name: "b", peerUrls: [url] }] },
+        /does not list this member, default/,
+      ],
       [
         {
           peerListen,
@@ -51,10 +57,10 @@ describe("starting members", { timeout: 240_000 }, () => {
             { name: "b", peerUrls: [url] },
           ],
         },
-        /names one member twice/,
+        /lists the same member twice/,
       ],
       [{ peerListen: "0.0.0.0:0", insecureBind: true }, /--peer-advertise/],
-      [{ peerListen: "0.0.0.0:0" }, /would not know each other/],
+      [{ peerListen: "0.0.0.0:0" }, /peers would not be authenticated/],
       [{ listen: "0.0.0.0:0", insecureBind: true, peerListen }, /--advertise/],
       [{ peerListen: "127.0.0.1:0", join: `quorate://127.0.0.1:${port}` }, /cannot be reached/],
     ];
@@ -70,28 +76,28 @@ describe("starting members", { timeout: 240_000 }, () => {
     await assert.rejects(startServer({ listen: "127.0.0.1:0", peerListen }), /data directory/);
   });
 
-  test("[CLS-13] a directory stays its member's, whatever is said of the beginning later (1 member)", async () => {
+  test("[CLS-13] a restarted member keeps its identity even if the initial cluster options change", async () => {
     const [port] = await freePorts(1);
     const peerListen = `127.0.0.1:${port}`;
     const dataDir = at("one");
     const first = await start({ peerListen, dataDir, memberName: "m1" });
-    await led(first);
-    const { id, identity } = first.driver.standing();
+    await waitForLeader(first);
+    const { id, identity } = first.driver.memberState();
     await first.close();
     const initialCluster = [{ name: "m1", peerUrls: [`http://${peerListen}`] }];
     const initialClusterToken = "another";
     const second = await start({ ...{ peerListen, dataDir, initialCluster }, initialClusterToken });
-    await led(second);
+    await waitForLeader(second);
     assert.deepEqual(
-      [second.driver.standing().id, second.driver.standing().identity],
+      [second.driver.memberState().id, second.driver.memberState().identity],
       [id, identity],
     );
     assert.deepEqual(second.driver.members()[0]?.peerUrls, [`http://${peerListen}`]);
   });
 
-  test("[CLS-18] a directory whose identity is damaged asks for no membership (1 member, 1 directory)", async () => {
+  test("[CLS-18] a server with a corrupt identity file fails before it joins the cluster", async () => {
     const first = await start({ dataDir: at("first"), peerListen: "127.0.0.1:0" });
-    await led(first);
+    await waitForLeader(first);
     mkdirSync(at("second"));
     writeFileSync(join(at("second"), "identity.json"), "{ not");
     const joining = { dataDir: at("second"), peerListen: "127.0.0.1:0", join: first.url };
@@ -104,13 +110,13 @@ describe("starting members", { timeout: 240_000 }, () => {
     assert.equal(first.driver.members().length, 1);
   });
 
-  test("[CLS-14] a server that began alone takes members in when it is started as one of a cluster (1 server, 1 joins)", async () => {
+  test("[CLS-14] a standalone server accepts new members after a restart with a peer address", async () => {
     const dataDir = at("alone");
     const alone = await start({ dataDir });
     assert.deepEqual(alone.driver.members().length, 1);
     await alone.close();
     const first = await start({ dataDir, peerListen: "127.0.0.1:0", memberName: "m1" });
-    await led(first);
+    await waitForLeader(first);
     const options = { dataDir: at("m2"), peerListen: "127.0.0.1:0", memberName: "m2" };
     const second = await start({ ...options, join: first.url });
     await until(
@@ -125,7 +131,7 @@ describe("starting members", { timeout: 240_000 }, () => {
     );
   });
 
-  test("[CLS-16] a member that comes back at another address is found there (2 members)", async () => {
+  test("[CLS-16] the cluster learns the new address of a member that restarts on another port", async () => {
     const [one = 0, other = 0, moved = 0] = await freePorts(3);
     const initialCluster = [one, other].map((port) => ({
       name: `m${port}`,
@@ -138,7 +144,7 @@ describe("starting members", { timeout: 240_000 }, () => {
       initialCluster,
     });
     const [first, second] = [await start(member(one)), await start(member(other))];
-    await led(first);
+    await waitForLeader(first);
     await second.close();
     const peerUrls = [`http://127.0.0.1:${moved}`];
     const peerListen = `127.0.0.1:${moved}`;
@@ -152,24 +158,27 @@ describe("starting members", { timeout: 240_000 }, () => {
     );
   });
 
-  test("[CLS-15] the pages say that nobody leads, and that a member is a learner (1 member of 2, 1 learner)", async () => {
+  test("[CLS-15] the health endpoints report a missing leader and the learner role", async () => {
     const [one, other] = await freePorts(2);
     const initialCluster = [one, other].map((port) => ({
       name: `m${port}`,
       peerUrls: [`http://127.0.0.1:${port}`],
     }));
-    const waits = await start({
+    const leaderless = await start({
       dataDir: at("waits"),
       memberName: `m${one}`,
       peerListen: `127.0.0.1:${one}`,
       initialCluster,
     });
-    assert.equal(await page(waits, "/health"), '503 {"health":"false","reason":"RAFT NO LEADER"}');
-    assert.match(await page(waits, "/health?serializable=true"), /^200 /);
-    assert.match(await page(waits, "/metrics"), /^etcd_server_has_leader 0$/m);
-    assert.match(await page(waits, "/readyz/non_learner"), /^200/);
+    assert.equal(
+      await page(leaderless, "/health"),
+      '503 {"health":"false","reason":"RAFT NO LEADER"}',
+    );
+    assert.match(await page(leaderless, "/health?serializable=true"), /^200 /);
+    assert.match(await page(leaderless, "/metrics"), /^etcd_server_has_leader 0$/m);
+    assert.match(await page(leaderless, "/readyz/non_learner"), /^200/);
     const first = await start({ dataDir: at("m1"), peerListen: "127.0.0.1:0" });
-    await led(first);
+    await waitForLeader(first);
     const learner = await start({
       dataDir: at("m2"),
       memberName: "m2",

@@ -1,4 +1,4 @@
-/** A cluster whose members show certificates to each other, and whose clients come over TLS. */
+/** Tests a cluster with mutual TLS between members and TLS for clients. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,7 +12,7 @@ import { freePorts } from "../support/free-ports.ts";
 import { until } from "../support/until.ts";
 
 test(
-  "[CLS-11] members of one authority are a cluster over TLS; one of another is no part of it (3 members and a stranger)",
+  "[CLS-11] members form a cluster over TLS and exclude a member with a certificate from another CA",
   { skip: noOpenssl(), timeout: 240_000 },
   async () => {
     const directory = mkdtempSync(join(tmpdir(), "quorate-tls-cluster-"));
@@ -52,13 +52,13 @@ test(
         RunningServer,
       ];
       await until(
-        () => started.slice(0, 3).every(({ driver }) => driver.standing().leader > 0),
-        () => JSON.stringify(started.map(({ driver }) => driver.standing())),
+        () => started.slice(0, 3).every(({ driver }) => driver.memberState().leader > 0),
+        () => JSON.stringify(started.map(({ driver }) => driver.memberState())),
       );
       await using q = await connect(one.url, { tls: { ca: servers.cert } });
       const held = await q.lock("l").acquire();
       assert.ok(held.token > 0);
-      assert.equal(stranger.driver.standing().leader, 0);
+      assert.equal(stranger.driver.memberState().leader, 0);
       assert.equal(stranger.driver.status().revision, 1);
       assert.ok(one.driver.status().revision > 1);
     } finally {

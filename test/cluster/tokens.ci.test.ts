@@ -1,4 +1,4 @@
-/** Simple tokens of a cluster: given by one member, good at each. */
+/** Tests that a simple token issued by one member is valid on every member. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Process } from "./processes.ts";
@@ -12,11 +12,11 @@ async function post(
   path: string,
   body: object,
   token?: string,
-): Promise<{ readonly status: number; readonly said: Readonly<Record<string, unknown>> }> {
+): Promise<{ readonly status: number; readonly reply: Readonly<Record<string, unknown>> }> {
   const headers = token === undefined ? {} : { authorization: token };
   const request = { method: "POST", body: JSON.stringify(body), headers };
-  const answer = await fetch(`http://${client}/v3/${path}`, request);
-  return { status: answer.status, said: (await answer.json()) as Record<string, unknown> };
+  const response = await fetch(`http://${client}/v3/${path}`, request);
+  return { status: response.status, reply: (await response.json()) as Record<string, unknown> };
 }
 
 describe("simple tokens", { timeout: 480_000 }, () => {
@@ -26,7 +26,7 @@ describe("simple tokens", { timeout: 480_000 }, () => {
   });
   after(() => cluster.close());
 
-  test("[AUTH-14] a token that one member gave is good at each, also when that one is gone, and not after its user is (3 processes)", async () => {
+  test("[AUTH-14] a token is valid on every member until the password changes, even if its issuer is down", async () => {
     const leader = await cluster.leader();
     const root = { name: "root", password: "secret" };
     const steps: readonly (readonly [string, object])[] = [
@@ -37,32 +37,33 @@ describe("simple tokens", { timeout: 480_000 }, () => {
       ["auth/enable", {}],
     ];
     for (const [path, body] of steps) {
-      const { status, said } = await post(leader, path, body);
-      assert.ok(status === 200 || path === "auth/role/add", `${path}: ${JSON.stringify(said)}`);
+      const { status, reply } = await post(leader, path, body);
+      assert.ok(status === 200 || path === "auth/role/add", `${path}: ${JSON.stringify(reply)}`);
     }
-    const gives = cluster.members.find((each) => each !== leader) ?? assert.fail("there are three");
+    const issuer =
+      cluster.members.find((each) => each !== leader) ?? assert.fail("expected three members");
     let token = "";
     await until(
       async () => {
-        const { said } = await post(gives, "auth/authenticate", root);
-        token = String(said["token"]);
+        const { reply } = await post(issuer, "auth/authenticate", root);
+        token = String(reply["token"]);
         return /^[A-Za-z]{16}\.\d+$/.test(token);
       },
-      () => `it is given ${token}`,
+      () => `unexpected token ${token}`,
     );
     const range = { key: base64("k") };
-    const isGoodAt = async (member: Process): Promise<boolean> =>
+    const isValidAt = async (member: Process): Promise<boolean> =>
       (await post(member, "kv/range", range, token)).status === 200;
     for (const member of cluster.members)
       await until(
-        () => isGoodAt(member),
-        () => `it is not good at ${member.name}`,
+        () => isValidAt(member),
+        () => `${member.name} rejects the token`,
       );
-    await gives.kill();
-    const others = cluster.members.filter((each) => each !== gives);
-    for (const member of others) assert.ok(await isGoodAt(member), member.name);
+    await issuer.kill();
+    const others = cluster.members.filter((each) => each !== issuer);
+    for (const member of others) assert.ok(await isValidAt(member), member.name);
     assert.equal((await post(others[0] as Process, "kv/range", range, `${token}9`)).status, 401);
-    // It is the user's, and goes with the password.
+    // Changing the user's password invalidates the token.
     const asRoot = { name: "root", password: "another" };
     assert.equal(
       (await post(others[0] as Process, "auth/user/changepw", asRoot, token)).status,
@@ -70,8 +71,8 @@ describe("simple tokens", { timeout: 480_000 }, () => {
     );
     for (const member of others)
       await until(
-        async () => !(await isGoodAt(member)),
-        () => `it is still good at ${member.name}`,
+        async () => !(await isValidAt(member)),
+        () => `${member.name} still accepts the token`,
       );
   });
 });

@@ -1,4 +1,4 @@
-/** `quorate up`: a cluster of processes that one command starts, shows and ends. */
+/** Tests `quorate up`, which starts, monitors and stops a local cluster. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import type { Running } from "../cli/shell.ts";
 import { Shell } from "../cli/shell.ts";
 import { until } from "../support/until.ts";
 
-interface Shown {
+interface ClusterStatus {
   readonly members: readonly {
     readonly name: string;
     readonly url: string;
@@ -24,7 +24,7 @@ interface Shown {
 function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);
-    // What has ended and was not waited for is no process any more.
+    // A zombie process counts as dead.
     return !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, "utf8"));
   } catch {
     return false;
@@ -38,37 +38,42 @@ describe("quorate up", { timeout: 480_000 }, () => {
   });
   after(() => shell.close());
 
-  /** Starts it and resolves with the first look at which all answer and one leads. */
-  async function up(flags: string): Promise<{ readonly running: Running; readonly shown: Shown }> {
+  /**
+   * Starts `quorate up` and waits for a status update in which all members respond and one is the
+   * leader.
+   */
+  async function up(
+    flags: string,
+  ): Promise<{ readonly running: Running; readonly shown: ClusterStatus }> {
     const running = shell.start(`quorate up ${flags} --every-ms 50 --output json`);
-    let shown: Shown | undefined;
+    let shown: ClusterStatus | undefined;
     await until(
       async () => {
         const text = await running.until(/\n/);
-        const looks = text.split("\n").filter((each) => each.startsWith('{"members"'));
-        shown = looks.map((each) => JSON.parse(each) as Shown).findLast(isWhole);
+        const updates = text.split("\n").filter((each) => each.startsWith('{"members"'));
+        shown = updates.map((each) => JSON.parse(each) as ClusterStatus).findLast(isHealthy);
         return shown !== undefined;
       },
-      () => "no look shows a cluster",
+      () => "no status update shows a healthy cluster",
     );
-    return { running, shown: shown ?? assert.fail("it was found") };
+    return { running, shown: shown ?? assert.fail("no status update was found") };
   }
 
-  function isWhole({ members }: Shown): boolean {
+  function isHealthy({ members }: ClusterStatus): boolean {
     return (
       members.every(({ role, pid }) => role !== undefined && pid > 0) &&
       members.filter(({ role }) => role === "leader").length === 1
     );
   }
 
-  const pidsOf = ({ members }: Shown): readonly number[] => members.map(({ pid }) => pid);
-  const gone = (pids: readonly number[]): Promise<unknown> =>
+  const pidsOf = ({ members }: ClusterStatus): readonly number[] => members.map(({ pid }) => pid);
+  const waitForExit = (pids: readonly number[]): Promise<unknown> =>
     until(
       () => !pids.some(isAlive),
-      () => `${pids.filter(isAlive).join(", ")} are left`,
+      () => `${pids.filter(isAlive).join(", ")} are still running`,
     );
 
-  test("[UP-1] one command starts a cluster, and its end is theirs; what was there goes on (3 processes)", async () => {
+  test("[UP-1] `up` starts and stops a cluster, and a second run reuses its data and addresses", async () => {
     const first = await up("--nodes 3 --data-dir ./one");
     assert.equal(first.shown.members.length, 3);
     const url = first.shown.members.map((each) => each.url.replace("quorate://", "")).join(",");
@@ -79,7 +84,7 @@ describe("quorate up", { timeout: 480_000 }, () => {
     }
     first.running.signal("SIGINT");
     assert.equal((await first.running.ended).code, 0);
-    await gone(pidsOf(first.shown));
+    await waitForExit(pidsOf(first.shown));
     const second = await up("--data-dir ./one");
     assert.deepEqual(
       second.shown.members.map((each) => each.url),
@@ -88,13 +93,13 @@ describe("quorate up", { timeout: 480_000 }, () => {
     assert.ok(second.shown.members.every(({ applied = 0 }) => applied > 3));
     second.running.signal("SIGTERM");
     assert.equal((await second.running.ended).code, 0);
-    await gone(pidsOf(second.shown));
+    await waitForExit(pidsOf(second.shown));
     const other = await shell.run("quorate up --nodes 5 --data-dir ./one");
     assert.equal(other.code, 2, other.stderr);
     assert.match(other.stderr, /has 3 members, not 5/);
   });
 
-  test("[UP-5] a second one on the same directory says where the first serves, and leaves it alone (1 process)", async () => {
+  test("[UP-5] a second `up` on the same directory prints the running cluster's URL and exits with 3", async () => {
     const first = await up("--nodes 1 --data-dir ./once");
     const [member] = first.shown.members;
     const second = await shell.run("quorate up --data-dir ./once");
@@ -108,23 +113,24 @@ describe("quorate up", { timeout: 480_000 }, () => {
     assert.equal((await shell.run("quorate up --looks 1 --data-dir ./once")).code, 0);
   });
 
-  test("[UP-2] no process is left when the command is killed, stopped ones included (3 processes)", async () => {
+  test("[UP-2] all members exit when `up` is killed, including paused members", async () => {
     const { running, shown } = await up("--nodes 3 --data-dir ./two");
     const pids = pidsOf(shown);
-    const stopped = pids[0] ?? assert.fail("there are three");
+    const stopped = pids[0] ?? assert.fail("expected three members");
     process.kill(stopped, "SIGSTOP");
     running.signal("SIGKILL");
     await running.ended;
     await until(
       () => !pids.slice(1).some(isAlive),
-      () => "they are left",
+      () => "members are still running",
     );
-    // Of a group without a parent the kernel lets none stand still; in a test there is none to do so.
+    // The kernel sends SIGCONT to the paused processes of an orphaned process group. No group is
+    // orphaned here, so the test sends it.
     process.kill(stopped, "SIGCONT");
-    await gone(pids);
+    await waitForExit(pids);
   });
 
-  test("[UP-3] it says where it serves and how it ends, and is one line for each look (1 process)", async () => {
+  test("[UP-3] `up` prints the cluster's URL, how to stop it, and one line per status update", async () => {
     const { code, stdout, stderr } = await shell.run(
       "quorate up --nodes 1 --looks 2 --every-ms 50 --data-dir ./three",
     );
@@ -139,7 +145,7 @@ describe("quorate up", { timeout: 480_000 }, () => {
     assert.ok(Array.isArray(kept));
   });
 
-  test("[UP-4] with users enabled it shows each member as without, and asks nobody for a password (3 processes)", async () => {
+  test("[UP-4] `up` shows each member's status without a password when authentication is enabled", async () => {
     const first = await up("--nodes 3 --data-dir ./four");
     const url = first.shown.members.map((each) => each.url.replace("quorate://", "")).join(",");
     const at = `--url quorate://${url}`;
@@ -157,6 +163,6 @@ describe("quorate up", { timeout: 480_000 }, () => {
     }
     second.running.signal("SIGINT");
     assert.equal((await second.running.ended).code, 0);
-    await gone(pidsOf(second.shown));
+    await waitForExit(pidsOf(second.shown));
   });
 });

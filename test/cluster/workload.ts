@@ -1,7 +1,11 @@
 /**
- * A client of a cluster while its members come and go: it holds a lock, leads an election, watches, and writes one key after
- * another. At the end everything that was acknowledged is there once, the watch has told of each change once and in order, and
- * the lock was held and the election led all along, in the eyes of another client too.
+ * A client workload that runs while members fail. It holds a lock, leads an election, watches, and
+ * writes keys in sequence.
+ *
+ * At the end it verifies that:
+ * - every acknowledged write was applied exactly once;
+ * - the watch delivered each change once and in order;
+ * - the client never lost the lock or the leadership, and a second client saw no other leader.
  */
 import assert from "node:assert/strict";
 import { text, utf8 } from "../../src/base/bytes.ts";
@@ -11,14 +15,14 @@ import { connect } from "../../src/sdk/index.ts";
 import type { Quorate } from "../../src/sdk/index.ts";
 import { until } from "../support/until.ts";
 
-let begun = 0;
+let workloadCount = 0;
 
 type Lock = Awaited<ReturnType<ReturnType<Quorate["lock"]>["acquire"]>>;
 type Leadership = Awaited<ReturnType<ReturnType<Quorate["election"]>["campaign"]>>;
 
-interface Party {
+interface Handles {
   readonly q: Quorate;
-  /** Looks at who leads, through a connection of its own. */
+  /** Observes the election over a separate connection. */
   readonly observer: Quorate;
   readonly held: Lock;
   readonly leads: Leadership;
@@ -26,28 +30,28 @@ interface Party {
 
 export class Workload {
   readonly q: Quorate;
-  /** Of its keys: another's are not its own. */
-  readonly #prefix = `work${++begun}/`;
+  /** The key prefix, unique to this workload. */
+  readonly #prefix = `work${++workloadCount}/`;
   readonly acknowledged: string[] = [];
   readonly failures: string[] = [];
-  /** Keys in the order in which the watch told of them. */
+  /** The keys in the order in which the watch delivered them. */
   readonly seen: { readonly key: string; readonly revision: number }[] = [];
-  readonly #party: Party;
-  /** Tokens of who leads, as the other client was told. */
-  readonly #led: (number | undefined)[] = [];
-  /** Ends the writing; the watch goes on until it has told of everything. */
-  readonly #enough = new AbortController();
+  readonly #handles: Handles;
+  /** The fencing tokens of the leaders that the observer saw. */
+  readonly #leaderTokens: (number | undefined)[] = [];
+  /** Stops the writes. The watch continues until it has delivered them all. */
+  readonly #stopWrites = new AbortController();
   readonly #stop = new AbortController();
   readonly #writing: Promise<void>;
   readonly #watching: Promise<unknown>;
-  /** The longest time between two acknowledgements, ms. */
+  /** The longest time between two acknowledgements. */
   slowestMs = 0;
   #lost: unknown;
 
-  private constructor(party: Party) {
-    this.q = party.q;
-    this.#party = party;
-    for (const { signal } of [party.held, party.leads])
+  private constructor(handles: Handles) {
+    this.q = handles.q;
+    this.#handles = handles;
+    for (const { signal } of [handles.held, handles.leads])
       signal.addEventListener("abort", () => (this.#lost ??= signal.reason));
     this.#watching = Promise.all([this.#watch(), this.#observe()]);
     this.#writing = this.#write();
@@ -61,11 +65,14 @@ export class Workload {
     return new Workload({ q, observer, held, leads });
   }
 
-  /** Disturbs what a client is at work on, and looks at what came of it: it goes on, and holds its lock as before. */
-  static async under(url: string, disturb: (work: Workload) => Promise<void>): Promise<void> {
+  /**
+   * Runs `disturb` during a new workload, then verifies the workload and checks that its lock token
+   * is unchanged.
+   */
+  static async run(url: string, disturb: (work: Workload) => Promise<void>): Promise<void> {
     const work = await Workload.begin(url);
     try {
-      await work.goesOn(20);
+      await work.waitForWrites(20);
       const { token } = work;
       await disturb(work);
       await work.verify();
@@ -76,11 +83,11 @@ export class Workload {
   }
 
   get token(): number {
-    return this.#party.held.token;
+    return this.#handles.held.token;
   }
 
   /** Resolves when `count` more writes have been acknowledged. */
-  async goesOn(count: number): Promise<void> {
+  async waitForWrites(count: number): Promise<void> {
     const from = this.acknowledged.length;
     await until(
       () => this.acknowledged.length >= from + count,
@@ -89,9 +96,9 @@ export class Workload {
     );
   }
 
-  /** Ends and looks at what came of it. */
+  /** Stops the workload and checks its results. */
   async verify(): Promise<void> {
-    this.#enough.abort();
+    this.#stopWrites.abort();
     await this.#writing;
     const last = this.acknowledged.at(-1) ?? assert.fail("nothing was acknowledged");
     await until(
@@ -100,11 +107,19 @@ export class Workload {
     );
     this.#stop.abort();
     await this.#watching;
-    const { held, leads } = this.#party;
-    assert.equal(this.#lost, undefined, `the lock or the lead was lost: ${String(this.#lost)}`);
+    const { held, leads } = this.#handles;
+    assert.equal(
+      this.#lost,
+      undefined,
+      `the lock or the leadership was lost: ${String(this.#lost)}`,
+    );
     held.assertHeld();
     leads.assertHeld();
-    assert.deepEqual(new Set(this.#led), new Set([leads.token]), "the election was led by one");
+    assert.deepEqual(
+      new Set(this.#leaderTokens),
+      new Set([leads.token]),
+      "the election must have had exactly one leader",
+    );
     assert.deepEqual(this.failures, []);
     const all = { kind: "range", ...this.#range } as const;
     const { kvs } = await this.q.commitment.keyspace.call(all);
@@ -113,30 +128,30 @@ export class Workload {
       assert.equal(
         versions.get(key),
         1,
-        `${key} was acknowledged and is there ${versions.get(key)} times`,
+        `${key} was acknowledged but applied ${versions.get(key)} times`,
       );
     assert.equal(
       new Set(this.seen.map(({ key }) => key)).size,
       this.seen.length,
-      "none is told twice",
+      "the watch delivered a key twice",
     );
     const revisions = this.seen.map(({ revision }) => revision);
     assert.deepEqual(
       revisions,
       revisions.toSorted((a, b) => a - b),
-      "in order",
+      "the watch delivered events out of order",
     );
     for (const key of this.acknowledged)
       assert.ok(
         this.seen.some((each) => each.key === key),
-        `${key} was not told`,
+        `the watch did not deliver ${key}`,
       );
   }
 
   async close(): Promise<void> {
-    this.#enough.abort();
+    this.#stopWrites.abort();
     this.#stop.abort();
-    await Promise.all([this.q.close(), this.#party.observer.close()]);
+    await Promise.all([this.q.close(), this.#handles.observer.close()]);
     await Promise.allSettled([this.#writing, this.#watching]);
   }
 
@@ -153,13 +168,13 @@ export class Workload {
 
   async #observe(): Promise<void> {
     const { signal } = this.#stop;
-    const election = this.#party.observer.election("the election");
-    for await (const leader of election.observe({ signal })) this.#led.push(leader?.token);
+    const election = this.#handles.observer.election("the election");
+    for await (const leader of election.observe({ signal })) this.#leaderTokens.push(leader?.token);
   }
 
   async #write(): Promise<void> {
     let at = performance.now();
-    for (let n = 0; !this.#enough.signal.aborted; n++) {
+    for (let n = 0; !this.#stopWrites.signal.aborted; n++) {
       const key = `${this.#prefix}${String(n).padStart(6, "0")}`;
       const put = { kind: "put", key: utf8(key), value: "x" as Bytes } as const;
       try {

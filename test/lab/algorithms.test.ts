@@ -1,4 +1,7 @@
-/** Each algorithm is safe, makes progress, needs its safeguard and costs what its source says. */
+/**
+ * Checks that each algorithm is safe, makes progress, fails without its safeguard, and sends the
+ * expected number of messages.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isLong, SEED } from "../support/effort.ts";
@@ -6,8 +9,8 @@ import type { Algorithm, Run } from "../../src/lab/index.ts";
 import { algorithm, algorithms, check, explore, run } from "../../src/lab/index.ts";
 import { countMessages } from "./message-counts.ts";
 
-/** What each scenario is told to show, with the safeguard. */
-const POINTS: Readonly<Record<string, RegExp>> = {
+/** The events that each scenario must show with the safeguard on. */
+const EXPECTED_EVENTS: Readonly<Record<string, RegExp>> = {
   bully: /n3 leads.*n1 follows n3/,
   ring: /n4 drops id 3.*n4 leads/,
   lamport: /n1 enters.*n2 enters.*n3 enters/,
@@ -22,15 +25,15 @@ const POINTS: Readonly<Record<string, RegExp>> = {
   abd: /n2 read returns 1.*n3 read returns 1/,
   "total-order": /n1 holds A back.*n1 delivers B; n1 delivers A/,
 };
-/** These have few enough states to explore them all in every test run. */
+/** Algorithms with few enough states to explore exhaustively in every test run. */
 const SMALL = ["ring", "maekawa", "ttl-lock", "total-order"];
 
-function story({ events, names }: Run): string {
+function formatEvents({ events, names }: Run): string {
   return events.map(({ node, text }) => `${names[node - 1]} ${text}`).join("; ");
 }
 
-/** Three times the commands, under faults that last longer. */
-function busy(each: Algorithm): Algorithm {
+/** Returns a variant of the algorithm with three times the commands and a longer fault period. */
+function withMoreLoad(each: Algorithm): Algorithm {
   const commands: Algorithm["commands"] = (all) =>
     [0, 1, 2].flatMap((round) =>
       each.commands(all).map((command) => ({
@@ -57,7 +60,7 @@ for (const each of algorithms) {
 
   test(`[LAB-9] ${name} keeps its invariant and finishes under its faults`, () => {
     assertCorrect(each, undefined, 100);
-    for (const nodes of isLong ? [4, 5, 7] : [5]) assertCorrect(busy(each), nodes, 20);
+    for (const nodes of isLong ? [4, 5, 7] : [5]) assertCorrect(withMoreLoad(each), nodes, 20);
   });
 
   test(`[LAB-9] ${name} does not count as finished if its nodes ignore all messages`, () => {
@@ -66,10 +69,10 @@ for (const each of algorithms) {
     assert.equal(run({ ...each, step }, { faults: [] }).finished, false);
   });
 
-  test(`[LAB-10] the scenario of ${name} shows its point, and fails without the safeguard`, () => {
+  test(`[LAB-10] the ${name} scenario shows the described events, and fails without the safeguard`, () => {
     const safe = run(each, { seed: scenario.seed });
     assert.deepEqual([safe.violation, safe.finished], [undefined, true]);
-    assert.match(story(safe), POINTS[name] ?? assert.fail(name));
+    assert.match(formatEvents(safe), EXPECTED_EVENTS[name] ?? assert.fail(name));
     const { violation } = run(each, { seed: scenario.seed, unsafe: true });
     assert.doesNotMatch(violation ?? assert.fail("no violation"), /threw/);
   });
@@ -103,29 +106,29 @@ test("[LAB-11] contention adds no messages to Lamport and Ricart-Agrawala", () =
   }
 });
 
-test("[LAB-9] Maekawa has no deadlock when every node contends, also in an incomplete grid", () => {
+test("[LAB-9] Maekawa does not deadlock when every node contends, even in an incomplete grid", () => {
   const crowded: Algorithm = {
     ...algorithm("maekawa"),
     commands: (all) => algorithm("lamport").commands(all),
   };
-  for (const nodes of [7, 9]) assertCorrect(busy(crowded), nodes, 20);
+  for (const nodes of [7, 9]) assertCorrect(withMoreLoad(crowded), nodes, 20);
 });
 
 test("[LAB-9] PBFT replaces a primary whose lies prevent a quorum, and needs four replicas", () => {
   const pbft = algorithm("pbft");
   const options = { faults: ["byzantine"], timing: "synchronous" } as const;
   const runs = Array.from({ length: 20 }, (_, seed) => run(pbft, { ...options, seed }));
-  assert.ok(runs.some((each) => /enters view 1.*A is done/.test(story(each))));
+  assert.ok(runs.some((each) => /enters view 1.*A is done/.test(formatEvents(each))));
   assert.ok(check(pbft, { ...options, nodes: 3, seeds: 20 }).violations > 0);
 });
 
 test("[LAB-9] two-phase commit stays safe but blocks if the coordinator never comes back", () => {
   const commit = algorithm("two-phase-commit");
   const { violations, unfinished } = check(commit, { faults: ["crash"], seeds: 50 });
-  const stories = unfinished.map((seed) => story(run(commit, { faults: ["crash"], seed })));
+  const traces = unfinished.map((seed) => formatEvents(run(commit, { faults: ["crash"], seed })));
   assert.equal(violations, 0);
-  assert.ok(stories.every((each) => each.includes("n1 crashes")));
-  assert.ok(stories.some((each) => each.endsWith("is blocked")));
+  assert.ok(traces.every((each) => each.includes("n1 crashes")));
+  assert.ok(traces.some((each) => each.endsWith("is blocked")));
 });
 
 test("[LAB-10] the lock without a token looks correct until a holder is paused", () => {

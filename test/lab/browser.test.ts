@@ -1,4 +1,7 @@
-/** The published `quorate/lab` needs nothing but JavaScript. The long tier also runs it in Chromium. */
+/**
+ * Checks that the published `quorate/lab` runs without Node APIs. The long test tier also runs it
+ * in Chromium.
+ */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -23,7 +26,7 @@ const built = await build({
 const script = built.outputFiles[0]?.text ?? "";
 const expected = encodeURIComponent(algorithms.map((each) => toSvg(run(each))).join());
 
-test("[LAB-1] a bundle for browsers draws the same runs without the globals of Node", () => {
+test("[LAB-1] a browser bundle draws the same diagrams without Node's globals", () => {
   const document = { title: "" };
   runInNewContext(script, { document, TextEncoder, TextDecoder });
   assert.equal(document.title, expected);
@@ -31,7 +34,7 @@ test("[LAB-1] a bundle for browsers draws the same runs without the globals of N
 
 if (isLong) {
   const skip = spawnSync("chromium", ["--version"]).status !== 0 && "chromium is not installed";
-  test("[LAB-1] Chromium draws the same runs", { skip }, (t) => {
+  test("[LAB-1] Chromium draws the same diagrams as Node", { skip }, (t) => {
     const cwd = mkdtempSync(join(tmpdir(), "quorate-lab-"));
     t.after(() => rmSync(cwd, { recursive: true, force: true }));
     writeFileSync(join(cwd, "lab.js"), script);

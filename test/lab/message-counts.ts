@@ -1,4 +1,4 @@
-/** The number of messages that each algorithm needs by its description, and a way to measure it. */
+/** The expected message count of each algorithm, and a function that measures the actual count. */
 import assert from "node:assert/strict";
 import { type Algorithm, type Command, run } from "../../src/lab/index.ts";
 

@@ -1,4 +1,4 @@
-/** The network, the faults and the searches, observed by small protocols whose outcomes are known. */
+/** Tests the lab's network, faults and searches with small protocols whose outcomes are known. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ExploreOptions, Fault, Protocol, Run } from "../../src/lab/index.ts";
@@ -56,7 +56,7 @@ function overSeeds<T>(observe: (seed: number) => T[]): Set<T> {
   return new Set(Array.from({ length: 12 }, (_, seed) => observe(seed)).flat());
 }
 
-/** Everything that node 2 can have received at the end. */
+/** Returns every sequence of numbers that node 2 can have received by the end of a run. */
 function outcomes(probe: Probe, options: ExploreOptions): string {
   const seen = new Set<string>();
   const violation: Probe["violation"] = ({ states, isIdle }) => {
@@ -99,7 +99,7 @@ test("[LAB-3] each fault has its own symptoms and no others", () => {
     );
 });
 
-test("[LAB-4] a timer is replaced by its name, follows a drifting clock and ends with a crash", () => {
+test("[LAB-4] a timer replaces one of the same name, follows clock drift and is cancelled by a crash", () => {
   const alarm: Probe = {
     ...stream(1),
     step: (_, { kind }) =>
@@ -115,7 +115,7 @@ test("[LAB-4] a timer is replaced by its name, follows a drifting clock and ends
   assert.ok(drifted.length > 5 && drifted.every((at = 0) => at >= 833 && at <= 1_250));
 });
 
-test("[LAB-4] a sender cannot change a message that is on its way", () => {
+test("[LAB-4] a sender cannot change a message that is in flight", () => {
   const probe: Probe = {
     ...stream(1),
     *step({ got }, input) {
@@ -128,7 +128,7 @@ test("[LAB-4] a sender cannot change a message that is on its way", () => {
   assert.equal(outcomes(probe, {}), "1");
 });
 
-test("[LAB-5] a run ends if the protocol never does, and an exception is a violation", () => {
+test("[LAB-5] a run ends even if the protocol loops forever, and an exception counts as a violation", () => {
   for (const effect of [setTimer("again", 0), setTimer("again", 10)])
     assert.deepEqual(
       check({ ...stream(1), step: () => [effect], goal: () => false }, { seeds: 1 }).unfinished,
@@ -177,7 +177,7 @@ test("[LAB-6] invalid protocols, options and effects are refused", () => {
   for (const draw of [toText, toSvg]) assert.throws(() => draw(undefined as never), refused);
 });
 
-test("[LAB-7] check reports the shortest of the violating runs, which its seed and faults replay", () => {
+test("[LAB-7] check reports the shortest violating run, and its seed and faults reproduce it", () => {
   const paxos = algorithm("paxos");
   const runs = Array.from({ length: 40 }, (_, at) => run(paxos, { unsafe: true, seed: at + 1 }));
   const violating = runs.filter(({ violation }) => violation).sort((a, b) => a.steps - b.steps);
@@ -214,7 +214,7 @@ test("[LAB-8] explore tries each choice, and lets a timer win a race only if tim
   assert.equal(outcomes(race, { timing: "asynchronous" }), "059 095 159 195");
 });
 
-test("[LAB-8] explore reports a shortest violation, and says when it gave up", () => {
+test("[LAB-8] explore reports a shortest violation, or an incomplete search if it reaches statesMax", () => {
   const probe: Probe = {
     ...stream(5),
     faults: ["reorder"],
@@ -246,7 +246,7 @@ test("[LAB-6] a misspelled field of a protocol is refused", () => {
     );
 });
 
-test("[LAB-6] a message may be forwarded, but may not keep other data in `from`", () => {
+test("[LAB-6] a message is rejected if its `from` field is not a node id", () => {
   const sending = (from: unknown): Protocol => ({
     ...stream(1),
     step: (_, { kind }) => (kind === "command" ? [send(2, { kind: "transfer", from })] : []),
@@ -276,6 +276,7 @@ test("[LAB-8] explore distinguishes states that differ only in a Date", () => {
     },
     violation: () => undefined,
   };
-  // Each of two writes is unsent, on its way or delivered. If both are delivered, either can be the last.
+  // Each of the two writes is unsent, in flight or delivered. If both are delivered, either can be
+  // the last.
   assert.equal(explore(lastWriteWins).states, 3 * 3 + 1);
 });

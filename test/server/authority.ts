@@ -1,4 +1,7 @@
-/** A certificate authority of a test, by openssl: keys and certificates are made anew in each run. */
+/**
+ * A certificate authority for tests. It uses openssl to generate fresh keys and certificates in
+ * each run.
+ */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -29,7 +32,9 @@ export class Authority {
     writeFileSync(join(directory, "number"), "01\n");
   }
 
-  /** A certificate for `names`; with `days` below zero one that has expired. */
+  /**
+   * Issues a certificate for `names`. If `days` is negative, the certificate is already expired.
+   */
   issue(name: string, names = "DNS:localhost,IP:127.0.0.1", days = 1): Identity {
     const at = (suffix: string): string => `${name}.${suffix}`;
     writeFileSync(join(this.#directory, at("ext")), `subjectAltName=${names}\n`);
@@ -41,14 +46,14 @@ export class Authority {
     return { cert: join(this.#directory, at("pem")), key: join(this.#directory, at("key")) };
   }
 
-  /** The path of a list that says that `identities` are revoked. */
+  /** Revokes `identities` and returns the path of the revocation list. */
   revoke(...identities: readonly Identity[]): string {
     for (const { cert } of identities) this.#openssl("ca", "-config", "ca.cnf", "-revoke", cert);
     this.#openssl("ca", "-config", "ca.cnf", "-gencrl", "-out", "crl.pem");
     return join(this.#directory, "crl.pem");
   }
 
-  /** The path of the last list, in DER, as it is when it is out of date. */
+  /** Writes an expired copy of the revocation list in DER and returns its path. */
   outdatedList(): string {
     const last = ["-crl_lastupdate", "20200101000000Z", "-crl_nextupdate", "20200102000000Z"];
     this.#openssl("ca", "-config", "ca.cnf", "-gencrl", ...last, "-out", "old.pem");
@@ -61,7 +66,7 @@ export class Authority {
   }
 }
 
-/** Why tests with certificates cannot run here, or false. */
+/** Returns the reason to skip tests that need certificates, or false if they can run. */
 export function noOpenssl(): string | false {
   try {
     execFileSync("openssl", ["version"], { stdio: "pipe" });

@@ -1,12 +1,12 @@
-/** A connection in front of TLS, before its first message is whole. */
+/** Tests that the server waits for a complete first record before it starts the TLS handshake. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import type { Socket } from "node:net";
 import { connect, createServer } from "node:net";
 import { test } from "node:test";
-import { greeted } from "../../src/server/net/client-hello.ts";
+import { waitForClientHello } from "../../src/server/net/client-hello.ts";
 
-/** Both ends of one connection. */
+/** Opens a connection and returns both ends. */
 async function pair(): Promise<{
   readonly near: Socket;
   readonly far: Socket;
@@ -33,16 +33,19 @@ function record(bytes: number): Buffer {
   return Buffer.concat([head, Buffer.alloc(bytes, 7)]);
 }
 
-/** Writes `pieces`, each when the one before has arrived; how many had come when it was whole, and all that is to be read. */
-async function arriving(
+/**
+ * Sends `pieces` one at a time. Returns how many had arrived when the handshake could start, and
+ * the bytes that are still readable.
+ */
+async function sendPieces(
   pieces: readonly Buffer[],
 ): Promise<{ readonly after: number | undefined; readonly left: Buffer | null }> {
   const { near, far, end } = await pair();
   let after: number | undefined;
-  let come = 0;
-  greeted(near, () => (after ??= come));
+  let sent = 0;
+  waitForClientHello(near, () => (after ??= sent));
   for (const [at, piece] of pieces.entries()) {
-    come = at + 1;
+    sent = at + 1;
     const before = near.bytesRead;
     far.write(piece);
     while (near.bytesRead < before + piece.length && after === undefined)
@@ -54,21 +57,21 @@ async function arriving(
   return { after, left };
 }
 
-test("[TLS-7] a handshake begins when its first record is whole, of which nothing is lost (7 cuts)", async () => {
+test("[TLS-7] the handshake starts only when the first record is complete, and no bytes are lost", async () => {
   const whole = record(500);
   for (const cut of [1, 4, 5, 6, 300, 504]) {
-    const { after, left } = await arriving([whole.subarray(0, cut), whole.subarray(cut)]);
+    const { after, left } = await sendPieces([whole.subarray(0, cut), whole.subarray(cut)]);
     assert.equal(after, 2, `cut at ${cut}`);
     assert.deepEqual(left, whole);
   }
-  const { after, left } = await arriving([...whole].map((byte) => Buffer.from([byte])));
+  const { after, left } = await sendPieces([...whole].map((byte) => Buffer.from([byte])));
   assert.equal(after, whole.length);
   assert.deepEqual(left, whole);
 });
 
-test("[TLS-7] what is no handshake, or too long for one, is left to the library at once", async () => {
-  assert.equal((await arriving([Buffer.from("G")])).after, 1);
+test("[TLS-7] non-TLS input and oversized records go to the TLS library without further waiting", async () => {
+  assert.equal((await sendPieces([Buffer.from("G")])).after, 1);
   const long = record(20_000);
   const parts = [long.subarray(0, 16_000), long.subarray(16_000, 16_500), long.subarray(16_500)];
-  assert.equal((await arriving(parts)).after, 2);
+  assert.equal((await sendPieces(parts)).after, 2);
 });

@@ -1,6 +1,7 @@
 /**
- * A network in memory between remote backends and one service, whose connections end after a number of bytes that the
- * test draws: in the middle of a frame, before an answer, before a greeting.
+ * An in-memory network between remote backends and one service. Each connection closes after a
+ * number of bytes chosen by the test, for example in the middle of a frame, before a reply or
+ * during the handshake.
  */
 import { hostClock } from "../../src/host/clock.ts";
 import { registry } from "../../src/host/meter.ts";
@@ -9,7 +10,9 @@ import type { ByteStream, Network, StreamHandler } from "../../src/base/ports/ne
 import type { ServiceContext } from "../../src/store/service/connection.ts";
 import { ServiceConnection } from "../../src/store/service/connection.ts";
 
-/** One side of a pair: what is written arrives at the other side's handler in a later turn. */
+/**
+ * One end of a connection. Written bytes reach the other end's handler in a later event-loop turn.
+ */
 class End implements ByteStream {
   readonly peer: string;
   readonly #budget: { left: number };
@@ -65,8 +68,9 @@ class End implements ByteStream {
 }
 
 /**
- * `bytes` says after how many the next connection ends; `inCluster` what makes the service a member of a cluster; `accepted`
- * is given the server's side of each connection.
+ * Creates the network. `bytes` returns how many bytes the next connection carries before it closes.
+ * `inCluster` makes the service a cluster member. `accepted` is called with the server side of each
+ * connection.
  */
 export function cutNetwork(
   driver: Driver,
@@ -91,7 +95,7 @@ export function cutNetwork(
   };
 }
 
-/** All that was sent over such a network is at its other end, and so is what that answered. */
-export async function arrived(): Promise<void> {
+/** Waits until all bytes in flight, and the replies to them, have been delivered. */
+export async function flushNetwork(): Promise<void> {
   for (let turn = 0; turn < 20; turn++) await new Promise((go) => setImmediate(go));
 }

@@ -1,4 +1,7 @@
-/** Remote backends over connections that are cut anywhere: exactly once, without gap or repeat. */
+/**
+ * Cuts the connections of remote backends at random points. Each command and watch event must still
+ * happen exactly once.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
@@ -18,8 +21,8 @@ const CLIENTS = 2;
 const WRITERS = 3;
 const PUTS = 20;
 
-/** Backoff passes quickly; limits that only a fault reaches stay. */
-const quick: Clock = {
+/** A clock that shortens backoff delays. Timeouts of a second or more are unchanged. */
+const fastClock: Clock = {
   ...hostClock,
   after: (delayMs, fire, options) =>
     hostClock.after(delayMs >= 1_000 ? delayMs : delayMs / 50, fire, options),
@@ -39,7 +42,7 @@ async function run(seed: number): Promise<Outcome> {
     label: "memory:",
   });
   let dials = 0;
-  // Enough for a greeting more often than not, seldom for all that is to be done.
+  // The byte limit is usually enough for the handshake, but rarely for the whole workload.
   const network = cutNetwork(driver, () => {
     dials++;
     return dials > 200 ? Infinity : 20 + random.below(random.below(4) === 0 ? 150 : 2_500);
@@ -50,20 +53,20 @@ async function run(seed: number): Promise<Outcome> {
         return await openRemote({
           addresses: [{ kind: "tcp", host: "here", port: 1 }],
           network,
-          clock: quick,
+          clock: fastClock,
           entropy: hostEntropy,
           label: "cut",
           guarantee: REMOTE_GUARANTEE,
           program: "test",
         });
       } catch {
-        // Cut before the greeting: as often as it takes.
+        // The connection was cut during the handshake. Retry.
       }
     }
   };
   const keyspaces = await Promise.all(Array.from({ length: CLIENTS }, open));
   const total = CLIENTS * WRITERS * PUTS;
-  const watching = watched(keyspaces[0] as Keyspace, 2 * total);
+  const watching = collectEvents(keyspaces[0] as Keyspace, 2 * total);
   const writers = keyspaces.flatMap((keyspace, client) =>
     Array.from({ length: WRITERS }, (_, writer) => write(keyspace, `${client}-${writer}`)),
   );
@@ -79,7 +82,11 @@ async function run(seed: number): Promise<Outcome> {
           resolve(reply as never),
         ),
       );
-      assert.equal(response.kvs[0]?.version, PUTS, `seed ${seed}: ${key} happened once a call`);
+      assert.equal(
+        response.kvs[0]?.version,
+        PUTS,
+        `seed ${seed}: ${key} must be written once per call`,
+      );
       for (const each of [key, `${key}/twin`]) {
         const values = seen.filter(([name]) => name === each).map(([, value]) => value);
         const expected = Array.from({ length: PUTS }, (_, at) => String(at));
@@ -92,7 +99,9 @@ async function run(seed: number): Promise<Outcome> {
   return { cuts: dials - CLIENTS };
 }
 
-/** Each step writes two keys in one revision, so that a watch with fragments can be cut within it. */
+/**
+ * Writes two keys per revision, so that a fragmented watch can be cut in the middle of a revision.
+ */
 async function write(keyspace: Keyspace, name: string): Promise<void> {
   for (let at = 0; at < PUTS; at++) {
     const put = (key: string) =>
@@ -103,7 +112,7 @@ async function write(keyspace: Keyspace, name: string): Promise<void> {
   }
 }
 
-async function watched(
+async function collectEvents(
   keyspace: Keyspace,
   count: number,
 ): Promise<readonly (readonly [string, string])[]> {
@@ -117,11 +126,11 @@ async function watched(
 }
 
 test(
-  "[REM-1] [REM-2] over connections cut anywhere, each command happens once and a watch has no gap and no repeat",
+  "[REM-1] [REM-2] each command and watch event happens exactly once when connections are cut at random",
   { timeout: 480_000 },
   async (t) => {
     let [cuts, runs] = [0, 0];
-    // A watch that is being opened again does not keep the process alive.
+    // A reconnecting watch does not keep the process alive.
     const alive = setInterval(() => {}, 1_000);
     t.after(() => clearInterval(alive));
     for (const seed of seeds({ count: 100, ms: 4_000 })) {

@@ -1,4 +1,4 @@
-/** Remote backends at a server that is about to go. */
+/** Tests a remote backend against a server that is shutting down. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
@@ -9,9 +9,9 @@ import { openRemote, REMOTE_GUARANTEE } from "../../src/backends/remote/remote.t
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
 import type { ServiceConnection } from "../../src/store/service/connection.ts";
-import { arrived, cutNetwork } from "./cut-network.ts";
+import { flushNetwork, cutNetwork } from "./cut-network.ts";
 
-test("[REM-9] the first command of a connection waits for the next server too (1 server that drains)", async () => {
+test("[REM-9] a connection's first command is retried after reconnecting if the server is draining", async () => {
   const driver = await openDriver({
     disk: undefined,
     clock: hostClock,
@@ -38,11 +38,11 @@ test("[REM-9] the first command of a connection waits for the next server too (1
   assert.ok(first !== undefined);
   const going = { object: "test", what: "is shutting down", remedy: "" };
   await first.drain(failure("SHUTDOWN", going));
-  await arrived();
+  await flushNetwork();
   const key = utf8("first");
   const put = keyspace.call({ kind: "put", key, value: key });
-  // What it refuses has come back before the connection ends.
-  await arrived();
+  // Let the rejection reach the client before the connection closes.
+  await flushNetwork();
   first.end();
   await put;
   assert.equal(connections.length, 2);

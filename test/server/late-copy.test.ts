@@ -1,4 +1,7 @@
-/** A copy of a command that is still on its way when its client has had the answer and closed. */
+/**
+ * Tests a duplicate command that reaches the server after the client has received its result and
+ * closed.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
@@ -8,9 +11,12 @@ import { openRemote, REMOTE_GUARANTEE } from "../../src/backends/remote/remote.t
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
 import type { ByteStream, Network, StreamHandler } from "../../src/base/ports/network.ts";
-import { arrived, cutNetwork } from "./cut-network.ts";
+import { flushNetwork, cutNetwork } from "./cut-network.ts";
 
-/** Connections whose server's side outlives the client's, and a first one that can hold back what was written to it. */
+/**
+ * A network that can delay the client's writes on the first connection. The server never sees the
+ * client close a connection.
+ */
 class SlowNetwork implements Network {
   readonly #inner: Network;
   readonly clientSides: StreamHandler[] = [];
@@ -46,7 +52,7 @@ class SlowNetwork implements Network {
       },
       signal,
     );
-    return client ?? assert.fail("nothing was attached");
+    return client ?? assert.fail("no stream was attached");
   }
 
   hold(): void {
@@ -57,7 +63,7 @@ class SlowNetwork implements Network {
   }
 }
 
-test("[REM-1] a late copy of a command is not carried out, though its client has closed (1 server, 2 connections)", async () => {
+test("[REM-1] a delayed duplicate of a command is not applied, even after its client has closed", async () => {
   const driver = await openDriver({
     disk: undefined,
     clock: hostClock,
@@ -78,13 +84,13 @@ test("[REM-1] a late copy of a command is not carried out, though its client has
   network.hold();
   const key = utf8("once");
   const put = keyspace.call({ kind: "put", key, value: key });
-  await arrived();
+  await flushNetwork();
   network.clientSides[0]?.closed(undefined);
   const { revision } = await put;
   await keyspace.close();
-  await arrived();
+  await flushNetwork();
   network.release();
-  await arrived();
+  await flushNetwork();
   assert.equal(driver.status().revision, revision);
   await driver.close();
 });

@@ -1,6 +1,7 @@
 /**
- * Remote backends and servers of which leadership is taken away: refusals lead to whoever leads, and what was lost with a
- * leadership happens once. One replica stands behind both servers; what each says of its leadership is the test's.
+ * Tests the remote backend during leader changes. The client must follow redirects to the leader,
+ * and a command whose reply was lost must be applied exactly once. Both servers share one replica,
+ * and each test scripts their behaviour.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -18,42 +19,45 @@ import { hostEntropy } from "../../src/host/entropy.ts";
 import type { ByteStream, Network, StreamHandler } from "../../src/base/ports/network.ts";
 import { SimClock } from "../support/sim-clock.ts";
 import { until } from "../support/until.ts";
-import { arrived, cutNetwork } from "./cut-network.ts";
+import { flushNetwork, cutNetwork } from "./cut-network.ts";
 
-/** What a server says of a request: it carries it out, refuses it, carries it out and loses the answer, or has stopped. */
-type Says = "leads" | "refuses" | "loses" | "stopped";
+/**
+ * How a server handles a request. `leads` applies it. `refuses` returns NOT_LEADER. `loses` applies
+ * it but returns LEADER_CHANGED. `stopped` returns SHUTDOWN.
+ */
+type Behaviour = "leads" | "refuses" | "loses" | "stopped";
 
 const KEY = utf8("k");
 
 /** Two servers, at ports 1 and 2. */
 class Pair {
   readonly driver: Driver;
-  readonly says: [Says, Says] = ["leads", "leads"];
-  /** Requests that each was given. */
-  readonly asked: [number, number] = [0, 0];
+  readonly behaviour: [Behaviour, Behaviour] = ["leads", "leads"];
+  /** The number of requests that each server received. */
+  readonly requests: [number, number] = [0, 0];
   readonly dialled: number[] = [];
   leaderUrls = "";
   term = 0;
-  /** Whether a member that refuses forwards to the leader what it is asked to. */
+  /** Whether a follower forwards requests to the leader when the client asks it to. */
   forwards = true;
-  /** Requests that were forwarded. */
+  /** The number of forwarded requests. */
   forwarded = 0;
-  /** Told to clients, unasked, when it changes. */
+  /** The cluster state that the servers push to clients when it changes. */
   readonly cluster = {
     urls: () => [],
     leaderUrls: () => this.leaderUrls.split(",").filter((url) => url !== ""),
-    order: () => assert.fail("nothing is ordered"),
+    submitCommand: () => assert.fail("unexpected member command"),
     observe: (changed: () => void) => {
-      this.tell.add(changed);
-      return () => this.tell.delete(changed);
+      this.listeners.add(changed);
+      return () => this.listeners.delete(changed);
     },
   };
-  readonly tell = new Set<() => void>();
+  readonly listeners = new Set<() => void>();
   onDialled: (port: number) => void = () => {};
   onSubmit: () => void = () => {};
   readonly streams: ByteStream[] = [];
-  /** Which are paused: what they say does not arrive. */
-  readonly stopped: [boolean, boolean] = [false, false];
+  /** Whether each server appears paused. The client receives nothing from a paused server. */
+  readonly paused: [boolean, boolean] = [false, false];
 
   constructor(driver: Driver) {
     this.driver = driver;
@@ -78,35 +82,36 @@ class Pair {
         this.dialled.push(port);
         this.onDialled(port);
         const server = servers[port - 1];
-        if (server === undefined) return Promise.reject(new Error(`nobody is at ${port}`));
-        const heard = (stream: ByteStream): StreamHandler => {
+        if (server === undefined)
+          return Promise.reject(new Error(`no server listens on port ${port}`));
+        const attachClient = (stream: ByteStream): StreamHandler => {
           this.streams.push(stream);
           const handler = attach(stream);
           const received = (bytes: Uint8Array): void => {
-            if (!(this.stopped[port - 1] ?? true)) handler.received(bytes);
+            if (!(this.paused[port - 1] ?? true)) handler.received(bytes);
           };
           return { ...handler, received };
         };
-        return server.dial(address, heard, signal);
+        return server.dial(address, attachClient, signal);
       },
     };
   }
 
   #server(at: 0 | 1): Driver {
     const submit: Driver["submit"] = (request, caller, done, identity) => {
-      this.asked[at]++;
+      this.requests[at]++;
       this.onSubmit();
-      const says = this.says[at];
+      const behaviour = this.behaviour[at];
       const about = { object: "test", what: "lost leadership", remedy: "" };
       const details = { leaderUrls: this.leaderUrls, term: this.term };
-      if (says === "refuses")
+      if (behaviour === "refuses")
         return done({ ok: false, failure: failure("NOT_LEADER", { ...about, details }) });
-      if (says === "stopped") return done({ ok: false, failure: failure("SHUTDOWN", about) });
+      if (behaviour === "stopped") return done({ ok: false, failure: failure("SHUTDOWN", about) });
       this.driver.submit(
         request,
         caller,
         (reply) => {
-          if (says === "loses") done({ ok: false, failure: failure("LEADER_CHANGED", about) });
+          if (behaviour === "loses") done({ ok: false, failure: failure("LEADER_CHANGED", about) });
           else done(reply);
         },
         identity,
@@ -116,35 +121,38 @@ class Pair {
   }
 }
 
-/** On which nothing that is to happen later happens: only what is done at once is done. */
-const IMPATIENT: Clock = {
+/** A clock that fires only timers with no delay. A client that waits for a backoff hangs. */
+const NO_DELAY_CLOCK: Clock = {
   ...hostClock,
   after: (ms, action, options) => (ms === 0 ? hostClock.after(0, action, options) : () => {}),
 };
 
-/** Time that passes when a test lets it. */
+/** Returns a simulated clock that the test advances, and a `Clock` that reads it. */
 function steppedClock(): readonly [SimClock, Clock] {
   const time = new SimClock();
   const monotonicMs = (): number => time.monotonicMs();
   return [time, { ...hostClock, monotonicMs, after: (ms, action) => time.after(ms, action) }];
 }
 
-/** What `call` comes to while time passes up to `untilMs`, each step only after what was sent in the last has arrived. */
-async function inTime<T>(time: SimClock, untilMs: number, call: Promise<T>): Promise<T> {
+/**
+ * Advances time until `call` settles, and returns its result. Delivers all bytes in flight before
+ * each step. Fails if the call is still pending at `untilMs`.
+ */
+async function settleBy<T>(time: SimClock, untilMs: number, call: Promise<T>): Promise<T> {
   let isSettled = false;
   const settled = (): void => {
     isSettled = true;
   };
   call.then(settled, settled);
-  await arrived();
+  await flushNetwork();
   while (!isSettled) {
-    assert.ok(time.step(untilMs), "it is done by then");
-    await arrived();
+    assert.ok(time.step(untilMs), "the call did not settle in time");
+    await flushNetwork();
   }
   return call;
 }
 
-async function inPair(
+async function withPair(
   ports: readonly number[],
   use: (pair: Pair, keyspace: Keyspace) => Promise<void>,
   clock: Clock = hostClock,
@@ -179,9 +187,9 @@ async function version(keyspace: Keyspace): Promise<number> {
   return kvs[0]?.version ?? 0;
 }
 
-test("[REM-11] a request that is refused goes to the server that is said to lead, though nobody gave it (2 servers)", async () => {
-  await inPair([1], async (pair, keyspace) => {
-    pair.says[0] = "refuses";
+test("[REM-11] the client follows a redirect to a leader that is not among its endpoints", async () => {
+  await withPair([1], async (pair, keyspace) => {
+    pair.behaviour[0] = "refuses";
     pair.leaderUrls = "http://here:2";
     await keyspace.call({ kind: "put", key: KEY, value: KEY });
     assert.equal(await version(keyspace), 1);
@@ -189,36 +197,36 @@ test("[REM-11] a request that is refused goes to the server that is said to lead
   });
 });
 
-test("[REM-11] while nobody leads requests wait, each endpoint has its turn, and all of them happen once (2 servers)", async () => {
-  await inPair([1, 2], async (pair, keyspace) => {
-    pair.says.fill("refuses");
+test("[REM-11] without a leader, the client retries on each endpoint, and every request is applied once", async () => {
+  await withPair([1, 2], async (pair, keyspace) => {
+    pair.behaviour.fill("refuses");
     const puts = Array.from({ length: 20 }, () =>
       keyspace.call({ kind: "put", key: KEY, value: KEY }),
     );
     await until(
-      () => pair.dialled.includes(2) && pair.asked[1] > 0,
-      () => `asked ${pair.asked.join(" and ")} times`,
+      () => pair.dialled.includes(2) && pair.requests[1] > 0,
+      () => `the servers received ${pair.requests.join(" and ")} requests`,
     );
-    pair.says.fill("leads");
+    pair.behaviour.fill("leads");
     await Promise.all(puts);
     assert.equal(await version(keyspace), 20);
   });
 });
 
-test("[REM-15] a leader that cannot be reached is asked through the member at hand (2 servers)", async () => {
-  await inPair([1], async (pair, keyspace) => {
-    pair.says[0] = "refuses";
+test("[REM-15] a follower forwards requests when the client cannot reach the leader", async () => {
+  await withPair([1], async (pair, keyspace) => {
+    pair.behaviour[0] = "refuses";
     [pair.leaderUrls, pair.term] = ["http://internal:3", 4];
     await keyspace.call({ kind: "put", key: KEY, value: KEY });
     assert.equal(await version(keyspace), 1);
-    assert.deepEqual(pair.dialled, [1, 3], "it is tried once");
+    assert.deepEqual(pair.dialled, [1, 3], "the leader must be dialled only once");
     assert.ok(pair.forwarded >= 2);
   });
 });
 
-test("[REM-15] where a member does not forward, the other endpoints have their turn (2 servers)", async () => {
-  await inPair([1, 2], async (pair, keyspace) => {
-    pair.says[0] = "refuses";
+test("[REM-15] the client tries its other endpoints when a follower does not forward", async () => {
+  await withPair([1, 2], async (pair, keyspace) => {
+    pair.behaviour[0] = "refuses";
     pair.forwards = false;
     [pair.leaderUrls, pair.term] = ["http://internal:3", 4];
     await keyspace.call({ kind: "put", key: KEY, value: KEY });
@@ -227,13 +235,13 @@ test("[REM-15] where a member does not forward, the other endpoints have their t
   });
 });
 
-test("[REM-15] whoever is forwarded goes to the next leader that can be reached (2 servers)", async () => {
-  await inPair([1], async (pair, keyspace) => {
-    pair.says[0] = "refuses";
+test("[REM-15] a client that uses forwarding connects directly to the next reachable leader", async () => {
+  await withPair([1], async (pair, keyspace) => {
+    pair.behaviour[0] = "refuses";
     [pair.leaderUrls, pair.term] = ["http://internal:3", 4];
     await keyspace.call({ kind: "put", key: KEY, value: KEY });
     pair.leaderUrls = "http://here:2";
-    for (const tell of pair.tell) tell();
+    for (const notify of pair.listeners) notify();
     await until(
       () => pair.dialled.includes(2),
       () => `dialled ${pair.dialled.join()}`,
@@ -242,16 +250,16 @@ test("[REM-15] whoever is forwarded goes to the next leader that can be reached 
   });
 });
 
-test("[REM-16] a timeout says which server could not be reached (a leader under an unknown name)", async () => {
+test("[REM-16] a timeout error names the server that could not be reached", async () => {
   const [time, clock] = steppedClock();
-  await inPair(
+  await withPair(
     [1],
     async (pair, keyspace) => {
-      pair.says[0] = "refuses";
+      pair.behaviour[0] = "refuses";
       pair.forwards = false;
       [pair.leaderUrls, pair.term] = ["http://internal:3", 4];
       const put = keyspace.call({ kind: "put", key: KEY, value: KEY }, { timeoutMs: 3_000 });
-      await assert.rejects(inTime(time, 3_000, put), (error: QuorateError) => {
+      await assert.rejects(settleBy(time, 3_000, put), (error: QuorateError) => {
         assert.equal(error.code, "TIMEOUT");
         assert.match(error.failure.what, /^had no answer within 3000 ms; server internal:3 /);
         return QuorateError.is(error.cause);
@@ -261,35 +269,35 @@ test("[REM-16] a timeout says which server could not be reached (a leader under 
   );
 });
 
-test("[REM-13] a leader of a later term is gone to at once, whoever was said to lead before (2 servers)", async () => {
-  await inPair(
+test("[REM-13] the client follows a redirect from a later term without backoff", async () => {
+  await withPair(
     [1],
     async (pair, keyspace) => {
-      pair.says[0] = "refuses";
+      pair.behaviour[0] = "refuses";
       pair.forwards = false;
       [pair.leaderUrls, pair.term] = ["http://here:3", 4];
-      // It goes to whoever led, who is gone, and asks again.
+      // The client dials the old leader, which is down, and then retries on the first server.
       pair.onDialled = (port) => {
         if (port === 3) [pair.leaderUrls, pair.term] = ["http://here:2", 5];
       };
       await keyspace.call({ kind: "put", key: KEY, value: KEY });
       assert.deepEqual(pair.dialled, [1, 3, 2]);
     },
-    IMPATIENT,
+    NO_DELAY_CLOCK,
   );
 });
 
-test("[REM-13] who waits for an election goes to the new leader when it hears of it (2 servers)", async () => {
-  await inPair(
+test("[REM-13] a client waiting for an election dials the new leader as soon as it is announced", async () => {
+  await withPair(
     [1],
     async (pair, keyspace) => {
-      pair.says[0] = "refuses";
+      pair.behaviour[0] = "refuses";
       const put = keyspace.call({ kind: "put", key: KEY, value: KEY });
-      // Again and again, because what is told before the refusal has arrived is no reason to go anywhere.
+      // Repeat the announcement, because the client ignores it until its request has been rejected.
       while (!pair.dialled.includes(2)) {
         for (const urls of ["", "http://here:2"]) {
           pair.leaderUrls = urls;
-          for (const tell of pair.tell) tell();
+          for (const notify of pair.listeners) notify();
           pair.leaderUrls = "";
         }
         await new Promise((resolve) => setTimeout(resolve, 1));
@@ -297,35 +305,35 @@ test("[REM-13] who waits for an election goes to the new leader when it hears of
       await put;
       assert.deepEqual(pair.dialled, [1, 2]);
     },
-    IMPATIENT,
+    NO_DELAY_CLOCK,
   );
 });
 
-test("[REM-13] whoever has only begun to lead is not left for another (2 servers)", async () => {
-  await inPair([1, 2], async (pair, keyspace) => {
-    pair.says.fill("refuses");
+test("[REM-13] the client stays with a newly elected leader that is not ready yet", async () => {
+  await withPair([1, 2], async (pair, keyspace) => {
+    pair.behaviour.fill("refuses");
     [pair.leaderUrls, pair.term] = ["http://here:1", 4];
     const put = keyspace.call({ kind: "put", key: KEY, value: KEY });
     await until(
-      () => pair.asked[0] >= 4,
-      () => `asked ${pair.asked[0]} times`,
+      () => pair.requests[0] >= 4,
+      () => `the server received ${pair.requests[0]} requests`,
     );
-    pair.says.fill("leads");
+    pair.behaviour.fill("leads");
     await put;
     assert.deepEqual(pair.dialled, [1]);
   });
 });
 
-test("[REM-12] a silent server is asked for a sign and left for another after 1 s (2 servers)", async () => {
+test("[REM-12] the client switches servers after 1 s without a reply", async () => {
   const [time, clock] = steppedClock();
-  await inPair(
+  await withPair(
     [1, 2],
     async (pair, keyspace) => {
-      pair.stopped[0] = true;
+      pair.paused[0] = true;
       const put = keyspace.call({ kind: "put", key: KEY, value: KEY });
-      // A look every fifth of a second.
+      // The client checks for silence every 200 ms.
       while (!pair.dialled.includes(2)) {
-        assert.ok(time.step(1_200), "it was left by then");
+        assert.ok(time.step(1_200), "the client did not switch in time");
         await new Promise((resolve) => setImmediate(resolve));
       }
       assert.ok(time.monotonicMs() >= 1_000);
@@ -335,26 +343,26 @@ test("[REM-12] a silent server is asked for a sign and left for another after 1 
   );
 });
 
-test("[REM-13] a leader that takes a connection and is paused is given up for the one that is told of (2 servers)", async () => {
+test("[REM-13] the client abandons its handshake with a paused leader when a new leader is announced", async () => {
   const [time, clock] = steppedClock();
-  await inPair(
+  await withPair(
     [2],
     async (pair, keyspace) => {
-      pair.stopped[0] = true;
-      pair.says[1] = "refuses";
+      pair.paused[0] = true;
+      pair.behaviour[1] = "refuses";
       [pair.leaderUrls, pair.term] = ["http://here:1", 4];
       let isDone = false;
       const put = keyspace.call({ kind: "put", key: KEY, value: KEY }).then(() => (isDone = true));
-      // Half a second is less than a server has to greet.
+      // Stop time at 500 ms, before the handshake timeout can fire.
       while (!isDone) {
-        const isLate = !time.step(500) && pair.dialled.includes(1) && pair.says[1] === "leads";
+        const isLate = !time.step(500) && pair.dialled.includes(1) && pair.behaviour[1] === "leads";
         if (pair.dialled.includes(1)) {
-          pair.says[1] = "leads";
+          pair.behaviour[1] = "leads";
           pair.leaderUrls = "http://here:2";
-          for (const tell of pair.tell) tell();
+          for (const notify of pair.listeners) notify();
         }
-        await arrived();
-        assert.ok(isDone || !isLate, "it waits for the paused one");
+        await flushNetwork();
+        assert.ok(isDone || !isLate, "the client is still waiting for the paused leader");
       }
       await put;
       assert.deepEqual(pair.dialled, [2, 1]);
@@ -363,25 +371,25 @@ test("[REM-13] a leader that takes a connection and is paused is given up for th
   );
 });
 
-test("[REM-13] who gave up going elsewhere, and then hears nothing where it is, goes on to another (2 servers)", async () => {
+test("[REM-13] after an abandoned redirect, the client still switches servers if its server goes silent", async () => {
   const [time, clock] = steppedClock();
-  await inPair(
+  await withPair(
     [2, 1],
     async (pair, keyspace) => {
       const put = (): Promise<unknown> =>
-        inTime(time, 10_000, keyspace.call({ kind: "put", key: KEY, value: KEY }));
-      pair.stopped[0] = true;
-      pair.says[1] = "refuses";
+        settleBy(time, 10_000, keyspace.call({ kind: "put", key: KEY, value: KEY }));
+      pair.paused[0] = true;
+      pair.behaviour[1] = "refuses";
       [pair.leaderUrls, pair.term] = ["http://here:1", 4];
       pair.onDialled = (port) => {
         if (port !== 1) return;
-        pair.says[1] = "leads";
+        pair.behaviour[1] = "leads";
         pair.leaderUrls = "http://here:2";
-        for (const tell of pair.tell) tell();
+        for (const notify of pair.listeners) notify();
       };
       await put();
       assert.deepEqual(pair.dialled, [2, 1]);
-      pair.stopped.reverse();
+      pair.paused.reverse();
       await put();
       assert.deepEqual(pair.dialled, [2, 1, 1]);
     },
@@ -389,10 +397,10 @@ test("[REM-13] who gave up going elsewhere, and then hears nothing where it is, 
   );
 });
 
-test("[REM-11] what was lost with a leadership, and had happened, happens once (2 servers)", async () => {
-  await inPair([1, 2], async (pair, keyspace) => {
+test("[REM-11] a command whose reply is lost in a leader change is applied exactly once", async () => {
+  await withPair([1, 2], async (pair, keyspace) => {
     await keyspace.call({ kind: "put", key: KEY, value: KEY });
-    pair.says[0] = "loses";
+    pair.behaviour[0] = "loses";
     const puts = Array.from({ length: 20 }, () =>
       keyspace.call({ kind: "put", key: KEY, value: KEY }),
     );
@@ -402,48 +410,50 @@ test("[REM-11] what was lost with a leadership, and had happened, happens once (
   });
 });
 
-test("[REM-11] what a silent server may have carried out is indefinite when the next one has stopped; what nobody had is not (2 servers)", async () => {
+test("[REM-11] SHUTDOWN is indefinite only if an earlier attempt may have been applied", async () => {
   const [time, clock] = steppedClock();
-  await inPair(
+  await withPair(
     [1, 2],
     async (pair, keyspace) => {
       const outcomeOf = async (call: Promise<unknown>): Promise<string> => {
-        const error: unknown = await inTime(time, 10_000, call).catch((thrown: unknown) => thrown);
+        const error: unknown = await settleBy(time, 10_000, call).catch(
+          (thrown: unknown) => thrown,
+        );
         assert.ok(QuorateError.is(error, "SHUTDOWN"), String(error));
         return error.outcome;
       };
-      pair.stopped[0] = true;
-      pair.says[1] = "stopped";
+      pair.paused[0] = true;
+      pair.behaviour[1] = "stopped";
       const put = { kind: "put", key: KEY, value: KEY } as const;
       assert.equal(await outcomeOf(keyspace.call(put)), "indefinite");
       assert.deepEqual(pair.dialled, [1, 2]);
       assert.equal(await outcomeOf(keyspace.call(put)), "definite");
-      pair.says[1] = "leads";
+      pair.behaviour[1] = "leads";
       assert.equal(await version(keyspace), 1);
     },
     clock,
   );
 });
 
-test("[REM-11] a compaction that was lost with a leadership is indefinite and not sent again (2 servers)", async () => {
-  await inPair([1, 2], async (pair, keyspace) => {
+test("[REM-11] a compaction interrupted by a leader change is indefinite and is not retried", async () => {
+  await withPair([1, 2], async (pair, keyspace) => {
     await keyspace.call({ kind: "put", key: KEY, value: KEY });
-    pair.says[0] = "loses";
-    const [before] = pair.asked;
+    pair.behaviour[0] = "loses";
+    const [before] = pair.requests;
     await assert.rejects(
       keyspace.call({ kind: "compact", revision: 2 }),
       (error) => QuorateError.is(error, "LEADER_CHANGED") && error.outcome === "indefinite",
     );
-    assert.deepEqual([pair.asked[0] - before, pair.asked[1]], [1, 0]);
+    assert.deepEqual([pair.requests[0] - before, pair.requests[1]], [1, 0]);
   });
 });
 
-test("[REM-11] a compaction that is refused once it was sent again is indefinite: the first may have been it (1 server)", async () => {
-  await inPair([1], async (pair, keyspace) => {
+test("[REM-11] COMPACTED is indefinite for a retried compaction, as the first attempt may have succeeded", async () => {
+  await withPair([1], async (pair, keyspace) => {
     for (let puts = 0; puts < 4; puts++) await keyspace.call({ kind: "put", key: KEY, value: KEY });
     pair.onSubmit = () => {
       pair.onSubmit = () => {};
-      // It is carried out; the connection goes before the answer.
+      // The server applies the compaction, but the connection closes before the reply.
       pair.streams[0]?.destroy();
     };
     await assert.rejects(
@@ -455,36 +465,40 @@ test("[REM-11] a compaction that is refused once it was sent again is indefinite
   });
 });
 
-test("[REM-11] a request that nobody takes in its time did certainly not happen (2 servers)", async () => {
+test("[REM-11] a timeout is definite if every attempt was rejected", async () => {
   const [time, clock] = steppedClock();
-  await inPair(
+  await withPair(
     [1, 2],
     async (pair, keyspace) => {
-      pair.says.fill("refuses");
+      pair.behaviour.fill("refuses");
       const put = { kind: "put", key: KEY, value: KEY } as const;
-      // No answer is under way when time is up: a refusal that had not arrived would make it indefinite.
+      // No reply is in flight at the deadline. A rejection still in flight would make the timeout
+      // indefinite.
       await assert.rejects(
-        inTime(time, 300, keyspace.call(put, { timeoutMs: 300 })),
+        settleBy(time, 300, keyspace.call(put, { timeoutMs: 300 })),
         (error) => QuorateError.is(error, "TIMEOUT") && error.outcome === "definite",
       );
-      assert.ok(pair.asked[0] > 0 && pair.asked[1] > 0, "both were asked");
-      pair.says.fill("leads");
+      assert.ok(
+        pair.requests[0] > 0 && pair.requests[1] > 0,
+        "both servers must receive the request",
+      );
+      pair.behaviour.fill("leads");
       assert.equal(await version(keyspace), 0);
     },
     clock,
   );
 });
 
-test("[REM-11] a request whose refusal has not arrived in its time is indefinite (2 servers)", async () => {
+test("[REM-11] a timeout is indefinite if the server's rejection has not arrived", async () => {
   const [time, clock] = steppedClock();
-  await inPair(
+  await withPair(
     [1],
     async (pair, keyspace) => {
-      pair.says[0] = "refuses";
-      pair.stopped[0] = true;
+      pair.behaviour[0] = "refuses";
+      pair.paused[0] = true;
       const call = keyspace.call({ kind: "put", key: KEY, value: KEY }, { timeoutMs: 300 });
       await assert.rejects(
-        inTime(time, 300, call),
+        settleBy(time, 300, call),
         (error) => QuorateError.is(error, "TIMEOUT") && error.outcome === "indefinite",
       );
     },

@@ -1,24 +1,30 @@
-/** Orders about members, each over a connection of its own, at a server that goes. */
+/**
+ * Tests member commands against a server that is shutting down. Each command uses its own
+ * connection.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { failure, QuorateError } from "../../src/base/errors.ts";
 import type { ClusterAnswer } from "../../src/contract/cluster.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
 import { openDriver } from "../../src/store/driver/driver.ts";
-import { orderAt } from "../../src/backends/remote/member-command.ts";
-import type { OrderOutcome } from "../../src/backends/remote/member-command.ts";
+import { sendMemberCommand } from "../../src/backends/remote/member-command.ts";
+import type { MemberCommandResult } from "../../src/backends/remote/member-command.ts";
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
 import type { ServiceConnection } from "../../src/store/service/connection.ts";
-import { arrived, cutNetwork } from "./cut-network.ts";
+import { flushNetwork, cutNetwork } from "./cut-network.ts";
 
-const ANSWER: ClusterAnswer = { members: [], leader: 1, term: 1, added: 0 };
-const GOING = failure("SHUTDOWN", { object: "server", what: "is going", remedy: "" });
+const REPLY: ClusterAnswer = { members: [], leader: 1, term: 1, added: 0 };
+const SHUTDOWN = failure("SHUTDOWN", { object: "server", what: "is shutting down", remedy: "" });
 
-/** What comes of an order of which the server says, while it carries it out, that it goes, and then does `next`. */
-async function orderedAtDrain(
+/**
+ * Sends a member command and returns its result. The server starts draining while it handles the
+ * command, and then calls `next`.
+ */
+async function sendDuringDrain(
   next: (connection: ServiceConnection, answer: () => void) => void,
-): Promise<OrderOutcome> {
+): Promise<MemberCommandResult> {
   const driver = await openDriver({
     disk: undefined,
     clock: hostClock,
@@ -35,17 +41,17 @@ async function orderedAtDrain(
         urls: () => [],
         leaderUrls: () => [],
         observe: () => () => {},
-        order: (_order, done) => {
-          const connection = accepted.at(-1) ?? assert.fail("an order comes over a connection");
-          void connection.drain(GOING);
-          void arrived().then(() => next(connection, () => done({ ok: true, answer: ANSWER })));
+        submitCommand: (_order, done) => {
+          const connection = accepted.at(-1) ?? assert.fail("no connection was accepted");
+          void connection.drain(SHUTDOWN);
+          void flushNetwork().then(() => next(connection, () => done({ ok: true, answer: REPLY })));
         },
       },
     },
     (connection) => accepted.push(connection),
   );
   try {
-    return await orderAt(
+    return await sendMemberCommand(
       {
         addresses: [{ kind: "tcp", host: "here", port: 1 }],
         network,
@@ -61,14 +67,14 @@ async function orderedAtDrain(
   }
 }
 
-test("[REM-14] an order that is under way when a server drains has its answer (1 order)", async () => {
-  const { answer } = await orderedAtDrain((_connection, answerIt) => answerIt());
-  assert.deepEqual(answer, ANSWER);
+test("[REM-14] a member command in progress still gets its reply when the server drains", async () => {
+  const { answer } = await sendDuringDrain((_connection, reply) => reply());
+  assert.deepEqual(answer, REPLY);
 });
 
-test("[REM-14] an order that a server which drains does not answer is indefinite (1 order)", async () => {
+test("[REM-14] a member command is indefinite if a draining server closes without replying", async () => {
   await assert.rejects(
-    orderedAtDrain((connection) => connection.end()),
+    sendDuringDrain((connection) => connection.end()),
     (error) => QuorateError.is(error, "SHUTDOWN") && error.outcome === "indefinite",
   );
 });

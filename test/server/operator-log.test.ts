@@ -1,8 +1,8 @@
-/** What a server tells its operator. */
+/** Tests the events that a server logs for its operator. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
-import type { MemberStanding } from "../../src/store/driver/api.ts";
+import type { MemberState } from "../../src/store/driver/api.ts";
 import type { PeerAddress } from "../../src/store/driver/peers.ts";
 import { registry } from "../../src/host/meter.ts";
 import { connect } from "../../src/sdk/index.ts";
@@ -10,24 +10,24 @@ import type { ServerEvent } from "../../src/server/index.ts";
 import { startServer } from "../../src/server/index.ts";
 import { OperatorLog } from "../../src/server/operator-log.ts";
 
-test("[SRV-5] a lost session is one event that names the client and what it held; requests and plain leases give none (one server)", async () => {
+test("[SRV-5] a lost session logs one event that names the client and its locks and elections", async () => {
   const events: ServerEvent[] = [];
-  let told = (): void => {};
-  const lost = new Promise<void>((resolve) => (told = resolve));
+  let onEvent = (): void => {};
+  const lost = new Promise<void>((resolve) => (onEvent = resolve));
   const server = await startServer({
     listen: "127.0.0.1:0",
     log: (event) => {
       events.push(event);
-      told();
+      onEvent();
     },
   });
   const q = await connect(server.url, { service: "billing", sessionTtlMs: 1_000 });
   const { keyspace } = q.commitment;
-  // As programs of etcd use leases: this one ends first.
+  // A plain lease, as etcd programs use. It expires first and must not be logged.
   const { id } = await keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 1_000 });
   await keyspace.call({ kind: "put", key: utf8("event/1"), value: utf8("v"), lease: id });
   await q.lock("released").run(() => {});
-  // What a client that dies leaves behind: nobody renews its lease.
+  // Simulate a crashed client with a lease that is never renewed.
   const dead = await keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 1_500 });
   const record = { layout: 1, service: "billing", host: "pod-7", pid: 12, since: 1 };
   for (const [at, prefix] of ["lock/orders%2F42/", "ns/acme/election/poller/"].entries()) {
@@ -52,10 +52,10 @@ test("[SRV-5] a lost session is one event that names the client and what it held
   ]);
 });
 
-test("[SRV-5] slow flushes are one event in ten seconds, and all are measured (no server)", () => {
+test("[SRV-5] every slow flush is measured, but at most one is logged per ten seconds", () => {
   const events: ServerEvent[] = [];
   const all = registry();
-  const meter = new OperatorLog((event) => events.push(event)).watching(all);
+  const meter = new OperatorLog((event) => events.push(event)).wrapMeter(all);
   const flushes = meter.histogram("quorate_log_flush_ms", "Time.", [1, 1_000]);
   for (const ms of [2, 812.4, 900]) flushes.record(ms);
   assert.deepEqual(
@@ -65,7 +65,7 @@ test("[SRV-5] slow flushes are one event in ten seconds, and all are measured (n
   assert.match(all.render(), /quorate_log_flush_ms_count 3/);
 });
 
-test("[SRV-5] each change of leader and of the members is one event (a driver that the test plays)", () => {
+test("[SRV-5] each leader change and membership change logs one event", () => {
   const messages: string[] = [];
   const log = new OperatorLog(({ message }) => messages.push(message));
   const member = (id: number, learner = false): PeerAddress => {
@@ -76,8 +76,8 @@ test("[SRV-5] each change of leader and of the members is one event (a driver th
   let changed = (): void => {};
   const driver = {
     members: () => members,
-    standing: () => ({ leader, term: 7 }) as MemberStanding,
-    status: () => assert.fail("no second has passed"),
+    memberState: () => ({ leader, term: 7 }) as MemberState,
+    status: () => assert.fail("the status must not be polled in the first second"),
     submit: () => {},
   };
   log.follow(driver, { observe: (listener) => (changed = listener) });

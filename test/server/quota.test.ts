@@ -1,4 +1,6 @@
-/** A store that fills up: the quota holds under load, and the way out of it works from the command line. */
+/**
+ * Tests that the quota holds under load and that an operator can recover a full store with the CLI.
+ */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
@@ -14,7 +16,7 @@ const CONNECTIONS = 8;
 const WRITERS = 256;
 
 describe("quota", { timeout: 240_000 }, () => {
-  test(`[HEAD-QUOTA] ${WRITERS} writers against a nearly full quota never exceed it, and the way out works (8 connections, 1 server)`, async () => {
+  test(`[HEAD-QUOTA] ${WRITERS} concurrent writers never exceed the quota, and the CLI can recover the full store`, async () => {
     const server = await startServer({ listen: "127.0.0.1:0", quotaBytes: QUOTA_BYTES });
     const connections = await Promise.all(
       Array.from({ length: CONNECTIONS }, (_, at) => connect(server.url, { service: `w${at}` })),
@@ -24,14 +26,14 @@ describe("quota", { timeout: 240_000 }, () => {
     const reader = keyspaceOf(0);
     const status = (): Promise<StatusResponse> => reader.call({ kind: "status" });
 
-    // Nearly full to begin with, so that all of them meet the edge at once.
+    // Start nearly full, so that all writers reach the quota at about the same time.
     const filler = utf8("f".repeat(QUOTA_BYTES * 0.7));
     await reader.call({ kind: "put", key: utf8("filler"), value: filler });
-    let most = 0;
-    let looks = 0;
-    const look = (): void => {
-      most = Math.max(most, server.driver.status().bytes);
-      looks++;
+    let peak = 0;
+    let samples = 0;
+    const sample = (): void => {
+      peak = Math.max(peak, server.driver.status().bytes);
+      samples++;
     };
     const acknowledged = new Set<string>();
     const refusals: QuorateError[] = [];
@@ -42,11 +44,11 @@ describe("quota", { timeout: 240_000 }, () => {
         try {
           await keyspaceOf(writer).call({ kind: "put", key: utf8(key), value });
           acknowledged.add(key);
-          look();
+          sample();
         } catch (error) {
           assert.ok(QuorateError.is(error), String(error));
           refusals.push(error);
-          look();
+          sample();
           return;
         }
       }
@@ -57,10 +59,13 @@ describe("quota", { timeout: 240_000 }, () => {
     for (const { code, outcome, object } of refusals)
       assert.deepEqual([code, outcome, object], ["QUOTA", "definite", "keyspace"]);
     const full = await status();
-    most = Math.max(most, full.bytes);
-    assert.ok(looks > WRITERS, `${looks} looks`);
-    assert.ok(most <= QUOTA_BYTES, `${most} of ${QUOTA_BYTES} bytes`);
-    assert.ok(most > QUOTA_BYTES * 0.9, `${most} of ${QUOTA_BYTES} bytes: never near the edge`);
+    peak = Math.max(peak, full.bytes);
+    assert.ok(samples > WRITERS, `${samples} samples`);
+    assert.ok(peak <= QUOTA_BYTES, `${peak} of ${QUOTA_BYTES} bytes`);
+    assert.ok(
+      peak > QUOTA_BYTES * 0.9,
+      `${peak} of ${QUOTA_BYTES} bytes: usage never came near the quota`,
+    );
     assert.deepEqual(full.alarms, ["NOSPACE"]);
     const range = { kind: "range", key: utf8("writer/"), end: utf8("writer0") } as const;
     const { kvs } = await reader.call({ ...range, keysOnly: true });
@@ -70,10 +75,14 @@ describe("quota", { timeout: 240_000 }, () => {
     try {
       shell.environment["QUORATE_URL"] = server.url;
       const run = async (line: string): Promise<number | null> => (await shell.run(line)).code;
-      assert.equal(await run("quorate put small 1"), 3, "the alarm refuses what would still fit");
+      assert.equal(await run("quorate put small 1"), 3, "the alarm must block even a small put");
       assert.equal(await run("quorate del filler"), 0);
       assert.equal(await run("quorate compact --all"), 0);
-      assert.equal(await run("quorate put small 1"), 3, "until the alarm is taken off");
+      assert.equal(
+        await run("quorate put small 1"),
+        3,
+        "puts must fail until the alarm is cleared",
+      );
       assert.equal((await shell.run("quorate alarm list")).stdout, "NOSPACE\n");
       assert.equal(await run("quorate alarm clear NOSPACE"), 0);
       assert.equal(await run("quorate put small 1"), 0);
@@ -86,7 +95,7 @@ describe("quota", { timeout: 240_000 }, () => {
     await server.close();
   });
 
-  test("[REM-5] a client whose caller is refused is told why, and does not ask for ever (a store too full for callers)", async () => {
+  test("[REM-5] a client fails with QUOTA instead of retrying when the store is too full to register it", async () => {
     const server = await startServer({ listen: "127.0.0.1:0", quotaBytes: 2_048 });
     const connections: Quorate[] = [];
     const codes = new Set<string>();

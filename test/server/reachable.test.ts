@@ -1,4 +1,7 @@
-/** Addresses that other machines can reach: what must stand in front of them, and stays there. */
+/**
+ * Tests that a server on a non-loopback address requires TLS and client authentication, at startup
+ * and afterwards.
+ */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -22,7 +25,7 @@ import { Authority, noOpenssl } from "./authority.ts";
 
 const EVERYWHERE = "0.0.0.0:0";
 
-describe("addresses that others can reach", { skip: noOpenssl(), timeout: 240_000 }, () => {
+describe("non-loopback addresses", { skip: noOpenssl(), timeout: 240_000 }, () => {
   const directory = mkdtempSync(join(tmpdir(), "quorate-reachable-"));
   const closing: (() => Promise<void>)[] = [];
   let authority: Authority;
@@ -39,12 +42,15 @@ describe("addresses that others can reach", { skip: noOpenssl(), timeout: 240_00
   after(() => rmSync(directory, { recursive: true, force: true }));
 
   const newData = (): string => join(directory, `data-${++directories}`);
-  async function serving(options: ServerOptions): Promise<RunningServer> {
+  async function start(options: ServerOptions): Promise<RunningServer> {
     const server = await startServer({ listen: "127.0.0.1:0", ...options });
     closing.push(() => server.close());
     return server;
   }
-  async function refused(options: ServerOptions, remedies: readonly RegExp[]): Promise<void> {
+  async function assertRejected(
+    options: ServerOptions,
+    remedies: readonly RegExp[],
+  ): Promise<void> {
     await assert.rejects(startServer(options), (error) => {
       assert.ok(QuorateError.is(error, "CONFIG"), String(error));
       assert.equal(error.outcome, "definite");
@@ -52,7 +58,7 @@ describe("addresses that others can reach", { skip: noOpenssl(), timeout: 240_00
       return true;
     });
   }
-  const order = async (
+  const submitAuth = async (
     server: RunningServer,
     each: AuthOrder,
     identity: Identity = SYSTEM,
@@ -60,7 +66,10 @@ describe("addresses that others can reach", { skip: noOpenssl(), timeout: 240_00
     await new Promise((done) =>
       server.driver.submit({ kind: "auth", order: each }, undefined, done, identity),
     );
-  /** A directory in which root, with the password `p`, is enabled. */
+  /**
+   * Creates a data directory with authentication enabled. The users `root` and `other` have the
+   * password `p`.
+   */
   async function withUsers(): Promise<string> {
     const dataDir = newData();
     const server = await startServer({ listen: "127.0.0.1:0", dataDir });
@@ -71,86 +80,94 @@ describe("addresses that others can reach", { skip: noOpenssl(), timeout: 240_00
       { kind: "grantRole", name: "root", role: "root" },
       { kind: "enable" },
     ] as const)
-      assert.ok((await order(server, each)).ok, each.kind);
+      assert.ok((await submitAuth(server, each)).ok, each.kind);
     await server.close();
     return dataDir;
   }
-  const here = (server: RunningServer): string => server.url.replace("0.0.0.0", "localhost");
+  const localUrl = (server: RunningServer): string => server.url.replace("0.0.0.0", "localhost");
   const ca = (): string => authority.cert;
 
-  test("[SRV-1] without TLS it is refused before anything is opened, users or not (no server)", async () => {
+  test("[SRV-1] a non-loopback address without TLS is rejected, even with authentication enabled", async () => {
     const dataDir = newData();
-    await refused({ listen: EVERYWHERE, dataDir }, [/--cert-file/, /127\.0\.0\.1/, /--insecure-/]);
+    await assertRejected({ listen: EVERYWHERE, dataDir }, [
+      /--cert-file/,
+      /127\.0\.0\.1/,
+      /--insecure-/,
+    ]);
     assert.equal(existsSync(dataDir), false);
-    await refused({ listen: EVERYWHERE, dataDir: await withUsers() }, [/--cert-file/]);
-    await refused({ listen: ["127.0.0.1:0", "[::]:0"] }, [/--cert-file/]);
+    await assertRejected({ listen: EVERYWHERE, dataDir: await withUsers() }, [/--cert-file/]);
+    await assertRejected({ listen: ["127.0.0.1:0", "[::]:0"] }, [/--cert-file/]);
   });
 
-  test("[SRV-1] over TLS it is refused while nobody says who they are, and the way out is named (no server)", async () => {
+  test("[SRV-1] a non-loopback address with TLS but no client authentication is rejected with a remedy", async () => {
     const remedies = [/auth enable/, /--trusted-ca-file/, /--insecure-bind/];
-    await refused({ listen: EVERYWHERE, ...tls }, remedies);
-    await refused({ listen: ["127.0.0.1:0", EVERYWHERE], ...tls }, remedies);
+    await assertRejected({ listen: EVERYWHERE, ...tls }, remedies);
+    await assertRejected({ listen: ["127.0.0.1:0", EVERYWHERE], ...tls }, remedies);
     const dataDir = newData();
-    await refused({ listen: EVERYWHERE, ...tls, dataDir }, remedies);
-    // Neither the directory nor the address is kept.
-    const { url } = await serving({ ...tls, dataDir });
+    await assertRejected({ listen: EVERYWHERE, ...tls, dataDir }, remedies);
+    // The failed start has released the data directory and the address.
+    const { url } = await start({ ...tls, dataDir });
     assert.match(url, /127\.0\.0\.1/);
   });
 
-  test("[SRV-1] whoever connects before the users were looked at hears nothing (several servers)", async () => {
+  test("[SRV-1] a starting server sends nothing until it has checked that authentication is enabled", async () => {
     const free = createServer().listen(0, "127.0.0.1");
     await once(free, "listening");
     const { port } = free.address() as AddressInfo;
     free.close();
     await once(free, "close");
-    let heard = 0;
+    let receivedBytes = 0;
     let connected = 0;
-    /** Connects again and again until `over`. */
-    const knock = async (over: AbortSignal): Promise<void> => {
+    /** Connects repeatedly until `over` aborts. */
+    const probe = async (over: AbortSignal): Promise<void> => {
       while (!over.aborted) {
         const socket = connectTcp(port, "127.0.0.1");
         socket.on("connect", () => connected++);
-        socket.on("data", (bytes: Buffer) => (heard += bytes.length));
+        socket.on("data", (bytes: Buffer) => (receivedBytes += bytes.length));
         socket.on("error", () => {});
         socket.write("GET /version HTTP/1.1\r\nHost: a\r\n\r\n");
         await new Promise<void>((closed) => socket.once("close", () => closed()));
       }
     };
-    // Opening is quick: several servers, until one was met while it opened.
+    // Startup is fast, so repeat until a connection arrives during startup.
     while (connected === 0) {
       const over = new AbortController();
-      const knocking = knock(over.signal);
-      await refused({ listen: `0.0.0.0:${port}`, ...tls, dataDir: newData() }, [/auth enable/]);
+      const probing = probe(over.signal);
+      await assertRejected({ listen: `0.0.0.0:${port}`, ...tls, dataDir: newData() }, [
+        /auth enable/,
+      ]);
       over.abort();
-      await knocking;
+      await probing;
     }
-    assert.equal(heard, 0);
+    assert.equal(receivedBytes, 0);
   });
 
-  test("[SRV-1] certificates of clients, users, or the word for it open it (four servers)", async () => {
+  test("[SRV-1] a non-loopback address is allowed with client certificates, users or `insecureBind`", async () => {
     const client = authority.issue("client");
-    const mutual = await serving({ listen: EVERYWHERE, ...tls, trustedCaFile: ca() });
-    const byCertificate = await connect(here(mutual), { tls: { ca: ca(), ...client } });
+    const mutual = await start({ listen: EVERYWHERE, ...tls, trustedCaFile: ca() });
+    const byCertificate = await connect(localUrl(mutual), { tls: { ca: ca(), ...client } });
     assert.ok((await byCertificate.lock("a").tryAcquire()).ok);
     await byCertificate.close();
-    const guarded = await serving({ listen: EVERYWHERE, ...tls, dataDir: await withUsers() });
-    const byPassword = await connect(here(guarded).replace("://", "://root:p@"), {
+    const guarded = await start({ listen: EVERYWHERE, ...tls, dataDir: await withUsers() });
+    const byPassword = await connect(localUrl(guarded).replace("://", "://root:p@"), {
       tls: { ca: ca() },
     });
     assert.ok((await byPassword.lock("a").tryAcquire()).ok);
     await byPassword.close();
     for (const options of [{}, tls]) {
-      const { url } = await serving({ listen: EVERYWHERE, insecureBind: true, ...options });
+      const { url } = await start({ listen: EVERYWHERE, insecureBind: true, ...options });
       assert.match(url, /0\.0\.0\.0/);
     }
   });
 
-  test("[SRV-4] users stay enabled while they guard it, on every road; on loopback they are disabled (two servers)", async () => {
+  test("[SRV-4] no API can disable authentication while it protects a non-loopback address", async () => {
     const dataDir = await withUsers();
-    const server = await serving({ listen: EVERYWHERE, ...tls, dataDir });
+    const server = await start({ listen: EVERYWHERE, ...tls, dataDir });
     const disable = { kind: "auth", order: { kind: "disable" } } as const;
     const as = async (name: string): Promise<unknown> => {
-      const q = await connect(here(server).replace("://", `://${name}:p@`), { tls: { ca: ca() } });
+      const q = await connect(localUrl(server).replace("://", `://${name}:p@`), {
+        tls: { ca: ca() },
+      });
       const failed: unknown = await q.commitment.keyspace.call(disable).catch((e: unknown) => e);
       await q.close();
       return failed;
@@ -159,8 +176,11 @@ describe("addresses that others can reach", { skip: noOpenssl(), timeout: 240_00
     assert.ok(QuorateError.is(refusal, "AUTH_REFUSED"), String(refusal));
     assert.equal(refusal.outcome, "definite");
     assert.match(refusal.failure.remedy ?? "", /loopback.*--trusted-ca-file.*--insecure-bind/);
-    assert.ok(QuorateError.is(await as("other"), "PERMISSION_DENIED"), "root's alone, as before");
-    const inside = await order(server, { kind: "disable" });
+    assert.ok(
+      QuorateError.is(await as("other"), "PERMISSION_DENIED"),
+      "other users must still be denied",
+    );
+    const inside = await submitAuth(server, { kind: "disable" });
     assert.equal(inside.ok, false);
     const attached = await connect(`file:${dataDir}`);
     const local: unknown = await attached.commitment.keyspace
@@ -170,7 +190,7 @@ describe("addresses that others can reach", { skip: noOpenssl(), timeout: 240_00
     await attached.close();
     const post = async (path: string, body: object, token = ""): Promise<string> => {
       const { port } = new URL(server.url);
-      const asked = httpsRequest({
+      const request = httpsRequest({
         host: "127.0.0.1",
         port,
         path,
@@ -178,10 +198,10 @@ describe("addresses that others can reach", { skip: noOpenssl(), timeout: 240_00
         ca: readFileSync(ca()),
         headers: token === "" ? {} : { Authorization: token },
       });
-      asked.end(JSON.stringify(body));
-      const [answer] = (await once(asked, "response")) as [IncomingMessage];
+      request.end(JSON.stringify(body));
+      const [response] = (await once(request, "response")) as [IncomingMessage];
       let text = "";
-      for await (const part of answer) text += String(part);
+      for await (const part of response) text += String(part);
       return text;
     };
     const login = await post("/v3/auth/authenticate", { name: "root", password: "p" });
@@ -193,7 +213,7 @@ describe("addresses that others can reach", { skip: noOpenssl(), timeout: 240_00
     assert.deepEqual([code, message.split(":")[0]], [9, "quorate"]);
     assert.equal(server.driver.users.state.enabled, true);
     await server.close();
-    const loopback = await serving({ dataDir });
-    assert.ok((await order(loopback, { kind: "disable" })).ok);
+    const loopback = await start({ dataDir });
+    assert.ok((await submitAuth(loopback, { kind: "disable" })).ok);
   });
 });

@@ -1,4 +1,4 @@
-/** A real server process: killed under load, lied to, drained. */
+/** Tests a real server with kills under load, invalid input and graceful shutdown. */
 import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { spawn } from "node:child_process";
@@ -41,7 +41,7 @@ async function kill(child: ChildProcess): Promise<void> {
   await gone;
 }
 
-test("[REM-1] kill -9 under load: every acknowledged write is there and each retried command happened once (1 server, 1 client)", async () => {
+test("[REM-1] every acknowledged write is applied exactly once when the server is killed under load", async () => {
   const dataDir = mkdtempSync(join(tmpdir(), "quorate-kill-"));
   let { child, url } = await serve(dataDir, 0);
   const port = Number(url.split(":").at(-1));
@@ -50,7 +50,8 @@ test("[REM-1] kill -9 under load: every acknowledged write is there and each ret
   const stop = { now: false };
   const acknowledged = new Map<string, number>();
   let commands = 0;
-  // Every writer's n-th put is retried until it is answered, so the version of its key counts how often it happened.
+  // The client retries each put until it succeeds. A key's version counts how many puts were
+  // applied.
   const writers = Array.from({ length: 16 }, async (_, writer) => {
     const key = `writer-${writer}`;
     for (let number = 1; !stop.now; number++) {
@@ -80,7 +81,7 @@ test("[REM-1] kill -9 under load: every acknowledged write is there and each ret
   rmSync(dataDir, { recursive: true, force: true });
 });
 
-test("[REM-2] a watch goes on over a kill -9 without a gap or a repeat (1 server, 1 watcher)", async () => {
+test("[REM-2] a watch resumes without gaps or duplicates after the server is killed", async () => {
   const dataDir = mkdtempSync(join(tmpdir(), "quorate-watch-"));
   let { child, url } = await serve(dataDir, 0);
   const port = Number(url.split(":").at(-1));
@@ -116,7 +117,7 @@ test("[REM-2] a watch goes on over a kill -9 without a gap or a repeat (1 server
   rmSync(dataDir, { recursive: true, force: true });
 });
 
-test("[REM-9] watches and requests go on over a server that is restarted in good order (1 server, 1 client)", async () => {
+test("[REM-9] watches and requests continue across a graceful restart", async () => {
   const dataDir = mkdtempSync(join(tmpdir(), "quorate-restart-"));
   const first = await startServer({ listen: "127.0.0.1:0", dataDir });
   const listen = first.url.slice("quorate://".length);
@@ -137,7 +138,7 @@ test("[REM-9] watches and requests go on over a server that is restarted in good
   rmSync(dataDir, { recursive: true, force: true });
 });
 
-test("[NAT-1] bytes that are no message end that connection and no other (1 server)", async () => {
+test("[NAT-1] a malformed message closes only the connection that sent it", async () => {
   const server = await startServer({ listen: "127.0.0.1:0" });
   const port = Number(server.url.split(":").at(-1));
   const q = await connect(server.url);
@@ -152,7 +153,7 @@ test("[NAT-1] bytes that are no message end that connection and no other (1 serv
   await server.close();
 });
 
-test("[NAT-13] a client and a server of different protocol versions say so, and name both (proxy that changes the version)", async () => {
+test("[NAT-13] a protocol version mismatch fails with an error that names both versions", async () => {
   const server = await startServer({ listen: "127.0.0.1:0" });
   const port = Number(server.url.split(":").at(-1));
   let isOther = false;
@@ -194,7 +195,7 @@ test("[NAT-13] a client and a server of different protocol versions say so, and 
   await server.close();
 });
 
-test("[SRV-1] an address that others can reach is refused by name (1 server)", async () => {
+test("[SRV-1] an unprotected non-loopback address is rejected with an error that mentions --insecure-bind", async () => {
   await assert.rejects(startServer({ listen: "0.0.0.0:0" }), (error) => {
     assert.ok(QuorateError.is(error, "CONFIG"));
     assert.equal(error.outcome, "definite");
@@ -203,7 +204,7 @@ test("[SRV-1] an address that others can reach is refused by name (1 server)", a
   });
 });
 
-test("[SRV-2] a server that closes leaves no caller without an honest outcome (1 server)", async () => {
+test("[SRV-2] requests in flight during shutdown either succeed or time out", async () => {
   const server = await startServer({ listen: "127.0.0.1:0" });
   const q = await connect(server.url);
   const { keyspace } = q.commitment;
@@ -216,7 +217,8 @@ test("[SRV-2] a server that closes leaves no caller without an honest outcome (1
   await server.close();
   for (const each of await before) {
     if (each.status === "fulfilled") continue;
-    // Refused by the drain and waiting for the server's return, or on its way when the connection ended: then only "perhaps" is honest.
+    // The timeout is definite if the draining server rejected the request. It is indefinite if the
+    // request was in flight when the connection closed.
     const { code, outcome } = each.reason as QuorateError;
     assert.ok(
       ["TIMEOUT definite", "TIMEOUT indefinite"].includes(`${code} ${outcome}`),
@@ -226,7 +228,7 @@ test("[SRV-2] a server that closes leaves no caller without an honest outcome (1
   await q.close();
 });
 
-test("[SRV-3] health, readiness, metrics and version are served on the same port (1 server)", async () => {
+test("[SRV-3] health, readiness, metrics and version are served on the client port", async () => {
   const server = await startServer({ listen: "127.0.0.1:0" });
   const base = server.url.replace("quorate:", "http:");
   assert.equal(

@@ -1,4 +1,4 @@
-/** One connection of the service at its bounds: what it reads, keeps and refuses. */
+/** Tests the backpressure, fairness and limits of one service connection. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../src/base/bytes.ts";
@@ -19,10 +19,12 @@ import { FrameReader, FrameWriter } from "../../src/wire/native/framing.ts";
 import type { ClientMessage, ServerMessage } from "../../src/wire/native/messages.ts";
 import { clientCodec, MAGIC, serverCodec } from "../../src/wire/native/messages.ts";
 
-/** The far end of a connection: takes bytes while it reads, none when it does not. */
+/**
+ * A fake client that records the server's messages. It signals backpressure while `reads` is false.
+ */
 class Peer implements ByteStream {
   readonly peer = "test";
-  readonly heard: ServerMessage[] = [];
+  readonly messages: ServerMessage[] = [];
   reads = true;
   bytes = 0;
   paused = false;
@@ -32,7 +34,7 @@ class Peer implements ByteStream {
   write(bytes: Uint8Array): boolean {
     this.bytes += bytes.length;
     this.#reader.push(bytes.slice());
-    this.#reader.take((message) => this.heard.push(message) > 0);
+    this.#reader.take((message) => this.messages.push(message) > 0);
     return this.reads;
   }
   pause(): void {
@@ -55,7 +57,7 @@ async function memoryDriver(): Promise<Driver> {
   return openDriver({ clock: hostClock, entropy: hostEntropy, procedures, label: "memory:" });
 }
 
-function connected(
+function openConnection(
   driver: Driver,
   clock: Clock = hostClock,
 ): { readonly peer: Peer; readonly service: ServiceConnection } {
@@ -74,8 +76,11 @@ function frames(messages: readonly ClientMessage[]): Uint8Array {
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-/** A clock each look at which finds that `stepMs` have passed, and on which what is waited for has passed at once. */
-function hurried(stepMs: number, rests: (ms: number) => void = () => {}): Clock {
+/**
+ * Returns a clock that advances by `stepMs` on every read. Timers skip their delay and report it to
+ * `rests`.
+ */
+function fastClock(stepMs: number, rests: (ms: number) => void = () => {}): Clock {
   let nowMs = 0;
   return {
     ...hostClock,
@@ -92,13 +97,13 @@ async function until(holds: () => boolean): Promise<void> {
   while (!holds()) await turn();
 }
 
-test("[NAT-5] a client that does not read is not worked for (1 connection, 2,000 requests in one chunk)", async () => {
+test("[NAT-5] the server stops processing requests from a client that does not read its replies", async () => {
   const driver = await memoryDriver();
-  const { peer, service } = connected(driver);
+  const { peer, service } = openConnection(driver);
   const value = "v".repeat(100_000) as Bytes;
   const key = utf8("large");
   service.received(frames([{ kind: "request", id: 1, request: { kind: "put", key, value } }]));
-  await until(() => peer.heard.some((message) => message.kind === "reply"));
+  await until(() => peer.messages.some((message) => message.kind === "reply"));
   peer.reads = false;
   const before = peer.bytes;
   const total = 2_000;
@@ -108,10 +113,10 @@ test("[NAT-5] a client that does not read is not worked for (1 connection, 2,000
   );
   for (let turns = 0; turns < 20; turns++) await turn();
   const answered = peer.bytes - before;
-  assert.ok(answered < 1 << 20, `${answered} bytes were made for a client that takes none`);
+  assert.ok(answered < 1 << 20, `${answered} bytes were sent to a client that does not read`);
   assert.equal(peer.paused, true);
   peer.reads = true;
-  const replies = (): number => peer.heard.filter((message) => message.kind === "reply").length;
+  const replies = (): number => peer.messages.filter((message) => message.kind === "reply").length;
   service.drained();
   await until(() => replies() === total + 1);
   assert.equal(peer.paused, false);
@@ -119,15 +124,15 @@ test("[NAT-5] a client that does not read is not worked for (1 connection, 2,000
   await driver.close();
 });
 
-test("[NAT-9] what comes at once is heeded in turns: another connection is served in between (2 connections, 1,000 watches)", async () => {
+test("[NAT-9] a burst of 1,000 watch requests does not block another connection", async () => {
   const driver = await memoryDriver();
-  // Each look at this clock finds that 3 ms have passed.
+  // This clock advances by 3 ms on every read.
   let nowMs = 0;
   const clock = { ...hostClock, monotonicMs: () => (nowMs += 3) };
   const peer = new Peer();
   const service = new ServiceConnection({ driver, clock, meter: registry() }, peer);
   service.received(toArray(MAGIC));
-  const other = connected(driver);
+  const other = openConnection(driver);
   await turn();
   const total = 1_000;
   const opens = Array.from({ length: total }, (_, id): ClientMessage => {
@@ -136,36 +141,36 @@ test("[NAT-9] what comes at once is heeded in turns: another connection is serve
   service.received(frames(opens));
   const taken = driver.status().watchers;
   assert.ok(taken > 0 && taken < total / 5, `${taken} in the first turn`);
-  assert.equal(peer.paused, true, "nothing more is read meanwhile");
+  assert.equal(peer.paused, true, "the server must stop reading during the burst");
   other.service.received(frames([{ kind: "ping" }]));
-  await until(() => other.peer.heard.some(({ kind }) => kind === "pong"));
-  assert.ok(driver.status().watchers < total, "the other did not wait for all of them");
-  const started = (): number => peer.heard.filter(({ kind }) => kind === "watchStarted").length;
+  await until(() => other.peer.messages.some(({ kind }) => kind === "pong"));
+  assert.ok(driver.status().watchers < total, "the other connection waited for the whole burst");
+  const started = (): number => peer.messages.filter(({ kind }) => kind === "watchStarted").length;
   await until(() => started() === total);
   assert.equal(peer.paused, false);
-  const order = peer.heard.flatMap((each) => (each.kind === "watchStarted" ? [each.id] : []));
+  const order = peer.messages.flatMap((each) => (each.kind === "watchStarted" ? [each.id] : []));
   assert.deepEqual(
     order,
     [...order].sort((a, b) => a - b),
-    "in the order in which they came",
+    "watches must start in request order",
   );
   service.closed();
   other.service.closed();
   await driver.close();
 });
 
-test("[NAT-11] a request behind many connections that bring much is answered within a few turns (21 connections, 20,000 watches)", async () => {
+test("[NAT-11] a ping gets its reply within four event-loop turns while 20 connections flood the server", async () => {
   const driver = await memoryDriver();
-  const clock = hurried(0.2);
-  const context = { driver, clock, meter: registry(), turns: new FairScheduler(clock) };
-  const begun = (): { readonly peer: Peer; readonly service: ServiceConnection } => {
+  const clock = fastClock(0.2);
+  const context = { driver, clock, meter: registry(), scheduler: new FairScheduler(clock) };
+  const open = (): { readonly peer: Peer; readonly service: ServiceConnection } => {
     const peer = new Peer();
     const service = new ServiceConnection(context, peer);
     service.received(toArray(MAGIC));
     return { peer, service };
   };
-  const honest = begun();
-  const floods = Array.from({ length: 20 }, begun);
+  const honest = open();
+  const floods = Array.from({ length: 20 }, open);
   const each = 1_000;
   const opens = Array.from({ length: each }, (_, id): ClientMessage => {
     return { kind: "watchOpen", id, request: { key: utf8(`k${id}`) } };
@@ -173,14 +178,14 @@ test("[NAT-11] a request behind many connections that bring much is answered wit
   for (let turns = 0; turns < 100; turns++) await turn();
   const chunk = frames(opens);
   for (const { service } of floods) service.received(chunk.slice());
-  // Until they are known for what they are.
+  // Give the scheduler time to identify the flooding connections.
   for (let turns = 0; turns < 40; turns++) await turn();
   const opened = driver.status().watchers;
-  assert.ok(opened < (20 * each) / 2, `${opened} of them are open already`);
+  assert.ok(opened < (20 * each) / 2, `${opened} watches are already open`);
   assert.ok(floods.every(({ peer }) => peer.paused));
   honest.service.received(frames([{ kind: "ping" }]));
   let turns = 0;
-  for (; !honest.peer.heard.some(({ kind }) => kind === "pong"); turns++) await turn();
+  for (; !honest.peer.messages.some(({ kind }) => kind === "pong"); turns++) await turn();
   assert.ok(turns <= 4, `${turns} turns`);
   await until(() => driver.status().watchers === 20 * each);
   await until(() => floods.every(({ peer }) => !peer.paused));
@@ -189,11 +194,11 @@ test("[NAT-11] a request behind many connections that bring much is answered wit
   await driver.close();
 });
 
-test("[TRN-5] beyond 10,000 watches each further one is waited for longer (1 connection, 15,000 watches)", async () => {
+test("[TRN-5] a connection with over 10,000 watches is throttled more for each new watch", async () => {
   const driver = await memoryDriver();
   let restedMs = 0;
-  const clock = hurried(0.05, (ms) => (restedMs += ms));
-  const { service } = connected(driver, clock);
+  const clock = fastClock(0.05, (ms) => (restedMs += ms));
+  const { service } = openConnection(driver, clock);
   await turn();
   let id = 0;
   const restOf = async (count: number): Promise<number> => {
@@ -212,16 +217,16 @@ test("[TRN-5] beyond 10,000 watches each further one is waited for longer (1 con
   await driver.close();
 });
 
-test("[NAT-6] one watch more than a connection may have is refused, and the others go on (65,537 watches)", async () => {
+test("[NAT-6] a watch over the limit of 65,536 per connection is rejected, and the others stay open", async () => {
   const driver = await memoryDriver();
-  const { peer, service } = connected(driver, hurried(0.05));
+  const { peer, service } = openConnection(driver, fastClock(0.05));
   const most = 65_536;
   const opens = Array.from({ length: most + 1 }, (_, at): ClientMessage => {
     return { kind: "watchOpen", id: at, request: { key: utf8(`k${at}`) } };
   });
   service.received(frames(opens));
   const refused = (): ServerMessage | undefined =>
-    peer.heard.find((message) => message.kind === "watchEnded");
+    peer.messages.find((message) => message.kind === "watchEnded");
   await until(() => refused() !== undefined);
   const ended = refused() as ServerMessage & { readonly kind: "watchEnded" };
   assert.deepEqual([ended.id, ended.failure.code], [most, "OVERLOADED"]);
@@ -231,22 +236,22 @@ test("[NAT-6] one watch more than a connection may have is refused, and the othe
   await driver.close();
 });
 
-test("[NAT-1] after bytes that are no message nothing more is heeded (1 connection)", async () => {
+test("[NAT-1] the server ignores all input after a malformed message", async () => {
   const driver = await memoryDriver();
-  const { peer, service } = connected(driver);
+  const { peer, service } = openConnection(driver);
   service.received(new Uint8Array([0, 0, 0, 2, 250, 1]));
   const put = { kind: "put", key: utf8("late"), value: utf8("v") } as const;
   service.received(frames([{ kind: "request", id: 1, request: put }]));
   await turn();
   assert.equal(peer.ended, true);
-  assert.equal(peer.heard.at(-1)?.kind, "goAway");
+  assert.equal(peer.messages.at(-1)?.kind, "goAway");
   assert.equal(driver.status().keys, 0);
   await driver.close();
 });
 
-test("[NAT-1] messages are the same however their bytes are cut (1 connection, single bytes)", async () => {
+test("[NAT-1] messages that arrive one byte at a time are decoded correctly", async () => {
   const driver = await memoryDriver();
-  const { peer, service } = connected(driver);
+  const { peer, service } = openConnection(driver);
   const put = (at: number): ClientMessage => ({
     kind: "request",
     id: at,
@@ -254,23 +259,23 @@ test("[NAT-1] messages are the same however their bytes are cut (1 connection, s
   });
   for (const byte of frames([put(1), { kind: "ping" }, put(2)]))
     service.received(new Uint8Array([byte]));
-  await until(() => peer.heard.filter((message) => message.kind === "reply").length === 2);
+  await until(() => peer.messages.filter((message) => message.kind === "reply").length === 2);
   assert.equal(driver.status().keys, 2);
-  assert.ok(peer.heard.some((message) => message.kind === "pong"));
+  assert.ok(peer.messages.some((message) => message.kind === "pong"));
   service.closed();
   await driver.close();
 });
 
-test("[NAT-8] a snapshot is sent as fast as it is taken, between other answers, one at a time (1 connection)", async () => {
+test("[NAT-8] a connection streams one snapshot at a time, with backpressure and without blocking replies", async () => {
   const driver = await memoryDriver();
-  const { peer, service } = connected(driver);
+  const { peer, service } = openConnection(driver);
   const value = "v".repeat(1_000) as Bytes;
   const keys = 4_000;
   const put = (id: number, key: string): ClientMessage => {
     return { kind: "request", id, request: { kind: "put", key: utf8(key), value } };
   };
   const of = (kind: ServerMessage["kind"]): number =>
-    peer.heard.filter((message) => message.kind === kind).length;
+    peer.messages.filter((message) => message.kind === kind).length;
   service.received(frames(Array.from({ length: keys }, (_, at) => put(at, `k${at}`))));
   await until(() => of("reply") === keys);
 
@@ -278,26 +283,26 @@ test("[NAT-8] a snapshot is sent as fast as it is taken, between other answers, 
   service.received(frames([{ kind: "snapshotOpen", id: 1 }]));
   for (let turns = 0; turns < 50; turns++) await turn();
   const parts = of("snapshotPart");
-  assert.ok(parts >= 1 && parts <= 2, `${parts} parts were sent to one that takes none`);
+  assert.ok(parts >= 1 && parts <= 2, `${parts} parts were sent to a client that does not read`);
   peer.reads = true;
   service.drained();
   service.received(frames([{ kind: "snapshotOpen", id: 2 }, put(keys, "later")]));
   await until(() => of("snapshotEnded") === 2);
-  const kinds = peer.heard.slice(keys).map((message) => message.kind);
+  const kinds = peer.messages.slice(keys).map((message) => message.kind);
   assert.ok(kinds.indexOf("reply") < kinds.lastIndexOf("snapshotPart"), kinds.join(" "));
-  const [refused, ended] = peer.heard.filter((message) => message.kind === "snapshotEnded");
+  const [refused, ended] = peer.messages.filter((message) => message.kind === "snapshotEnded");
   assert.deepEqual([refused?.id, refused?.failure?.code], [2, "OVERLOADED"]);
   assert.deepEqual([ended?.id, ended?.failure], [1, undefined]);
   const importer = new Importer();
-  for (const message of peer.heard) {
+  for (const message of peer.messages) {
     if (message.kind !== "snapshotPart") continue;
     const bytes = toArray(message.bytes);
     assert.equal(addFrames(importer, bytes), bytes.length);
   }
-  // As it was when it was asked for: what was put meanwhile is not in it.
+  // The snapshot has the state at the time of the request, so it excludes the later put.
   assert.equal(importer.take().revision, keys + 1);
 
-  // Who goes away in the middle of one leaves nothing behind.
+  // A disconnect in the middle of a snapshot must not leak resources.
   peer.reads = false;
   service.received(frames([{ kind: "snapshotOpen", id: 3 }]));
   await turn();

@@ -1,4 +1,7 @@
-/** TLS in front of all protocols of the one port: who is refused, what renews itself, what a flood of handshakes costs. */
+/**
+ * Tests TLS for all protocols on the client port: certificate checks, certificate reloading and
+ * handshake floods.
+ */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import {
@@ -29,7 +32,7 @@ import { Authority, noOpenssl } from "./authority.ts";
 
 type Tls = NonNullable<ConnectOptions["tls"]>;
 
-describe("TLS on the one port", { skip: noOpenssl(), timeout: 480_000 }, () => {
+describe("TLS on the client port", { skip: noOpenssl(), timeout: 480_000 }, () => {
   const directory = mkdtempSync(join(tmpdir(), "quorate-tls-"));
   let ours: Authority;
   let other: Authority;
@@ -43,39 +46,39 @@ describe("TLS on the one port", { skip: noOpenssl(), timeout: 480_000 }, () => {
   });
   after(() => rmSync(directory, { recursive: true, force: true }));
 
-  async function serving(options: ServerOptions): Promise<RunningServer> {
+  async function start(options: ServerOptions): Promise<RunningServer> {
     const server = await startServer({ listen: "127.0.0.1:0", ...options });
     closing.push(() => server.close());
     return server;
   }
-  async function connected(url: string, tls?: Tls): Promise<Quorate> {
+  async function openClient(url: string, tls?: Tls): Promise<Quorate> {
     const q = await connect(url, { tls });
     closing.push(() => q.close());
     return q;
   }
-  async function works(url: string, tls?: Tls): Promise<void> {
-    const q = await connected(url, tls);
+  async function assertConnects(url: string, tls?: Tls): Promise<void> {
+    const q = await openClient(url, tls);
     assert.ok((await q.lock("a").tryAcquire({ waitMs: 5_000 })).ok);
     await q.close();
   }
-  async function refused(url: string, tls: Tls | undefined, what: RegExp): Promise<void> {
+  async function assertRejected(url: string, tls: Tls | undefined, what: RegExp): Promise<void> {
     const error: unknown = await connect(url, { tls }).then(
       (q) => q.close(),
       (reason: unknown) => reason,
     );
-    assert.ok(QuorateError.is(error), "it was let in");
+    assert.ok(QuorateError.is(error), "the connection was not rejected");
     assert.equal(error.outcome, "definite");
     assert.match(error.message, what);
   }
   const portOf = (url: string): number => Number(new URL(url).port);
 
-  test("[TLS-1] native, HTTP and gRPC are served over TLS, and a plain client is not (one server)", async () => {
+  test("[TLS-1] native, HTTP and gRPC clients work over TLS, and a plaintext client is rejected", async () => {
     const { cert: certFile, key: keyFile } = ours.issue("server");
-    const { url } = await serving({ certFile, keyFile });
+    const { url } = await start({ certFile, keyFile });
     assert.match(url, /^quorates:\/\/127\.0\.0\.1:\d+$/);
     const ca = readFileSync(ours.cert);
-    await works(url, { ca: ours.cert });
-    await works(url.replace("quorates", "quorate"), { ca: ca.toString() });
+    await assertConnects(url, { ca: ours.cert });
+    await assertConnects(url.replace("quorates", "quorate"), { ca: ca.toString() });
     const port = portOf(url);
     const [page] = (await once(
       httpsGet({ host: "127.0.0.1", port, path: "/readyz", ca }),
@@ -96,12 +99,12 @@ describe("TLS on the one port", { skip: noOpenssl(), timeout: 480_000 }, () => {
       Record<string, string>,
     ];
     assert.equal(trailers["grpc-status"], "0");
-    await refused(`quorate://127.0.0.1:${port}`, undefined, /^(PROTOCOL|UNAVAILABLE) /);
-    const plain = await serving({});
-    await refused(plain.url.replace("quorate", "quorates"), undefined, /does not speak TLS/);
+    await assertRejected(`quorate://127.0.0.1:${port}`, undefined, /^(PROTOCOL|UNAVAILABLE) /);
+    const plain = await start({});
+    await assertRejected(plain.url.replace("quorate", "quorates"), undefined, /does not speak TLS/);
   });
 
-  test("[TLS-2] a server of an unknown authority, of another name, or out of date is refused (three servers)", async () => {
+  test("[TLS-2] the client rejects a server certificate that is untrusted, expired or for another name", async () => {
     const ca = ours.cert;
     const cases = [
       [
@@ -114,61 +117,62 @@ describe("TLS on the one port", { skip: noOpenssl(), timeout: 480_000 }, () => {
       [ours.issue("expired", undefined, -1), { ca }, /not accepted: certificate has expired/],
     ] as const;
     for (const [{ cert: certFile, key: keyFile }, tls, what] of cases) {
-      const { url } = await serving({ certFile, keyFile });
-      await refused(url, tls, what);
+      const { url } = await start({ certFile, keyFile });
+      await assertRejected(url, tls, what);
     }
     const { cert: certFile, key: keyFile } = ours.issue("named", "DNS:elsewhere");
-    const { url } = await serving({ certFile, keyFile });
-    await works(url, { ca, serverName: "elsewhere" });
+    const { url } = await start({ certFile, keyFile });
+    await assertConnects(url, { ca, serverName: "elsewhere" });
   });
 
-  test("[TLS-3] a client without a certificate, of an unknown authority, out of date or revoked is refused (one server)", async () => {
+  test("[TLS-3] the server rejects a client whose certificate is missing, untrusted, expired or revoked", async () => {
     const { cert: certFile, key: keyFile } = ours.issue("mutual");
     const good = ours.issue("client");
     const revoked = ours.issue("revoked");
     const clientCrlFile = ours.revoke(revoked);
     const trust = { trustedCaFile: ours.cert, clientCertAuth: true, clientCrlFile };
-    const { url } = await serving({ certFile, keyFile, ...trust });
+    const { url } = await start({ certFile, keyFile, ...trust });
     const ca = ours.cert;
-    await works(url, { ca, ...good });
+    await assertConnects(url, { ca, ...good });
     const what = /^UNAVAILABLE .*(refused the handshake|cannot be used|cannot be reached)/;
-    await refused(url, { ca }, what);
+    await assertRejected(url, { ca }, what);
     for (const identity of [other.issue("stranger"), ours.issue("late", undefined, -1), revoked])
-      await refused(url, { ca, ...identity }, what);
-    await works(url, { ca, ...good });
+      await assertRejected(url, { ca, ...identity }, what);
+    await assertConnects(url, { ca, ...good });
   });
 
-  test("[TLS-3] a revocation list may be in DER, and counts when it is out of date, which is told once (one server)", async () => {
+  test("[TLS-3] an expired revocation list in DER is still enforced and logs one warning", async () => {
     const { cert: certFile, key: keyFile } = ours.issue("listed");
     const good = ours.issue("unlisted");
     const revoked = ours.issue("revoked-too");
     ours.revoke(revoked);
-    const told: string[] = [];
+    const warnings: string[] = [];
     const trust = { trustedCaFile: ours.cert, clientCrlFile: ours.outdatedList() };
-    const warn = (message: string): void => void told.push(message);
-    const { url } = await serving({ certFile, keyFile, ...trust, warn });
-    await works(url, { ca: ours.cert, ...good });
-    await refused(url, { ca: ours.cert, ...revoked }, /^UNAVAILABLE /);
-    await works(url, { ca: ours.cert, ...good });
-    assert.equal(told.length, 1);
-    assert.match(told[0] ?? "", /revocation list .* out of date since 2020-01-02T00:00:00/);
+    const warn = (message: string): void => void warnings.push(message);
+    const { url } = await start({ certFile, keyFile, ...trust, warn });
+    await assertConnects(url, { ca: ours.cert, ...good });
+    await assertRejected(url, { ca: ours.cert, ...revoked }, /^UNAVAILABLE /);
+    await assertConnects(url, { ca: ours.cert, ...good });
+    assert.equal(warnings.length, 1);
+    assert.match(warnings[0] ?? "", /revocation list .* out of date since 2020-01-02T00:00:00/);
   });
 
-  test("[TLS-4] certificates are renewed without a restart; what cannot be used leaves the last ones (one server)", async () => {
+  test("[TLS-4] the server reloads its certificate without a restart and ignores an invalid replacement", async () => {
     const certFile = join(directory, "live.pem");
     const keyFile = join(directory, "live.key");
     let ages = 0;
     const install = (cert: string, key: string): void => {
       copyFileSync(key, keyFile);
       copyFileSync(cert, certFile);
-      // A file's time may be too coarse to tell two writes apart.
+      // Set distinct modification times, because file timestamps may be too coarse to tell two
+      // writes apart.
       for (const file of [certFile, keyFile]) utimesSync(file, 1_000 + ++ages, 1_000 + ages);
     };
     const [first, second] = [ours.issue("first"), ours.issue("second")];
     install(first.cert, first.key);
     const warnings: string[] = [];
-    const { url } = await serving({ certFile, keyFile, warn: (each) => warnings.push(each) });
-    const shown = async (): Promise<string> => {
+    const { url } = await start({ certFile, keyFile, warn: (each) => warnings.push(each) });
+    const servedName = async (): Promise<string> => {
       const socket = connectTls({
         host: "127.0.0.1",
         port: portOf(url),
@@ -179,28 +183,28 @@ describe("TLS on the one port", { skip: noOpenssl(), timeout: 480_000 }, () => {
       socket.destroy();
       return String(name);
     };
-    const q = await connected(url, { ca: ours.cert });
+    const q = await openClient(url, { ca: ours.cert });
     const held = await q.lock("held").acquire();
-    assert.equal(await shown(), "first");
+    assert.equal(await servedName(), "first");
     install(second.cert, second.key);
-    assert.equal(await shown(), "second");
-    // A key that is not the certificate's: half of a renewal.
+    assert.equal(await servedName(), "second");
+    // Simulate a half-finished renewal, in which the key does not match the certificate.
     install(first.cert, second.key);
-    assert.equal(await shown(), "second");
-    assert.equal(await shown(), "second");
+    assert.equal(await servedName(), "second");
+    assert.equal(await servedName(), "second");
     assert.equal(warnings.length, 1);
-    assert.match(warnings[0] ?? "", /not renewed, the last ones stay in force: .*mismatch/);
+    assert.match(warnings[0] ?? "", /not renewed, still using the previous ones: .*mismatch/);
     rmSync(certFile);
-    assert.equal(await shown(), "second");
-    assert.equal(await shown(), "second");
+    assert.equal(await servedName(), "second");
+    assert.equal(await servedName(), "second");
     assert.equal(warnings.length, 2);
     install(first.cert, first.key);
-    assert.equal(await shown(), "first");
+    assert.equal(await servedName(), "first");
     assert.ok(!held.signal.aborted);
     await q.commitment.keyspace.call({ kind: "put", key: utf8("k"), value: utf8("v") });
   });
 
-  test("[TLS-5] invalid options are CONFIG, and so is a reachable address without TLS (no server)", async () => {
+  test("[TLS-5] invalid TLS options and a non-loopback address without TLS fail with CONFIG", async () => {
     const { cert: certFile, key: keyFile } = ours.issue("options");
     const { key: wrong } = ours.issue("wrong");
     const broken = join(directory, "broken.pem");
@@ -216,7 +220,7 @@ describe("TLS on the one port", { skip: noOpenssl(), timeout: 480_000 }, () => {
       [{ certFile, keyFile, trustedCaFile: broken }, /cannot be used/],
       [{ certFile, keyFile, trustedCaFile: ours.cert, clientCrlFile: broken }, /CRL/],
       [{ certFile: join(directory, "none"), keyFile }, /ENOENT/],
-      [{ listen: "0.0.0.0:0" }, /Give --cert-file and --key-file/],
+      [{ listen: "0.0.0.0:0" }, /Set --cert-file and --key-file/],
     ];
     for (const [options, what] of cases) {
       const started = startServer({ listen: "127.0.0.1:0", ...options });
@@ -226,15 +230,15 @@ describe("TLS on the one port", { skip: noOpenssl(), timeout: 480_000 }, () => {
         return true;
       });
     }
-    const { url } = await serving({ certFile, keyFile });
-    await refused(url, { ca: broken }, /^CONFIG .*option tls/);
-    await refused(url, { ca: join(directory, "none") }, /^CONFIG .*option tls.*ENOENT/);
+    const { url } = await start({ certFile, keyFile });
+    await assertRejected(url, { ca: broken }, /^CONFIG .*option tls/);
+    await assertRejected(url, { ca: join(directory, "none") }, /^CONFIG .*option tls.*ENOENT/);
   });
 
-  test("[TLS-6] unfinished handshakes are bounded in number and time, and keep nobody out (1,100 connections)", async () => {
+  test("[TLS-6] unfinished handshakes are limited in number and duration, and do not block other clients", async () => {
     const { cert: certFile, key: keyFile } = ours.issue("flooded");
-    const { url } = await serving({ certFile, keyFile });
-    const q = await connected(url, { ca: ours.cert });
+    const { url } = await start({ certFile, keyFile });
+    const q = await openClient(url, { ca: ours.cert });
     const flood: Socket[] = [];
     closing.push(() => void flood.map((socket) => socket.destroy()));
     let ended = 0;
@@ -244,11 +248,12 @@ describe("TLS on the one port", { skip: noOpenssl(), timeout: 480_000 }, () => {
       const socket = connectTcp({ host: "127.0.0.1", port: portOf(url) });
       socket.on("error", () => {});
       socket.once("close", () => void ended++);
-      // Half of them begin a handshake, as far as its first bytes.
+      // Half of the connections send the first bytes of a handshake.
       socket.once("connect", () => count % 2 === 0 && socket.write(Buffer.from([22, 3, 1, 2, 0])));
       socket.resume();
       flood.push(socket);
-      // One that the kernel finds no room for is accepted when it asks again, up to half a minute later.
+      // Connect in batches. A connection that overflows the listen backlog may wait up to 30 s for
+      // its retry.
       dialled.push(once(socket, "connect"));
       if (count % 100 === 99) await Promise.all(dialled);
     }
@@ -256,15 +261,19 @@ describe("TLS on the one port", { skip: noOpenssl(), timeout: 480_000 }, () => {
       () => ended >= 1_100 - 1_024,
       () => `${ended} ended`,
     );
-    // Who was there before is served, somebody new gets in, and the oldest made room.
+    // Existing and new clients are served, because the server dropped the oldest handshakes.
     assert.ok((await q.lock("b").tryAcquire()).ok);
-    await works(url, { ca: ours.cert });
-    assert.ok(flood[0]?.destroyed === true || flood[0]?.closed === true, "the oldest has gone");
-    if (performance.now() - began < 5_000) assert.ok(ended < 300, `${ended} were ended at once`);
+    await assertConnects(url, { ca: ours.cert });
+    assert.ok(
+      flood[0]?.destroyed === true || flood[0]?.closed === true,
+      "the oldest connection is still open",
+    );
+    if (performance.now() - began < 5_000)
+      assert.ok(ended < 300, `${ended} connections were closed early`);
     await until(
       () => ended === 1_100,
       () => `${ended} ended`,
     );
-    await works(url, { ca: ours.cert });
+    await assertConnects(url, { ca: ours.cert });
   });
 });

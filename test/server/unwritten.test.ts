@@ -1,4 +1,7 @@
-/** Requests that cannot be written, of a program without types, beside those that can. */
+/**
+ * Tests requests that cannot be encoded, as untyped JavaScript might send, mixed with valid
+ * requests.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
@@ -12,7 +15,7 @@ import { hostEntropy } from "../../src/host/entropy.ts";
 import type { ByteStream } from "../../src/base/ports/network.ts";
 import { cutNetwork } from "./cut-network.ts";
 
-test("[REM-8] a request that cannot be written is INVALID and costs the others nothing, after a reconnect too (2 requests)", async () => {
+test("[REM-8] a request that cannot be encoded fails with INVALID without affecting other requests", async () => {
   const driver = await openDriver({
     disk: undefined,
     clock: hostClock,
@@ -53,7 +56,7 @@ test("[REM-8] a request that cannot be written is INVALID and costs the others n
     await Promise.all(refused);
   };
   await together();
-  assert.equal(streams.length, 1, "the connection stays");
+  assert.equal(streams.length, 1, "the connection must stay open");
   const lost = new Promise<void>((resolve) => {
     keyspace.observe((state) => {
       if (state === "suspended") resolve();
@@ -61,7 +64,7 @@ test("[REM-8] a request that cannot be written is INVALID and costs the others n
   });
   streams[0]?.destroy();
   await lost;
-  // They wait for a connection, and are written first when there is one.
+  // These requests are queued, and are encoded only after the client reconnects.
   await together();
   assert.equal(streams.length, 2);
   await keyspace.close();

@@ -41,7 +41,7 @@ test("[STRUCT-1] a string, a number and their UTF-8 bytes are the same key", asy
 });
 
 for (const [name, create] of Object.entries({ bloomFilter, blockedBloomFilter }))
-  test(`[FILTER-1] [STRUCT-3] ${name} contains what a Set contains, and merges to the union`, async () => {
+  test(`[FILTER-1] [STRUCT-3] ${name} finds every added key, and a merge equals the filter of the union`, async () => {
     await check(
       fc.property(keys, keys, fc.integer({ min: 1, max: 300 }), (left, right, capacity) => {
         const filled = (all: string[]) => {
@@ -72,7 +72,7 @@ for (const [name, create, falsePositiveRate, bitsPerKey, measured] of [
     assertNear(rateOf(filter), measured, 4 * Math.sqrt(measured / absent.length));
   });
 
-test("[FILTER-1] a scalable filter keeps its keys while it grows, wherever it is stored and restored", async () => {
+test("[FILTER-1] a scalable filter keeps its keys as it grows, even if it is serialised and restored midway", async () => {
   await check(
     fc.property(fc.string(), fc.nat(13_000), (prefix, restoreAt) => {
       const all = names(prefix, 13_000);
@@ -86,14 +86,14 @@ test("[FILTER-1] a scalable filter keeps its keys while it grows, wherever it is
   );
 });
 
-test("[FILTER-2] a scalable filter stays below its rate after it has grown thirtyfold", () => {
+test("[FILTER-2] a scalable filter stays below its false positive rate after growing thirtyfold", () => {
   const filter = scalableBloomFilter({ falsePositiveRate: 0.01 });
   for (let key = 0; key < 125_000; key++) filter.add(key);
   assert.ok(rateOf(filter) < 0.01);
   assert.ok((filter.sizeBytes * 8) / 125_000 < 16);
 });
 
-test("[FILTER-3] a cuckoo filter follows a multiset, and a refused key changes nothing", async () => {
+test("[FILTER-3] a cuckoo filter behaves like a multiset, and a failed add changes nothing", async () => {
   const steps = fc.array(fc.tuple(fc.nat(4), fc.nat(60)), { minLength: 150 });
   await check(
     fc.property(steps, fc.constantFrom(0.5, 0.001, 1e-6), (steps, falsePositiveRate) => {

@@ -30,7 +30,7 @@ const START_MS = Date.UTC(2026, 0, 1);
 const IDS = ["a", "constructor", "__proto__"];
 const skew = fc.integer({ min: -250, max: 250 });
 
-/** A process whose wall clock the test sets. */
+/** Returns the environment of a process whose wall clock the test controls. */
 function machine(wallMs: () => number, random: Environment["random"] = prng(1)): () => Environment {
   const environment = { clock: { ...hostClock, wallMs }, random };
   return () => environment;
@@ -89,7 +89,7 @@ test("[ORDER-1] [ORDER-3] Lamport, vector and hybrid clocks agree with the causa
   );
 });
 
-test("[ORDER-2] dotted versions keep exactly the writes that no known write has seen, with one entry per replica", async () => {
+test("[ORDER-2] dotted versions keep exactly the writes not yet overwritten, with one context entry per replica", async () => {
   await check(
     fc.property(
       fc.array(fc.tuple(fc.boolean(), fc.nat(2), fc.nat()), { minLength: 40 }),
@@ -123,7 +123,7 @@ test("[ORDER-2] dotted versions keep exactly the writes that no known write has 
   );
 });
 
-test("[ORDER-3] a hybrid clock refuses a timestamp from the far future, and carries a full counter", async () => {
+test("[ORDER-3] a hybrid clock rejects a timestamp too far ahead, and advances 1 ms on counter overflow", async () => {
   await using world = await virtual();
   const hybrid = hybridClock({ clock: world.clock });
   assert.throws(() => hybrid.receive("2026-01-01T00:00:00.501Z-0000"), /INVALID.*501 ms ahead/);
@@ -169,7 +169,7 @@ test("[ORDER-4] commit wait lasts longer when the clock steps back, and can be a
   assert.equal(clock.elapsedMs, 109);
 });
 
-test("[ORDER-5] [ORDER-6] ids increase and carry the highest time so far, however the clock steps", async () => {
+test("[ORDER-5] [ORDER-6] ids increase and contain the highest time seen, even if the clock steps back", async () => {
   await check(
     fc.property(
       fc.array(skew, { minLength: 20 }),
@@ -195,7 +195,7 @@ test("[ORDER-5] [ORDER-6] ids increase and carry the highest time so far, howeve
   );
 });
 
-test("[ORDER-5] ids match the examples of RFC 9562 and of ULID, and a full counter carries into the time", () => {
+test("[ORDER-5] ids match the RFC 9562 and ULID examples, and a counter overflow advances the time", () => {
   const bits = [((0xcc3 << 14) | 0x18c4) << 6, 0xdc0c, 0x0c07398f];
   assert.equal(
     nextUuidV7(machine(() => 1_645_557_742_000, { u32: () => bits.shift() ?? 0 })()),
@@ -208,7 +208,7 @@ test("[ORDER-5] ids match the examples of RFC 9562 and of ULID, and a full count
   );
 });
 
-test("[ORDER-6] Snowflake makes 4,096 ids per ms, and refuses while the clock is far behind", async () => {
+test("[ORDER-6] Snowflake generates 4,096 ids per ms, and throws while the clock is far behind the last id", async () => {
   await using world = await virtual();
   const { clock } = world;
   const generator = snowflake({ machineId: 5, epoch: clock.now(), clock });
@@ -228,10 +228,10 @@ test("[ORDER-6] Snowflake makes 4,096 ids per ms, and refuses while the clock is
   assert.throws(() => generator.next(), /INVALID.*69 years/);
 });
 
-test("[STRUCT-5] in a simulation, a seed repeats ids, timestamps and jitter, also of objects at module level", async () => {
+test("[STRUCT-5] a simulation seed reproduces ids, timestamps and jitter, even for module-level objects", async () => {
   const [hybrid, flakes] = [hybridClock(), snowflake({ machineId: 1 })];
   const shared = policy({ idempotent: true, retry: {}, breaker: { failures: 3 } });
-  const story = async (): Promise<string[]> => {
+  const runSimulation = async (): Promise<string[]> => {
     const lines: string[] = [];
     await simulate({ seed: 1, servers: 1, faults: [], faultsMs: 1_000 }, (world) => {
       for (const name of ["a", "b"])
@@ -247,10 +247,10 @@ test("[STRUCT-5] in a simulation, a seed repeats ids, timestamps and jitter, als
     });
     return lines;
   };
-  const first = await story();
+  const first = await runSimulation();
   assert.equal(new Set(first).size, 6, "each process has its own breaker");
   for (const line of first) assert.match(line, /^2026-01-01T00:0/);
   for (const id of [ulid(), uuidv7()])
     assert.ok(Math.abs(timeOfId(id).getTime() - Date.now()) < 60_000);
-  assert.deepEqual(await story(), first);
+  assert.deepEqual(await runSimulation(), first);
 });

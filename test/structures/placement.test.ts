@@ -22,7 +22,7 @@ const many = names("key", 100_000);
 const owners = (placement: Pick<Placement, "get">, keys: string[]): string[] =>
   keys.map((key) => placement.get(key));
 
-/** The standard deviation of the nodes' shares over their mean, without the part that sampling keys adds. */
+/** Returns the relative standard deviation of the node loads, corrected for sampling noise. */
 function deviation(placement: Pick<Placement, "get">): number {
   const loads = [...tally(owners(placement, many)).values()];
   const average = mean(loads);
@@ -32,7 +32,7 @@ function deviation(placement: Pick<Placement, "get">): number {
 }
 
 for (const [name, create] of Object.entries({ hashRing, rendezvousHash })) {
-  test(`[PLACE-1] ${name}: each key has a fixed ranking of nodes, whichever are present and in whatever order`, async () => {
+  test(`[PLACE-1] ${name}: removing or reordering nodes does not change how a key ranks the remaining nodes`, async () => {
     await check(
       fc.property(weights, (nodes) => {
         const [[gone] = [], ...rest] = Object.entries(nodes);
@@ -133,7 +133,7 @@ test("[PLACE-3] with bounded load, a hot key goes to the first node on the ring 
   );
 });
 
-test("[PLACE-1] jump equals the paper's function on bigint, and moves keys only to a new bucket", async () => {
+test("[PLACE-1] jump matches a bigint version of the paper's function, and moves keys only to a new bucket", async () => {
   assert.deepEqual(
     [jump(0, 42, 57), jump(0, 0xdead10cc, 666), jump(0, 256, 1_024)],
     [43, 361, 520],
@@ -156,7 +156,7 @@ test("[PLACE-1] jump equals the paper's function on bigint, and moves keys only 
   );
 });
 
-test("[PLACE-1] anchor equals a model that copies the working set at each removal, and moves no key needlessly", async () => {
+test("[PLACE-1] anchor matches a reference model, and moves keys only to or from the changed node", async () => {
   await check(
     fc.property(fc.array(fc.nat(11), { minLength: 20 }), (steps) => {
       const nameOf = names("node", 8);
@@ -168,7 +168,7 @@ test("[PLACE-1] anchor equals a model that copies the working set at each remova
         let at: number | undefined = indexBelow(hash[0], 8);
         for (const { bucket, after } of removals)
           if (at === bucket) at = after[indexBelow(mix(hash[1] ^ mix(bucket)), after.length)];
-        return nameOf[must(at, "a bucket works")];
+        return nameOf[must(at, "the key has a working bucket")];
       };
       for (const step of steps) {
         const node = `node-${step}`;
@@ -186,7 +186,7 @@ test("[PLACE-1] anchor equals a model that copies the working set at each remova
         else {
           assert.ok(anchor.remove(node) && !anchor.remove(node));
           const after = working
-            .with(working.indexOf(bucket), must(working.at(-1), "some work"))
+            .with(working.indexOf(bucket), must(working.at(-1), "a working bucket exists"))
             .slice(0, -1);
           removals.push({ bucket, before: working, after });
           working = after;
@@ -204,7 +204,7 @@ test("[PLACE-1] anchor equals a model that copies the working set at each remova
   );
 });
 
-test("[PLACE-4] Maglev equals a model in which nodes take turns with full lists of preferences", async () => {
+test("[PLACE-4] Maglev matches a reference model that builds each node's full preference list", async () => {
   await check(
     fc.property(nodeNames, fc.constantFrom(11, 53), (nodes, tableSize) => {
       const table = new Map<number | undefined, string>();

@@ -44,7 +44,7 @@ async function timed(call: () => Promise<unknown>): Promise<number> {
   return clock.elapsedMs - beganMs;
 }
 
-test("[POLICY-1] what may have happened is repeated only if the user says that it is idempotent", async () => {
+test("[POLICY-1] an indefinite error is retried only if the function is declared idempotent", async () => {
   const cases: [PolicyOptions, unknown, number][] = [
     [{ idempotent: false }, DOWN, 1],
     [{ idempotent: false }, errorOf("UNAVAILABLE"), 1],
@@ -69,7 +69,7 @@ test("[POLICY-1] what may have happened is repeated only if the user says that i
   assert.throws(() => policy({ idempotent: false, hedge: { afterMs: 1 } }), /INVALID.*idempotent/);
 });
 
-test("[POLICY-1] [POLICY-2] [POLICY-6] any mix of options, errors, delays and aborts keeps the rules", async () => {
+test("[POLICY-1] [POLICY-2] [POLICY-6] the invariants hold for random options, errors, delays and aborts", async () => {
   const ms = fc.integer({ min: 1, max: 60 });
   const small = fc.integer({ min: 1, max: 4 });
   const options = fc.record(
@@ -105,9 +105,10 @@ test("[POLICY-1] [POLICY-2] [POLICY-6] any mix of options, errors, delays and ab
         let [effects, hasEnded] = [0, false];
         const call = guarded.run(
           async ({ attempt, signal }) => {
-            if (hasEnded) broken.push("started after the end");
+            if (hasEnded) broken.push("an attempt started after the call ended");
             if (effects++ > 0 && !given.idempotent) broken.push("repeated an effect");
-            if (++running > (given.bulkhead?.concurrency ?? Infinity)) broken.push("too many run");
+            if (++running > (given.bulkhead?.concurrency ?? Infinity))
+              broken.push("too many concurrent attempts");
             const [delayMs, code] = replies[attempt - 1] ?? [1, "ok"];
             unfinished.add(signal);
             await clock.sleep(delayMs);
@@ -135,7 +136,7 @@ test("[POLICY-1] [POLICY-2] [POLICY-6] any mix of options, errors, delays and ab
   );
 });
 
-test("[POLICY-2] a call that never started has a definite error, and one that hangs an indefinite one", async () => {
+test("[POLICY-2] a call fails as definite if it never started, and as indefinite if it hangs", async () => {
   const guarded = policy({ bulkhead: { concurrency: 1 }, clock });
   assert.equal(
     await codeOf(guarded.run(hang, { signal: AbortSignal.abort() })),
@@ -148,7 +149,7 @@ test("[POLICY-2] a call that never started has a definite error, and one that ha
   ]);
 });
 
-test("[POLICY-2] in real time, a slow attempt is retried, a predicate may throw, and no timer is left", async () => {
+test("[POLICY-2] with the real clock, no timer leaks after attempt timeouts or a throwing predicate", async () => {
   const timers = (): number =>
     process.getActiveResourcesInfo().filter((kind) => kind === "Timeout").length;
   const before = timers();
@@ -208,7 +209,7 @@ test("[POLICY-3] full jitter more than halves the calls of 100 clients that cont
   assertNear(ours.calls, 794, 40);
 });
 
-test("[POLICY-4] no retry storm: three layers send 27 times the load without a budget, and under 1.5 times with it", async (t) => {
+test("[POLICY-4] the retry budget cuts the load amplification of three layers from 27 to under 1.5", async (t) => {
   const amplification = async (calls: number, budget: PolicyOptions["budget"]): Promise<number> => {
     const layer = (): Policy => policy({ idempotent: true, retry: {}, budget, clock });
     const [web, api, store] = [layer(), layer(), layer()];
@@ -224,7 +225,7 @@ test("[POLICY-4] no retry storm: three layers send 27 times the load without a b
   assert.ok(limited > 1.1 ** 3 && limited < 1.5);
 });
 
-test("[POLICY-4] rare calls can always retry", async () => {
+test("[POLICY-4] infrequent calls never exhaust the retry budget", async () => {
   const guarded = policy({ idempotent: true, retry: {}, clock });
   const codes = await traffic(30, 2_000, () =>
     codeOf(guarded.run(({ attempt }) => (attempt === 1 ? down() : 0))),
@@ -232,7 +233,7 @@ test("[POLICY-4] rare calls can always retry", async () => {
   assert.deepEqual(new Set(codes), new Set(["ok"]));
 });
 
-test("[POLICY-5] the breaker opens exactly when a list of the last attempts has enough errors", async () => {
+test("[POLICY-5] the breaker opens exactly when enough of the last attempts have failed", async () => {
   await check(
     fc.asyncProperty(
       fc.array(fc.boolean(), { minLength: 30 }),
@@ -251,7 +252,7 @@ test("[POLICY-5] the breaker opens exactly when a list of the last attempts has 
   );
 });
 
-test("[POLICY-5] a half-open breaker admits one probe of 50 calls, and only that probe decides", async () => {
+test("[POLICY-5] a half-open breaker admits one of 50 calls as a probe, and only the probe changes its state", async () => {
   const guarded = policy({
     idempotent: true,
     hedge: { afterMs: 70 },
@@ -288,7 +289,7 @@ test("[POLICY-5] a half-open breaker admits one probe of 50 calls, and only that
   assert.equal(guarded.explain().breaker, "open");
 });
 
-test("[POLICY-6] with a bulkhead, a slow dependency leaves a shared pool to the nine others", async () => {
+test("[POLICY-6] a bulkhead keeps a slow dependency from exhausting a shared pool", async () => {
   const slowestHealthyMs = async (bulkhead: PolicyOptions["bulkhead"]): Promise<number> => {
     const pool = policy({ bulkhead: { concurrency: 20, queue: 1_000 }, clock });
     const slow = policy({ bulkhead, timeoutMs: 50, clock });
@@ -330,13 +331,13 @@ test("[POLICY-6] queued calls start in order, each in the async context of its c
   assert.deepEqual(seen, [1, 2, 3, 4]);
 });
 
-test("[STRUCT-4] an attempt timeout that the default timeout would cut short is refused", () => {
+test("[STRUCT-4] an attemptTimeoutMs above the default timeout requires an explicit timeoutMs", () => {
   assert.throws(() => policy({ attemptTimeoutMs: 30_000 }), /INVALID.* timeoutMs/);
   policy({ attemptTimeoutMs: 30_000, timeoutMs: 90_000 });
   policy({ attemptTimeoutMs: Infinity });
 });
 
-test("[POLICY-6] a call that times out in the queue names the bulkhead", async () => {
+test("[POLICY-6] the timeout error of a queued call mentions the bulkhead", async () => {
   const guarded = policy({ bulkhead: { concurrency: 1 }, clock });
   await clock.runUntil(codeOf(guarded.run(hang)));
   await assert.rejects(clock.runUntil(guarded.run(hang)), /waiting for a slot in the bulkhead/);

@@ -4,7 +4,7 @@ import { prng } from "../../src/base/prng.ts";
 import { seeds } from "../support/effort.ts";
 import { fc } from "../support/properties.ts";
 
-/** Checks a property for about `ms`. A slow machine tries fewer cases, but always some, and finishes each. */
+/** Checks a property for about `ms`. A slow machine runs fewer cases, but at least one batch. */
 export async function check<T>(property: fc.IRawProperty<T>, ms = 80): Promise<void> {
   for (const seed of seeds({ count: 300, ms }))
     await fc.assert(property, { seed, numRuns: 10, interruptAfterTimeLimit: 600_000 });
@@ -31,7 +31,10 @@ export function tally<T>(values: readonly T[]): Map<T, number> {
   return counts;
 }
 
-/** Seeded numbers: uniform in (0, 1), and standard normal. */
+/**
+ * Returns seeded generators for the uniform distribution on (0, 1) and the standard normal
+ * distribution.
+ */
 export function distributions(seed: number): { uniform: () => number; normal: () => number } {
   const random = prng(seed);
   const uniform = (): number => (random.u32() + 0.5) / 2 ** 32;
@@ -41,7 +44,7 @@ export function distributions(seed: number): { uniform: () => number; normal: ()
   };
 }
 
-/** Keys whose frequency falls with 1 / rank. */
+/** Returns keys whose frequency is proportional to 1 / rank. */
 export function zipf(length: number, distinct: number): string[] {
   const { uniform } = distributions(1);
   return Array.from({ length }, () => String(Math.floor(distinct ** uniform())));

@@ -8,7 +8,7 @@ import { hyperLogLog } from "../../src/structures/aggregation/hyper-log-log.ts";
 import { topK } from "../../src/structures/aggregation/top-k.ts";
 import { assertNear, check, distributions, mean, tally, zipf } from "./samples.ts";
 
-/** The streams of several processes: keys with counts. */
+/** Generates one stream of (key, count) pairs for each of several processes. */
 const streams = fc.array(
   fc.array(fc.tuple(fc.nat(25).map(String), fc.nat(9)), { size: "medium" }),
   { maxLength: 5 },
@@ -16,7 +16,10 @@ const streams = fc.array(
 const expand = <T>(counted: [T, number][]): T[] =>
   counted.flatMap(([key, length]) => Array.from({ length }, () => key));
 
-/** Adds every other stream directly. The rest go through a sketch of their own, its bytes, and a merge. */
+/**
+ * Builds one sketch from all streams. Even streams are added directly. Odd streams go into separate
+ * sketches, which are serialised, restored and merged.
+ */
 function gather<
   T,
   S extends { add(key: T, count: number): unknown; merge(other: S): S; toBytes(): Uint8Array },
@@ -35,7 +38,7 @@ function gather<
   return sketch;
 }
 
-test("[SKETCH-1] [STRUCT-3] HyperLogLog counts as a Set does, and merges to the sketch of the union", async () => {
+test("[SKETCH-1] [STRUCT-3] HyperLogLog estimates the size of a Set, and a merge equals the sketch of the union", async () => {
   await check(
     fc.property(streams, (parts) => {
       const merged = gather(hyperLogLog, {}, parts);
@@ -69,7 +72,7 @@ test("[SKETCH-1] HyperLogLog has a standard error of 1.04 / √registers, and no
   }
 });
 
-test("[SKETCH-2] Count-Min is never below a Map of counts, also when it is tiny and merged", async () => {
+test("[SKETCH-2] Count-Min never underestimates, even with a tiny table and merges", async () => {
   await check(
     fc.property(streams, (parts) => {
       const all = expand(parts.flat());
@@ -86,7 +89,7 @@ test("[SKETCH-2] Count-Min is never below a Map of counts, also when it is tiny 
   );
 });
 
-test("[SKETCH-2] Count-Min keeps its bound on skewed keys, with 40 % less excess than plain updates", (t) => {
+test("[SKETCH-2] Count-Min meets its error bound on skewed keys, and conservative update cuts the error by 40 %", (t) => {
   const stream = zipf(200_000, 100_000);
   const sketch = countMinSketch({ error: Math.E / 2_048, confidence: 0.98 });
   for (const key of stream) sketch.add(key);
@@ -106,7 +109,7 @@ test("[SKETCH-2] Count-Min keeps its bound on skewed keys, with 40 % less excess
   assert.ok(ratio <= 0.6);
 });
 
-test("[SKETCH-3] top-k brackets a Map of counts, and tracks each key above total / counters", async () => {
+test("[SKETCH-3] top-k bounds each true count, and tracks every key whose count exceeds total / counters", async () => {
   await check(
     fc.property(streams, fc.integer({ min: 1, max: 30 }), (parts, counters) => {
       const all = expand(parts.flat());
@@ -134,7 +137,7 @@ test("[SKETCH-3] with 1,000 counters, top-k finds at least 98 of the 100 most fr
   assert.ok(sketch.top(100).filter(({ key }) => truth.has(key)).length >= 98);
 });
 
-test("[SKETCH-4] [STRUCT-3] DDSketch is within its error of a sorted array, and merging changes no quantile", async () => {
+test("[SKETCH-4] [STRUCT-3] DDSketch quantiles are within the relative error, and merging does not change them", async () => {
   const value = fc.oneof(
     fc.double({ min: -1e100, max: 1e100, noNaN: true }),
     fc.integer({ min: -50, max: 50 }),
@@ -165,7 +168,7 @@ test("[SKETCH-4] [STRUCT-3] DDSketch is within its error of a sorted array, and 
   );
 });
 
-test("[SKETCH-4] DDSketch keeps 1 % in the tail of 100,000 Pareto values, in less than 2 KiB", () => {
+test("[SKETCH-4] DDSketch estimates tail quantiles of 100,000 Pareto values within 1 %, in under 2 KiB", () => {
   const { uniform } = distributions(1);
   const values = new Float64Array(100_000).map(() => 1 / uniform());
   const sketch = ddSketch();

@@ -25,14 +25,14 @@ import { check, names } from "./samples.ts";
 const keys = [...names("key", 30), "größe", "a key that is longer than two blocks of the hash"];
 const checksum = (bytes: Uint8Array): number => crc32cOf(bytes, 0, bytes.length - 4);
 
-/** Changes one byte, and makes the checksum right again. */
-function forged(bytes: Uint8Array, at: number, value: number): Uint8Array {
+/** Changes one byte and recomputes the checksum. */
+function forge(bytes: Uint8Array, at: number, value: number): Uint8Array {
   const copy = Buffer.from(bytes.with(at, value));
   copy.writeUInt32BE(checksum(copy), copy.length - 4);
   return copy;
 }
 
-function storedForm<T, S extends { add(item: T): unknown; toBytes(): Uint8Array }>(
+function testStoredForm<T, S extends { add(item: T): unknown; toBytes(): Uint8Array }>(
   name: string,
   kind: { fromBytes(bytes: Uint8Array): S },
   structure: S,
@@ -42,8 +42,9 @@ function storedForm<T, S extends { add(item: T): unknown; toBytes(): Uint8Array 
   for (const item of items.slice(1)) structure.add(item);
   const bytes = structure.toBytes();
 
-  // Users have stored such bytes. If this fails, add a version of the format. Do not change the number.
-  test(`[STRUCT-1] ${name} writes the bytes of format 1, and a restored copy continues alike`, () => {
+  // Users have stored bytes in this format. If this test fails, add a new format version. Do not
+  // change the pinned checksum.
+  test(`[STRUCT-1] ${name} serialises to format 1, and a restored copy behaves like the original`, () => {
     assert.equal(checksum(bytes), pinned);
     const buffer = Buffer.concat([Buffer.of(0), bytes]).subarray(1);
     const copy = kind.fromBytes(buffer);
@@ -52,12 +53,12 @@ function storedForm<T, S extends { add(item: T): unknown; toBytes(): Uint8Array 
     assert.deepEqual(copy.toBytes(), structure.toBytes());
   });
 
-  test(`[STRUCT-2] ${name} refuses damaged bytes, another kind and a newer format, and survives forged bytes`, async () => {
+  test(`[STRUCT-2] ${name} rejects corrupt bytes, other kinds and newer formats, and handles forged bytes safely`, async () => {
     assert.throws(
-      () => kind.fromBytes(forged(bytes, 1, name === "topK" ? 0 : 6)),
+      () => kind.fromBytes(forge(bytes, 1, name === "topK" ? 0 : 6)),
       /INVALID.*written by/,
     );
-    assert.throws(() => kind.fromBytes(forged(bytes, 2, 2)), /INVALID.*newer format/);
+    assert.throws(() => kind.fromBytes(forge(bytes, 2, 2)), /INVALID.*newer format/);
     await check(
       fc.property(fc.nat(bytes.length - 1), fc.integer({ min: 1, max: 255 }), (at, flip) => {
         assert.throws(() => kind.fromBytes(bytes.with(at, (bytes[at] ?? 0) ^ flip)), {
@@ -65,7 +66,7 @@ function storedForm<T, S extends { add(item: T): unknown; toBytes(): Uint8Array 
         });
         assert.throws(() => kind.fromBytes(bytes.subarray(0, at)), { code: "DAMAGED" });
         try {
-          const accepted = kind.fromBytes(forged(bytes, at % 24, flip - 1));
+          const accepted = kind.fromBytes(forge(bytes, at % 24, flip - 1));
           for (const item of items) accepted.add(item);
           accepted.toBytes();
         } catch (error) {
@@ -76,27 +77,27 @@ function storedForm<T, S extends { add(item: T): unknown; toBytes(): Uint8Array 
   });
 }
 
-storedForm("bloomFilter", bloomFilter, bloomFilter({ capacity: 100 }), keys, 0x9bc9d865);
-storedForm(
+testStoredForm("bloomFilter", bloomFilter, bloomFilter({ capacity: 100 }), keys, 0x9bc9d865);
+testStoredForm(
   "blockedBloomFilter",
   blockedBloomFilter,
   blockedBloomFilter({ capacity: 100 }),
   keys,
   0x9d16fc62,
 );
-storedForm("scalableBloomFilter", scalableBloomFilter, scalableBloomFilter(), keys, 0x8ac7aa2e);
-storedForm(
+testStoredForm("scalableBloomFilter", scalableBloomFilter, scalableBloomFilter(), keys, 0x8ac7aa2e);
+testStoredForm(
   "cuckooFilter",
   cuckooFilter,
   cuckooFilter({ capacity: 100 }),
   [...keys, "x", "x", "x", "x"],
   0xf449691e,
 );
-storedForm("hyperLogLog", hyperLogLog, hyperLogLog({ precision: 6 }), keys, 0x4f864ebb);
-storedForm("countMinSketch", countMinSketch, countMinSketch({ error: 0.1 }), keys, 0x6f97c0c0);
-storedForm("topK", topK, topK(), [...keys, "\ud83d"], 0x37e401db);
-storedForm("ddSketch", ddSketch, ddSketch(), [7, -2.5, 0, 0.001, 3, 3, 1e9], 0xcde3dbc0);
-storedForm("anchorHash", anchorHash, anchorHash(["a"], { capacity: 40 }), keys, 0xa52816bb);
+testStoredForm("hyperLogLog", hyperLogLog, hyperLogLog({ precision: 6 }), keys, 0x4f864ebb);
+testStoredForm("countMinSketch", countMinSketch, countMinSketch({ error: 0.1 }), keys, 0x6f97c0c0);
+testStoredForm("topK", topK, topK(), [...keys, "\ud83d"], 0x37e401db);
+testStoredForm("ddSketch", ddSketch, ddSketch(), [7, -2.5, 0, 0.001, 3, 3, 1e9], 0xcde3dbc0);
+testStoredForm("anchorHash", anchorHash, anchorHash(["a"], { capacity: 40 }), keys, 0xa52816bb);
 
 test("[STRUCT-1] keys stay on the nodes where the first release put them", () => {
   const nodes = ["a", "b", "c", "d", "e"];

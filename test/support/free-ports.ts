@@ -1,23 +1,23 @@
 /**
- * Ports of this machine for processes that a test starts.
+ * Finds free local ports for the processes that a test starts.
  *
- * They lie below those that the system gives to outgoing connections and to listeners without a port of their own, so
- * that none is taken between the moment it is found free and the moment a process listens on it. Each process of tests walks
- * a stretch of its own, which it shares only with processes whose number is a multiple of 550 away.
+ * The ports are below the ephemeral range, so the kernel cannot assign one before the process
+ * listens on it. Each test process starts in its own block of ports. Two processes share a block
+ * only if their PIDs differ by a multiple of 550.
  */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";
 
 const HOST = "127.0.0.1";
-/** Beyond 10,080, the last of those that `fetch` does not dial (Fetch, §2.9). */
+/** Above 10,080, the highest port that `fetch` blocks (Fetch, §2.9). */
 const FIRST = 10_100;
-/** Linux gives others from 32,768 on. */
+/** Keeps the ports below 32,768, where Linux's ephemeral range starts. */
 const COUNT = 22_000;
-/** What one process asks for, as a rule. */
-const STRETCH = 40;
+/** The number of ports that one test process typically needs. */
+const BLOCK_SIZE = 40;
 
-let next: number = process.pid * STRETCH;
+let next: number = process.pid * BLOCK_SIZE;
 
 export async function freePorts(count: number): Promise<readonly number[]> {
   const ports: number[] = [];
@@ -31,7 +31,7 @@ export async function freePorts(count: number): Promise<readonly number[]> {
 
 export async function freePort(): Promise<number> {
   const [port] = await freePorts(1);
-  return port ?? assert.fail("one was asked for");
+  return port ?? assert.fail("no port was returned");
 }
 
 async function isFree(port: number): Promise<boolean> {

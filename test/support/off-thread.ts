@@ -1,55 +1,62 @@
 /**
- * Calls of a module's functions in a thread of their own: Node's test runner watches every promise of the thread that it
- * runs in, which is half of what a simulation costs there.
+ * Calls a module's functions in a worker thread. Node's test runner tracks every promise in its own
+ * thread, which doubles the cost of a simulation there.
  *
- * Invariants: I1 one call at a time; I2 what goes in and comes out is cloned, what was thrown too, with its cause.
+ * Invariants:
+ * - I1 At most one call is in progress.
+ * - I2 Arguments, results and errors are cloned. An error keeps its cause.
  */
 import { once } from "node:events";
 import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
 
-interface Served {
-  /** Path or url of the module whose functions are called here. */
+interface WorkerData {
+  /** The path or URL of the module that the worker loads. */
   readonly offThread: string;
 }
 interface Call {
   readonly name: string;
   readonly args: readonly unknown[];
 }
-type Answer = { readonly value: unknown } | { readonly error: unknown };
+type Result = { readonly value: unknown } | { readonly error: unknown };
 
 type Functions = Readonly<Record<string, (...args: never[]) => unknown>>;
 
-/** The functions of a module of type `M`, in a thread that begins now and goes on until `end`. */
+/**
+ * Runs the functions of a module of type `M` in a worker thread, which lives until `end` is called.
+ */
 export class OffThread<M extends Functions> {
   readonly #worker: Worker;
   /** Rejects when the thread ends. */
-  readonly #over: Promise<never>;
+  readonly #exited: Promise<never>;
 
-  /** `module`: its url, as `import.meta.resolve` gives it. */
+  /** `module` is the module's URL, as returned by `import.meta.resolve`. */
   constructor(module: string) {
-    const served: Served = { offThread: module };
+    const served: WorkerData = { offThread: module };
     this.#worker = new Worker(new URL(import.meta.url), { workerData: served });
-    this.#over = once(this.#worker, "exit").then(() => {
+    this.#exited = once(this.#worker, "exit").then(() => {
       throw new Error(`the thread of ${module} has ended`);
     });
-    this.#over.catch(() => {});
+    this.#exited.catch(() => {});
   }
 
-  /** What `name` resolves to, called with `args`. Throws what it throws, and an error if the thread ends instead. */
+  /**
+   * Calls the function `name` in the worker and returns its result. Rejects if the function throws
+   * or the worker exits.
+   */
   async call<K extends keyof M & string>(
     name: K,
     ...args: Parameters<M[K]>
   ): Promise<Awaited<ReturnType<M[K]>>> {
-    const answered = new AbortController();
-    const { signal } = answered;
+    const finished = new AbortController();
+    const { signal } = finished;
     this.#worker.postMessage({ name, args } satisfies Call);
     try {
       const message = once(this.#worker, "message", { signal });
-      const [answer] = (await Promise.race([message, this.#over])) as [Answer];
+      const [answer] = (await Promise.race([message, this.#exited])) as [Result];
       if ("error" in answer) throw answer.error;
       return answer.value as Awaited<ReturnType<M[K]>>;
     } finally {
-      answered.abort();
+      finished.abort();
     }
   }
 
@@ -58,9 +65,9 @@ export class OffThread<M extends Functions> {
   }
 }
 
-async function serve({ offThread }: Served): Promise<void> {
+async function serve({ offThread }: WorkerData): Promise<void> {
   const functions = (await import(offThread)) as Functions;
-  const answer = async ({ name, args }: Call): Promise<Answer> => {
+  const answer = async ({ name, args }: Call): Promise<Result> => {
     try {
       return {
         value: await (functions[name] as (...all: never[]) => unknown)(...(args as never[])),
@@ -74,5 +81,5 @@ async function serve({ offThread }: Served): Promise<void> {
   });
 }
 
-if (!isMainThread && typeof (workerData as Partial<Served> | null)?.offThread === "string")
-  await serve(workerData as Served);
+if (!isMainThread && typeof (workerData as Partial<WorkerData> | null)?.offThread === "string")
+  await serve(workerData as WorkerData);

@@ -1,9 +1,9 @@
 /**
- * The slow remote twin: any keyspace as if it lay behind a slow wire at a backend that runs no procedures. Every request
- * and every answer takes its time, and an answer may be lost after the request was carried out.
+ * Makes any keyspace behave like a remote backend that cannot run procedures. Requests and replies
+ * are delayed, and a reply may be lost after the request was applied.
  *
- * It shows what a backend in the same process hides: reads that are not at hand, others that come in between, and
- * outcomes that nobody knows.
+ * This exposes cases that an embedded backend hides: asynchronous reads, conflicting writes and
+ * unknown outcomes.
  */
 import { fail } from "../../src/base/errors.ts";
 import type { CallOptions, Keyspace } from "../../src/contract/keyspace.ts";
@@ -18,19 +18,22 @@ import type { Entropy } from "../../src/base/ports/entropy.ts";
 export interface OptimisticKeyspaceOptions {
   readonly clock: Clock;
   readonly entropy: Entropy;
-  /** How long the next message takes, ms; default 1. */
+  /** Returns the delay of the next message. The default is 1 ms. */
   readonly delayMs?: (() => number) | undefined;
-  /** Whether the answer to this request is lost. */
+  /** Reports whether to drop the reply to this request. */
   readonly loses?: ((request: Request) => boolean) | undefined;
 }
 
-/** `keyspace`, slow and without procedures. Closing it leaves `keyspace` open. */
+/**
+ * Wraps `keyspace` with delays, and runs procedures optimistically on the client. Closing the
+ * wrapper leaves `keyspace` open.
+ */
 export function optimisticKeyspace(
   keyspace: Keyspace,
   options: OptimisticKeyspaceOptions,
 ): Keyspace {
   const { clock, entropy, delayMs = () => 1, loses = () => false } = options;
-  const label = `slow twin of ${keyspace.label}`;
+  const label = `optimistic wrapper of ${keyspace.label}`;
   let closed = false;
 
   async function call<R extends Request>(
@@ -40,18 +43,18 @@ export function optimisticKeyspace(
     const { signal } = given ?? {};
     if (closed) throw closedError(label);
     await sleep(clock, delayMs(), signal);
-    if (signal?.aborted === true) throw aborted(`${request.kind} at ${label}`, signal.reason);
+    if (signal?.aborted === true) throw abortedError(`${request.kind} at ${label}`, signal.reason);
     const response = await keyspace.call(request, given);
     await sleep(clock, delayMs());
     if (!loses(request)) return response;
     throw fail("UNAVAILABLE", {
       object: `${request.kind} at ${label}`,
-      what: "lost its answer on the way",
-      remedy: "Read the state before repeating it.",
+      what: "the reply was lost",
+      remedy: "Read the current state before you retry.",
     });
   }
 
-  const twin: Keyspace = {
+  const wrapper: Keyspace = {
     guarantee: { ...keyspace.guarantee, time: "clients" },
     label,
     foldsCalls: true,
@@ -65,12 +68,12 @@ export function optimisticKeyspace(
       return Promise.resolve();
     },
   };
-  const evaluate: Evaluate = optimistic(twin, {
+  const evaluate: Evaluate = optimistic(wrapper, {
     clock,
     entropy,
     ...keyspaceTime(keyspace, clock),
   });
-  return twin;
+  return wrapper;
 }
 
 function closedError(label: string): Error {
@@ -78,7 +81,7 @@ function closedError(label: string): Error {
   return fail("CLOSED", { object: label, what, remedy: "Connect again, or close it later." });
 }
 
-function aborted(object: string, reason: unknown): Error {
+function abortedError(object: string, reason: unknown): Error {
   const what = "was aborted before it was sent";
   return fail(
     "ABORTED",

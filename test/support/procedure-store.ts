@@ -1,4 +1,7 @@
-/** A store in a Map that runs one procedure at a time: what properties compare with a reference model. */
+/**
+ * An in-memory store that runs one procedure at a time. Property tests compare it with their
+ * reference models.
+ */
 import type { Bytes } from "../../src/base/bytes.ts";
 import { resultText } from "../../src/contract/commit-revision.ts";
 import { DUE_PREFIX, dueTime, fireDue, prefixed } from "../../src/contract/due.ts";
@@ -51,7 +54,7 @@ export class ProcedureStore {
     return dataOf(resultText(result, this.revision, procedure.name)) as R;
   }
 
-  /** Lets time pass and fires every deadline that is due, also those that firing sets. */
+  /** Advances time and fires every due deadline, including deadlines that are set meanwhile. */
   tick(byMs: number): void {
     this.now += byMs;
     for (;;) {

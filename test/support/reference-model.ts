@@ -1,9 +1,13 @@
 /**
- * The slow twin: a keyspace that is obviously right, for comparison with the fast one in property tests.
+ * A slow, obviously correct keyspace. Property tests compare the real keyspace with it.
  *
- * Written from the rules of etcd v3 and not from `keyspace/`: arrays, linear search, a full copy of the state for every
- * revision. Invariants: I1 `states[n]` is the whole state at its revision and never changes. I2 a refused command
- * changes nothing. Leaves out: time, quotas, callers, procedures, limits on size.
+ * It was written from the rules of etcd v3, not from `keyspace/`. It uses arrays, linear search and
+ * a full copy of the state for each revision. It does not model time, quotas, callers, procedures
+ * or size limits.
+ *
+ * Invariants:
+ * - I1 `states[n]` is the complete state at its revision and never changes.
+ * - I2 A rejected command changes nothing.
  */
 import type { Bytes } from "../../src/base/bytes.ts";
 import type { ErrorCode } from "../../src/base/errors.ts";
@@ -24,7 +28,10 @@ import type {
   TxnResponse,
 } from "../../src/contract/requests.ts";
 
-/** What a command comes to; a refusal names every reason there is, since which is named first is nobody's rule. */
+/**
+ * The result of a command. A rejection lists every error code that applies, because their
+ * precedence is unspecified.
+ */
 export type ModelReply =
   | { readonly ok: true; readonly response: Response }
   | { readonly ok: false; readonly codes: readonly ErrorCode[] };
@@ -35,7 +42,7 @@ interface State {
   readonly kvs: readonly KeyValue[];
 }
 
-/** The work of one transaction on a copy of the newest state. */
+/** A transaction's working copy of the newest state. */
 interface Draft {
   kvs: KeyValue[];
   readonly revision: number;
@@ -46,7 +53,7 @@ const OPERATIONS = 128;
 
 export class ReferenceModel {
   states: readonly State[] = [{ revision: 1, kvs: [] }];
-  /** Every change ever, in order, with the state before it. */
+  /** All changes in order, each with the key's previous value. */
   events: readonly WatchEvent[] = [];
   leases: readonly { readonly id: bigint; readonly ttlMs: number }[] = [];
   compactRevision = 0;
@@ -60,7 +67,7 @@ export class ReferenceModel {
     return this.#newest().revision;
   }
 
-  /** An independent copy. */
+  /** Returns an independent copy. */
   clone(): ReferenceModel {
     const copy = new ReferenceModel(this.#minTtlMs);
     copy.states = this.states;
@@ -70,22 +77,25 @@ export class ReferenceModel {
     return copy;
   }
 
-  /** Carries out a command; a lease grant must name its id. */
+  /** Executes a command. A lease grant must specify its id. */
   call(command: Command): ModelReply {
     const codes = this.#reasons(command);
     if (codes.length > 0) return { ok: false, codes };
-    return { ok: true, response: this.#carryOut(command) };
+    return { ok: true, response: this.#execute(command) };
   }
 
   range(request: RangeRequest): ModelReply {
     const codes = this.#unreadable(request.revision);
     if (codes.length > 0) return { ok: false, codes };
     const kvs = this.#at(request.revision);
-    return { ok: true, response: answerRange(kvs, request, this.revision) };
+    return { ok: true, response: readRange(kvs, request, this.revision) };
   }
 
-  /** What a watch that starts at `from` has to deliver up to now, given what has been compacted. */
-  watched(request: WatchRequest, from: number): readonly WatchEvent[] {
+  /**
+   * Returns the events that a watch from revision `from` must have delivered so far. Compacted
+   * previous values are omitted.
+   */
+  watchEvents(request: WatchRequest, from: number): readonly WatchEvent[] {
     const wanted = this.events.filter(
       ({ kind, kv }) =>
         kv.modRevision >= from && inRange(request, kv.key) && request.without !== kind,
@@ -122,7 +132,7 @@ export class ReferenceModel {
     return revision < this.compactRevision ? ["COMPACTED"] : [];
   }
 
-  /** Every reason to refuse the command. */
+  /** Returns every error code that applies to the command. */
   #reasons(command: Command): ErrorCode[] {
     switch (command.kind) {
       case "put":
@@ -143,7 +153,7 @@ export class ReferenceModel {
         if (command.revision > this.revision) return ["FUTURE_REVISION"];
         return command.revision <= this.compactRevision ? ["COMPACTED"] : [];
       default:
-        throw new Error(`the twin does not know ${command.kind}`);
+        throw new Error(`the reference model does not support ${command.kind}`);
     }
   }
 
@@ -156,7 +166,7 @@ export class ReferenceModel {
     return codes;
   }
 
-  /** Checks of the branches that will be taken. */
+  /** Returns the errors in the branches that the transaction will take. */
   #txnReasons(txn: TxnRequest): ErrorCode[] {
     const codes: ErrorCode[] = [];
     for (const operation of this.#branch(txn)) {
@@ -167,7 +177,10 @@ export class ReferenceModel {
     return codes;
   }
 
-  /** Compares look at the state before the outermost transaction, which is still the newest one here. */
+  /**
+   * Returns the branch to take. Even nested compares see the state from before the outermost
+   * transaction.
+   */
   #branch(txn: TxnRequest): readonly TxnOperation[] {
     return this.#holds(txn) ? txn.success : txn.failure;
   }
@@ -175,7 +188,7 @@ export class ReferenceModel {
     return txn.compare.every((compare) => compareHolds(this.#newest().kvs, compare));
   }
 
-  #carryOut(command: Command): Response {
+  #execute(command: Command): Response {
     switch (command.kind) {
       case "put":
       case "deleteRange":
@@ -198,18 +211,21 @@ export class ReferenceModel {
         this.compactRevision = command.revision;
         return { revision: this.revision };
       default:
-        throw new Error(`the twin does not know ${command.kind}`);
+        throw new Error(`the reference model does not support ${command.kind}`);
     }
   }
 
-  /** Runs `work` on a copy; the copy becomes the next state if it was changed. */
+  /**
+   * Runs `work` on a copy of the state. If `work` changes the copy, the copy becomes the next
+   * state.
+   */
   #transact(work: (draft: Draft) => Response): Response {
     const draft: Draft = { kvs: [...this.#newest().kvs], revision: this.revision + 1, events: [] };
-    const answer = work(draft);
-    if (draft.events.length === 0) return answer;
+    const response = work(draft);
+    if (draft.events.length === 0) return response;
     this.states = [...this.states, { revision: draft.revision, kvs: draft.kvs }];
     this.events = [...this.events, ...draft.events];
-    return answer;
+    return response;
   }
 
   #operate(draft: Draft, operation: TxnOperation): Response {
@@ -217,7 +233,7 @@ export class ReferenceModel {
       case "range": {
         const past = (operation.revision ?? 0) > 0;
         const kvs = past ? this.#at(operation.revision) : draft.kvs;
-        return answerRange(kvs, operation, draftRevision(draft));
+        return readRange(kvs, operation, draftRevision(draft));
       }
       case "put":
         return put(draft, operation);
@@ -299,7 +315,7 @@ function byKey(a: KeyValue, b: KeyValue): number {
   return a.key < b.key ? -1 : a.key > b.key ? 1 : 0;
 }
 
-function answerRange(
+function readRange(
   kvs: readonly KeyValue[],
   request: RangeRequest,
   revision: number,
@@ -323,7 +339,7 @@ function answerRange(
   };
 }
 
-/** Equal keys of the sort stay in key order. */
+/** Sorts `kvs` as requested. Ties stay in key order. */
 function sortedBy(kvs: readonly KeyValue[], request: RangeRequest): readonly KeyValue[] {
   const { sort } = request;
   if (sort === undefined) return kvs;
@@ -382,7 +398,7 @@ function txnShape(txn: TxnRequest, budget: number): ErrorCode[] {
   return codes;
 }
 
-/** Every way to walk the tree, one branch per transaction, as the changes it would make. */
+/** Returns the operations along every possible path through the nested transactions. */
 function walks(operations: readonly TxnOperation[]): readonly (readonly TxnOperation[])[] {
   let all: (readonly TxnOperation[])[] = [[]];
   for (const operation of operations) {

@@ -1,6 +1,6 @@
 /**
- * Virtual time for one simulated node: timers fire in order when the owner steps, never by themselves. The wall clock
- * can be made to jump; the monotonic one cannot.
+ * A simulated clock for one node. Timers fire in order, and only when the test calls `step`. The
+ * test can make the wall clock jump, but not the monotonic clock.
  */
 import type { Cancel, Clock } from "../../src/base/ports/clock.ts";
 
@@ -28,7 +28,7 @@ export class SimClock implements Clock {
   wallMs(): number {
     return this.#nowMs + this.#wallOffsetMs;
   }
-  /** Moves the wall clock by `byMs`, either way. */
+  /** Moves the wall clock by `byMs`, which may be negative. */
   jump(byMs: number): void {
     this.#wallOffsetMs += byMs;
   }
@@ -52,7 +52,7 @@ export class SimClock implements Clock {
     this.after(0, fire);
   }
 
-  /** Fires the next timer, moving time to it; false if there is none within `untilMs`. */
+  /** Advances to the next timer and fires it. Returns false if no timer is due by `untilMs`. */
   step(untilMs: number = Infinity): boolean {
     for (;;) {
       const next = this.#timers[0];

@@ -1,21 +1,29 @@
-/** Waiting for a condition, in tests of what goes by real time: processes, sockets, other programs. */
+/**
+ * Polls for a condition in tests that run in real time, such as tests with processes or sockets.
+ */
 import assert from "node:assert/strict";
 
-/** Whatever a test waits for comes within this time, or not at all; less than a test has, so that it can say what. */
-const PATIENCE_MS = 120_000;
+/**
+ * Generous, but shorter than the test timeout, so that the failure can say what the test was
+ * waiting for.
+ */
+const TIMEOUT_MS = 120_000;
 const POLL_MS = 5;
 
-/** Waits until `condition` gives something, and gives that; fails after `limitMs` with what `says` then. */
+/**
+ * Polls until `condition` returns something other than `undefined` or `false`, and returns that
+ * value. Fails after `limitMs` with the message from `describe`.
+ */
 export async function until<T>(
   condition: () => Promise<T | undefined | false> | T | undefined | false,
-  says: () => string,
-  limitMs: number = PATIENCE_MS,
+  describe: () => string,
+  limitMs: number = TIMEOUT_MS,
 ): Promise<T> {
   const end = performance.now() + limitMs;
   for (;;) {
     const found = await condition();
     if (found !== undefined && found !== false) return found;
-    assert.ok(performance.now() < end, `not within ${limitMs} ms: ${says()}`);
+    assert.ok(performance.now() < end, `timed out after ${limitMs} ms: ${describe()}`);
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 }

@@ -1,7 +1,9 @@
 /**
- * The embedded backend: the Keyspace contract over a driver in this process. A call never leaves the process, so its
- * outcome is lost only if the process is; `memory:` forgets everything with it. Whoever has the data in hand is not asked
- * who they are.
+ * The embedded backend: implements the Keyspace contract on a driver in this process.
+ *
+ * A call never leaves the process, so its outcome is lost only if the process dies. `memory:` then
+ * loses all data too. Calls are not authenticated, because the process has direct access to the
+ * data.
  */
 import { asFailure, fail, QuorateError } from "../../base/errors.ts";
 import { SYSTEM } from "../../contract/auth.ts";
@@ -23,7 +25,7 @@ import type { Clock } from "../../base/ports/clock.ts";
 import { pending } from "../../contract/pending.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 
-/** What `file:` gives. */
+/** The guarantees of the `file:` backend. */
 export const FILE_GUARANTEE: Guarantee = {
   consistency: "linearizable",
   durability: "disk",
@@ -31,14 +33,14 @@ export const FILE_GUARANTEE: Guarantee = {
   fencing: "monotonic",
   watch: "resumable",
 };
-/** What `memory:` gives. */
+/** The guarantees of the `memory:` backend. */
 export const MEMORY_GUARANTEE: Guarantee = { ...FILE_GUARANTEE, durability: "process" };
 
 export interface EmbeddedOptions {
   readonly driver: Driver;
   readonly clock: Clock;
   readonly guarantee: Guarantee;
-  /** Evaluates a procedure that the driver does not know, in this process. */
+  /** Runs a procedure on the client side if the driver does not have it. */
   readonly evaluate?:
     | (<A, R>(
         keyspace: Keyspace,
@@ -54,11 +56,11 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
   const known = new Set(driver.status().procedures);
   const listeners = new Set<(state: WireState) => void>();
   let closed: Promise<void> | undefined;
-  driver.onStopped(() => tell("closed"));
-  const tell = (state: WireState): void => {
+  driver.onStopped(() => notifyState("closed"));
+  const notifyState = (state: WireState): void => {
     for (const listener of listeners) listener(state);
   };
-  const refuseClosed = (): Error =>
+  const closedError = (): Error =>
     fail("CLOSED", {
       object: driver.label,
       what: "this connection has been closed",
@@ -68,7 +70,7 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
     request: R,
     callOptions?: CallOptions,
   ): Promise<ResponseOf[R["kind"]]> {
-    if (closed !== undefined) return Promise.reject(refuseClosed());
+    if (closed !== undefined) return Promise.reject(closedError());
     return pending(clock, driver.label, request, callOptions, (state, done) => {
       state.sent = true;
       driver.submit(request, undefined, done, SYSTEM);
@@ -81,7 +83,7 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
     watch: (request: WatchRequest, callOptions?: CallOptions): Watch => {
       if (closed === undefined)
         return watchStream((sink) => driver.watch(request, sink, SYSTEM), callOptions?.signal);
-      const failed = asFailure(refuseClosed(), driver.label);
+      const failed = asFailure(closedError(), driver.label);
       return watchStream((sink) => {
         clock.soon(() => sink.ended(failed));
         return { resume: () => {}, cancel: () => {} };
@@ -103,8 +105,8 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
         args: argsText(args, procedure.name),
         prefix: runOptions.prefix,
       };
-      const answer: RunResponse = await call(request, runOptions);
-      return { result: dataOf(answer.result) as R, revision: answer.revision };
+      const response: RunResponse = await call(request, runOptions);
+      return { result: dataOf(response.result) as R, revision: response.revision };
     },
     observe: (listener) => {
       listeners.add(listener);
@@ -112,7 +114,7 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
       return () => listeners.delete(listener);
     },
     close: () => {
-      closed ??= driver.close().finally(() => tell("closed"));
+      closed ??= driver.close().finally(() => notifyState("closed"));
       return closed;
     },
   };
@@ -122,7 +124,7 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
 function unknownProcedure(name: string): ReturnType<typeof asFailure> {
   return fail("PROCEDURE_UNKNOWN", {
     object: `procedure ${name}`,
-    what: "is not among those that this backend was built with",
-    remedy: "Give it to the backend when it is opened.",
+    what: "is not registered with this backend",
+    remedy: "Pass the procedure to the backend when you open it.",
   }).failure;
 }

@@ -1,4 +1,4 @@
-/** Requests and responses of the contract as etcd's messages, and back. */
+/** Converts Keyspace requests to etcd messages, and etcd messages to Keyspace responses. */
 import type { Bytes } from "../../base/bytes.ts";
 import { EMPTY } from "../../base/bytes.ts";
 import type * as contract from "../../contract/requests.ts";
@@ -70,8 +70,8 @@ function operation(request: contract.TxnOperation): Init<etcd.RequestOp> {
   }
 }
 
-/** The revision that a response speaks of. */
-export function revisionOf(response: etcd.Headed): number {
+/** Returns the revision in the response header, or 0 if there is no header. */
+export function revisionOf(response: etcd.WithHeader): number {
   return response.header?.revision ?? 0;
 }
 
@@ -114,7 +114,7 @@ function operationResponse(response: etcd.ResponseOp): contract.TxnOperationResp
 
 export const ALARMS = ["NONE", "NOSPACE", "CORRUPT"] as const;
 
-/** Alarms that both know. */
+/** Returns the distinct alarms of the response. Omits kinds that Quorate does not have. */
 export function alarmKinds(response: etcd.AlarmResponse): readonly contract.AlarmKind[] {
   const names = response.alarms.map((each) => ALARMS[each.alarm]);
   return [...new Set(names)].filter((name) => name === "NOSPACE" || name === "CORRUPT");
@@ -138,7 +138,8 @@ export function watchCreate(
       startRevision,
       filters: request.without === undefined ? [] : filters[request.without],
       prevKv: request.prevKv,
-      // Moves on where a watch is taken up again, so that it can be however long it was quiet.
+      // Progress notifications advance the resume revision, so an idle watch can resume even after
+      // a compaction.
       progressNotify: true,
       fragment: request.fragment,
     },

@@ -1,5 +1,7 @@
 /**
- * What a gRPC status of etcd means: by its message, as etcd's own clients tell them apart, else by its code.
+ * Maps gRPC statuses from etcd to Quorate errors. Matches the message first, as etcd's own clients
+ * do, and then the status code.
+ *
  * Source: etcd `api/v3rpc/rpctypes/error.go`.
  */
 import type { ErrorCode, Failure } from "../../base/errors.ts";
@@ -10,14 +12,14 @@ const BY_MESSAGE: readonly (readonly [RegExp, ErrorCode, string])[] = [
   [/has been compacted/, "COMPACTED", "Read at a newer revision."],
   [/future revision/, "FUTURE_REVISION", "Read at a revision that exists."],
   [/requested lease not found/, "LEASE_NOT_FOUND", "Grant a lease and use its id."],
-  [/lease already exists/, "LEASE_EXISTS", "Use another id, or 0 to have one chosen."],
-  [/too large lease TTL/, "LEASE_TTL", "Ask for less."],
+  [/lease already exists/, "LEASE_EXISTS", "Use another id, or 0 to let etcd choose one."],
+  [/too large lease TTL/, "LEASE_TTL", "Request a shorter TTL."],
   [
     /database space exceeded/,
     "QUOTA",
     "Compact, defragment and disarm the alarm, or raise etcd's quota.",
   ],
-  [/too many requests/, "OVERLOADED", "Send less at once."],
+  [/too many requests/, "OVERLOADED", "Send fewer requests at a time."],
   [/request is too large|larger than max/, "TOO_LARGE", "Send less at once."],
   [
     /too many operations/,
@@ -25,7 +27,11 @@ const BY_MESSAGE: readonly (readonly [RegExp, ErrorCode, string])[] = [
     "Split the transaction, or raise etcd's --max-txn-ops.",
   ],
   [/duplicate key given/, "DUPLICATE_KEY", "Change each key once in a transaction."],
-  [/etcdserver: key not found/, "KEY_NOT_FOUND", "Put the key before changing a part of it."],
+  [
+    /etcdserver: key not found/,
+    "KEY_NOT_FOUND",
+    "Create the key before you use ignoreValue or ignoreLease.",
+  ],
 ];
 
 const BY_CODE: Readonly<Record<number, ErrorCode>> = {
@@ -42,32 +48,38 @@ const BY_CODE: Readonly<Record<number, ErrorCode>> = {
   16: "CONFIG",
 };
 
-/** Statuses of a stream that was reset, too: nothing is known then of what was asked. */
-const RESET: ReadonlySet<number> = new Set([1, 8]);
+/**
+ * CANCELLED and RESOURCE_EXHAUSTED. A stream reset also produces these codes, so the outcome of the
+ * request is unknown.
+ */
+const RESET_CODES: ReadonlySet<number> = new Set([1, 8]);
 
 const REMEDY: Partial<Record<ErrorCode, string>> = {
-  UNAVAILABLE: "Check that etcd runs there and has a leader.",
-  CONFIG: "Give etcd's user name and password, and its permission.",
-  TIMEOUT: "Read the state before repeating it.",
+  UNAVAILABLE: "Check that etcd is running at this address and has a leader.",
+  CONFIG: "Check the etcd user name, password and permissions.",
+  TIMEOUT: "Check whether the operation took effect before you retry it.",
 };
 
-/** The failure of a call about `object`. A call that never left is definite. */
+/**
+ * Converts a gRPC status to an error about `object`. The error is definite if the request was never
+ * sent.
+ */
 export function failureOf(status: GrpcStatus, object: string): Failure {
-  const named = BY_MESSAGE.find(([pattern]) => pattern.test(status.message));
-  const code = named?.[1] ?? BY_CODE[status.code] ?? "UNAVAILABLE";
-  const remedy = named?.[2] ?? REMEDY[code] ?? "Correct the request.";
-  const isLost = named === undefined && RESET.has(status.code);
+  const matched = BY_MESSAGE.find(([pattern]) => pattern.test(status.message));
+  const code = matched?.[1] ?? BY_CODE[status.code] ?? "UNAVAILABLE";
+  const remedy = matched?.[2] ?? REMEDY[code] ?? "Correct the request.";
+  const isLost = matched === undefined && RESET_CODES.has(status.code);
   const outcome = status.unsent ? "definite" : isLost ? "indefinite" : undefined;
   return failure(code, { object, what: `failed: ${status.message}`, remedy, outcome });
 }
 
-/** What `read` makes of bytes about `object`; throws PROTOCOL for what is no message of etcd's. */
-export function understood<T>(object: string, read: () => T): T {
+/** Runs the decoder `read` and returns its result. Throws PROTOCOL if decoding fails. */
+export function decodeReply<T>(object: string, read: () => T): T {
   try {
     return read();
   } catch (error) {
-    const what = `was answered with what is no message of etcd's (${(error as Error).message})`;
-    const remedy = "Check that an etcd is at that address, and nothing else in between.";
+    const what = `received a reply that is not a valid etcd message (${(error as Error).message})`;
+    const remedy = "Check that the address belongs to etcd and that no proxy alters its replies.";
     throw fail("PROTOCOL", { object, what, remedy }, error);
   }
 }

@@ -1,4 +1,6 @@
-/** The etcd backend beside an etcd that a test plays: lost answers, and what it says that is no answer. */
+/**
+ * Tests the etcd backend against a fake gRPC client that loses replies or returns malformed ones.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../base/bytes.ts";
@@ -13,8 +15,11 @@ import type { WatchCreateRequest } from "../../wire/etcd/messages.ts";
 import { METHODS } from "../../wire/etcd/messages.ts";
 import { openEtcd } from "./etcd.ts";
 
-/** A backend at an etcd that says nothing but what `parts` do. */
-function etcdThat(parts: Partial<GrpcClient>): Promise<Keyspace> {
+/**
+ * Opens the backend on a fake gRPC client. Calls get no reply unless `parts` overrides their
+ * method.
+ */
+function openFakeEtcd(parts: Partial<GrpcClient>): Promise<Keyspace> {
   let end = (): void => {};
   const ended = new Promise<never>((_, reject) => {
     end = () => reject(new GrpcStatus(1, "the client was closed", false));
@@ -30,10 +35,10 @@ function etcdThat(parts: Partial<GrpcClient>): Promise<Keyspace> {
   return openEtcd({ client, clock: hostClock, entropy: hostEntropy, label: "etcd://test" });
 }
 
-test("[ETCD-6] a put whose stream was reset is indefinite, what etcd refused is not (statuses)", async () => {
+test("[ETCD-6] a put fails as indefinite if its stream is reset, and as definite if etcd rejects it", async () => {
   const outcome = async (code: number, message: string): Promise<string> => {
     const unary = (): Promise<never> => Promise.reject(new GrpcStatus(code, message, false));
-    const keyspace = await etcdThat({ unary });
+    const keyspace = await openFakeEtcd({ unary });
     const put = keyspace.call({ kind: "put", key: utf8("a"), value: utf8("1") });
     const error: unknown = await put.then(
       () => undefined,
@@ -52,22 +57,22 @@ test("[ETCD-6] a put whose stream was reset is indefinite, what etcd refused is 
   assert.equal(await outcome(8, "etcdserver: mvcc: database space exceeded"), "QUOTA definite");
 });
 
-test("[ETCD-8] bytes that are no message end the call or watch they came for, and nothing else (3 roads)", async () => {
+test("[ETCD-8] a malformed reply fails only its own call or watch, with PROTOCOL", async () => {
   const noise = new Uint8Array([0xff, 0xff, 0xff]);
-  // A watch response of one event that has no key.
-  const hollow = METHODS.watch.response.encode({ events: [{}] });
+  // A watch response whose only event has no key.
+  const keylessEvent = METHODS.watch.response.encode({ events: [{}] });
   let watched: Uint8Array = noise;
-  const keyspace = await etcdThat({
+  const keyspace = await openFakeEtcd({
     unary: () => Promise.resolve(noise),
     duplex: (path, handler) => {
-      const answer = path === METHODS.watch.path ? watched : noise;
-      const send = (): void => hostClock.soon(() => handler.received(answer));
+      const reply = path === METHODS.watch.path ? watched : noise;
+      const send = (): void => hostClock.soon(() => handler.received(reply));
       return { send, end() {}, pause() {}, resume() {}, cancel() {} };
     },
   });
   const isProtocol = (error: unknown): boolean => QuorateError.is(error, "PROTOCOL");
   await assert.rejects(keyspace.watch({ key: utf8("a") }).ready, isProtocol);
-  watched = hollow;
+  watched = keylessEvent;
   await assert.rejects(keyspace.watch({ key: utf8("a") }).ready, isProtocol);
   await assert.rejects(keyspace.call({ kind: "leaseKeepAlive", id: 1n }), isProtocol);
   await assert.rejects(
@@ -77,20 +82,20 @@ test("[ETCD-8] bytes that are no message end the call or watch they came for, an
   await keyspace.close();
 });
 
-test("[ETCD-3] a quiet watch goes on after the last progress that etcd sent, of which only who asked hears (lost stream)", async () => {
-  // The pause before a watch is opened again keeps no process alive.
+test("[ETCD-3] an idle watch resumes after the last progress notification, which the caller does not see", async () => {
+  // Keep the process alive, because the backoff timer of the watch does not.
   const cancelAwake = hostClock.after(10_000, () => {});
   const { request, response } = METHODS.watch;
-  const asked: WatchCreateRequest[] = [];
-  const keyspace = await etcdThat({
+  const requests: WatchCreateRequest[] = [];
+  const keyspace = await openFakeEtcd({
     duplex: (_, handler) => {
       const send = (bytes: Uint8Array): void => {
-        asked.push(request.decode(bytes).create as WatchCreateRequest);
-        const revisions = asked.length === 1 ? [4, 90] : [100];
+        requests.push(request.decode(bytes).create as WatchCreateRequest);
+        const revisions = requests.length === 1 ? [4, 90] : [100];
         hostClock.soon(() => {
           for (const [at, revision] of revisions.entries())
             handler.received(response.encode({ header: { revision }, created: at === 0 }));
-          if (asked.length === 1) handler.ended(new GrpcStatus(14, "Connection dropped", false));
+          if (requests.length === 1) handler.ended(new GrpcStatus(14, "Connection dropped", false));
           else handler.received(response.encode({ header: { revision: 101 }, events: [changed] }));
         });
       };
@@ -98,14 +103,14 @@ test("[ETCD-3] a quiet watch goes on after the last progress that etcd sent, of 
     },
   });
   const changed = { type: 0, kv: { key: utf8("a"), modRevision: 101, version: 1 } };
-  const told: number[] = [];
+  const delivered: number[] = [];
   for await (const { revision } of keyspace.watch({ key: utf8("a") })) {
-    told.push(revision);
+    delivered.push(revision);
     break;
   }
-  assert.deepEqual(told, [101]);
+  assert.deepEqual(delivered, [101]);
   assert.deepEqual(
-    asked.map(({ startRevision, progressNotify }) => [startRevision, progressNotify]),
+    requests.map(({ startRevision, progressNotify }) => [startRevision, progressNotify]),
     [
       [0, true],
       [91, true],
@@ -115,34 +120,38 @@ test("[ETCD-3] a quiet watch goes on after the last progress that etcd sent, of 
   await keyspace.close();
 });
 
-test("[ETCD-2] a transaction is asked again if it only reads, nested ones too (lost answers)", async () => {
-  let asked = 0;
-  const keyspace = await etcdThat({
+test("[ETCD-2] after a lost reply, a transaction is retried only if all its nested operations are reads", async () => {
+  let requests = 0;
+  const keyspace = await openFakeEtcd({
     unary: () => {
-      asked++;
-      if (asked % 2 === 1) return Promise.reject(new GrpcStatus(14, "Connection dropped", false));
+      requests++;
+      if (requests % 2 === 1)
+        return Promise.reject(new GrpcStatus(14, "Connection dropped", false));
       return Promise.resolve(METHODS.txn.response.encode({ succeeded: true }));
     },
   });
   const range = { kind: "range", key: utf8("a") } as const;
   const reads = { kind: "txn", compare: [], success: [range], failure: [] } as const;
   await keyspace.call({ ...reads, failure: [reads] });
-  assert.equal(asked, 2);
+  assert.equal(requests, 2);
   const put = { kind: "put", key: utf8("a"), value: utf8("1") } as const;
   const writes = { ...reads, failure: [{ ...reads, success: [put] }] };
   await assert.rejects(
     keyspace.call(writes),
     (error) => QuorateError.is(error, "UNAVAILABLE") && error.outcome === "indefinite",
   );
-  assert.equal(asked, 3);
+  assert.equal(requests, 3);
   await keyspace.close();
 });
 
-test("[ETCD-5] connecting to an etcd that does not answer ends when it is aborted", async () => {
+test("[ETCD-5] connecting to an unresponsive etcd can be aborted", async () => {
   const stop = new AbortController();
   let isClosed = false;
   const client: GrpcClient = {
-    ...{ unary: () => assert.fail("it is not connected"), duplex: () => assert.fail("nor this") },
+    ...{
+      unary: () => assert.fail("unexpected call"),
+      duplex: () => assert.fail("unexpected stream"),
+    },
     ready: () => new Promise(() => {}),
     close: () => (isClosed = true),
   };
@@ -156,9 +165,9 @@ test("[ETCD-5] connecting to an etcd that does not answer ends when it is aborte
   assert.ok(isClosed);
 });
 
-test("[SEL-6] a user who may not write the token base connects and runs procedures (permission denied)", async () => {
+test("[SEL-6] a user without permission to write the token base can connect and run procedures", async () => {
   const { range } = METHODS;
-  const keyspace = await etcdThat({
+  const keyspace = await openFakeEtcd({
     unary: (path) =>
       path === range.path
         ? Promise.resolve(range.response.encode({ header: { revision: 7 } }))

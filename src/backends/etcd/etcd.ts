@@ -1,10 +1,17 @@
 /**
- * The etcd backend: the Keyspace contract over etcd's v3 API. Procedures run in this process with optimistic commit.
+ * The etcd backend: implements the Keyspace contract on the etcd v3 API. Procedures run in this
+ * process and commit optimistically.
  *
- * Invariants: I1 a command that may have reached etcd is never sent again by itself; what certainly did not leave is,
- * until its time is over. I2 queries are sent again. I3 leases and revisions are etcd's own, so that other programs see
- * what is held. Cost: one round trip a call, `status` two; procedures as `optimistic/pump.ts` says.
- * Leaves out: callers (etcd has no deduplication), alarms that etcd does not know.
+ * Invariants:
+ * - I1 A write that may have reached etcd is never retried. A write that was certainly not sent is
+ *   retried until its timeout.
+ * - I2 Reads are retried.
+ * - I3 Leases and revisions are etcd's own, so other etcd clients can see which locks are held.
+ *
+ * Cost: one round trip per call. `status` makes four in parallel. For procedures, see
+ * `optimistic/pump.ts`.
+ *
+ * Not supported: request deduplication, and alarm kinds that etcd does not have.
  */
 import { asFailure, fail, QuorateError } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -31,13 +38,16 @@ import { optimistic } from "../optimistic/pump.ts";
 import { abandoned, changesState, pending } from "../../contract/pending.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import * as convert from "./convert.ts";
-import { failureOf, understood } from "./errors.ts";
+import { failureOf, decodeReply } from "./errors.ts";
 import { GrpcStatus } from "../../base/ports/grpc.ts";
 import type { GrpcClient } from "../../base/ports/grpc.ts";
 import { readTokenBase } from "./token-base.ts";
 import { EtcdWatch } from "./watch.ts";
 
-/** What etcd gives. Deadlines are measured by the clients' wall clocks, because etcd does not tell its own. */
+/**
+ * The guarantees of the etcd backend. Deadlines use the clients' wall clocks, because etcd does not
+ * report its time.
+ */
 export const ETCD_GUARANTEE: Guarantee = {
   consistency: "linearizable",
   durability: "majority",
@@ -58,7 +68,10 @@ export interface EtcdOptions {
   readonly label: string;
 }
 
-/** Opens the backend; rejects with UNAVAILABLE if etcd cannot be reached, ABORTED if `signal` aborts first. */
+/**
+ * Opens the backend. Rejects with UNAVAILABLE if etcd cannot be reached, or with ABORTED if
+ * `signal` aborts first.
+ */
 export async function openEtcd(options: EtcdOptions, signal?: AbortSignal): Promise<Keyspace> {
   let stopWaiting = (): void => {};
   const aborted = new Promise<never>((_, reject) => {
@@ -77,8 +90,9 @@ export async function openEtcd(options: EtcdOptions, signal?: AbortSignal): Prom
     stopWaiting();
   }
   const opened = new Etcd(options);
-  // The first procedure waits for it, or asks again.
-  opened.learnTokenBase().catch(() => {});
+  // Load in the background. The first procedure call waits for the load, or repeats it if it
+  // failed.
+  opened.loadTokenBase().catch(() => {});
   return opened;
 }
 
@@ -91,11 +105,11 @@ class Etcd implements Keyspace {
   readonly #watches = new Set<EtcdWatch>();
   readonly #listeners = new Set<(state: WireState) => void>();
   #state: WireState = "connected";
-  /** Why etcd could not be reached at the last attempt, if it could not. */
-  #trouble: QuorateError | undefined;
-  /** 0: not known. */
+  /** Set if the last attempt could not reach etcd. */
+  #connectionError: QuorateError | undefined;
+  /** 0 while the token base is unknown. */
   #tokenBase = 0;
-  #learning: Promise<void> | undefined;
+  #loadingTokenBase: Promise<void> | undefined;
 
   constructor(options: EtcdOptions) {
     this.label = options.label;
@@ -105,19 +119,22 @@ class Etcd implements Keyspace {
       clock,
       entropy,
       now: async () => {
-        if (this.#tokenBase === 0) await this.learnTokenBase();
+        if (this.#tokenBase === 0) await this.loadTokenBase();
         return clock.wallMs();
       },
       tokenBase: () => this.#tokenBase,
     });
   }
 
-  /** Reads the store's token base, which it makes if there is none. One attempt at a time. */
-  learnTokenBase(): Promise<void> {
-    this.#learning ??= readTokenBase(this, this.#options.clock.wallMs())
+  /**
+   * Reads the token base from etcd, and creates it if it is missing. Concurrent calls share one
+   * attempt.
+   */
+  loadTokenBase(): Promise<void> {
+    this.#loadingTokenBase ??= readTokenBase(this, this.#options.clock.wallMs())
       .then((base) => void (this.#tokenBase = base))
-      .finally(() => (this.#learning = undefined));
-    return this.#learning;
+      .finally(() => (this.#loadingTokenBase = undefined));
+    return this.#loadingTokenBase;
   }
 
   call<R extends contract.Request>(
@@ -132,11 +149,13 @@ class Etcd implements Keyspace {
       request,
       options,
       (state, done) => {
-        void this.#attempts(request, state, () => wanted && this.#state !== "closed").then(done);
+        void this.#sendWithRetry(request, state, () => wanted && this.#state !== "closed").then(
+          done,
+        );
       },
       () => {
         wanted = false;
-        return this.#trouble;
+        return this.#connectionError;
       },
     );
   }
@@ -173,26 +192,26 @@ class Etcd implements Keyspace {
   }
 
   trouble(): QuorateError | undefined {
-    return this.#trouble;
+    return this.#connectionError;
   }
 
   close(): Promise<void> {
     if (this.#state === "closed") return Promise.resolve();
-    this.#tell("closed");
+    this.#setState("closed");
     const reason = this.#closedError().failure;
     for (const watch of [...this.#watches]) watch.end(reason);
     this.#options.client.close();
     return Promise.resolve();
   }
 
-  #tell(state: WireState): void {
+  #setState(state: WireState): void {
     if (this.#state === state || this.#state === "closed") return;
     this.#state = state;
     for (const listener of this.#listeners) listener(state);
   }
 
-  /** Sends until there is an answer, or one that must not be asked for again. */
-  async #attempts(
+  /** Sends the request. Retries with backoff while etcd is unavailable and a retry is safe. */
+  async #sendWithRetry(
     request: contract.Request,
     state: { sent: boolean },
     wanted: () => boolean,
@@ -201,21 +220,22 @@ class Etcd implements Keyspace {
       state.sent = true;
       try {
         const response = await this.#send(request);
-        this.#tell("connected");
-        this.#trouble = undefined;
+        this.#setState("connected");
+        this.#connectionError = undefined;
         return { ok: true, response };
       } catch (error) {
         if (!(error instanceof GrpcStatus))
           return { ok: false, failure: asFailure(error, `${request.kind} at ${this.label}`) };
         if (error.code === UNAVAILABLE) {
-          this.#tell("suspended");
-          this.#trouble = new QuorateError(failureOf(error, this.label), error);
+          this.#setState("suspended");
+          this.#connectionError = new QuorateError(failureOf(error, this.label), error);
         }
-        const again = error.code === UNAVAILABLE && (error.unsent || !changesState(request));
-        state.sent = !again;
-        if (again && wanted()) await sleep(this.#options.clock, delayMs);
-        // Whoever was told that nothing happened must be right: a call that was given up is not sent again.
-        if (!again || !wanted()) return { ok: false, failure: this.#failure(request, error) };
+        const canRetry = error.code === UNAVAILABLE && (error.unsent || !changesState(request));
+        state.sent = !canRetry;
+        if (canRetry && wanted()) await sleep(this.#options.clock, delayMs);
+        // Never resend a call that timed out or was aborted. Its caller has already received a
+        // definite error.
+        if (!canRetry || !wanted()) return { ok: false, failure: this.#failure(request, error) };
       }
     }
   }
@@ -229,27 +249,29 @@ class Etcd implements Keyspace {
   async #send(request: contract.Request): Promise<contract.Response> {
     switch (request.kind) {
       case "range":
-        return convert.rangeResponse(await this.#ask(METHODS.range, convert.rangeRequest(request)));
+        return convert.rangeResponse(
+          await this.#unary(METHODS.range, convert.rangeRequest(request)),
+        );
       case "put":
-        return convert.putResponse(await this.#ask(METHODS.put, convert.putRequest(request)));
+        return convert.putResponse(await this.#unary(METHODS.put, convert.putRequest(request)));
       case "deleteRange": {
         const message = convert.deleteRequest(request);
-        return convert.deleteResponse(await this.#ask(METHODS.deleteRange, message));
+        return convert.deleteResponse(await this.#unary(METHODS.deleteRange, message));
       }
       case "txn":
-        return convert.txnResponse(await this.#ask(METHODS.txn, convert.txnRequest(request)));
+        return convert.txnResponse(await this.#unary(METHODS.txn, convert.txnRequest(request)));
       case "compact":
-        return headerOnly(await this.#ask(METHODS.compact, request));
+        return headerOnly(await this.#unary(METHODS.compact, request));
       case "leaseGrant":
       case "leaseRevoke":
       case "leaseKeepAlive":
       case "leaseTimeToLive":
       case "leases":
-        return await this.#lease(request);
+        return await this.#sendLeaseRequest(request);
       case "alarm":
       case "hash":
       case "status":
-        return await this.#maintain(request);
+        return await this.#sendMaintenanceRequest(request);
       case "run":
       case "callerOpen":
       case "callerClose":
@@ -257,54 +279,54 @@ class Etcd implements Keyspace {
       case "authShow":
         throw fail("GUARANTEE", {
           object: `${request.kind} at ${this.label}`,
-          what: "is not something that this backend asks of etcd",
-          remedy: "Use run() for procedures, which this process evaluates; etcdctl for users.",
+          what: "is not supported by the etcd backend",
+          remedy: "Use run() to call procedures, and etcdctl to manage users.",
         });
     }
   }
 
-  async #lease(
+  async #sendLeaseRequest(
     request: contract.Request & { readonly kind: `lease${string}` },
   ): Promise<contract.Response> {
     switch (request.kind) {
       case "leaseGrant": {
         const ttl = Math.ceil(request.ttlMs / 1_000);
-        const granted = await this.#ask(METHODS.leaseGrant, { id: request.id, ttl });
+        const granted = await this.#unary(METHODS.leaseGrant, { id: request.id, ttl });
         return { ...headerOnly(granted), id: granted.id, ttlMs: granted.ttl * 1_000 };
       }
       case "leaseRevoke":
-        return headerOnly(await this.#ask(METHODS.leaseRevoke, { id: request.id }));
+        return headerOnly(await this.#unary(METHODS.leaseRevoke, { id: request.id }));
       case "leaseKeepAlive": {
         const kept = await this.#keepAlive(request.id);
         return { ...headerOnly(kept), ttlMs: Math.max(0, kept.ttl) * 1_000 };
       }
       case "leaseTimeToLive": {
         const { id, keys } = request;
-        const left = await this.#ask(METHODS.leaseTimeToLive, { id, keys });
+        const left = await this.#unary(METHODS.leaseTimeToLive, { id, keys });
         const ttlMs = left.ttl < 0 ? -1 : left.ttl * 1_000;
         const grantedTtlMs = left.grantedTtl * 1_000;
         return { ...headerOnly(left), ttlMs, grantedTtlMs, keys: left.keys };
       }
       case "leases": {
-        const all = await this.#ask(METHODS.leaseLeases, {});
+        const all = await this.#unary(METHODS.leaseLeases, {});
         return { ...headerOnly(all), ids: all.leases.map((lease) => lease.id) };
       }
     }
   }
 
-  async #maintain(
+  async #sendMaintenanceRequest(
     request: contract.AlarmRequest | contract.HashRequest | contract.StatusRequest,
   ): Promise<contract.Response> {
     switch (request.kind) {
       case "alarm": {
         const action = { get: 0, activate: 1, deactivate: 2 }[request.action];
         const alarm = request.alarm === "NOSPACE" ? 1 : request.alarm === "CORRUPT" ? 2 : 0;
-        const raised = await this.#ask(METHODS.alarm, { action, alarm });
+        const raised = await this.#unary(METHODS.alarm, { action, alarm });
         return { ...headerOnly(raised), alarms: convert.alarmKinds(raised) };
       }
       case "hash": {
         const { revision = 0 } = request;
-        const hashed = await this.#ask(METHODS.hashKv, { revision });
+        const hashed = await this.#unary(METHODS.hashKv, { revision });
         const { hash, compactRevision } = hashed;
         return { ...headerOnly(hashed), hash, compactRevision };
       }
@@ -317,10 +339,10 @@ class Etcd implements Keyspace {
     const everything = { key: OPEN_END, rangeEnd: OPEN_END, countOnly: true };
     const nothing: Init<Empty> = {};
     const [status, range, leases, alarms] = await Promise.all([
-      this.#ask(METHODS.status, nothing),
-      this.#ask(METHODS.range, everything),
-      this.#ask(METHODS.leaseLeases, nothing),
-      this.#ask(METHODS.alarm, {}),
+      this.#unary(METHODS.status, nothing),
+      this.#unary(METHODS.range, everything),
+      this.#unary(METHODS.leaseLeases, nothing),
+      this.#unary(METHODS.alarm, {}),
     ]);
     return {
       revision: convert.revisionOf(status),
@@ -343,37 +365,40 @@ class Etcd implements Keyspace {
     };
   }
 
-  async #ask<Q extends object, S extends object>(
+  async #unary<Q extends object, S extends object>(
     method: Method<Q, S>,
     request: Init<Q>,
   ): Promise<S> {
     const { client } = this.#options;
     const bytes = await client.unary(method.path, method.request.encode(request));
-    return this.#understood(method, bytes);
+    return this.#decode(method, bytes);
   }
 
-  /** A stream for one renewal: an open one would keep the process alive. */
+  /**
+   * Renews a lease. Each renewal opens its own stream, because a long-lived stream would keep the
+   * process alive.
+   */
   async #keepAlive(id: bigint): Promise<LeaseKeepAliveResponse> {
     const { path, request } = METHODS.leaseKeepAlive;
     const bytes = await new Promise<Uint8Array>((resolve, reject) => {
       const stream = this.#options.client.duplex(path, {
-        received: (answer) => {
-          resolve(answer);
+        received: (reply) => {
+          resolve(reply);
           stream.end();
         },
         ended: (status) => reject(status),
       });
-      const asked: Init<LeaseId> = { id };
-      stream.send(request.encode(asked));
+      const message: Init<LeaseId> = { id };
+      stream.send(request.encode(message));
     });
-    return this.#understood(METHODS.leaseKeepAlive, bytes);
+    return this.#decode(METHODS.leaseKeepAlive, bytes);
   }
 
-  #understood<Q extends object, S extends object>(
+  #decode<Q extends object, S extends object>(
     { path, response }: Method<Q, S>,
     bytes: Uint8Array,
   ): S {
-    return understood(`${path} at ${this.label}`, () => response.decode(bytes));
+    return decodeReply(`${path} at ${this.label}`, () => response.decode(bytes));
   }
 
   #closedError(): QuorateError {

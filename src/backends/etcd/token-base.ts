@@ -1,6 +1,8 @@
 /**
- * The token base of an etcd: a key, because etcd keeps no such number itself. Tokens are revisions above it, so they are higher than
- * those of any store that was made earlier.
+ * Stores the token base in an etcd key, because etcd has no such number of its own.
+ *
+ * A fencing token is the base plus a revision. The base is a timestamp, so a new store issues
+ * higher tokens than an older store did.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { utf8 } from "../../base/bytes.ts";
@@ -11,14 +13,16 @@ import type { KeyValue } from "../../contract/requests.ts";
 const KEY: Bytes = utf8("quorate/token-base");
 
 /**
- * Reads the base. If there is none, stores `wallMs` in microseconds: the first client to do so decides for all. 0 for a user who
- * may not read the key, or may not write it while it is missing. Cost: 1 round trip, 2 for the first client of an etcd.
+ * Returns the token base. The first client of an etcd cluster sets the base to `wallMs`, converted
+ * to microseconds. Returns 0 if the user lacks permission to read or create the key.
+ *
+ * Cost: 1 round trip, or 2 for the first client.
  */
 export async function readTokenBase(keyspace: Keyspace, wallMs: number): Promise<number> {
   const range = { kind: "range", key: KEY } as const;
   try {
     const stored = (await keyspace.call(range)).kvs[0];
-    if (stored !== undefined) return baseIn(stored);
+    if (stored !== undefined) return parseBase(stored);
     const base = Math.round(wallMs * 1_000);
     const made = await keyspace.call({
       kind: "txn",
@@ -27,15 +31,16 @@ export async function readTokenBase(keyspace: Keyspace, wallMs: number): Promise
       failure: [range],
     });
     const [other] = made.responses;
-    return other?.kind === "range" ? baseIn(other.kvs[0]) : base;
+    return other?.kind === "range" ? parseBase(other.kvs[0]) : base;
   } catch (error) {
-    // Permission was denied. Without an answer there is no base to go by, and a token of 0 and more would be too low.
+    // CONFIG means that permission was denied. After any other error, falling back to 0 could
+    // produce tokens that are too low.
     if (QuorateError.is(error, "CONFIG")) return 0;
     throw error;
   }
 }
 
-function baseIn(kv: KeyValue | undefined): number {
+function parseBase(kv: KeyValue | undefined): number {
   const base = Number(kv?.value);
   return Number.isSafeInteger(base) ? base : 0;
 }

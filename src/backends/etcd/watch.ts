@@ -1,8 +1,11 @@
 /**
- * One watch over a stream of its own: opened again after a disconnect from the revision after the last one delivered.
+ * An etcd watch with its own gRPC stream. After a disconnect, the watch resumes from the first
+ * undelivered revision.
  *
- * Invariants: I1 never a gap, never a repeat: of a revision that came in parts, what was delivered is skipped. I2 a
- * sink that takes no more stops the reading of the stream, which etcd feels by flow control.
+ * Invariants:
+ * - I1 No event is missed or repeated. When the watch resumes within a fragmented revision, it
+ *   skips the events already delivered.
+ * - I2 While the sink is full, the stream is paused. Flow control then slows etcd down.
  */
 import { asFailure, failure } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -12,12 +15,12 @@ import type { Cancel, Clock } from "../../base/ports/clock.ts";
 import type { WatchResponse } from "../../wire/etcd/messages.ts";
 import { METHODS } from "../../wire/etcd/messages.ts";
 import { batchEvents, revisionOf, watchCreate } from "./convert.ts";
-import { failureOf, understood } from "./errors.ts";
+import { failureOf, decodeReply } from "./errors.ts";
 import type { GrpcStream, GrpcStatus, GrpcClient } from "../../base/ports/grpc.ts";
 
 const REOPEN_MS = 50;
 const REOPEN_MAX_MS = 2_000;
-/** Statuses after which the watch can go on: unavailable, cancelled by the server, internal, unknown. */
+/** Status codes after which the watch reconnects: CANCELLED, UNKNOWN, INTERNAL and UNAVAILABLE. */
 const TRANSIENT: ReadonlySet<number> = new Set([1, 2, 13, 14]);
 
 type Events = ReturnType<typeof batchEvents>;
@@ -27,14 +30,14 @@ export class EtcdWatch implements WatchHandle {
   readonly #clock: Clock;
   readonly #request: WatchRequest;
   readonly #sink: WatchSink;
-  readonly #over: () => void;
+  readonly #onClose: () => void;
   #stream: GrpcStream | undefined;
   #cancelReopen: Cancel = () => {};
   #ended = false;
   #started = false;
-  /** First revision not delivered yet; 0 until etcd has said where the watch stands. */
+  /** The first undelivered revision. 0 until the start revision is known. */
   #next: number;
-  /** Of the revision `#next`: events delivered already. */
+  /** The number of events of revision `#next` that were already delivered. */
   #delivered = 0;
   #skip = 0;
   #failures = 0;
@@ -44,13 +47,13 @@ export class EtcdWatch implements WatchHandle {
     clock: Clock,
     request: WatchRequest,
     sink: WatchSink,
-    over: () => void,
+    onClose: () => void,
   ) {
     this.#client = client;
     this.#clock = clock;
     this.#request = request;
     this.#sink = sink;
-    this.#over = over;
+    this.#onClose = onClose;
     this.#next = Math.max(0, request.startRevision ?? 0);
     this.#open();
   }
@@ -61,7 +64,7 @@ export class EtcdWatch implements WatchHandle {
   cancel(): void {
     this.#close();
   }
-  /** Ends it from this side, with a reason. */
+  /** Closes the watch and reports `reason` to the sink. */
   end(reason: Failure): void {
     if (this.#ended) return;
     this.#close();
@@ -73,45 +76,45 @@ export class EtcdWatch implements WatchHandle {
     this.#ended = true;
     this.#cancelReopen();
     this.#stream?.cancel();
-    this.#over();
+    this.#onClose();
   }
 
   #open(): void {
     this.#skip = this.#delivered;
     const stream = this.#client.duplex(METHODS.watch.path, {
       received: (bytes) => {
-        if (this.#stream === stream && !this.#ended) this.#received(bytes);
+        if (this.#stream === stream && !this.#ended) this.#onData(bytes);
       },
       ended: (status) => {
-        if (this.#stream === stream && !this.#ended) this.#interrupted(status);
+        if (this.#stream === stream && !this.#ended) this.#onStreamEnd(status);
       },
     });
     this.#stream = stream;
     stream.send(METHODS.watch.request.encode(watchCreate(this.#request, this.#next)));
   }
 
-  #interrupted(status: GrpcStatus): void {
+  #onStreamEnd(status: GrpcStatus): void {
     this.#stream = undefined;
     if (!TRANSIENT.has(status.code)) return this.end(failureOf(status, this.#object()));
     const delayMs = Math.min(REOPEN_MAX_MS, REOPEN_MS * 2 ** Math.min(this.#failures++, 8));
     this.#cancelReopen = this.#clock.after(delayMs, () => this.#open(), { idle: true });
   }
 
-  #received(bytes: Uint8Array): void {
+  #onData(bytes: Uint8Array): void {
     let read: { readonly response: WatchResponse; readonly events: Events };
     try {
-      read = understood(this.#object(), () => {
+      read = decodeReply(this.#object(), () => {
         const response = METHODS.watch.response.decode(bytes);
         return { response, events: batchEvents(response) };
       });
     } catch (error) {
       return this.end(asFailure(error, this.#object()));
     }
-    this.#heed(read.response, read.events);
+    this.#handleResponse(read.response, read.events);
   }
 
-  #heed(response: WatchResponse, events: Events): void {
-    if (response.canceled) return this.end(this.#cancelled(response));
+  #handleResponse(response: WatchResponse, events: Events): void {
+    if (response.canceled) return this.end(this.#cancelError(response));
     if (response.created) {
       this.#failures = 0;
       const revision = revisionOf(response);
@@ -120,25 +123,26 @@ export class EtcdWatch implements WatchHandle {
       this.#started = true;
       return;
     }
-    this.#batch(response, events);
+    this.#handleEvents(response, events);
   }
 
-  #batch(response: WatchResponse, all: Events): void {
+  #handleEvents(response: WatchResponse, all: Events): void {
     const last = all.at(-1)?.kv.modRevision;
     const events = all.slice(this.#skip);
     this.#skip = Math.max(0, this.#skip - all.length);
     if (last === undefined) {
       const revision = revisionOf(response);
-      // A header may lag behind what the watch was opened at.
+      // The revision in the header may be older than the start revision of the watch.
       if (revision < this.#next) return;
       this.#moveTo(revision + 1, 0);
       if (this.#request.progress !== true) return;
       return this.#deliver({ revision, events, partial: false });
     }
     const partial = response.fragment;
-    const ofLast = all.filter((event) => event.kv.modRevision === last).length;
+    const lastRevisionCount = all.filter((event) => event.kv.modRevision === last).length;
     if (!partial) this.#moveTo(last + 1, 0);
-    else this.#moveTo(last, last === this.#next ? this.#delivered + events.length : ofLast);
+    else
+      this.#moveTo(last, last === this.#next ? this.#delivered + events.length : lastRevisionCount);
     if (events.length > 0) this.#deliver({ revision: last, events, partial });
   }
 
@@ -151,14 +155,14 @@ export class EtcdWatch implements WatchHandle {
     if (!this.#sink.batch(batch)) this.#stream?.pause();
   }
 
-  #cancelled(response: WatchResponse): Failure {
+  #cancelError(response: WatchResponse): Failure {
     const { compactRevision, cancelReason } = response;
     const object = this.#object();
     if (compactRevision > 0) {
       return failure("COMPACTED", {
         object,
-        what: `needs revision ${this.#next}, the oldest that is kept is ${compactRevision}`,
-        remedy: `Read the range again and watch from the revision after it.`,
+        what: `needs revision ${this.#next}, but the oldest available revision is ${compactRevision}`,
+        remedy: "Read the range again, then watch from the next revision.",
         details: { compactRevision },
       });
     }

@@ -1,13 +1,16 @@
 /**
- * Evaluates procedures one after another over one cache of reads, as one transaction to be.
+ * Evaluates procedure calls in order against a read cache, and collects their writes into one
+ * transaction.
  *
  * Invariants:
- * I1 a procedure sees the cache's revision and the writes of those before it.
- * I2 a read that the cache lacks finds nothing, and the procedure goes on, so that one round trip fetches all that it misses. Such an
- * attempt is discarded whole.
- * I3 two procedures are folded into one revision only where that cannot be seen: the later one neither touches a key that an earlier one
- * created, nor writes one that it deleted, and only one of them uses the commit revision. One that ignores revisions may read a created key.
- * I4 conditions, writes and reads stay within what one transaction of the backend takes.
+ * - I1 A call sees the state at the cache's revision, plus the writes of earlier calls in the
+ *   batch.
+ * - I2 On a cache miss, the read returns no keys and the procedure continues, so one round trip can
+ *   fetch all missing reads. The attempt is then discarded.
+ * - I3 Calls share a revision only if no client can observe the sharing. A call must not touch a
+ *   key that an earlier call created, or put a key that an earlier call deleted. At most one call
+ *   uses the commit revision. A procedure with `ignoresRevisions` may read a created key.
+ * - I4 The numbers of conditions, reads and writes stay within the backend's limit per transaction.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { asFailure, fail } from "../../base/errors.ts";
@@ -19,10 +22,21 @@ import type { Compare, KeyValue } from "../../contract/requests.ts";
 import { Suspension } from "../../contract/suspension.ts";
 import type { ReadSource, Write } from "../../contract/procedure-tx.ts";
 import { ProcedureTx } from "../../contract/procedure-tx.ts";
-import type { Answer, Read } from "./reads.ts";
-import { conditions, isCut, isLonger, ordered, readName, writesWithin, written } from "./reads.ts";
+import type { ReadResult, Read } from "./reads.ts";
+import {
+  readConditions,
+  isTruncated,
+  isLonger,
+  sortAndLimit,
+  readName,
+  writesWithin,
+  applyPut,
+} from "./reads.ts";
 
-/** A range whose answer was too short is read again with this many times the limit that is needed. */
+/**
+ * If a cached range has too few keys, it is fetched again with the required limit times this
+ * factor.
+ */
 const GROWTH = 2;
 
 export interface Call {
@@ -31,10 +45,10 @@ export interface Call {
   readonly prefix: Bytes;
 }
 
-/** Answers at one revision, by the name of their read. */
+/** Read results at one revision, keyed by `readName`. */
 export interface ReadCache {
   revision: number;
-  readonly answers: Map<string, Answer>;
+  readonly results: Map<string, ReadResult>;
 }
 
 export type Outcome =
@@ -42,55 +56,59 @@ export type Outcome =
       readonly kind: "returned";
       readonly result: unknown;
       readonly wrote: boolean;
-      /** A later call of the same commit changed what this one saw or wrote. */
+      /** True if a later call in the same commit changed a key that this call read or wrote. */
       overtaken: boolean;
     }
   | { readonly kind: "thrown"; readonly failure: Failure; readonly error: unknown };
 
-/** What a run over the cache came to. */
+/** The result of evaluating a batch of calls against the cache. */
 export interface Evaluation {
-  /** Reads that the cache lacks; if there are any, nothing else counts. */
+  /** Reads that missed the cache. If there are any, the outcomes and writes must be discarded. */
   readonly missing: readonly Read[];
-  /** All reads, whether the cache has them or not. */
-  readonly asked: readonly Read[];
-  /** Outcomes of the first calls, as many as one transaction can hold. */
+  /** All reads, both cache hits and misses. */
+  readonly allReads: readonly Read[];
+  /** The outcomes of the leading calls that fit into one transaction. */
   readonly outcomes: readonly Outcome[];
   readonly writes: ReadonlyMap<Bytes, Write>;
-  readonly used: ReadonlyMap<string, Answer>;
+  readonly used: ReadonlyMap<string, ReadResult>;
 }
 
-export interface Setting {
-  /** Keyspace time. */
+export interface EvaluationContext {
+  /** Keyspace time, in ms since 1970. */
   readonly now: number;
   readonly tokenBase: number;
   readonly operationsMax: number;
 }
 
 /** Evaluates `calls` in order. */
-export function evaluate(calls: readonly Call[], cache: ReadCache, setting: Setting): Evaluation {
-  const batch = new Batch(cache, setting.operationsMax);
+export function evaluate(
+  calls: readonly Call[],
+  cache: ReadCache,
+  context: EvaluationContext,
+): Evaluation {
+  const batch = new Batch(cache, context.operationsMax);
   const missing = new Map<string, Read>();
-  const asked = new Map<string, Read>();
+  const allReads = new Map<string, Read>();
   const outcomes: Outcome[] = [];
   const attempts: Attempt[] = [];
   for (const call of calls) {
-    const attempt = new Attempt(batch, cache, setting.tokenBase);
-    const outcome = attempt.run(call, setting.now);
-    for (const { read } of attempt.used.values()) note(asked, read);
-    // It needs a commit of its own, so this one does not wait for its reads.
+    const attempt = new Attempt(batch, cache, context.tokenBase);
+    const outcome = attempt.run(call, context.now);
+    for (const { read } of attempt.used.values()) addRead(allReads, read);
+    // This call needs a separate commit, so its missing reads must not delay the current batch.
     if (outcome === undefined) break;
     for (const read of attempt.missing) {
-      note(missing, read);
-      note(asked, read);
+      addRead(missing, read);
+      addRead(allReads, read);
     }
     if (missing.size > 0) {
-      // Later calls are run only to learn what they read, as far as they could share the commit.
+      // After a cache miss, the remaining calls of the batch run only to discover their reads.
       batch.commitRevisionUsed ||= attempt.usesCommitRevision;
       continue;
     }
-    if (!batch.take(attempt)) {
+    if (!batch.tryAdd(attempt)) {
       if (outcomes.length > 0) break;
-      outcomes.push(tooLarge(call, setting.operationsMax));
+      outcomes.push(tooLarge(call, context.operationsMax));
       break;
     }
     for (const [at, earlier] of attempts.entries()) {
@@ -102,40 +120,40 @@ export function evaluate(calls: readonly Call[], cache: ReadCache, setting: Sett
   }
   return {
     missing: [...missing.values()],
-    asked: [...asked.values()],
+    allReads: [...allReads.values()],
     outcomes,
     writes: batch.writes,
     used: batch.used,
   };
 }
 
-function note(reads: Map<string, Read>, read: Read): void {
+function addRead(reads: Map<string, Read>, read: Read): void {
   const name = readName(read);
   if (isLonger(read, reads.get(name))) reads.set(name, read);
 }
 
-function use(used: Map<string, Answer>, name: string, answer: Answer): void {
-  if (isLonger(answer.read, used.get(name)?.read)) used.set(name, answer);
+function addResult(used: Map<string, ReadResult>, name: string, readResult: ReadResult): void {
+  if (isLonger(readResult.read, used.get(name)?.read)) used.set(name, readResult);
 }
 
 function tooLarge({ procedure }: Call, operationsMax: number): Outcome {
   const error = fail("TOO_MANY_OPERATIONS", {
     object: `procedure ${procedure.name}`,
     what: `needs more than ${operationsMax} conditions, reads or writes in one transaction`,
-    remedy: "Page the work over several transactions, or read less at once.",
+    remedy: "Split the work into several transactions, or read fewer keys.",
   });
   return { kind: "thrown", failure: error.failure, error };
 }
 
-/** What the accepted calls have read and written so far. */
+/** The combined reads and writes of the calls accepted so far. */
 class Batch {
   readonly writes = new Map<Bytes, Write>();
-  readonly used = new Map<string, Answer>();
+  readonly used = new Map<string, ReadResult>();
   readonly created = new Set<Bytes>();
   commitRevisionUsed = false;
   readonly #revision: number;
   readonly #operationsMax: number;
-  /** At least as many as there are conditions, reads or writes. */
+  /** An upper bound on each of three counts: conditions, reads and writes. */
   #operations = 0;
 
   constructor(cache: ReadCache, operationsMax: number) {
@@ -143,8 +161,8 @@ class Batch {
     this.#operationsMax = operationsMax;
   }
 
-  /** Adds what `attempt` did; false if it does not fit. */
-  take(attempt: Attempt): boolean {
+  /** Adds the reads and writes of `attempt`. Returns false if they exceed the transaction limit. */
+  tryAdd(attempt: Attempt): boolean {
     const seen = new Set<Bytes>();
     for (const { kvs } of attempt.used.values()) for (const { key } of kvs) seen.add(key);
     this.#operations += attempt.used.size + seen.size + attempt.writes.size;
@@ -154,29 +172,33 @@ class Batch {
       if (write.kind === "put" && !known) this.created.add(write.key);
       this.writes.set(write.key, write);
     }
-    for (const [name, answer] of attempt.used) use(this.used, name, answer);
+    for (const [name, readResult] of attempt.used) addResult(this.used, name, readResult);
     this.commitRevisionUsed ||= attempt.usesCommitRevision;
     return true;
   }
 
   #fits(attempt: Attempt): boolean {
     const writes = new Set([...this.writes.keys(), ...attempt.writes.keys()]);
-    // What only reads needs no transaction: reads of one revision are true by themselves.
+    // A read-only batch has no limit. It needs no commit, because reads at one revision are already
+    // consistent.
     if (writes.size === 0) return true;
     const used = new Map(this.used);
-    for (const [name, answer] of attempt.used) use(used, name, answer);
+    for (const [name, readResult] of attempt.used) addResult(used, name, readResult);
     const { length } = conditionsOf(used.values(), this.#revision);
     this.#operations = Math.max(used.size, length, writes.size);
     return this.#operations <= this.#operationsMax;
   }
 }
 
-/** Each condition once; that a key is unchanged says more than that it is there. */
-export function conditionsOf(answers: Iterable<Answer>, revision: number): readonly Compare[] {
+/**
+ * Returns the distinct conditions that validate the reads. Omits "key still exists" where "key is
+ * unchanged" implies it.
+ */
+export function conditionsOf(results: Iterable<ReadResult>, revision: number): readonly Compare[] {
   const distinct = new Map<string, Compare>();
   const exact = new Set<Bytes>();
-  for (const answer of answers) {
-    for (const each of conditions(answer, revision)) {
+  for (const readResult of results) {
+    for (const each of readConditions(readResult, revision)) {
       const { key, end, target } = each;
       if (end === undefined && target.kind === "mod") exact.add(key);
       distinct.set(`${target.kind} ${end === undefined ? "" : `${end.length} ${end}`}${key}`, each);
@@ -187,9 +209,11 @@ export function conditionsOf(answers: Iterable<Answer>, revision: number): reado
   );
 }
 
-/** One procedure's run over the cache and the batch before it. */
+/**
+ * One run of a procedure. It reads from the cache, overlaid with the earlier writes of the batch.
+ */
 class Attempt implements ReadSource {
-  readonly used = new Map<string, Answer>();
+  readonly used = new Map<string, ReadResult>();
   writes: ReadonlyMap<Bytes, Write> = new Map();
   readonly missing: Read[] = [];
   usesCommitRevision = false;
@@ -204,10 +228,13 @@ class Attempt implements ReadSource {
     this.tokenBase = tokenBase;
   }
 
-  /** Its outcome; nothing if it needs a commit of its own. The outcome does not count if a read is `missing`. */
+  /**
+   * Runs the call. Returns undefined if the call needs a separate commit. The outcome is valid only
+   * if `missing` is empty.
+   */
   run({ procedure, args, prefix }: Call, now: number): Outcome | undefined {
     this.#ignoresRevisions = procedure.ignoresRevisions === true;
-    const tx = new WatchedTx(this, procedure, now);
+    const tx = new TrackingTx(this, procedure, now);
     let outcome: Outcome;
     try {
       const given = dataOf(args) as never;
@@ -222,7 +249,7 @@ class Attempt implements ReadSource {
     return tx.poisoned || this.#conflicts() ? undefined : outcome;
   }
 
-  /** Whether `later` changes what this one saw or wrote. */
+  /** Returns true if `later` writes a key that this attempt read or wrote. */
   overtakenBy(later: Attempt): boolean {
     if (later.writes.size === 0) return false;
     for (const key of later.writes.keys()) if (this.writes.has(key)) return true;
@@ -232,7 +259,7 @@ class Attempt implements ReadSource {
   }
 
   get(key: Bytes): KeyValue | undefined {
-    return this.#answer({ order: "key", key })[0];
+    return this.#read({ order: "key", key })[0];
   }
   range(
     key: Bytes,
@@ -240,10 +267,10 @@ class Attempt implements ReadSource {
     options: { readonly limit?: number | undefined; readonly reverse?: boolean | undefined },
   ): readonly KeyValue[] {
     const order = options.reverse === true ? "reverse" : "key";
-    return this.#answer({ order, key, end, limit: options.limit });
+    return this.#read({ order, key, end, limit: options.limit });
   }
   byAge(key: Bytes, end: Bytes, limit: number | undefined): readonly KeyValue[] {
-    return this.#answer({ order: "age", key, end, limit });
+    return this.#read({ order: "age", key, end, limit });
   }
 
   #conflicts(): boolean {
@@ -255,40 +282,44 @@ class Attempt implements ReadSource {
     return false;
   }
 
-  #answer(wanted: Read): readonly KeyValue[] {
+  #read(wanted: Read): readonly KeyValue[] {
     const before = writesWithin(wanted, this.#batch.writes);
     const readsCreated = before.some((write) => this.#batch.created.has(write.key));
     if (readsCreated && !this.#ignoresRevisions) throw new Suspension();
-    const answer = this.#known(wanted, before);
-    if (before.length === 0) return answer.kvs;
-    const byKey = new Map(answer.kvs.map((kv) => [kv.key, kv]));
+    const readResult = this.#lookUp(wanted, before);
+    if (before.length === 0) return readResult.kvs;
+    const byKey = new Map(readResult.kvs.map((kv) => [kv.key, kv]));
     for (const write of before) {
       const known = byKey.get(write.key);
       if (write.kind === "delete") byKey.delete(write.key);
-      else byKey.set(write.key, written(write, known, 0));
+      else byKey.set(write.key, applyPut(write, known, 0));
     }
-    return ordered(wanted, [...byKey.values()]);
+    return sortAndLimit(wanted, [...byKey.values()]);
   }
 
-  /** An answer from which that of `wanted` follows, given what was written before. If it is missing: as much of it as is known. */
-  #known(wanted: Read, before: readonly Write[]): Answer {
+  /**
+   * Looks up `wanted` in the cache. On a miss, adds the read to `missing` and returns any keys that
+   * are cached.
+   */
+  #lookUp(wanted: Read, before: readonly Write[]): ReadResult {
     const name = readName(wanted);
-    const cached = this.#cache.answers.get(name);
+    const cached = this.#cache.results.get(name);
     const gone = before.filter((write) => write.kind === "delete").length;
-    // What was deleted in front of the limit makes room for what lies behind it.
+    // Read one extra key for each key that an earlier call deleted, so the result can still fill
+    // the limit.
     const limit = wanted.limit === undefined ? undefined : wanted.limit + gone;
     const read = limit === wanted.limit ? wanted : { ...wanted, limit };
-    const answer = { read, kvs: cached?.kvs.slice(0, limit) ?? [] };
+    const readResult = { read, kvs: cached?.kvs.slice(0, limit) ?? [] };
     if (cached === undefined) this.missing.push(read);
-    else if (isCut(cached) && isLonger(read, cached.read))
+    else if (isTruncated(cached) && isLonger(read, cached.read))
       this.missing.push({ ...read, limit: limit === undefined ? undefined : GROWTH * limit });
-    else use(this.used, name, answer);
-    return answer;
+    else addResult(this.used, name, readResult);
+    return readResult;
   }
 }
 
-/** Notes whether the procedure asked for the revision of its commit. */
-class WatchedTx extends ProcedureTx {
+/** A transaction that records whether the procedure used `commitRevision`. */
+class TrackingTx extends ProcedureTx {
   usesCommitRevision = false;
   override get commitRevision(): CommitRevision {
     this.usesCommitRevision = true;

@@ -1,4 +1,7 @@
-/** The commit pump over a keyspace in this process that others change in between. */
+/**
+ * Tests the commit pump on an in-memory keyspace, with conflicting writes injected between its
+ * requests.
+ */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Bytes } from "../../base/bytes.ts";
@@ -18,8 +21,8 @@ import type { Evaluate } from "./pump.ts";
 
 type Step = (request: Request) => Promise<void> | void;
 
-/** A keyspace that counts transactions and lets a test act before each one. */
-function spied(keyspace: Keyspace): Keyspace & { readonly sent: Request[]; before: Step } {
+/** Wraps a keyspace to record its requests and to run a hook before each one. */
+function spyOn(keyspace: Keyspace): Keyspace & { readonly sent: Request[]; before: Step } {
   const sent: Request[] = [];
   const spy = {
     ...keyspace,
@@ -36,7 +39,7 @@ function spied(keyspace: Keyspace): Keyspace & { readonly sent: Request[]; befor
 
 describe("commit pump", () => {
   let keyspace: Keyspace;
-  let spy: ReturnType<typeof spied>;
+  let spy: ReturnType<typeof spyOn>;
   let run: Evaluate;
   let named = 0;
   before(async () => {
@@ -51,9 +54,9 @@ describe("commit pump", () => {
   });
   after(() => keyspace.close());
 
-  /** A pump of its own, as of a fresh process, and a key that nobody else uses. */
-  function fresh(): Bytes {
-    spy = spied(keyspace);
+  /** Creates a new pump with an empty cache, and returns an unused key. */
+  function resetPump(): Bytes {
+    spy = spyOn(keyspace);
     run = optimistic(spy, { clock: hostClock, entropy: hostEntropy, now: () => 1_000 });
     return utf8(`pump/${named++}`);
   }
@@ -74,11 +77,11 @@ describe("commit pump", () => {
     },
     ({ key }) => key,
   );
-  const one = <R>(body: (tx: Tx) => R): Procedure<null, R> =>
+  const testProcedure = <R>(body: (tx: Tx) => R): Procedure<null, R> =>
     procedure("test/one@1", body, () => `${named}`);
 
-  test("[OPT-1] a change between read and commit is seen, and nothing is lost (one conflict)", async () => {
-    const key = fresh();
+  test("[OPT-1] a write between the read and the commit causes a retry, so no update is lost", async () => {
+    const key = resetPump();
     await put(key, "5");
     let interfered = false;
     spy.before = async (request) => {
@@ -91,8 +94,8 @@ describe("commit pump", () => {
     assert.equal(await read(key), "11");
   });
 
-  test("[OPT-17] a reader keeps nobody out, and the writer after it need not conflict again", async () => {
-    const key = fresh();
+  test("[OPT-17] a read-only call neither takes the commit lock nor ends exclusive mode for writers", async () => {
+    const key = resetPump();
     let exclusiveRounds = 0;
     run = optimistic(spy, {
       clock: hostClock,
@@ -103,16 +106,16 @@ describe("commit pump", () => {
         return work((request) => keyspace.call(request));
       },
     });
-    // Every commit outside an exclusive round meets a conflict.
+    // Make every commit outside an exclusive round conflict.
     spy.before = async () => void (await put(key, "5"));
-    const look = procedure(
+    const readKey = procedure(
       "test/look@1",
       (tx) => tx.get(key)?.value,
       () => key,
     );
     for (let round = 0; round < 3; round++) {
       assert.equal((await run(increment, { key })).result, 6);
-      assert.equal((await run(look, null)).result, "5");
+      assert.equal((await run(readKey, null)).result, "5");
     }
     assert.deepEqual(
       { exclusiveRounds, conflicts: commits() },
@@ -120,8 +123,8 @@ describe("commit pump", () => {
     );
   });
 
-  test("[OPT-2] a key that is deleted inside a range that was read is seen (one conflict)", async () => {
-    const key = fresh();
+  test("[OPT-2] deleting a key from a range that the call has read causes a conflict", async () => {
+    const key = resetPump();
     await put(`${key}/a` as Bytes, "1");
     await put(`${key}/b` as Bytes, "1");
     let interfered = false;
@@ -130,7 +133,7 @@ describe("commit pump", () => {
       interfered = true;
       await keyspace.call({ kind: "deleteRange", key: `${key}/a` as Bytes });
     };
-    const count = one((tx) => {
+    const count = testProcedure((tx) => {
       const found = tx.range(`${key}/` as Bytes, `${key}0` as Bytes).length;
       tx.put(`${key}-count` as Bytes, utf8(String(found)));
       return found;
@@ -139,20 +142,20 @@ describe("commit pump", () => {
     assert.equal(await read(`${key}-count` as Bytes), "1");
   });
 
-  test("[OPT-3] a suspension that is swallowed commits nothing (every read caught)", async () => {
-    const key = fresh();
+  test("[OPT-3] an attempt with a cache miss commits nothing, even if the procedure catches every exception", async () => {
+    const key = resetPump();
     await put(key, "7");
-    const swallowing = one((tx) => {
+    const swallowing = testProcedure((tx) => {
       let seen = "nothing";
       try {
         seen = tx.get(key)?.value ?? "absent";
       } catch {
-        // As careless code does.
+        // Swallow the exception, as a careless procedure would.
       }
       try {
         tx.put(`${key}/seen` as Bytes, utf8(seen));
       } catch {
-        // Here as well.
+        // Swallow this exception too.
       }
       return seen;
     });
@@ -162,8 +165,8 @@ describe("commit pump", () => {
     assert.equal(kvs[0]?.version, 1, "written once");
   });
 
-  test("[OPT-4] all reads of an attempt are of one revision (a change between two reads)", async () => {
-    const key = fresh();
+  test("[OPT-4] all reads of an attempt see the same revision", async () => {
+    const key = resetPump();
     const [left, right] = [`${key}/l` as Bytes, `${key}/r` as Bytes];
     await put(left, "1");
     await put(right, "1");
@@ -173,12 +176,12 @@ describe("commit pump", () => {
       await put(left, "2");
       await put(right, "2");
     };
-    const both = one((tx) => `${tx.get(left)?.value ?? ""}${tx.get(right)?.value ?? ""}`);
+    const both = testProcedure((tx) => `${tx.get(left)?.value ?? ""}${tx.get(right)?.value ?? ""}`);
     assert.equal((await run(both, null)).result, "11");
   });
 
-  test("[OPT-5] an error is delivered only if what was read is true (stale cache)", async () => {
-    const key = fresh();
+  test("[OPT-5] an error that a procedure throws because of a stale cache does not reach the caller", async () => {
+    const key = resetPump();
     await put(key, "0");
     const refusing: Procedure<{ readonly key: string }, string> = procedure(
       "test/refusing@1",
@@ -188,7 +191,7 @@ describe("commit pump", () => {
       },
       ({ key: at }) => at,
     );
-    // The pump now remembers "1" from its own commit; somebody else changes it.
+    // The pump caches "1" from its own commit. The put then makes the cache stale.
     await run(increment, { key });
     await put(key, "2");
     assert.equal((await run(refusing, { key })).result, "fine");
@@ -196,20 +199,20 @@ describe("commit pump", () => {
     await assert.rejects(run(refusing, { key }), /it is one/);
   });
 
-  test("[OPT-5] what is returned was true after the call was made (stale cache, no writes)", async () => {
-    const key = fresh();
+  test("[OPT-5] a read-only call does not return a stale cached value", async () => {
+    const key = resetPump();
     await run(increment, { key });
     await put(key, "41");
-    const look: Procedure<{ readonly key: string }, string> = procedure(
+    const readKey: Procedure<{ readonly key: string }, string> = procedure(
       "test/look@1",
       (tx, { key: at }) => tx.get(at as Bytes)?.value ?? "",
       ({ key: at }) => at,
     );
-    assert.equal((await run(look, { key })).result, "41");
+    assert.equal((await run(readKey, { key })).result, "41");
   });
 
-  test("[OPT-6] calls that contend share commits, each sees the one before (64 calls)", async () => {
-    const key = fresh();
+  test("[OPT-6] contending calls share commits, and each call sees the writes of the previous one", async () => {
+    const key = resetPump();
     const results = await Promise.all(Array.from({ length: 64 }, () => run(increment, { key })));
     const numbers = results.map((each) => each.result).sort((a, b) => a - b);
     assert.deepEqual(
@@ -219,8 +222,8 @@ describe("commit pump", () => {
     assert.ok(commits() <= 3, `${commits()} commits for 64 calls`);
   });
 
-  test("[OPT-7] calls that ignore revisions share a commit, and see the keys that it creates", async () => {
-    const key = fresh();
+  test("[OPT-7] calls that ignore revisions share a commit and see the keys created earlier in it", async () => {
+    const key = resetPump();
     const append = procedure(
       "test/append@1",
       (tx) => {
@@ -240,8 +243,8 @@ describe("commit pump", () => {
     assert.equal(spy.sent.length, 2, "one read and one commit");
   });
 
-  test("[OPT-7] two that use the commit revision, or make one key's history, are not folded", async () => {
-    const key = fresh();
+  test("[OPT-7] calls get separate commits if they use the commit revision, or delete and recreate a key", async () => {
+    const key = resetPump();
     const ticket: Procedure<{ readonly key: string; readonly name: string }, CommitRevision> =
       procedure(
         "test/ticket@1",
@@ -254,7 +257,7 @@ describe("commit pump", () => {
     const tickets = await Promise.all(
       ["a", "b", "c"].map((name) => run(ticket, { key, name }).then((each) => each.result)),
     );
-    assert.equal(new Set(tickets).size, 3, "a revision is given out once");
+    assert.equal(new Set(tickets).size, 3, "each call gets its own revision");
     const remove: Procedure<{ readonly key: string }, boolean> = procedure(
       "test/remove@1",
       (tx, args) => {
@@ -275,8 +278,8 @@ describe("commit pump", () => {
     assert.equal(await read(key), undefined);
   });
 
-  test("[OPT-8] one that fails does not take the others with it (a lease that is gone)", async () => {
-    const key = fresh();
+  test("[OPT-8] a call with an unknown lease fails without failing the other calls of its batch", async () => {
+    const key = resetPump();
     const attach: Procedure<
       { readonly key: string; readonly name: string; readonly lease: string },
       null
@@ -302,8 +305,8 @@ describe("commit pump", () => {
     assert.equal(bad.reason.outcome, "definite");
   });
 
-  test("[OPT-9] a call that is given up before its commit does not happen (abort while it reads)", async () => {
-    const key = fresh();
+  test("[OPT-9] a call that is aborted before its commit has no effect", async () => {
+    const key = resetPump();
     const stop = new AbortController();
     spy.before = () => stop.abort();
     const given = run(increment, { key }, { signal: stop.signal });
@@ -313,16 +316,16 @@ describe("commit pump", () => {
       return true;
     });
     spy.before = () => {};
-    assert.equal((await run(increment, { key })).result, 1, "the aborted one left no trace");
+    assert.equal((await run(increment, { key })).result, 1, "the aborted call wrote nothing");
   });
 
-  test("[OPT-10] an unknown outcome is indefinite and is not tried again (answer lost)", async () => {
-    const key = fresh();
+  test("[OPT-10] a commit whose reply is lost fails as indefinite and is not retried", async () => {
+    const key = resetPump();
     const lost = { ...spy };
     lost.call = (async (request: Request, options) => {
-      const answer = await keyspace.call(request, options);
+      const response = await keyspace.call(request, options);
       const writes = request.kind === "txn" && request.success.some((op) => op.kind === "put");
-      if (!writes) return answer;
+      if (!writes) return response;
       throw new QuorateError({
         code: "UNAVAILABLE",
         outcome: "indefinite",
@@ -338,11 +341,11 @@ describe("commit pump", () => {
       assert.equal(error.outcome, "indefinite");
       return true;
     });
-    assert.equal(await read(key), "1", "it happened once");
+    assert.equal(await read(key), "1", "the increment was applied once");
   });
 
-  test("[SEL-32] what it asks lasts as long as a call may (timeoutMs of a minute)", async () => {
-    const key = fresh();
+  test("[SEL-32] the pump sends its requests with the timeout of the call", async () => {
+    const key = resetPump();
     const given: (number | undefined)[] = [];
     const patient: Keyspace = {
       ...keyspace,
@@ -356,8 +359,8 @@ describe("commit pump", () => {
     assert.deepEqual(given, [60_000, 60_000]);
   });
 
-  test("[OPT-11] who is always slower is told so in the end (64 conflicts)", async () => {
-    const key = fresh();
+  test("[OPT-11] a call that conflicts on every attempt fails with CONTENTION", async () => {
+    const key = resetPump();
     let turn = 0;
     spy.before = async (request) => {
       if (request.kind === "txn" && request.compare.length > 0) await put(key, String(++turn));
@@ -370,11 +373,11 @@ describe("commit pump", () => {
     assert.equal(await read(key), String(turn));
   });
 
-  test("[OPT-12] more conditions than one transaction holds are refused, definite (200 keys)", async () => {
-    const key = fresh();
+  test("[OPT-12] a call with too many conditions for one transaction fails with TOO_MANY_OPERATIONS", async () => {
+    const key = resetPump();
     for (let at = 0; at < 200; at++) await put(`${key}/${at}` as Bytes, "1");
     const [from, to] = [`${key}/` as Bytes, `${key}0` as Bytes];
-    const all = one((tx) => {
+    const all = testProcedure((tx) => {
       tx.put(`${key}-n` as Bytes, utf8(String(tx.range(from, to).length)));
     });
     await assert.rejects(run(all, null), (error) => {
@@ -382,23 +385,23 @@ describe("commit pump", () => {
       assert.equal(error.outcome, "definite");
       return true;
     });
-    const few = one((tx) => {
-      const eldest = tx.byAge(from, to, { limit: 3 }).map((kv) => kv.key.slice(key.length));
-      tx.put(`${key}-n` as Bytes, utf8(eldest.join()));
-      return eldest;
+    const few = testProcedure((tx) => {
+      const oldest = tx.byAge(from, to, { limit: 3 }).map((kv) => kv.key.slice(key.length));
+      tx.put(`${key}-n` as Bytes, utf8(oldest.join()));
+      return oldest;
     });
     assert.deepEqual((await run(few, null)).result, ["/0", "/1", "/2"]);
-    const reading = one((tx) => tx.range(from, to).length);
-    assert.equal((await run(reading, null)).result, 200, "without writes nothing is compared");
+    const reading = testProcedure((tx) => tx.range(from, to).length);
+    assert.equal((await run(reading, null)).result, 200, "a read-only call has no limit");
   });
 
-  test("[OPT-13] limits, order and own writes read as on a native backend (ranges)", async () => {
-    const key = fresh();
+  test("[OPT-13] range reads respect limit and order, and see the procedure's own writes", async () => {
+    const key = resetPump();
     for (const name of ["c", "a", "b"]) await put(`${key}/${name}` as Bytes, name);
     const [from, to] = [`${key}/` as Bytes, `${key}0` as Bytes];
     const names = (kvs: readonly { readonly value: Bytes }[]): string =>
       kvs.map((kv) => kv.value).join("");
-    const looks = one((tx) => {
+    const readRanges = testProcedure((tx) => {
       tx.delete(`${key}/a` as Bytes);
       tx.put(`${key}/d` as Bytes, utf8("d"));
       return [
@@ -409,11 +412,11 @@ describe("commit pump", () => {
         names(tx.byAge(from, to, { limit: 1 })),
       ];
     });
-    assert.deepEqual((await run(looks, null)).result, ["bcd", "b", "dc", "cbd", "c"]);
+    assert.deepEqual((await run(readRanges, null)).result, ["bcd", "b", "dc", "cbd", "c"]);
   });
 
-  test("[OPT-14] a call whose reads are known from the last commit costs one round trip (3 calls)", async () => {
-    const key = fresh();
+  test("[OPT-14] a call whose reads are cached from the last commit costs one round trip", async () => {
+    const key = resetPump();
     await run(increment, { key });
     const cold = spy.sent.length;
     await run(increment, { key });
@@ -422,15 +425,15 @@ describe("commit pump", () => {
     assert.equal(spy.sent.length, cold + 2);
   });
 
-  test("[OPT-14] the eldest of a range are known after a commit that adds younger ones or deletes one (limit 3)", async () => {
-    const key = fresh();
+  test("[OPT-14] the oldest keys of a range stay cached until a commit deletes one of them", async () => {
+    const key = resetPump();
     const [from, to] = [`${key}/` as Bytes, `${key}0` as Bytes];
     const joined = (tx: Tx, { name, leave }: { name: string; leave: boolean }): string => {
-      const eldest = tx.byAge(from, to, { limit: 3 });
-      const gone = leave ? eldest[0] : undefined;
+      const oldest = tx.byAge(from, to, { limit: 3 });
+      const gone = leave ? oldest[0] : undefined;
       if (gone !== undefined) tx.delete(gone.key);
       tx.put(`${key}/${name}` as Bytes, utf8(name));
-      return eldest.map((kv) => kv.value).join("");
+      return oldest.map((kv) => kv.value).join("");
     };
     const join = procedure("test/join@1", joined, () => key);
     const seen: string[] = [];
@@ -441,14 +444,14 @@ describe("commit pump", () => {
     };
     assert.equal(await turn("z"), 2);
     for (const name of ["y", "x", "w", "v"]) assert.equal(await turn(name), 1, name);
-    // Who comes fourth was not read: it has to be asked for.
+    // After the oldest key is deleted, the next call must fetch the range again.
     assert.equal(await turn("u", true), 1);
     assert.equal(await turn("t"), 2);
     assert.deepEqual(seen, ["", "z", "zy", "zyx", "zyx", "zyx", "yxw"]);
   });
 
-  test("[OPT-15] what is overtaken in its own commit is found after the revision of its answer (a key seen, then deleted)", async () => {
-    const key = fresh();
+  test("[OPT-15] a watch that starts after a call's revision sees later writes of the same commit", async () => {
+    const key = resetPump();
     await put(key, "1");
     const sees = procedure(
       "test/sees@1",

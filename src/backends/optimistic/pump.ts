@@ -1,14 +1,23 @@
 /**
- * The commit pump: runs procedures in this process over a keyspace that does not know them. Calls that contend go
- * through one queue, so that a process does not conflict with itself and many calls share one commit.
+ * The commit pump: runs procedures in the client and commits their writes optimistically. It is
+ * used when the backend cannot run a procedure itself.
  *
- * Invariants: I1 a call's writes are committed at most once: a commit whose outcome is not known is never tried again,
- * and its calls fail as indefinite. I2 what a call returns or throws was true at one revision after it was made: either
- * nothing it read was cached before, or all of it was validated by a commit. I3 calls of one contention are answered in
- * order.
- * Cost: 1 round trip when what it reads is known from the last commit, 2 when another process has changed it (a failed
- * commit brings what is new), else 1 more for each level of reads that depend on others.
- * Source: Kung and Robinson (TODS 1981); folding as in group commit (DeWitt et al., SIGMOD 1984).
+ * Calls with the same contention key share a queue. A process therefore does not conflict with
+ * itself, and many calls share one commit.
+ *
+ * Invariants:
+ * - I1 A call's writes are committed at most once. A commit with an unknown outcome is never
+ *   retried, and its calls fail as indefinite.
+ * - I2 A call's result or error reflects the state at a single point after the call began. Its
+ *   reads were either fetched after the call began or validated by a commit.
+ * - I3 Calls with the same contention key complete in order.
+ *
+ * Cost: 1 round trip if the reads are cached from the last commit. 2 if the cache is stale, because
+ * the failed commit returns the new values. Uncached reads add 1 round trip per level of dependent
+ * reads.
+ *
+ * Source: Kung and Robinson (TODS 1981). Batching follows group commit (DeWitt et al., SIGMOD
+ * 1984).
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { asFailure, failure, QuorateError } from "../../base/errors.ts";
@@ -34,46 +43,69 @@ import type { CallState } from "../../contract/pending.ts";
 import type { Call, Evaluation, Outcome, ReadCache } from "./batch.ts";
 import { conditionsOf, evaluate } from "./batch.ts";
 import { LeasedKeys } from "./leased-keys.ts";
-import type { Answer, Read } from "./reads.ts";
-import { after, readName, rangeFor } from "./reads.ts";
+import type { ReadResult, Read } from "./reads.ts";
+import { applyWrites, readName, rangeFor } from "./reads.ts";
 
-/** How often a call may find that another process was faster before it fails with CONTENTION. */
+/** A call fails with CONTENTION after this many conflicts. */
 const CONFLICTS_MAX = 64;
-/** Conflicts that are retried at once; after that with a growing, random delay. */
-const CONFLICTS_AT_ONCE = 2;
+/**
+ * The number of conflicts that are retried immediately. Later retries use exponential backoff with
+ * jitter.
+ */
+const IMMEDIATE_RETRIES = 2;
 const BACKOFF_MAX_MS = 64;
-/** Commits that are made exclusively after those conflicts, where the backend can. Then the pump tries without again. */
+/**
+ * The number of rounds that use `exclusively` after repeated conflicts. The pump then returns to
+ * optimistic commits.
+ */
 const EXCLUSIVE_ROUNDS = 16;
-/** Calls that are evaluated together. */
+/** The maximum number of calls in one batch. */
 const CALLS_MAX = 128;
-/** Keys that are read beyond the limit of a range: a procedure that takes the first ones often looks at the next. */
+/**
+ * Extra keys to fetch beyond the limit of a range. A procedure that consumes the first keys often
+ * reads the next ones.
+ */
 const READ_AHEAD = 4;
-/** Rounds of reads that one batch may need, each depending on the one before. */
+/** The maximum number of rounds of dependent reads per batch. */
 const READ_ROUNDS_MAX = 128;
-/** Idle contentions whose last reads are remembered. */
-const REMEMBERED_MAX = 256;
+/** Above this number of queues, idle queues and their caches are evicted. */
+const QUEUES_MAX = 256;
 
 export interface PumpOptions {
   readonly clock: Clock;
   readonly entropy: Entropy;
-  /** Keyspace time, ms since 1970. */
+  /** Returns keyspace time, in ms since 1970. */
   readonly now: () => number | Promise<number>;
-  /** Of the store, known once `now` has answered; default 0: it keeps none. */
+  /**
+   * Returns the token base of the store. Called only after `now` has resolved. The default base is
+   * 0.
+   */
   readonly tokenBase?: (() => number) | undefined;
-  /** Conditions, reads and writes that one transaction takes; default 128, as in etcd. */
+  /**
+   * The maximum number of conditions, reads or writes per transaction. Default: 128, as in etcd.
+   */
   readonly operationsMax?: number | undefined;
   /** Default: `keyspace.call`. */
   readonly transact?: Transact | undefined;
-  /** Keeps other processes from committing between the reads of `work` and its commit. Without it the pump backs off. */
+  /**
+   * Blocks commits of other processes from the first read of `work` to its commit. If omitted, the
+   * pump backs off after conflicts.
+   */
   readonly exclusively?:
     | ((work: (transact: Transact) => Promise<void>) => Promise<void>)
     | undefined;
 }
 
-/** Sends a transaction of the pump. Of the responses only the keys of ranges are used. */
+/**
+ * Sends a transaction for the pump. The pump ignores the individual responses, except for the `kvs`
+ * of ranges.
+ */
 export type Transact = (request: TxnRequest, options: CallOptions) => Promise<TxnResponse>;
 
-/** Runs a procedure in this process: what `Keyspace.run` does where the backend does not know it. */
+/**
+ * Runs a procedure in this process. `Keyspace.run` falls back to this if the backend cannot run the
+ * procedure.
+ */
 export type Evaluate = <A, R>(
   procedure: Procedure<A, R>,
   args: A,
@@ -84,19 +116,21 @@ interface Job extends Call {
   readonly state: CallState;
   readonly done: (reply: Reply) => void;
   readonly timeoutMs: number;
-  /** Counts the calls of this pump. */
+  /** The sequence number of the call within this pump. */
   readonly number: number;
   conflicts: number;
-  /** Nobody waits for it any more. */
+  /** True if the call timed out or was aborted. */
   abandoned: boolean;
 }
 
 interface Cache extends ReadCache {
-  /** It was true after the calls up to this number had been made. */
+  /**
+   * The cache is fresh for calls up to this sequence number, because they began before it was read.
+   */
   readonly freshFor: number;
 }
 
-/** One attempt to answer the first calls of a queue. */
+/** One attempt to complete the calls at the front of a queue. */
 interface Round {
   readonly queue: Queue;
   readonly jobs: readonly Job[];
@@ -107,14 +141,23 @@ interface Round {
 interface Queue {
   jobs: Job[];
   pumping: boolean;
-  /** What the last commit left known; absent: nothing. */
+  /** The reads cached by the last round, if any. */
   cache?: Cache | undefined;
-  /** How many of the next rounds with a procedure of `conflicting` are exclusive. */
+  /**
+   * The number of exclusive rounds left. They are used only while a procedure in `conflicting` is
+   * queued.
+   */
   exclusive: number;
-  /** Names of the procedures whose writes have met a conflict. Others, which may only read, keep nobody out. */
+  /**
+   * Names of the procedures whose writes have conflicted. Other procedures may be read-only, so
+   * they never cause an exclusive round.
+   */
   conflicting?: Set<string>;
-  /** One call at a time, after a commit was refused: to find whose fault it was. */
-  alone: boolean;
+  /**
+   * True if the next round runs a single call. Set after a rejected commit, to find the call that
+   * caused the rejection.
+   */
+  runsSingleCall: boolean;
 }
 
 export function optimistic(keyspace: Keyspace, options: PumpOptions): Evaluate {
@@ -149,7 +192,7 @@ class Pump {
     const text = argsText(args, procedure.name);
     const request = { kind: "run" as const, procedure: procedure.name, args: text, prefix };
     let job: Job | undefined;
-    const answer = await pending(
+    const result = await pending(
       this.#options.clock,
       this.#keyspace.label,
       request,
@@ -173,7 +216,7 @@ class Pump {
         return this.#keyspace.trouble?.();
       },
     );
-    return { result: dataOf(answer.result) as R, revision: answer.revision };
+    return { result: dataOf(result.result) as R, revision: result.revision };
   }
 
   #enqueue(contention: string, job: Job): void {
@@ -181,15 +224,15 @@ class Pump {
       jobs: [],
       pumping: false,
       exclusive: 0,
-      alone: false,
+      runsSingleCall: false,
     };
-    // Set again: the map's order is that of use.
+    // Reinsert the queue to keep the map in least-recently-used order.
     this.#queues.delete(contention);
     this.#queues.set(contention, queue);
     queue.jobs.push(job);
     if (queue.pumping) return;
     queue.pumping = true;
-    // Calls of one turn share a commit.
+    // Defer, so that calls made in the same event-loop turn share a commit.
     this.#options.clock.soon(() => void this.#pump(queue));
   }
 
@@ -210,55 +253,61 @@ class Pump {
     }
     queue.pumping = false;
     for (const [contention, each] of this.#queues) {
-      if (this.#queues.size <= REMEMBERED_MAX) break;
+      if (this.#queues.size <= QUEUES_MAX) break;
       if (!each.pumping) this.#queues.delete(contention);
     }
   }
 
   async #attempt(queue: Queue, transact: Transact, isExclusive: boolean): Promise<void> {
-    // An exclusive round conflicts only if it took too long to keep the others out. Fewer calls take less time.
-    const overruns = isExclusive ? (queue.jobs[0]?.conflicts ?? 0) - CONFLICTS_AT_ONCE : 0;
+    // An exclusive round conflicts only if it was so slow that it lost the lock. Shrink the batch
+    // to make the round faster.
+    const overruns = isExclusive ? (queue.jobs[0]?.conflicts ?? 0) - IMMEDIATE_RETRIES : 0;
     const most = Math.ceil(CALLS_MAX / 4 ** Math.max(0, overruns));
-    const jobs = queue.jobs.slice(0, queue.alone ? 1 : most);
-    queue.alone = false;
+    const jobs = queue.jobs.slice(0, queue.runsSingleCall ? 1 : most);
+    queue.runsSingleCall = false;
     try {
       await this.#round({ queue, jobs, transact, isExclusive });
     } catch (error) {
       queue.cache = undefined;
-      this.#end(queue, jobs, asFailure(error, this.#keyspace.label));
+      this.#fail(queue, jobs, asFailure(error, this.#keyspace.label));
     }
   }
 
-  /** Evaluates and commits as many of the calls as one commit holds. */
+  /** Evaluates and commits as many calls as fit into one transaction. */
   async #round(round: Round): Promise<void> {
     const { queue, jobs, isExclusive } = round;
-    const { cache, evaluation } = await this.#evaluated(round);
+    const { cache, evaluation } = await this.#fetchAndEvaluate(round);
     const { outcomes, writes } = evaluation;
-    const answered = jobs.slice(0, outcomes.length);
+    const batch = jobs.slice(0, outcomes.length);
     queue.cache = cache;
     if (writes.size === 0) {
-      queue.cache = settled(evaluation, cache.revision, cache.freshFor);
-      this.#leased.note(queue.cache);
+      queue.cache = cacheAfterCommit(evaluation, cache.revision, cache.freshFor);
+      this.#leased.remember(queue.cache);
       if (isExclusive) queue.exclusive = 0;
-      return this.#answer(queue, answered, outcomes, cache.revision);
+      return this.#complete(queue, batch, outcomes, cache.revision);
     }
-    // What its caller has been told did not happen must not happen: the rest is evaluated without it.
-    if (answered.some((job) => job.abandoned)) return;
+    // An abandoned call has already failed as definite, so it must not commit. The next round
+    // evaluates the batch without it.
+    if (batch.some((job) => job.abandoned)) return;
     const readers = jobs.slice(0, outcomes.findIndex(wrote));
     if (!isExclusive && (readers.at(-1)?.number ?? Infinity) <= cache.freshFor) {
-      // They need no commit, and what they have read would only make it conflict.
+      // Complete the leading read-only calls now. Their reads would only make the commit more
+      // likely to conflict.
       const seen = outcomes.map((outcome) => ({ ...outcome, overtaken: false }));
-      return this.#answer(queue, readers, seen, cache.revision);
+      return this.#complete(queue, readers, seen, cache.revision);
     }
-    await this.#commit({ ...round, jobs: answered }, evaluation, cache.revision);
+    await this.#commit({ ...round, jobs: batch }, evaluation, cache.revision);
   }
 
-  /** An evaluation that misses nothing. Unless a commit will validate it, it is of a revision after its calls were made. */
-  async #evaluated(
+  /**
+   * Evaluates the calls and fetches reads until none is missing. A stale cache is accepted only if
+   * a commit will validate it.
+   */
+  async #fetchAndEvaluate(
     round: Round,
   ): Promise<{ readonly cache: Cache; readonly evaluation: Evaluation }> {
     const { queue, jobs, isExclusive } = round;
-    let cache = queue.cache ?? { revision: 0, answers: new Map(), freshFor: 0 };
+    let cache = queue.cache ?? { revision: 0, results: new Map(), freshFor: 0 };
     let isPinned = false;
     for (let rounds = 0; rounds < READ_ROUNDS_MAX; rounds++) {
       const evaluation = evaluate(jobs, cache, {
@@ -266,43 +315,47 @@ class Pump {
         tokenBase: this.#options.tokenBase?.() ?? 0,
         operationsMax: this.#operationsMax,
       });
-      const { missing, asked, writes, outcomes } = evaluation;
+      const { missing, allReads, writes, outcomes } = evaluation;
       const isFresh = (jobs[outcomes.length - 1]?.number ?? Infinity) <= cache.freshFor;
-      const serves =
-        isPinned || asked.length === 0 || (!isExclusive && (isFresh || writes.size > 0));
-      if (missing.length === 0 && serves) return { cache, evaluation };
+      const isUsable =
+        isPinned || allReads.length === 0 || (!isExclusive && (isFresh || writes.size > 0));
+      if (missing.length === 0 && isUsable) return { cache, evaluation };
       if (cache.freshFor === 0 && this.#leased.guess(cache, missing)) continue;
-      // An old cache only tells what to read: the round trip brings all of it up to date.
-      if (!isPinned) cache = { revision: 0, answers: new Map(), freshFor: this.#calls };
+      // A stale cache only shows which reads are needed. Discard it and fetch them all in one round
+      // trip.
+      if (!isPinned) cache = { revision: 0, results: new Map(), freshFor: this.#calls };
       try {
-        await this.#fetch(round, cache, isPinned ? missing : asked);
+        await this.#fetch(round, cache, isPinned ? missing : allReads);
         isPinned = true;
       } catch (error) {
-        // The revision that the attempt is pinned to has been compacted: it begins again.
+        // If the pinned revision was compacted, start again at the current revision.
         if (!QuorateError.is(error, "COMPACTED")) throw error;
         isPinned = false;
       }
     }
-    throw new QuorateError(this.#contention(jobs[0] as Job, "what it reads keeps changing"));
+    throw new QuorateError(this.#contentionError(jobs[0] as Job, "reads data that keeps changing"));
   }
 
-  /** Adds the answers to `reads` to `cache`, at its revision; the first ones decide it. */
+  /**
+   * Fetches `reads` into `cache` at the cache's revision. If the cache has no revision yet, the
+   * first reply sets it.
+   */
   async #fetch({ jobs, transact }: Round, cache: Cache, reads: readonly Read[]): Promise<void> {
     for (let from = 0; from < reads.length; from += this.#operationsMax) {
-      const page = reads.slice(from, from + this.#operationsMax).map(ahead);
+      const page = reads.slice(from, from + this.#operationsMax).map(withReadAhead);
       const revision = cache.revision === 0 ? undefined : cache.revision;
       const success = page.map((read) => rangeFor(read, revision));
       const request = { kind: "txn" as const, compare: [], success, failure: [] };
-      const read = await transact(request, withinTimeOf(jobs));
+      const read = await transact(request, longestTimeout(jobs));
       if (cache.revision === 0) cache.revision = read.revision;
-      keep(cache, page, read);
+      cacheResults(cache, page, read);
     }
   }
 
   async #commit(round: Round, evaluation: Evaluation, readAt: number): Promise<void> {
     const { queue, jobs, transact } = round;
     const { outcomes, writes, used } = evaluation;
-    const reads = [...used.values()].map((answer) => ahead(answer.read));
+    const reads = [...used.values()].map((result) => withReadAhead(result.read));
     const request: TxnRequest = {
       kind: "txn",
       compare: conditionsOf(used.values(), readAt),
@@ -313,23 +366,23 @@ class Pump {
     const freshFor = this.#calls;
     let committed: TxnResponse;
     try {
-      committed = await transact(request, withinTimeOf(jobs));
+      committed = await transact(request, longestTimeout(jobs));
     } catch (error) {
       queue.cache = undefined;
-      return this.#refused(queue, jobs, outcomes, asFailure(error, this.#keyspace.label));
+      return this.#handleCommitError(queue, jobs, outcomes, asFailure(error, this.#keyspace.label));
     }
     if (committed.succeeded) {
-      queue.cache = settled(evaluation, committed.revision, freshFor);
-      this.#leased.note(queue.cache);
-      return this.#answer(queue, jobs, outcomes, committed.revision);
+      queue.cache = cacheAfterCommit(evaluation, committed.revision, freshFor);
+      this.#leased.remember(queue.cache);
+      return this.#complete(queue, jobs, outcomes, committed.revision);
     }
-    queue.cache = { revision: committed.revision, answers: new Map(), freshFor };
-    keep(queue.cache, reads, committed);
-    await this.#conflicted(queue, jobs);
+    queue.cache = { revision: committed.revision, results: new Map(), freshFor };
+    cacheResults(queue.cache, reads, committed);
+    await this.#handleConflict(queue, jobs);
   }
 
-  /** The backend did not take the commit, or did not say whether it did. */
-  #refused(
+  /** Handles a commit that the backend rejected or whose outcome is unknown. */
+  #handleCommitError(
     queue: Queue,
     jobs: readonly Job[],
     outcomes: readonly Outcome[],
@@ -337,15 +390,16 @@ class Pump {
   ): void {
     if (reason.outcome === "definite" && jobs.length > 1) {
       for (const job of jobs) job.state.sent = false;
-      queue.alone = true;
+      queue.runsSingleCall = true;
       return;
     }
     const lost = jobs.filter((_job, at) => reason.outcome === "definite" || wrote(outcomes[at]));
-    // Those that only read try again with the next commit, unless nothing would change.
-    this.#end(queue, lost.length > 0 ? lost : jobs, reason);
+    // After an indefinite error, read-only calls stay queued for the next round. If no call wrote,
+    // fail them all to avoid a loop.
+    this.#fail(queue, lost.length > 0 ? lost : jobs, reason);
   }
 
-  async #conflicted(queue: Queue, jobs: readonly Job[]): Promise<void> {
+  async #handleConflict(queue: Queue, jobs: readonly Job[]): Promise<void> {
     for (const job of jobs) {
       if (job.state.sent) (queue.conflicting ??= new Set()).add(job.procedure.name);
       job.state.sent = false;
@@ -353,19 +407,23 @@ class Pump {
     }
     const spent = jobs.filter((job) => job.conflicts >= CONFLICTS_MAX);
     for (const job of spent)
-      this.#end(queue, [job], this.#contention(job, `others were faster ${CONFLICTS_MAX} times`));
+      this.#fail(
+        queue,
+        [job],
+        this.#contentionError(job, `conflicted with other clients ${CONFLICTS_MAX} times`),
+      );
     const most = queue.jobs[0]?.conflicts ?? 0;
     if (this.#options.exclusively !== undefined) {
-      if (most >= CONFLICTS_AT_ONCE) queue.exclusive = EXCLUSIVE_ROUNDS;
+      if (most >= IMMEDIATE_RETRIES) queue.exclusive = EXCLUSIVE_ROUNDS;
       return;
     }
-    if (most <= CONFLICTS_AT_ONCE) return;
-    const ceiling = Math.min(BACKOFF_MAX_MS, 2 ** (most - CONFLICTS_AT_ONCE));
+    if (most <= IMMEDIATE_RETRIES) return;
+    const ceiling = Math.min(BACKOFF_MAX_MS, 2 ** (most - IMMEDIATE_RETRIES));
     const { clock, entropy } = this.#options;
     await sleep(clock, (entropy.u32() / 0x1_0000_0000) * ceiling);
   }
 
-  #answer(
+  #complete(
     queue: Queue,
     jobs: readonly Job[],
     outcomes: readonly Outcome[],
@@ -375,7 +433,7 @@ class Pump {
     jobs.forEach((job, at) => job.done(reply(job, outcomes[at] as Outcome, revision)));
   }
 
-  #end(queue: Queue, jobs: readonly Job[], reason: Failure): void {
+  #fail(queue: Queue, jobs: readonly Job[], reason: Failure): void {
     this.#remove(queue, jobs);
     for (const job of jobs) job.done({ ok: false, failure: reason });
   }
@@ -390,11 +448,11 @@ class Pump {
     return this.#lastNow;
   }
 
-  #contention(job: Job, what: string): Failure {
+  #contentionError(job: Job, what: string): Failure {
     return failure("CONTENTION", {
       object: `procedure ${job.procedure.name} at ${this.#keyspace.label}`,
       what,
-      remedy: "Try again later, or let one process do the work of several.",
+      remedy: "Try again later, or make these calls from fewer processes.",
     });
   }
 }
@@ -409,37 +467,44 @@ function operation(write: Write): TxnOperation {
   return { kind: "put", key, value, lease };
 }
 
-function ahead(read: Read): Read {
+function withReadAhead(read: Read): Read {
   return read.limit === undefined ? read : { ...read, limit: read.limit + READ_AHEAD };
 }
 
-function keep(cache: ReadCache, reads: readonly Read[], { responses }: TxnResponse): void {
+function cacheResults(cache: ReadCache, reads: readonly Read[], { responses }: TxnResponse): void {
   reads.forEach((read, at) => {
-    const answer = responses[at];
-    if (answer?.kind === "range") cache.answers.set(readName(read), { read, kvs: answer.kvs });
+    const result = responses[at];
+    if (result?.kind === "range") cache.results.set(readName(read), { read, kvs: result.kvs });
   });
 }
 
-/** Each of them is given up by itself: a request for all lasts as long as any of them may. */
-function withinTimeOf(jobs: readonly Job[]): CallOptions {
+/**
+ * Returns the longest timeout of the calls, for a request that they share. Each call still times
+ * out on its own.
+ */
+function longestTimeout(jobs: readonly Job[]): CallOptions {
   return { timeoutMs: Math.max(...jobs.map(({ timeoutMs }) => timeoutMs)) };
 }
 
-/** What is known after a commit at `revision`: what it read and validated, as it left it. */
-function settled({ used, writes }: Evaluation, revision: number, freshFor: number): Cache {
-  const answers = new Map<string, Answer>();
-  for (const [name, answer] of used) {
-    const left = after(answer, writes, revision);
-    if (left !== undefined) answers.set(name, left);
+/**
+ * Returns the cache after a commit at `revision`: the validated reads with the commit's writes
+ * applied.
+ */
+function cacheAfterCommit({ used, writes }: Evaluation, revision: number, freshFor: number): Cache {
+  const results = new Map<string, ReadResult>();
+  for (const [name, result] of used) {
+    const left = applyWrites(result, writes, revision);
+    if (left !== undefined) results.set(name, left);
   }
-  return { revision, answers, freshFor };
+  return { revision, results, freshFor };
 }
 
 function reply(job: Job, outcome: Outcome, revision: number): Reply {
   if (outcome.kind === "thrown") return { ok: false, failure: outcome.failure };
   try {
     const result = resultText(outcome.result, revision, job.procedure.name);
-    // Who was overtaken within its commit must find that commit among what came after.
+    // An overtaken call reports the previous revision, so a watch that starts after that revision
+    // sees this commit.
     const seen = outcome.overtaken ? revision - 1 : revision;
     return { ok: true, response: { revision: seen, result } };
   } catch (error) {

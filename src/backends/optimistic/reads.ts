@@ -1,47 +1,54 @@
 /**
- * What an attempt has read: answers at one pinned revision, and what must hold at commit for them to be true still.
+ * The reads of an optimistic attempt, and the conditions that validate them at commit.
  *
- * Invariants: I1 all answers of one cache are of one revision. I2 the conditions of an answer hold at commit iff reading
- * again would give the same keys, values and revisions. A range compare alone would miss deletions, so every key that was
- * returned is compared as well.
- * Source: Kung and Robinson, On Optimistic Methods for Concurrency Control (TODS 1981), backward validation.
+ * Invariants:
+ * - I1 All results in one cache come from the same revision.
+ * - I2 The conditions of a read hold if and only if reading again would return the same keys,
+ *   values and revisions. A range compare alone would miss deletions, so each returned key is
+ *   compared too.
+ *
+ * Source: Kung and Robinson, On Optimistic Methods for Concurrency Control (TODS 1981), backward
+ * validation.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Compare, KeyValue, RangeRequest } from "../../contract/requests.ts";
 import type { Write } from "../../contract/procedure-tx.ts";
 
-/** One read as a procedure asks for it. `age`: by create revision, oldest first. */
+/** A read made by a procedure. The order `age` sorts by create revision, oldest first. */
 export interface Read {
   readonly order: "key" | "reverse" | "age";
   readonly key: Bytes;
-  /** Absent: the single key. */
+  /** Omitted for a single-key read. */
   readonly end?: Bytes | undefined;
   readonly limit?: number | undefined;
 }
 
-export interface Answer {
+export interface ReadResult {
   readonly read: Read;
   readonly kvs: readonly KeyValue[];
 }
 
-/** Reads that differ only in their limit have one name: the longer answer holds the shorter. */
+/**
+ * Returns the cache key of a read. The limit is not part of the key, because a longer result
+ * contains a shorter one.
+ */
 export function readName({ order, key, end }: Read): string {
   return end === undefined ? ` ${key}` : `${order} ${end.length} ${end}${key}`;
 }
 
-/** Whether `read` asks for more than `other`, which has its name. */
+/** Returns true if `read` has a higher limit than `other`, or if `other` is undefined. */
 export function isLonger(read: Read, other: Read | undefined): boolean {
   return other === undefined || (read.limit ?? Infinity) > (other.limit ?? Infinity);
 }
 
-/** The writes that `read` would see. */
+/** Returns the writes whose keys are in the range of `read`. */
 export function writesWithin(read: Read, writes: ReadonlyMap<Bytes, Write>): readonly Write[] {
   if (read.end !== undefined) return [...writes.values()].filter(({ key }) => covers(read, key));
   const write = writes.get(read.key);
   return write === undefined ? [] : [write];
 }
 
-/** The request that answers `read`, at `revision` or now. */
+/** Returns the range request for `read`. Without `revision`, the request reads the latest state. */
 export function rangeFor(read: Read, revision?: number): RangeRequest {
   const { key, end, limit, order } = read;
   const sorted = {
@@ -52,18 +59,21 @@ export function rangeFor(read: Read, revision?: number): RangeRequest {
   return { kind: "range", key, end, limit, revision, sort: sorted[order] };
 }
 
-/** Whether there may be more in the range than its limit let through. */
-export function isCut({ read, kvs }: Answer): boolean {
+/** Returns true if the result reached its limit, so the range may hold more keys. */
+export function isTruncated({ read, kvs }: ReadResult): boolean {
   return read.limit !== undefined && kvs.length >= read.limit;
 }
 
-/** Conditions under which `answer`, true at `revision`, is true still. */
-export function conditions({ read, kvs }: Answer, revision: number): readonly Compare[] {
+/**
+ * Returns conditions that hold as long as the result, which was read at `revision`, is still
+ * current.
+ */
+export function readConditions({ read, kvs }: ReadResult, revision: number): readonly Compare[] {
   const { key, end, limit, order } = read;
-  if (end === undefined) return [unchanged(key, kvs[0]?.modRevision ?? 0)];
-  const full = isCut({ read, kvs });
-  // Those who come later are younger: they cannot come before the oldest that were read.
-  if (full && order === "age") return kvs.map((kv) => unchanged(kv.key, kv.modRevision));
+  if (end === undefined) return [unchangedCondition(key, kvs[0]?.modRevision ?? 0)];
+  const full = isTruncated({ read, kvs });
+  // New keys sort last by age, so they cannot displace the keys that were read.
+  if (full && order === "age") return kvs.map((kv) => unchangedCondition(kv.key, kv.modRevision));
   const last = kvs.at(-1)?.key ?? key;
   const from = full && order === "reverse" ? last : key;
   const to = full && order === "key" ? ((last + "\0") as Bytes) : end;
@@ -74,14 +84,14 @@ export function conditions({ read, kvs }: Answer, revision: number): readonly Co
     result: "less",
     target: { kind: "mod", value: revision + 1 },
   };
-  return [nothingNewer, ...kvs.map(stillThere)];
+  return [nothingNewer, ...kvs.map(existsCondition)];
 }
 
-function unchanged(key: Bytes, modRevision: number): Compare {
+function unchangedCondition(key: Bytes, modRevision: number): Compare {
   return { key, result: "equal", target: { kind: "mod", value: modRevision } };
 }
 
-function stillThere(kv: KeyValue): Compare {
+function existsCondition(kv: KeyValue): Compare {
   return {
     key: kv.key,
     result: "equal",
@@ -89,30 +99,34 @@ function stillThere(kv: KeyValue): Compare {
   };
 }
 
-/** What `answer` is after `writes` have been committed at `revision`; nothing if that cannot be told from here. */
-export function after(
-  answer: Answer,
+/**
+ * Returns the read result after `writes` are committed at `revision`. Returns undefined if the
+ * range must be read again.
+ */
+export function applyWrites(
+  result: ReadResult,
   writes: ReadonlyMap<Bytes, Write>,
   revision: number,
-): Answer | undefined {
-  const { read, kvs } = answer;
+): ReadResult | undefined {
+  const { read, kvs } = result;
   const hit = writesWithin(read, writes);
-  if (hit.length === 0) return answer;
+  if (hit.length === 0) return result;
   const byKey = new Map(kvs.map((kv) => [kv.key, kv]));
-  const cut = isCut(answer);
-  // What is new is the youngest: it changes nothing before the limit. In another order, or when one goes, it may.
+  const cut = isTruncated(result);
+  // In age order, new keys fall beyond the limit. In any other order, a write may change which keys
+  // are within the limit.
   if (cut && read.order !== "age") return undefined;
   for (const write of hit) {
     if (cut && !byKey.has(write.key)) continue;
     if (cut && write.kind === "delete") return undefined;
     if (write.kind === "delete") byKey.delete(write.key);
-    else byKey.set(write.key, written(write, byKey.get(write.key), revision));
+    else byKey.set(write.key, applyPut(write, byKey.get(write.key), revision));
   }
-  return { read, kvs: ordered(read, [...byKey.values()]) };
+  return { read, kvs: sortAndLimit(read, [...byKey.values()]) };
 }
 
-/** The key as `write` leaves it at `revision`; 0 stands for a commit that is not made yet. */
-export function written(
+/** Returns the state of the key after `write`. `revision` is 0 for an uncommitted write. */
+export function applyPut(
   write: Write & { readonly kind: "put" },
   before: KeyValue | undefined,
   revision: number,
@@ -127,8 +141,8 @@ function covers(read: Read, key: Bytes): boolean {
   return read.end === undefined ? key === read.key : key >= read.key && key < read.end;
 }
 
-/** `kvs` in the order of `read`, cut to its limit. */
-export function ordered(read: Read, kvs: KeyValue[]): readonly KeyValue[] {
+/** Sorts `kvs` in the order of `read` and applies its limit. */
+export function sortAndLimit(read: Read, kvs: KeyValue[]): readonly KeyValue[] {
   if (read.order === "age") kvs.sort((a, b) => a.createRevision - b.createRevision);
   else kvs.sort((a, b) => (a.key < b.key ? -1 : 1));
   if (read.order === "reverse") kvs.reverse();

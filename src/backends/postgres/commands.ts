@@ -1,9 +1,12 @@
 /**
- * Commands: what the SQL functions carry out. A transaction becomes one command, however deeply it is nested.
+ * Builds the commands that the SQL functions execute. A transaction becomes one command, however
+ * deeply it is nested.
  *
- * A command has three lists. PostgreSQL decides its groups of `conditions`, then checks its `needs`, then runs its `steps`. Needs and
- * steps say in `when` which groups must hold or fail for them to count. Neighbouring reads or writes of single keys share one step, and
- * so one statement.
+ * A command has three lists. PostgreSQL evaluates the groups of `conditions`, checks the
+ * preconditions in `needs`, and then runs the `steps`. A precondition or step applies only if the
+ * condition groups have the results listed in its `when` field.
+ *
+ * Consecutive single-key reads, or writes, share one step and therefore one SQL statement.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { printable } from "../../base/bytes.ts";
@@ -15,34 +18,40 @@ import type * as contract from "../../contract/requests.ts";
 import { keyNotFound, leaseNotFound } from "../../contract/validate.ts";
 import { DELETED_MAX, KEY_BYTES_MAX } from "./read-sql.ts";
 import type { Row } from "./rows.ts";
-import { bounds, escaped, keyValue } from "./rows.ts";
+import { bounds, escapeBytes, keyValue } from "./rows.ts";
 
 const STAGED = "\0staged/";
 
-/** A procedure that deletes this key deletes row `id` of the table `staged`. If the row is missing, it fails with KEY_NOT_FOUND. */
+/**
+ * Returns a virtual key for row `id` of the table `staged`. A procedure deletes the row by deleting
+ * this key. If the row is missing, the call fails with KEY_NOT_FOUND.
+ */
 export function stagedKey(id: string): Bytes {
   return (STAGED + BigInt(id).toString()) as Bytes;
 }
 
-/** A command that was carried out. A step that did not count has the answer null. */
-export interface Done {
+/**
+ * The result of an executed command. `answers` has one entry per step, which is null if the step
+ * was skipped.
+ */
+export interface Executed {
   readonly revision: number;
   readonly held: When;
   readonly answers: readonly unknown[];
 }
 interface Refused {
   readonly revision: number;
-  /** The index of the need. */
+  /** The index of the failed precondition in `needs`. */
   readonly unmet: number;
   readonly compacted: number;
 }
-export type Result = Done | Refused;
+export type Result = Executed | Refused;
 
 type When = Readonly<Record<number, boolean>>;
 type Fields = Readonly<Record<string, unknown>>;
 
-/** Steps that only `commit` knows. */
-const CHANGING = new Set([
+/** Steps that change state. Only the SQL function `commit` can run them. */
+const WRITE_STEPS = new Set([
   "write",
   "clear",
   "revoke",
@@ -60,10 +69,10 @@ export class Command {
   readonly #failures: ((refused: Refused) => Failure)[] = [];
 
   get changes(): boolean {
-    return this.steps.some((step) => CHANGING.has(step["do"] as string));
+    return this.steps.some((step) => WRITE_STEPS.has(step["do"] as string));
   }
 
-  /** Adds a step, and returns the index of its answer. */
+  /** Adds a step and returns its index in `answers`. */
   step(name: string, fields: Fields = {}, when: When = {}): number {
     return this.steps.push({ do: name, when, ...fields }) - 1;
   }
@@ -73,7 +82,7 @@ export class Command {
     this.#failures.push(unmet);
   }
 
-  /** Needs revision `at` to be neither compacted nor in the future. */
+  /** Adds the precondition that revision `at` is neither compacted nor in the future. */
   needRevision(key: Bytes, at: number, when?: When): void {
     const unmet = ({ revision, compacted }: Refused): Failure =>
       unreadable(key, at, {
@@ -83,32 +92,37 @@ export class Command {
     this.need("revision", { at }, unmet, when);
   }
 
-  /** Throws the failure of a need that was not met. */
-  done(result: Result): Done {
+  /**
+   * Returns `result` if the command was executed. Otherwise throws the error of the failed
+   * precondition.
+   */
+  unwrap(result: Result): Executed {
     if (!("unmet" in result)) return result;
     throw new QuorateError(this.#failures[result.unmet]?.(result) as Failure);
   }
 }
 
-/** Makes a response from what PostgreSQL answered. */
-export type Reader<R> = (done: Done) => R;
+/** Builds a response from the result of a command. */
+export type Reader<R> = (done: Executed) => R;
 
-/** Results of a comparison that satisfy it. */
+/** For each operator, the signs of a three-way comparison that satisfy it. */
 const SIGNS = { equal: [0], notEqual: [-1, 1], less: [-1], greater: [1] } as const;
 
 /**
- * Adds `txn` to `command`. `isOfPump`: nobody looks at how many keys a range holds or a deletion found, so they are not counted.
- * Only then does deleting a `stagedKey` delete its row.
- * Throws TOO_LARGE for a key that PostgreSQL cannot index.
+ * Adds `txn` to `command`. Throws TOO_LARGE for a key that PostgreSQL cannot index.
+ *
+ * `isFromPump` marks a transaction of the commit pump. Its ranges and deletions skip counting keys,
+ * because the pump ignores the counts. Only such a transaction can delete a row through
+ * `stagedKey`.
  */
 export function addTxn(
   command: Command,
   txn: contract.TxnRequest,
-  isOfPump: boolean,
+  isFromPump: boolean,
   when: When = {},
 ): Reader<contract.TxnResponse> {
   const branch = (operations: readonly contract.TxnOperation[], counts: When): Operation[] => {
-    const adding = new Branch(command, counts, isOfPump);
+    const adding = new Branch(command, counts, isFromPump);
     return operations.map((operation) => adding.add(operation));
   };
   const isPlain = txn.compare.length === 0;
@@ -125,23 +139,30 @@ export function addTxn(
 function condition(compare: contract.Compare): unknown {
   const { key, end } = bounds(compare);
   const { target, result } = compare;
-  const value = target.kind === "value" ? escaped(target.value) : int64(target.value);
+  const value = target.kind === "value" ? escapeBytes(target.value) : int64(target.value);
   return [key, end, target.kind, SIGNS[result], value];
 }
 
-/** A number for SQL. One that PostgreSQL could not read would fail all commands of its message. */
+/**
+ * Formats a 64-bit integer for SQL, or throws INVALID. In PostgreSQL, an invalid number would fail
+ * every command in the message.
+ */
 export function int64(value: number | bigint): string {
   const fits =
     typeof value === "bigint" ? BigInt.asIntN(64, value) === value : Number.isSafeInteger(value);
   if (fits) return String(value);
-  const what = `holds ${value} where a whole number of 64 bits is needed`;
-  throw fail("INVALID", { object: "request", what, remedy: "Give one that an answer has named." });
+  const what = `contains ${value} where a 64-bit integer is required`;
+  throw fail("INVALID", {
+    object: "request",
+    what,
+    remedy: "Use a value from an earlier response.",
+  });
 }
 
 type Operation = Reader<contract.TxnOperationResponse>;
 
-/** A step for many single keys. */
-interface Shared {
+/** A step shared by consecutive single-key operations. */
+interface SharedStep {
   readonly name: string;
   readonly index: number;
   readonly keys: Set<Bytes>;
@@ -153,16 +174,16 @@ interface Shared {
 class Branch {
   readonly #command: Command;
   readonly #when: When;
-  readonly #isOfPump: boolean;
-  /** Leases and revisions that are among the needs. */
+  readonly #isFromPump: boolean;
+  /** Lease ids and revisions that need no further precondition. */
   readonly #needed = new Set<bigint | number>([0n]);
   readonly #staged: string[] = [];
-  #shared: Shared | undefined;
+  #shared: SharedStep | undefined;
 
-  constructor(command: Command, when: When, isOfPump: boolean) {
+  constructor(command: Command, when: When, isFromPump: boolean) {
     this.#command = command;
     this.#when = when;
-    this.#isOfPump = isOfPump;
+    this.#isFromPump = isFromPump;
   }
 
   add(operation: contract.TxnOperation): Operation {
@@ -175,7 +196,7 @@ class Branch {
         return this.#delete(operation);
       case "txn": {
         this.#shared = undefined;
-        const read = addTxn(this.#command, operation, this.#isOfPump, this.#when);
+        const read = addTxn(this.#command, operation, this.#isFromPump, this.#when);
         return (done) => ({ kind: "txn", ...read(done) });
       }
     }
@@ -186,20 +207,22 @@ class Branch {
     const at = revision > 0 ? int64(revision) : undefined;
     if (revision > 0 && this.#isNew(revision))
       this.#command.needRevision(key, revision, this.#when);
-    const shaped = (kvs: readonly contract.KeyValue[], done: Done): contract.RangeResponse =>
-      finish(rangeWork(sourceOf(kvs), request, done.revision));
+    const toResponse = (
+      kvs: readonly contract.KeyValue[],
+      done: Executed,
+    ): contract.RangeResponse => finish(rangeWork(sourceOf(kvs), request, done.revision));
     if (request.end === undefined && key !== "") {
-      const found = this.#share("get", key, escaped(key), at);
-      return (done) => ({ kind: "range", ...shaped(found(done), done) });
+      const found = this.#addToSharedStep("get", key, escapeBytes(key), at);
+      return (done) => ({ kind: "range", ...toResponse(found(done), done) });
     }
     if (this.#shared?.name === "write") this.#shared = undefined;
     const scan = scanOf(request);
-    const fields = { ...bounds(request), ...scan, at, count: !this.#isOfPump };
+    const fields = { ...bounds(request), ...scan, at, count: !this.#isFromPump };
     const index = this.#command.step("scan", fields, this.#when);
     return (done) => {
       const { rows, count } = done.answers[index] as { rows: Row[]; count: number };
       const byKey = rows.map(keyValue).sort((a, b) => (a.key < b.key ? -1 : 1));
-      const { kvs, more } = shaped(byKey, done);
+      const { kvs, more } = toResponse(byKey, done);
       const isCut = (scan.limit ?? 0) > 0 && count > kvs.length;
       return { kind: "range", revision: done.revision, kvs, more: more || isCut, count };
     };
@@ -209,14 +232,14 @@ class Branch {
     const { key, lease = 0n, ignoreValue = false, ignoreLease = false } = put;
     if (key.length > KEY_BYTES_MAX) throw keyTooLong(key);
     if (ignoreValue || ignoreLease)
-      this.#command.need("key", { key: escaped(key) }, () => keyNotFound(key), this.#when);
+      this.#command.need("key", { key: escapeBytes(key) }, () => keyNotFound(key), this.#when);
     if (this.#isNew(lease))
       this.#command.need("lease", { id: int64(lease) }, () => leaseNotFound(lease), this.#when);
-    const found = this.#share("write", key, [
+    const found = this.#addToSharedStep("write", key, [
       "put",
-      escaped(key),
+      escapeBytes(key),
       put.prevKv === true ? "row" : "",
-      ignoreValue ? null : escaped(put.value),
+      ignoreValue ? null : escapeBytes(put.value),
       ignoreLease ? null : String(lease),
     ]);
     return (done) => {
@@ -227,7 +250,7 @@ class Branch {
   }
 
   #delete(request: contract.DeleteRangeRequest): Operation {
-    const found = this.#deleted(request);
+    const found = this.#addDeleteStep(request);
     return (done) => {
       const kvs = found(done);
       const prevKvs = request.prevKv === true ? kvs : [];
@@ -235,14 +258,15 @@ class Branch {
     };
   }
 
-  #deleted(request: contract.DeleteRangeRequest): Reader<contract.KeyValue[]> {
+  #addDeleteStep(request: contract.DeleteRangeRequest): Reader<contract.KeyValue[]> {
     const { key, end, prevKv } = request;
-    if (this.#isOfPump && key.startsWith(STAGED)) {
+    if (this.#isFromPump && key.startsWith(STAGED)) {
       this.#unstage(key.slice(STAGED.length));
       return () => [];
     }
-    const wants = prevKv === true ? "row" : this.#isOfPump ? "" : "key";
-    if (end === undefined) return this.#share("write", key, ["delete", escaped(key), wants]);
+    const wants = prevKv === true ? "row" : this.#isFromPump ? "" : "key";
+    if (end === undefined)
+      return this.#addToSharedStep("write", key, ["delete", escapeBytes(key), wants]);
     this.#shared = undefined;
     const fields = { ...bounds(request), wants };
     this.#command.need("few keys", fields, () => tooManyKeys(key), this.#when);
@@ -257,8 +281,11 @@ class Branch {
     this.#command.step("unstage", { ids }, this.#when);
   }
 
-  /** Adds `item` to the open step if that is of its kind, else to a new one. Reads the row that the step found for `key`. */
-  #share(
+  /**
+   * Appends `item` to the current shared step if it is compatible, or starts a new step. Returns a
+   * reader for the row of `key`.
+   */
+  #addToSharedStep(
     verb: "get" | "write",
     key: Bytes,
     item: unknown,
@@ -288,7 +315,7 @@ class Branch {
   }
 }
 
-function rowsAt({ answers }: Done, index: number): contract.KeyValue[] {
+function rowsAt({ answers }: Executed, index: number): contract.KeyValue[] {
   return ((answers[index] ?? []) as Row[]).map(keyValue);
 }
 
@@ -296,7 +323,11 @@ function sourceOf(kvs: readonly contract.KeyValue[]): RangeSource {
   return { get: () => kvs[0], scan: (_from, _end, visit) => kvs.every(visit) };
 }
 
-/** What PostgreSQL does of a range. It knows the three orders of procedures. For another order or a filter it gives every row. */
+/**
+ * Returns the order and limit that PostgreSQL applies to a range. The SQL supports only the three
+ * orders that procedures use. For any other order, or with a filter, it returns every row and the
+ * client does the rest.
+ */
 function scanOf(request: contract.RangeRequest): {
   readonly order: string;
   readonly values: boolean;

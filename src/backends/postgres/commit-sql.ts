@@ -1,28 +1,35 @@
 /**
- * The SQL function that commits everything, and its parts. `commands.ts` describes its arguments and results.
+ * The SQL function `commit`, which makes every change to the keyspace, and its helpers.
+ * `commands.ts` describes its arguments and results.
  *
  * Invariants:
- * I1 revisions are given out under one lock, so they become visible in their order. A sequence would not do that.
- * I2 a command that changes a key gets the next revision. One that is refused changes nothing.
- * I3 a message is carried out at most once, however often and in whichever order its copies arrive.
- * I4 leases that are due end before any command is looked at.
- * I5 every lock ends with its transaction, and no setting outlives it.
+ * - I1 Revisions are assigned under one lock, so they become visible in order. An SQL sequence
+ *   would not guarantee that.
+ * - I2 A command that changes a key gets the next revision. A rejected command changes nothing.
+ * - I3 A message is executed at most once, even if duplicates arrive in any order.
+ * - I4 Expired leases are revoked before any command runs.
+ * - I5 No lock or setting outlives its transaction.
  */
 import { settingsSql } from "./read-sql.ts";
 
-/** How long history and replies are kept, ms. */
-export const KEPT_MS = 300_000;
-/** Rows that one commit deletes from the history, and from the replies. */
-const TIDIED_MAX = 5_000;
-/** A notification holds less than 8,000 bytes. */
+/** How long history and replies are kept. */
+export const RETENTION_MS = 300_000;
+/**
+ * The maximum number of old rows that one commit deletes from `history`, and likewise from
+ * `replies`.
+ */
+const CLEANUP_ROWS_MAX = 5_000;
+/** A NOTIFY payload must be shorter than 8,000 bytes. */
 const NOTICE_BYTES_MAX = 7_900;
 const NOTICE_KEYS_MAX = 100;
-/** The table of keys is written anew only within these bounds: everybody waits meanwhile. */
+/**
+ * Size limits for rewriting the table `keys`. A rewrite blocks all clients, so it must be short.
+ */
 const REWRITTEN_ROWS_MAX = 20_000;
 const REWRITTEN_BYTES_MAX = 8 << 20;
 const REWRITE_FROM_BYTES = 64 << 10;
 
-/** The expression that takes the commit lock of `schema`. */
+/** Returns the SQL expression that takes the commit lock of `schema`. */
 export function lockSql(schema: string): string {
   return `pg_advisory_xact_lock(hashtextextended('quorate ${schema}', 0))`;
 }
@@ -178,15 +185,15 @@ end $$;
 
 create or replace function ${schema}.tidy(now_ms bigint) returns void language plpgsql as $$
 declare
-  horizon bigint := now_ms - ${KEPT_MS};
+  horizon bigint := now_ms - ${RETENTION_MS};
   oldest bigint := (select compacted from meta);
 begin
   if (select at from history where revision > oldest order by revision limit 1) < horizon then
     perform compact(max(revision))
-    from (select revision, at from history where revision > oldest order by revision limit ${TIDIED_MAX}) front
+    from (select revision, at from history where revision > oldest order by revision limit ${CLEANUP_ROWS_MAX}) front
     where at < horizon;
   end if;
-  delete from replies where ctid = any (array(select ctid from replies where at < horizon limit ${TIDIED_MAX}));
+  delete from replies where ctid = any (array(select ctid from replies where at < horizon limit ${CLEANUP_ROWS_MAX}));
   perform rewrite_keys();
 end $$;
 `;

@@ -1,20 +1,21 @@
 /**
- * One kept connection, which is made anew when it has broken.
+ * A long-lived PostgreSQL connection that reconnects after it breaks.
  *
  * Invariants:
- * I1 statements go out one after another.
- * I2 nothing waits without a limit. A connection that does not answer in time is closed, and the next one gets twice as long.
+ * - I1 Statements are sent one at a time.
+ * - I2 Every wait has a timeout. After a timeout, the connection is closed and the reply timeout
+ *   doubles.
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import type { SqlConnect, SqlEvents, SqlRow, SqlSession } from "../../base/ports/sql.ts";
 import { isTransient } from "./errors.ts";
 
 const CONNECT_MS = 10_000;
-const ANSWER_MS = 3_000;
-const ANSWER_MAX_MS = 60_000;
+const REPLY_TIMEOUT_MS = 3_000;
+const REPLY_TIMEOUT_MAX_MS = 60_000;
 
 export class Connection {
-  /** Set by the caller that begins a transaction. It ends with the connection. */
+  /** Set by the caller that begins a transaction. Reset when the connection is dropped. */
   inTransaction = false;
   readonly #connect: SqlConnect;
   readonly #clock: Clock;
@@ -22,7 +23,7 @@ export class Connection {
   #session: SqlSession | undefined;
   #opening: Promise<SqlSession> | undefined;
   #last: Promise<unknown> = Promise.resolve();
-  #answerMs = ANSWER_MS;
+  #timeoutMs = REPLY_TIMEOUT_MS;
   #isClosed = false;
 
   constructor(connect: SqlConnect, clock: Clock, events?: SqlEvents) {
@@ -31,24 +32,27 @@ export class Connection {
     this.#events = events;
   }
 
-  /** Connects unless it is connected. */
+  /** Returns the current session, and connects first if there is none. */
   async open(): Promise<SqlSession> {
     if (this.#isClosed) throw new Error("the connection has been closed");
     if (this.#session !== undefined) return this.#session;
-    this.#opening ??= this.#within(this.#dial(), CONNECT_MS).finally(() => {
+    this.#opening ??= this.#withTimeout(this.#dial(), CONNECT_MS).finally(() => {
       this.#opening = undefined;
     });
     return await this.#opening;
   }
 
-  /** One attempt. Rejects with the error of the driver. */
-  query(text: string, values?: readonly unknown[], answerMs?: number): Promise<readonly SqlRow[]> {
+  /** Runs a statement without retrying. Rejects with the driver's error. */
+  query(text: string, values?: readonly unknown[], timeoutMs?: number): Promise<readonly SqlRow[]> {
     const rows = this.#last.then(async () => {
       const session = await this.open();
       try {
-        const answer = await this.#within(session.query(text, values), answerMs ?? this.#answerMs);
-        this.#answerMs = ANSWER_MS;
-        return answer;
+        const result = await this.#withTimeout(
+          session.query(text, values),
+          timeoutMs ?? this.#timeoutMs,
+        );
+        this.#timeoutMs = REPLY_TIMEOUT_MS;
+        return result;
       } catch (error) {
         if (this.inTransaction || isTransient(error)) this.drop();
         throw error;
@@ -58,7 +62,7 @@ export class Connection {
     return rows;
   }
 
-  /** Ends the present connection. The next statement makes another. */
+  /** Closes the current session. The next statement reconnects. */
   drop(): void {
     const session = this.#session;
     this.#session = undefined;
@@ -73,7 +77,7 @@ export class Connection {
   }
 
   async #dial(): Promise<SqlSession> {
-    // It may break before it is handed over. Then its first statement fails.
+    // The session may break before `#connect` returns it. Its first statement then fails.
     let session: SqlSession | undefined = undefined;
     session = await this.#connect({
       notified: (channel, payload) => this.#events?.notified(channel, payload),
@@ -81,19 +85,20 @@ export class Connection {
         if (this.#session === session) this.drop();
       },
     });
-    // An attempt that was given up may succeed after all.
+    // A connection attempt may still succeed after its timeout. Close the session if it is no
+    // longer needed.
     if (this.#isClosed || this.#session !== undefined) session.close();
     else this.#session = session;
     return this.#session ?? session;
   }
 
-  #within<T>(work: Promise<T>, limitMs: number): Promise<T> {
+  #withTimeout<T>(work: Promise<T>, limitMs: number): Promise<T> {
     return new Promise((resolve, reject) => {
-      const late = (): void => {
-        this.#answerMs = Math.min(2 * this.#answerMs, ANSWER_MAX_MS);
-        reject(new Error(`no answer within ${limitMs} ms`));
+      const onTimeout = (): void => {
+        this.#timeoutMs = Math.min(2 * this.#timeoutMs, REPLY_TIMEOUT_MAX_MS);
+        reject(new Error(`no reply within ${limitMs} ms`));
       };
-      const cancel = this.#clock.after(limitMs, late, { idle: true });
+      const cancel = this.#clock.after(limitMs, onTimeout, { idle: true });
       void work.then(resolve, reject).then(cancel);
     });
   }

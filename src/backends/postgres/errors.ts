@@ -1,14 +1,21 @@
-/** Errors of PostgreSQL and its driver as failures. Source: the appendix "PostgreSQL Error Codes" of its manual. */
+/**
+ * Maps errors of PostgreSQL and its driver to Quorate errors.
+ *
+ * Source: PostgreSQL manual, appendix "PostgreSQL Error Codes".
+ */
 import type { ErrorCode, Failure, Outcome } from "../../base/errors.ts";
 import { failure } from "../../base/errors.ts";
 
-/** The SQLSTATE, if the server sent the error. */
+/** Returns the SQLSTATE, or undefined if the error did not come from the server. */
 export function sqlState(error: unknown): string | undefined {
   const { code, severity } = (error ?? {}) as { code?: unknown; severity?: unknown };
   return typeof code === "string" && severity !== undefined ? code : undefined;
 }
 
-/** Whether another attempt on a new connection may succeed. After such an error a commit may have happened. */
+/**
+ * Returns true if a retry on a new connection may succeed. After such an error, the outcome of a
+ * commit is unknown.
+ */
 export function isTransient(error: unknown): boolean {
   const state = sqlState(error);
   if (state === undefined || /^(08|40|57|53300|55P03|25006|25P0[34])/.test(state)) return true;
@@ -23,7 +30,7 @@ const KNOWN: readonly (readonly [state: RegExp, code: ErrorCode, remedy: string]
   [
     /^42501/,
     "PERMISSION_DENIED",
-    `Run ${INIT} as a role that may create the schema, and grant this role usage of it and all on its tables.`,
+    `Run ${INIT} as a role that may create the schema. Then grant the application's role USAGE on the schema and ALL on its tables.`,
   ],
   [/^(3F|42P01|42883)/, "CONFIG", `Run ${INIT}. It needs PostgreSQL 13 or later.`],
   [/^53100/, "QUOTA", "Free some space on the disk of PostgreSQL."],
@@ -33,14 +40,17 @@ const KNOWN: readonly (readonly [state: RegExp, code: ErrorCode, remedy: string]
 export function failureOf(error: unknown, object: string, outcome: Outcome): Failure {
   const state = sqlState(error);
   const { message, code: errno } = (error ?? {}) as { message?: string; code?: string };
-  const said = message || (errno ?? "no reason was given");
-  const what = state === undefined ? `cannot be reached: ${said}` : `answered: ${said} (${state})`;
+  const reason = message || (errno ?? "no reason was given");
+  const what =
+    state === undefined
+      ? `cannot be reached: ${reason}`
+      : `reported an error: ${reason} (${state})`;
   const known = KNOWN.find(([pattern]) => pattern.test(state ?? ""));
   if (known !== undefined && outcome === "definite")
     return failure(known[1], { object, what, remedy: known[2] });
   const remedy =
     outcome === "definite"
-      ? "Check that PostgreSQL runs at this address, and look into its log."
-      : "Read the state before repeating it.";
+      ? "Check that PostgreSQL is running at this address, and check its log."
+      : "Check whether the operation took effect before you retry it.";
   return failure("UNAVAILABLE", { object, what, remedy, outcome });
 }

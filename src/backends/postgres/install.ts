@@ -1,6 +1,9 @@
 /**
- * Finds the schema, or creates it. Any number of processes may do so at once, also through a transaction pooler: the script is one
- * message and one transaction, so a process that dies leaves neither a lock nor half a schema.
+ * Finds or creates the schema. Any number of processes may do so concurrently, even through a
+ * transaction pooler.
+ *
+ * The script is sent as one message and runs in one transaction. A process that crashes therefore
+ * leaves no lock and no partial schema.
  */
 import { fail } from "../../base/errors.ts";
 import { lockSql } from "./commit-sql.ts";
@@ -9,14 +12,17 @@ import { LAYOUT, schemaSql } from "./schema.ts";
 
 const INSTALL_MS = 30_000;
 
-/** What never changes about a store. */
+/** The immutable properties of a store. */
 export interface Store {
   readonly id: string;
   readonly database: string;
   readonly tokenBase: number;
 }
 
-/** The store in `schema`, if there is one. Throws CONFIG for a standby or a reserved name, LAYOUT, and errors of the driver. */
+/**
+ * Returns the store in `schema`, or undefined if there is none. Throws CONFIG for a standby server
+ * or a reserved schema name, and LAYOUT for an unknown layout version. Driver errors pass through.
+ */
 export async function findStore(
   connection: Connection,
   schema: string,
@@ -31,7 +37,7 @@ export async function findStore(
     throw fail("CONFIG", { object: `schema ${schema}`, what, remedy: "Name another schema." });
   }
   if (server?.["standby"] === "true") {
-    const what = "is a standby, which answers with old data";
+    const what = "is a standby, which may return stale data";
     throw fail("CONFIG", { object: label, what, remedy: "Connect to the primary." });
   }
   if (server?.["found"] !== "true") return undefined;
@@ -42,12 +48,12 @@ export async function findStore(
     return { id: meta.id, database: server["database"] as string, tokenBase: meta.token_base };
   throw fail("LAYOUT", {
     object: `schema ${schema} at ${label}`,
-    what: `has layout ${meta.layout ?? "none"}, and this version knows layout ${LAYOUT}`,
+    what: `has layout ${meta.layout ?? "none"}, but this version requires layout ${LAYOUT}`,
     remedy: "Run the version that created it, or name another schema.",
   });
 }
 
-/** The store in `schema`, which is created if it is missing. */
+/** Returns the store in `schema`, and creates it first if it is missing. */
 export async function ensureStore(
   connection: Connection,
   schema: string,

@@ -1,10 +1,12 @@
 /**
- * A lane carries commands over one connection. One message is in flight, and all commands that arrive meanwhile share the next one.
+ * A lane sends commands in batches over one connection. One message is in flight at a time.
+ * Commands that arrive meanwhile share the next message.
  *
  * Invariants:
- * I1 a command that was given up before it was sent is never sent.
- * I2 a message without an answer is repeated with the same commands, while somebody waits for one of them.
- * I3 a failure is definite only if no copy of the message can have been carried out.
+ * - I1 A command that is abandoned while queued is never sent.
+ * - I2 A message that gets no reply is resent with the same commands, as long as a caller waits for
+ *   one of them.
+ * - I3 An error is definite only if no copy of the message can have taken effect.
  */
 import type { Failure } from "../../base/errors.ts";
 import type { CallState } from "../../contract/pending.ts";
@@ -15,7 +17,7 @@ import type { Connection } from "./connection.ts";
 import { failureOf, isTransient } from "./errors.ts";
 
 const COMMANDS_MAX = 256;
-/** A message takes no further command once it has this many bytes of keys and values. */
+/** A message is full once its keys and values reach this size. */
 const BYTES_MAX = 2 << 20;
 const RETRY_MS = 10;
 const RETRY_MAX_MS = 250;
@@ -25,11 +27,11 @@ export interface Entry {
   readonly bytes: number;
   readonly state: CallState;
   isWanted: boolean;
-  readonly answered: (result: Result) => void;
-  readonly failed: (failure: Failure) => void;
+  readonly onResult: (result: Result) => void;
+  readonly onError: (failure: Failure) => void;
 }
 
-/** Sends one copy of a message. */
+/** Makes one attempt to send a message. */
 export type Send = (isRepeated: boolean) => Promise<readonly Result[]>;
 
 export interface LaneOptions {
@@ -37,13 +39,13 @@ export interface LaneOptions {
   readonly clock: Clock;
   readonly label: string;
   readonly message: (commands: readonly Command[]) => Send;
-  /** Told why an attempt failed that will be repeated. */
-  readonly troubled: (error: unknown) => void;
+  /** Called with each transient error, before the retry. */
+  readonly onTransientError: (error: unknown) => void;
 }
 
 export class Lane {
   readonly #options: LaneOptions;
-  readonly #borrowers: ((giveBack: () => void) => void)[] = [];
+  readonly #borrowers: ((resume: () => void) => void)[] = [];
   #waiting: Entry[] = [];
   #sent: readonly Entry[] = [];
   #running: Promise<void> | undefined;
@@ -58,7 +60,10 @@ export class Lane {
     this.#running ??= this.#run();
   }
 
-  /** Stops the lane between two messages, until the returned function is called. The next message ends an open transaction. */
+  /**
+   * Pauses the lane between two messages, until the returned function is called. The next message
+   * ends any transaction left open.
+   */
   borrow(): Promise<() => void> {
     return new Promise((resolve) => {
       this.#borrowers.push(resolve);
@@ -66,24 +71,27 @@ export class Lane {
     });
   }
 
-  /** Resolves when nothing waits and nothing is in flight. */
+  /** Resolves when no command is queued or in flight. */
   async drained(): Promise<void> {
     await this.#running;
   }
 
-  /** Fails every command. `reason` is definite. */
+  /**
+   * Fails every command with `reason`, which must be definite. Writes that were already sent fail
+   * as indefinite.
+   */
   end(reason: Failure): void {
     for (const entry of [...this.#sent, ...this.#waiting.splice(0)]) {
       const mayHaveCommitted = entry.state.sent && entry.command.changes;
       entry.isWanted = false;
-      entry.failed(mayHaveCommitted ? { ...reason, outcome: "indefinite" } : reason);
+      entry.onError(mayHaveCommitted ? { ...reason, outcome: "indefinite" } : reason);
     }
   }
 
   async #run(): Promise<void> {
     const { clock, connection } = this.#options;
     do {
-      // Callers that have just been answered share the next message.
+      // Yield, so that callers that just got a reply can add commands to the next message.
       await new Promise<void>((resolve) => clock.soon(resolve));
       const borrower = this.#borrowers.shift();
       if (borrower !== undefined) await new Promise<void>(borrower);
@@ -96,7 +104,7 @@ export class Lane {
   }
 
   async #sendNext(): Promise<void> {
-    const { clock, connection, label, message, troubled } = this.#options;
+    const { clock, connection, label, message, onTransientError } = this.#options;
     let send: Send | undefined;
     for (let delayMs = 0; ; delayMs = Math.min(2 * delayMs + RETRY_MS, RETRY_MAX_MS)) {
       const isRepeated = send !== undefined;
@@ -106,16 +114,16 @@ export class Lane {
         await connection.open();
         send ??= message(this.#take());
         const results = await send(isRepeated);
-        return this.#sent.forEach((entry, at) => entry.answered(results[at] as Result));
+        return this.#sent.forEach((entry, at) => entry.onResult(results[at] as Result));
       } catch (error) {
         if (!isTransient(error)) {
           for (const entry of send === undefined ? this.#waiting.splice(0) : this.#sent) {
             const mayHaveCommitted = isRepeated && entry.command.changes;
-            entry.failed(failureOf(error, label, mayHaveCommitted ? "indefinite" : "definite"));
+            entry.onError(failureOf(error, label, mayHaveCommitted ? "indefinite" : "definite"));
           }
           return;
         }
-        troubled(error);
+        onTransientError(error);
         await sleep(clock, delayMs);
       }
     }

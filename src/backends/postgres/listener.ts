@@ -1,11 +1,13 @@
 /**
- * LISTEN, with checks. Behind a transaction pooler the statement succeeds and nothing arrives. A firewall may drop the connection without
- * closing it.
+ * Runs LISTEN and checks that it works. Behind a transaction pooler, the statement succeeds but no
+ * notification arrives. A firewall may also drop the connection silently.
  *
  * Invariants:
- * I1 it counts as working only after a notification has arrived that another connection sent.
- * I2 a connection that does not answer is replaced.
- * I3 it never listens to the channel of the store through a transaction pooler, where other clients would get the notifications.
+ * - I1 LISTEN counts as working only after a probe notification from another connection has
+ *   arrived.
+ * - I2 An unresponsive connection is replaced.
+ * - I3 The listener never subscribes to the store's channel through a transaction pooler, where
+ *   other clients would get the notifications.
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import { idle, sleep } from "../../base/ports/clock.ts";
@@ -22,12 +24,12 @@ export interface ListenerOptions {
   readonly connect: SqlConnect;
   readonly clock: Clock;
   readonly channel: string;
-  /** A channel that nobody else uses. */
+  /** A channel that only this client uses. */
   readonly probeChannel: string;
   /** Another connection, which sends the probe. */
   readonly sender: Connection;
   readonly notified: (payload: string) => void;
-  /** It began or ceased to work. Notifications may have been missed. */
+  /** Called when LISTEN starts or stops working. Notifications may have been missed. */
   readonly changed: () => void;
 }
 
@@ -64,7 +66,7 @@ export class Listener {
           delayMs = Math.min(8 * delayMs, RETRY_MAX_MS);
         }
       } catch (error) {
-        // Some poolers refuse the statement.
+        // Some poolers reject LISTEN.
         if (!isTransient(error)) delayMs = Math.min(8 * delayMs, RETRY_MAX_MS);
         this.connection.drop();
       }
@@ -72,7 +74,7 @@ export class Listener {
     }
   }
 
-  /** Whether notifications reach this connection. */
+  /** Sends a probe notification and returns true if it reaches this connection. */
   async probe(clock: Clock): Promise<boolean> {
     const { probeChannel, sender } = this.#options;
     const { signal } = (this.#probed = new AbortController());

@@ -1,26 +1,31 @@
 /**
- * Messages: calls of the SQL functions `read` and `commit`. Each is one round trip, and leaves nothing behind in its session.
- * Their replies also tell the time of the server.
+ * Sends messages to PostgreSQL. A message is one call of the SQL function `read` or `commit`. It
+ * takes one round trip and leaves no session state behind.
+ *
+ * Each reply includes the server's time, from which the client estimates the server's clock.
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Command, Result } from "./commands.ts";
-import { KEPT_MS, lockSql } from "./commit-sql.ts";
+import { RETENTION_MS, lockSql } from "./commit-sql.ts";
 import type { Connection } from "./connection.ts";
 import type { Send } from "./lane.ts";
-import { literal } from "./rows.ts";
+import { jsonLiteral } from "./rows.ts";
 import type { Notice } from "./watches.ts";
 
-/** A commit also deletes old history if this client has not asked for that so long, ms. */
+/** The minimum interval between commits of this client that also delete old history. */
 const TIDY_MS = 100;
-/** PostgreSQL ends the connection of a client that holds the commit lock and is silent so long, ms. */
-const SILENT_MS = 500;
-/** Whatever the default of the database is: a statement must see what was committed while it waited for a lock. */
+/** PostgreSQL disconnects a client that is idle for this long while it holds the commit lock. */
+const LOCK_IDLE_TIMEOUT_MS = 500;
+/**
+ * Overrides the database's default. A statement must see the changes committed while its
+ * transaction waited for a lock.
+ */
 const ISOLATION = "transaction isolation level read committed";
 
 export interface Reply {
   readonly revision: number;
   readonly time: number;
-  /** When the first lease ends. */
+  /** The earliest expiry time of any lease. */
   readonly nextExpiry: number | null;
   readonly results: readonly Result[];
   readonly notice?: Notice | null;
@@ -30,20 +35,20 @@ export class Messages {
   readonly #schema: string;
   readonly #caller: string;
   readonly #clock: Clock;
-  readonly #heard: (reply: Reply) => void;
+  readonly #onReply: (reply: Reply) => void;
   #sequence = 0;
   #tidiedAt = -Infinity;
-  /** The time of the server less the monotonic time here. */
+  /** The server's time minus the local monotonic time. */
   #offsetMs = -Infinity;
 
-  constructor(schema: string, caller: bigint, clock: Clock, heard: (reply: Reply) => void) {
+  constructor(schema: string, caller: bigint, clock: Clock, onReply: (reply: Reply) => void) {
     this.#schema = schema;
     this.#caller = String(caller);
     this.#clock = clock;
-    this.#heard = heard;
+    this.#onReply = onReply;
   }
 
-  /** The time of the server, ms since 1970. It is off by at most one round trip. */
+  /** Returns the server's estimated time, in ms since 1970. The error is at most one round trip. */
   now(): number {
     return Math.floor(this.#clock.monotonicMs() + this.#offsetMs);
   }
@@ -57,7 +62,7 @@ export class Messages {
   readLocked(connection: Connection, command: Command): Promise<readonly Result[]> {
     const begin = connection.inTransaction
       ? ""
-      : `begin ${ISOLATION}; set local idle_in_transaction_session_timeout = ${SILENT_MS}; select ${lockSql(this.#schema)};`;
+      : `begin ${ISOLATION}; set local idle_in_transaction_session_timeout = ${LOCK_IDLE_TIMEOUT_MS}; select ${lockSql(this.#schema)};`;
     connection.inTransaction = true;
     return this.#send(connection, begin + this.#call("read", [command]));
   }
@@ -67,8 +72,9 @@ export class Messages {
     const tidy = at - this.#tidiedAt >= TIDY_MS;
     if (tidy) this.#tidiedAt = at;
     const message = { caller: this.#caller, sequence: ++this.#sequence, tidy, commands };
-    // Later the record of the first copy may be gone.
-    const repeatUntil = this.now() + KEPT_MS / 2;
+    // After this time a retry is unsafe, because the stored reply to the first attempt may have
+    // been deleted.
+    const repeatUntil = this.now() + RETENTION_MS / 2;
     return async (isRepeated) => {
       const call = this.#call("commit", isRepeated ? { ...message, repeatUntil } : message);
       const text = connection.inTransaction ? `${call}; commit` : `set ${ISOLATION};${call}`;
@@ -79,17 +85,18 @@ export class Messages {
   }
 
   #call(name: string, argument: unknown): string {
-    return ` select ${this.#schema}.${name}(${literal(argument)}) as reply`;
+    return ` select ${this.#schema}.${name}(${jsonLiteral(argument)}) as reply`;
   }
 
   async #send(connection: Connection, text: string): Promise<readonly Result[]> {
     const sentAt = this.#clock.monotonicMs();
     const [row] = await connection.query(text);
     const reply = JSON.parse(row?.["reply"] as string) as Reply;
-    // The server read its clock between the two instants, and cut the fraction. A slow reply does not spoil a better estimate.
+    // The server read its clock between send and receive, and rounded down. Clamp the offset to
+    // that interval, so that a slow reply does not replace a better estimate.
     const least = reply.time - this.#clock.monotonicMs();
     this.#offsetMs = Math.min(Math.max(this.#offsetMs, least), reply.time + 1 - sentAt);
-    this.#heard(reply);
+    this.#onReply(reply);
     return reply.results;
   }
 }

@@ -1,12 +1,18 @@
 /**
- * The PostgreSQL backend: the Keyspace contract over two SQL functions. Procedures run in this process with optimistic commit.
+ * The PostgreSQL backend: implements the Keyspace contract on two SQL functions. Procedures run in
+ * this process and commit optimistically.
  *
  * Invariants:
- * I1 it keeps three connections: for commits, for reads, and to listen. It needs no other, so a busy pool cannot stop it.
- * I2 a command is carried out at most once, though it is repeated after a lost connection.
- * I3 it asks for the revision each second. So watches move on and leases end, even if no notification arrives.
- * Cost: one round trip a call, shared by the calls that wait meanwhile. Procedures as `optimistic/pump.ts` says.
- * Leaves out: users, alarms and quotas, which PostgreSQL has itself.
+ * - I1 The client keeps three connections: one each for commits, reads and LISTEN. It needs no
+ *   others, so a busy pool cannot block it.
+ * - I2 A command is executed at most once, even if it is resent after a lost connection.
+ * - I3 The client polls the revision every second. Watches advance and leases expire even if no
+ *   notification arrives.
+ *
+ * Cost: one round trip per call. Concurrent calls share a round trip. For procedures, see
+ * `optimistic/pump.ts`.
+ *
+ * Not supported: users, alarms and quotas. Use PostgreSQL's own features instead.
  */
 import type { Failure } from "../../base/errors.ts";
 import { asFailure, failure, QuorateError } from "../../base/errors.ts";
@@ -27,7 +33,7 @@ import { onAbort } from "../../base/ports/on-abort.ts";
 import type { SqlConnect, SqlRow } from "../../base/ports/sql.ts";
 import type { Evaluate, Transact } from "../optimistic/pump.ts";
 import { optimistic } from "../optimistic/pump.ts";
-import type { Done, Reader, Result } from "./commands.ts";
+import type { Executed, Reader, Result } from "./commands.ts";
 import { addTxn, Command } from "./commands.ts";
 import { Connection } from "./connection.ts";
 import { failureOf, isTransient } from "./errors.ts";
@@ -53,40 +59,44 @@ const GUARANTEE: Guarantee = {
   watch: "resumable",
 };
 
-/** Conditions, reads and writes of one commit of procedures. */
+/** The maximum number of conditions, reads or writes in one commit of the pump. */
 const OPERATIONS_MAX = 16_384;
-/** Bytes of keys and values of one commit of procedures, as on a server. */
+/** The maximum size of the keys and values in one commit. A Quorate server has the same limit. */
 const COMMIT_BYTES_MAX = 4 << 20;
-/** How long connecting tries: PostgreSQL may be starting. */
+/** How long to retry the first connection, because PostgreSQL may still be starting. */
 const CONNECT_MS = 5_000;
 const CONNECT_AGAIN_MS = 100;
 const POLL_MS = 1_000;
-/** While there are watches and notifications do not arrive. */
+/** The poll interval while watches are open and LISTEN does not work. */
 const FAST_POLL_MS = 20;
-/** How long closing waits for calls in flight. */
+/** How long `close` waits for calls in flight. */
 const CLOSE_MS = 1_000;
 
 export interface PostgresOptions {
   readonly connect: SqlConnect;
-  /** A plain identifier. */
+  /** An SQL identifier that needs no quoting. */
   readonly schema: string;
   readonly label: string;
   readonly clock: Clock;
   readonly entropy: Entropy;
-  /** Those that users' transactions may stage. */
+  /** The procedures that an application may stage in its own SQL transactions. */
   readonly procedures: ProcedureSet;
   readonly logger?: CommitmentLayer["logger"];
 }
 
 export interface PostgresKeyspace extends keyspace.Keyspace {
   readonly schema: string;
-  /** One attempt at a short statement, on the connection for reads. Rejects with the error of the driver. */
+  /**
+   * Runs a short statement on the read connection, without retrying. Rejects with the driver's
+   * error.
+   */
   query(text: string, values?: readonly unknown[]): Promise<readonly SqlRow[]>;
 }
 
 /**
- * Connects, and creates the schema if it is missing. Rejects, all definite, with UNAVAILABLE, UNAUTHENTICATED, PERMISSION_DENIED, CONFIG,
- * LAYOUT, ABORTED.
+ * Connects, and creates the schema if it is missing.
+ *
+ * Errors (all definite): UNAVAILABLE, UNAUTHENTICATED, PERMISSION_DENIED, CONFIG, LAYOUT, ABORTED.
  */
 export async function openPostgres(
   options: PostgresOptions,
@@ -136,8 +146,8 @@ class Postgres implements PostgresKeyspace {
   readonly #store: Store;
   readonly #mover: Mover;
   readonly #options: PostgresOptions;
-  readonly #reading: Connection;
-  readonly #committing: Connection;
+  readonly #readConnection: Connection;
+  readonly #commitConnection: Connection;
   readonly #reads: Lane;
   readonly #commits: Lane;
   readonly #messages: Messages;
@@ -147,9 +157,9 @@ class Postgres implements PostgresKeyspace {
   readonly #closing = new AbortController();
   readonly #observers = new Set<(state: keyspace.WireState) => void>();
   #state: keyspace.WireState = "connected";
-  #trouble: QuorateError | undefined;
+  #connectionError: QuorateError | undefined;
   #nextExpiry = Infinity;
-  /** Aborted to poll at once. */
+  /** Aborting this controller wakes the poll loop. */
   #pause = new AbortController();
 
   constructor(options: PostgresOptions, store: Store, reading: Connection) {
@@ -160,10 +170,14 @@ class Postgres implements PostgresKeyspace {
     this.#store = store;
     this.#mover = new Mover(this, options.procedures, clock, options.logger);
     this.#options = options;
-    this.#reading = reading;
-    this.#committing = new Connection(connect, clock);
-    this.#messages = new Messages(schema, caller, clock, (reply) => this.#heard(reply));
-    const lane = { clock: idle(clock), label, troubled: (error: unknown) => this.#troubled(error) };
+    this.#readConnection = reading;
+    this.#commitConnection = new Connection(connect, clock);
+    this.#messages = new Messages(schema, caller, clock, (reply) => this.#onReply(reply));
+    const lane = {
+      clock: idle(clock),
+      label,
+      onTransientError: (error: unknown) => this.#onTransientError(error),
+    };
     this.#reads = new Lane({
       ...lane,
       connection: reading,
@@ -171,17 +185,17 @@ class Postgres implements PostgresKeyspace {
     });
     this.#commits = new Lane({
       ...lane,
-      connection: this.#committing,
-      message: (commands) => this.#messages.commit(this.#committing, commands),
+      connection: this.#commitConnection,
+      message: (commands) => this.#messages.commit(this.#commitConnection, commands),
     });
-    this.#watches = new Watches(clock, (command) => this.#inBackground(this.#reads, command));
+    this.#watches = new Watches(clock, (command) => this.#submitInBackground(this.#reads, command));
     this.#listener = new Listener({
       connect,
       clock,
       channel: `quorate ${store.id}`,
       probeChannel: `quorate probe ${caller}`,
       sender: reading,
-      notified: (payload) => this.#watches.notice(JSON.parse(payload) as Notice),
+      notified: (payload) => this.#watches.handleNotice(JSON.parse(payload) as Notice),
       changed: () => this.#pause.abort(),
     });
     this.#evaluate = optimistic(this, {
@@ -196,8 +210,8 @@ class Postgres implements PostgresKeyspace {
   }
 
   async start(): Promise<void> {
-    // The first commit ends the leases that ran out while nobody was connected.
-    const send = this.#messages.commit(this.#committing, []);
+    // An empty commit revokes the leases that expired while no client was connected.
+    const send = this.#messages.commit(this.#commitConnection, []);
     await Promise.all([send(false), this.#listener.connection.open()]);
     void this.#listener.run(this.#closing.signal);
     void this.#poll();
@@ -212,7 +226,7 @@ class Postgres implements PostgresKeyspace {
     if (refused !== undefined) throw new QuorateError(refused);
     const command = new Command();
     const read = addRequest(command, request, this.#options.entropy);
-    return await this.#ask(request, command, read, options);
+    return await this.#submit(request, command, read, options);
   }
 
   run<A, R>(
@@ -220,25 +234,25 @@ class Postgres implements PostgresKeyspace {
     args: A,
     options?: keyspace.RunOptions,
   ): Promise<keyspace.ProcedureResult<R>> {
-    if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closed()));
+    if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closedError()));
     return this.#evaluate(procedure, args, options);
   }
 
   watch(request: keyspace.WatchRequest, options?: keyspace.CallOptions): keyspace.Watch {
     return watchStream((sink) => {
       if (this.#state === "closed")
-        this.#options.clock.soon(() => this.#watches.end(this.#closed()));
+        this.#options.clock.soon(() => this.#watches.end(this.#closedError()));
       if (!this.#listener.works && this.#watches.size === 0) this.#pause.abort();
       return this.#watches.open(request, sink);
     }, options?.signal);
   }
 
   query(text: string, values?: readonly unknown[]): Promise<readonly SqlRow[]> {
-    return this.#reading.query(text, values);
+    return this.#readConnection.query(text, values);
   }
 
   join(tx: unknown, options: JoinOptions): Promise<Joined> {
-    if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closed()));
+    if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closedError()));
     const { entropy } = this.#options;
     return join({ keyspace: this, store: this.#store, mover: this.#mover, entropy }, tx, options);
   }
@@ -252,7 +266,7 @@ class Postgres implements PostgresKeyspace {
     const table = new Guards(
       this.#options.clock,
       async (like, command, options) =>
-        (await this.#ask(like, command, (done) => done, options)) as Done,
+        (await this.#submit(like, command, (done) => done, options)) as Executed,
     );
     return Promise.resolve(table);
   }
@@ -264,7 +278,7 @@ class Postgres implements PostgresKeyspace {
   }
 
   trouble(): QuorateError | undefined {
-    return this.#trouble;
+    return this.#connectionError;
   }
 
   async close(): Promise<void> {
@@ -272,75 +286,81 @@ class Postgres implements PostgresKeyspace {
     this.#setState("closed");
     this.#closing.abort();
     this.#pause.abort();
-    this.#watches.end(this.#closed());
+    this.#watches.end(this.#closedError());
     const drained = new AbortController();
     void Promise.all([this.#commits.drained(), this.#reads.drained()]).then(() => drained.abort());
     await sleep(this.#options.clock, CLOSE_MS, drained.signal);
-    for (const lane of [this.#commits, this.#reads]) lane.end(this.#closed());
-    for (const each of [this.#committing, this.#reading, this.#listener.connection]) each.close();
+    for (const lane of [this.#commits, this.#reads]) lane.end(this.#closedError());
+    for (const each of [this.#commitConnection, this.#readConnection, this.#listener.connection])
+      each.close();
   }
 
-  #ask<R extends contract.Request>(
+  #submit<R extends contract.Request>(
     request: R,
     command: Command,
     read: Reader<contract.Response>,
     options: keyspace.CallOptions | undefined,
     place?: "first",
   ): Promise<contract.ResponseOf[R["kind"]]> {
-    if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closed()));
+    if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closedError()));
     const bytes = requestBytes(request as contract.Command);
     if (bytes > COMMIT_BYTES_MAX) return Promise.reject(new QuorateError(tooLarge(bytes)));
     let entry: Entry | undefined;
-    const givenUp = (): QuorateError | undefined => {
+    const onAbandon = (): QuorateError | undefined => {
       if (entry !== undefined) entry.isWanted = false;
-      return this.#trouble;
+      return this.#connectionError;
     };
     const send: Parameters<typeof pending>[4] = (state, done) => {
-      const failed = (reason: Failure): void => done({ ok: false, failure: reason });
-      const answered = (result: Result): void => {
+      const onError = (reason: Failure): void => done({ ok: false, failure: reason });
+      const onResult = (result: Result): void => {
         try {
-          done({ ok: true, response: read(command.done(result)) });
+          done({ ok: true, response: read(command.unwrap(result)) });
         } catch (error) {
-          failed(asFailure(error, this.label));
+          onError(asFailure(error, this.label));
         }
       };
-      entry = { command, bytes, state, isWanted: true, answered, failed };
+      entry = { command, bytes, state, isWanted: true, onResult, onError };
       (command.changes ? this.#commits : this.#reads).add(entry, place);
     };
-    return pending(this.#options.clock, this.label, request, options, send, givenUp);
+    return pending(this.#options.clock, this.label, request, options, send, onAbandon);
   }
 
   async #transact(...[request, options]: Parameters<Transact>): ReturnType<Transact> {
     const command = new Command();
-    return await this.#ask(request, command, addTxn(command, request, true), options);
+    return await this.#submit(request, command, addTxn(command, request, true), options);
   }
 
   /** Holds the commit lock from the first read of `work` to its commit. The commit keeps its conditions, so losing the lock is safe. */
   async #exclusively(work: (transact: Transact) => Promise<void>): Promise<void> {
-    const giveBack = await this.#commits.borrow();
+    const resume = await this.#commits.borrow();
     let isBorrowed = true;
     await work(async (request, options) => {
       const command = new Command();
       const read = addTxn(command, request, true);
       if (isBorrowed && !command.changes) {
-        const [result] = await this.#messages.readLocked(this.#committing, command).catch(() => []);
-        if (result !== undefined) return read(command.done(result));
+        const [result] = await this.#messages
+          .readLocked(this.#commitConnection, command)
+          .catch(() => []);
+        if (result !== undefined) return read(command.unwrap(result));
       }
-      const response = this.#ask(request, command, read, options, "first");
+      const response = this.#submit(request, command, read, options, "first");
       isBorrowed = false;
-      giveBack();
+      resume();
       return await response;
-    }).finally(giveBack);
+    }).finally(resume);
   }
 
-  /** Tries without a limit, and does not keep the process alive between attempts. */
-  async #inBackground(lane: Lane, command: Command): Promise<Done> {
-    if (this.#state === "closed") throw new QuorateError(this.#closed());
-    const result = await new Promise<Result>((answered, reject) => {
-      const failed = (reason: Failure): void => reject(new QuorateError(reason));
-      lane.add({ command, bytes: 0, state: { sent: false }, isWanted: true, answered, failed });
+  /**
+   * Sends a command and retries without a timeout. Does not keep the process alive between
+   * attempts.
+   */
+  async #submitInBackground(lane: Lane, command: Command): Promise<Executed> {
+    if (this.#state === "closed") throw new QuorateError(this.#closedError());
+    const result = await new Promise<Result>((onResult, reject) => {
+      const onError = (reason: Failure): void => reject(new QuorateError(reason));
+      lane.add({ command, bytes: 0, state: { sent: false }, isWanted: true, onResult, onError });
     });
-    return command.done(result);
+    return command.unwrap(result);
   }
 
   async #poll(): Promise<void> {
@@ -348,30 +368,32 @@ class Postgres implements PostgresKeyspace {
     while (this.#state !== "closed") {
       const { signal } = (this.#pause = new AbortController());
       try {
-        this.#watches.reach((await this.#inBackground(this.#reads, new Command())).revision);
-        // Each commit first ends the leases that are due.
+        this.#watches.advanceTo(
+          (await this.#submitInBackground(this.#reads, new Command())).revision,
+        );
+        // An empty commit is enough, because every commit first revokes expired leases.
         if (this.#nextExpiry <= this.#messages.now())
-          await this.#inBackground(this.#commits, new Command());
+          await this.#submitInBackground(this.#commits, new Command());
       } catch {
-        // Calls meet the same error, and report it.
+        // Ignore the error. The application's own calls will hit it too and report it.
         this.#nextExpiry = Infinity;
       }
-      const isDeaf = !this.#listener.works && this.#watches.size > 0;
+      const needsFastPoll = !this.#listener.works && this.#watches.size > 0;
       const dueInMs = Math.max(1, this.#nextExpiry - this.#messages.now());
-      await sleep(clock, Math.min(dueInMs, isDeaf ? FAST_POLL_MS : POLL_MS), signal);
+      await sleep(clock, Math.min(dueInMs, needsFastPoll ? FAST_POLL_MS : POLL_MS), signal);
     }
   }
 
-  #heard({ revision, nextExpiry, notice }: Reply): void {
+  #onReply({ revision, nextExpiry, notice }: Reply): void {
     this.#nextExpiry = nextExpiry ?? Infinity;
-    this.#trouble = undefined;
+    this.#connectionError = undefined;
     this.#setState("connected");
-    if (notice !== undefined && notice !== null) this.#watches.notice(notice);
-    else if (!this.#listener.works) this.#watches.reach(revision);
+    if (notice !== undefined && notice !== null) this.#watches.handleNotice(notice);
+    else if (!this.#listener.works) this.#watches.advanceTo(revision);
   }
 
-  #troubled(error: unknown): void {
-    this.#trouble = new QuorateError(failureOf(error, this.label, "definite"), error);
+  #onTransientError(error: unknown): void {
+    this.#connectionError = new QuorateError(failureOf(error, this.label, "definite"), error);
     this.#setState("suspended");
   }
 
@@ -381,7 +403,7 @@ class Postgres implements PostgresKeyspace {
     for (const observer of this.#observers) observer(state);
   }
 
-  #closed(): Failure {
+  #closedError(): Failure {
     const what = "this connection has been closed";
     const remedy = "Connect again, or close it later.";
     return failure("CLOSED", { object: this.label, what, remedy });

@@ -1,22 +1,29 @@
 /**
- * The SQL functions that change nothing. `commands.ts` describes their arguments and results.
+ * The read-only SQL functions. `commands.ts` describes their arguments and results.
  *
- * Invariant: all commands of one call of `read` see one snapshot.
+ * Invariant: all commands in one call of `read` see the same snapshot.
+ *
  * Cost: a read at a past revision also scans the history since that revision.
  */
 
-/** An entry of a B-tree holds 2,704 bytes. */
+/** PostgreSQL limits a B-tree entry to 2,704 bytes. */
 export const KEY_BYTES_MAX = 2_600;
-/** Keys that one range may delete. */
+/** The maximum number of keys that one range deletion may remove. */
 export const DELETED_MAX = 10_000;
-/** Changes that one read gives to a watch. It gets the rest of the last revision too. */
+/**
+ * The number of changes that a watch fetches per read. The read may return more, to complete its
+ * last revision.
+ */
 const CHANGES_AT_ONCE = 500;
-/** `status` counts keys up to this number, and estimates above it. */
+/** `status` counts keys exactly up to this number. Larger counts are estimates. */
 const COUNTED_MAX = 10_000;
 
 /**
- * Settings of the two functions that clients call. Statistics say little about tables that change so fast. Only plain index scans
- * mark dead entries, so with any other plan a hot range gets slower and slower.
+ * Returns the settings for the SQL functions `read` and `commit`.
+ *
+ * The settings force plain index scans. Planner statistics are unreliable for tables that change
+ * this fast. Also, only plain index scans mark dead index entries, so any other plan makes a hot
+ * range steadily slower.
  */
 export function settingsSql(schema: string): string {
   return `set search_path = ${schema}, pg_temp set plan_cache_mode = force_generic_plan set jit = off

@@ -1,4 +1,4 @@
-/** Each request of the contract as a command, and its response from the answers. */
+/** Translates each Keyspace request into a command, and the command's result into a response. */
 import type { Bytes } from "../../base/bytes.ts";
 import { fail, failure } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -8,11 +8,11 @@ import type { Entropy } from "../../base/ports/entropy.ts";
 import { id63 } from "../../base/ports/entropy.ts";
 import type { Command, Reader } from "./commands.ts";
 import { addTxn, int64 } from "./commands.ts";
-import { unescaped } from "./rows.ts";
+import { unescapeBytes } from "./rows.ts";
 
 const EVERY_KEY = "*" as Bytes;
 
-/** What `status` says about things that PostgreSQL does not have. */
+/** Values for the `status` fields that do not apply to PostgreSQL. */
 const NO_CLUSTER = {
   clusterId: 0n,
   memberId: 0n,
@@ -25,7 +25,9 @@ const NO_CLUSTER = {
   procedures: [],
 };
 
-/** Adds `request` to `command`. Throws GUARANTEE for what only a Quorate server does. */
+/**
+ * Adds `request` to `command`. Throws GUARANTEE for a request that only a Quorate server supports.
+ */
 export function addRequest(
   command: Command,
   request: contract.Request,
@@ -72,19 +74,19 @@ export function addRequest(
     default:
       throw fail("GUARANTEE", {
         object: request.kind,
-        what: "is not something that the PostgreSQL backend does",
+        what: "is not supported by the PostgreSQL backend",
         remedy: "Use PostgreSQL's own roles and monitoring, or a Quorate server.",
       });
   }
 }
 
-function addGrant(command: Command, id: bigint, askedMs: number): Reader<contract.Response> {
-  const ttlMs = Math.max(1, Math.ceil(askedMs));
+function addGrant(command: Command, id: bigint, requestedMs: number): Reader<contract.Response> {
+  const ttlMs = Math.max(1, Math.ceil(requestedMs));
   const exists = (): Failure =>
     failure("LEASE_EXISTS", {
       object: `lease ${id.toString(16)}`,
-      what: "exists already",
-      remedy: "Ask with the id 0 to get a new one.",
+      what: "already exists",
+      remedy: "Pass the id 0 to get an unused id.",
     });
   command.need("no lease", { id: int64(id) }, exists);
   command.step("grant", { id: int64(id), ttlMs });
@@ -101,7 +103,7 @@ function addTimeToLive(
     if (lease === null) return { revision, ttlMs: -1, grantedTtlMs: 0, keys: [] };
     const { grantedTtlMs } = lease;
     const ttlMs = Math.min(lease.ttlMs, grantedTtlMs);
-    return { revision, ttlMs, grantedTtlMs, keys: lease.keys.map(unescaped) };
+    return { revision, ttlMs, grantedTtlMs, keys: lease.keys.map(unescapeBytes) };
   };
 }
 

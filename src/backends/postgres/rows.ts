@@ -1,4 +1,7 @@
-/** How bytes and keys travel to and from the SQL functions: as JSON, bytes in PostgreSQL's format `escape`. */
+/**
+ * Encodes and decodes the data of the SQL functions. Rows are JSON arrays, and bytes use
+ * PostgreSQL's `escape` format.
+ */
 import type { Bytes } from "../../base/bytes.ts";
 import { after } from "../../base/bytes.ts";
 import type { KeyValue } from "../../contract/requests.ts";
@@ -15,8 +18,8 @@ export type Row = readonly [
 
 export function keyValue(row: Row): KeyValue {
   return {
-    key: unescaped(row[0]),
-    value: unescaped(row[1]),
+    key: unescapeBytes(row[0]),
+    value: unescapeBytes(row[1]),
     createRevision: row[2],
     modRevision: row[3],
     version: row[4],
@@ -24,14 +27,14 @@ export function keyValue(row: Row): KeyValue {
   };
 }
 
-export function escaped(bytes: Bytes): string {
+export function escapeBytes(bytes: Bytes): string {
   return bytes.replace(
     /[^ -[\]-~]/g,
     (byte) => `\\${byte.charCodeAt(0).toString(8).padStart(3, "0")}`,
   );
 }
 
-export function unescaped(text: string): Bytes {
+export function unescapeBytes(text: string): Bytes {
   if (!text.includes("\\")) return text as Bytes;
   return text.replace(/\\(\\|\d{3})/g, (_, code: string) =>
     code === "\\" ? code : String.fromCharCode(Number.parseInt(code, 8)),
@@ -40,20 +43,26 @@ export function unescaped(text: string): Bytes {
 
 export interface Bounds {
   readonly key: string;
-  /** Null: no bound. */
+  /** Null if the range has no upper bound. */
   readonly end: string | null;
 }
 
-/** A range, or one key as a range. It never holds the empty key, which belongs to the schema. */
+/**
+ * Returns the bounds of a range or a single key. The bounds exclude the empty key, which the schema
+ * reserves.
+ */
 export function bounds(range: { readonly key: Bytes; readonly end?: Bytes | undefined }): Bounds {
   const { key, end } = range;
   return {
-    key: escaped(key === "" ? after(key) : key),
-    end: end === OPEN_END ? null : escaped(end ?? after(key)),
+    key: escapeBytes(key === "" ? after(key) : key),
+    end: end === OPEN_END ? null : escapeBytes(end ?? after(key)),
   };
 }
 
-/** `data` as an SQL literal. Several statements in one round trip cannot have parameters. No `$` is left that could end it. */
-export function literal(data: unknown): string {
+/**
+ * Formats `data` as a dollar-quoted JSON literal, because a multi-statement query cannot have
+ * parameters. Every `$` is escaped, so the data cannot end the literal.
+ */
+export function jsonLiteral(data: unknown): string {
   return `$$${JSON.stringify(data).replaceAll("$", "\\u0024")}$$`;
 }

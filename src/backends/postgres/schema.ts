@@ -1,19 +1,23 @@
 /**
- * The schema that holds a keyspace in PostgreSQL: its tables, and the script that creates them with their functions.
+ * The script that creates the tables and functions of a keyspace in PostgreSQL.
  *
  * Invariants:
- * I1 only the function `commit` changes keys, history and leases. It holds the commit lock until its transaction ends.
- * I2 the newest row of the history has the present revision. It is never deleted.
- * I3 the history has every change from revision `meta.compacted` on.
+ * - I1 Only the function `commit` changes keys, history and leases. It holds the commit lock until
+ *   its transaction ends.
+ * - I2 The newest history row holds the current revision. That row is never deleted.
+ * - I3 The history contains every change from revision `meta.compacted` onward.
  */
 import { commitSql, lockSql } from "./commit-sql.ts";
 import { readSql } from "./read-sql.ts";
 import { transactionsSql } from "./transactions/sql.ts";
 
-/** The version of tables and functions. A client refuses any other. */
+/** The version of the tables and functions. A client rejects a schema with any other version. */
 export const LAYOUT = 1;
 
-/** The script that creates `schema`, a plain identifier. Run it in one transaction. A second run changes no data. */
+/**
+ * Returns the script that creates `schema`, whose name must need no quoting. Run the script in one
+ * transaction. A second run changes no data.
+ */
 export function schemaSql(schema: string): string {
   return `-- The tables and functions of Quorate, layout ${LAYOUT}. Run this in one transaction.
 select ${lockSql(schema)};

@@ -1,10 +1,14 @@
 /**
- * The watches of one client. Each has a position, and moves on by notices or by reading the history.
+ * The watches of one PostgreSQL client. Each watch advances through commit notifications or by
+ * reading the history table.
  *
  * Invariants:
- * I1 a watch passes a revision only if it knows every change of that revision. So a lost notice costs a read, never an event.
- * I2 a watch whose next revision has been compacted ends with COMPACTED.
- * Cost: no round trip for changes of other keys and for deletions, if the notice names the keys. Else one, shared by all watches.
+ * - I1 A watch moves past a revision only when all changes of that revision are known. A lost
+ *   notification causes an extra read, but no lost event.
+ * - I2 A watch whose next revision has been compacted ends with COMPACTED.
+ *
+ * Cost: if the notification lists the keys, deletions and changes outside the watched range need no
+ * round trip. Other changes need one, which all watches share.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { EMPTY } from "../../base/bytes.ts";
@@ -14,16 +18,22 @@ import type { WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import { OPEN_END } from "../../contract/requests.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import type { Done } from "./commands.ts";
+import type { Executed } from "./commands.ts";
 import { Command, int64 } from "./commands.ts";
 import type { Row } from "./rows.ts";
-import { bounds, keyValue, unescaped } from "./rows.ts";
+import { bounds, keyValue, unescapeBytes } from "./rows.ts";
 
-/** Revisions whose notices are remembered: a new watch usually begins a little in the past. */
-const REMEMBERED_MAX = 1_024;
+/**
+ * The number of recent revisions whose notifications are cached. A new watch usually starts
+ * slightly in the past.
+ */
+const CACHED_REVISIONS_MAX = 1_024;
 const PROGRESS_MS = 1_000;
 
-/** What a commit says about its revisions. The keys are left out if they do not fit. */
+/**
+ * The notification that a commit sends: its range of revisions and the changed keys. The keys are
+ * omitted if they do not fit.
+ */
 export type Notice = readonly [
   first: number,
   last: number,
@@ -35,24 +45,24 @@ type Change = readonly [revision: number, key: string, after: Row | null, before
 interface Watcher {
   readonly request: WatchRequest;
   readonly sink: WatchSink;
-  /** It has been given everything up to this revision. */
+  /** All events up to this revision have been delivered. */
   position: number;
-  /** The revision and the time of its last batch. */
-  told: { readonly revision: number; readonly at: number };
+  /** The revision and monotonic time of the last delivered batch. */
+  lastBatch: { readonly revision: number; readonly at: number };
   isReading: boolean;
-  isHeld: boolean;
+  isPaused: boolean;
 }
 
 export class Watches {
   readonly #clock: Clock;
-  readonly #read: (command: Command) => Promise<Done>;
+  readonly #read: (command: Command) => Promise<Executed>;
   readonly #watchers = new Set<Watcher>();
   readonly #noticed = new Map<number, { readonly key: Bytes; readonly isDeleted: boolean }[]>();
   /** The newest revision that is known to exist. */
   #head = 0;
 
-  /** `read` tries until it has an answer. */
-  constructor(clock: Clock, read: (command: Command) => Promise<Done>) {
+  /** `read` must retry transient errors itself. */
+  constructor(clock: Clock, read: (command: Command) => Promise<Executed>) {
     this.#clock = clock;
     this.#read = read;
   }
@@ -62,35 +72,42 @@ export class Watches {
   }
 
   open(request: WatchRequest, sink: WatchSink): WatchHandle {
-    const told = { revision: 0, at: -Infinity };
-    const watcher: Watcher = { request, sink, position: 0, told, isReading: false, isHeld: false };
+    const lastBatch = { revision: 0, at: -Infinity };
+    const watcher: Watcher = {
+      request,
+      sink,
+      position: 0,
+      lastBatch,
+      isReading: false,
+      isPaused: false,
+    };
     this.#watchers.add(watcher);
-    void this.#reading(watcher, this.#start(watcher));
+    void this.#awaitRead(watcher, this.#start(watcher));
     return {
       resume: () => {
-        watcher.isHeld = false;
+        watcher.isPaused = false;
         this.#advance(watcher);
       },
       cancel: () => void this.#watchers.delete(watcher),
     };
   }
 
-  notice([first, last, keys = []]: Notice): void {
+  handleNotice([first, last, keys = []]: Notice): void {
     if (this.#noticed.has(first)) return;
     for (const [revision, key, isDeleted] of keys) {
       const changes = this.#noticed.get(revision) ?? [];
-      changes.push({ key: unescaped(key), isDeleted });
+      changes.push({ key: unescapeBytes(key), isDeleted });
       this.#noticed.set(revision, changes);
     }
     for (const revision of this.#noticed.keys()) {
-      if (this.#noticed.size <= REMEMBERED_MAX) break;
+      if (this.#noticed.size <= CACHED_REVISIONS_MAX) break;
       this.#noticed.delete(revision);
     }
-    this.reach(last);
+    this.advanceTo(last);
   }
 
-  /** Brings every watch to `revision`, which exists. */
-  reach(revision: number): void {
+  /** Advances every watch to `revision`, which must be committed. */
+  advanceTo(revision: number): void {
     this.#head = Math.max(this.#head, revision);
     for (const watcher of this.#watchers) this.#advance(watcher);
   }
@@ -109,7 +126,7 @@ export class Watches {
   }
 
   #advance(watcher: Watcher): void {
-    if (watcher.isReading || watcher.isHeld || !this.#watchers.has(watcher)) return;
+    if (watcher.isReading || watcher.isPaused || !this.#watchers.has(watcher)) return;
     const { request } = watcher;
     const events: WatchEvent[] = [];
     let next = watcher.position + 1;
@@ -121,7 +138,7 @@ export class Watches {
       for (const { key } of wanted) events.push(deletion(key, next));
     }
     this.#deliver(watcher, events, next - 1);
-    if (next <= this.#head) void this.#reading(watcher, this.#catchUp(watcher));
+    if (next <= this.#head) void this.#awaitRead(watcher, this.#catchUp(watcher));
   }
 
   async #catchUp(watcher: Watcher): Promise<void> {
@@ -136,7 +153,7 @@ export class Watches {
     if (this.#watchers.has(watcher)) this.#deliver(watcher, events, upTo);
   }
 
-  async #reading(watcher: Watcher, read: Promise<void>): Promise<void> {
+  async #awaitRead(watcher: Watcher, read: Promise<void>): Promise<void> {
     watcher.isReading = true;
     try {
       await read;
@@ -148,14 +165,14 @@ export class Watches {
   }
 
   #deliver(watcher: Watcher, events: readonly WatchEvent[], revision: number): void {
-    const { request, sink, told } = watcher;
+    const { request, sink, lastBatch } = watcher;
     watcher.position = revision;
-    const hasMoved = revision > told.revision && revision <= this.#head;
+    const hasMoved = revision > lastBatch.revision && revision <= this.#head;
     if (events.length === 0 && !(request.progress === true && hasMoved)) return;
     const at = this.#clock.monotonicMs();
-    if (events.length === 0 && at - told.at < PROGRESS_MS) return;
-    watcher.told = { revision, at };
-    watcher.isHeld = !sink.batch({ revision, events, partial: false });
+    if (events.length === 0 && at - lastBatch.at < PROGRESS_MS) return;
+    watcher.lastBatch = { revision, at };
+    watcher.isPaused = !sink.batch({ revision, events, partial: false });
   }
 }
 
@@ -172,6 +189,6 @@ function deletion(key: Bytes, modRevision: number): WatchEvent {
 
 function eventOf([revision, key, after, before]: Change): WatchEvent {
   const event: WatchEvent =
-    after === null ? deletion(unescaped(key), revision) : { kind: "put", kv: keyValue(after) };
+    after === null ? deletion(unescapeBytes(key), revision) : { kind: "put", kv: keyValue(after) };
   return before === null ? event : { ...event, prevKv: keyValue(before) };
 }

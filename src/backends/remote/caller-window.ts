@@ -1,24 +1,31 @@
 /**
- * The callers of one remote keyspace: deduplication identities, each with its sequence numbers and the lowest one
- * whose answer is not in yet.
+ * Request deduplication for the remote backend. A caller is an identity that the client opens on
+ * the server. Each write carries a stamp, which is a caller and a sequence number.
  *
- * Invariants: I1 a stamp is given once. I2 a caller that the server does not know, or could not open, gets no more
- * stamps; what was stamped by it keeps its stamp, because it may have happened under it.
+ * Invariants:
+ * - I1 No stamp is issued twice.
+ * - I2 A caller issues no more stamps once the server reports it as unknown or refuses to open it.
+ *   Requests that may have been executed keep their old stamps.
  */
 import type { Failure } from "../../base/errors.ts";
 import type { CallerStamp } from "../../contract/requests.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { id63 } from "../../base/ports/entropy.ts";
 
-/** One identity. */
+/**
+ * A deduplication identity. Issues sequence numbers and tracks the lowest one that still awaits a
+ * reply.
+ */
 export class Caller {
   readonly id: bigint;
-  /** Its opening has been asked for. */
+  /** True once the `callerOpen` request has been queued. */
   opened = false;
-  /** Why the server would not open it: what was stamped by it cannot have happened. */
+  /**
+   * Set if the server refused to open this caller. Requests with its stamps were then not executed.
+   */
   refused: Failure | undefined;
   #oldest = 1;
-  /** Answered, though an older one is not. */
+  /** Sequence numbers above `#oldest` that already have a reply. */
   readonly #ahead = new Set<number>();
   #next = 1;
 
@@ -28,7 +35,7 @@ export class Caller {
   stamp(): Stamp {
     return { caller: this, sequence: this.#next++ };
   }
-  answered(sequence: number): void {
+  acknowledge(sequence: number): void {
     if (sequence !== this.#oldest) {
       if (sequence > this.#oldest) this.#ahead.add(sequence);
       return;
@@ -46,8 +53,11 @@ export interface Stamp {
   readonly sequence: number;
 }
 
-/** The stamp as it goes on the wire now: what may be forgotten has moved on since it was made. */
-export function onWire({ caller, sequence }: Stamp): CallerStamp {
+/**
+ * Returns the wire form of a stamp. `firstUnacked` is computed on each send, so that the server can
+ * drop older cached replies.
+ */
+export function toWireStamp({ caller, sequence }: Stamp): CallerStamp {
   return { id: caller.id, sequence, firstUnacked: Math.min(caller.oldestUnanswered, sequence) };
 }
 
@@ -60,12 +70,12 @@ export class CallerWindow {
     this.#current = new Caller(id63(entropy));
   }
 
-  /** The caller that stamps what comes next. */
+  /** The caller that stamps new requests. */
   get current(): Caller {
     return this.#current;
   }
 
-  /** `caller` is of no use any more. */
+  /** Replaces `caller` with a new caller, unless it was already replaced. */
   retire(caller: Caller): void {
     if (this.#current === caller) this.#current = new Caller(id63(this.#entropy));
   }

@@ -1,4 +1,4 @@
-/** Where a client goes next, over drawn endpoints. */
+/** Property tests for the order in which a client tries endpoints. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
@@ -10,15 +10,19 @@ const addressOf = (port: number): Address => ({ kind: "tcp", host: "h", port });
 const urlOf = (port: number): string => `http://h:${port}`;
 const portOf = (address: Address): number => (address.kind === "tcp" ? address.port : 0);
 
-test("[REM-10] each endpoint, given or told, has its turn, and given ones are never forgotten (any endpoints)", () => {
+test("[REM-10] configured and advertised endpoints are all tried in turn, and configured ones are never dropped", () => {
   fc.assert(
-    fc.property(addresses, fc.array(addresses), fc.nat(20), (given, told, tries) => {
-      const endpoints = new Endpoints(given.map(addressOf));
-      assert.equal(portOf(endpoints.next()), given[0], "the first is tried first");
-      for (const ports of told) {
+    fc.property(addresses, fc.array(addresses), fc.nat(20), (configured, advertised, tries) => {
+      const endpoints = new Endpoints(configured.map(addressOf));
+      assert.equal(
+        portOf(endpoints.next()),
+        configured[0],
+        "the first configured endpoint is tried first",
+      );
+      for (const ports of advertised) {
         endpoints.learn(ports.map(urlOf));
         for (let at = 0; at < tries; at++) endpoints.next();
-        const all = new Set([...given, ...ports]);
+        const all = new Set([...configured, ...ports]);
         const tried = Array.from({ length: all.size }, () => portOf(endpoints.next()));
         assert.deepEqual(new Set(tried), all);
       }
@@ -26,10 +30,10 @@ test("[REM-10] each endpoint, given or told, has its turn, and given ones are ne
   );
 });
 
-test("[REM-11] who leads is next, once, unless it is where the client is (any endpoints)", () => {
+test("[REM-11] the leader is tried next, once, unless the client is already connected to it", () => {
   fc.assert(
-    fc.property(addresses, fc.integer({ min: 1, max: 9 }), (given, leader) => {
-      const endpoints = new Endpoints(given.map(addressOf));
+    fc.property(addresses, fc.integer({ min: 1, max: 9 }), (configured, leader) => {
+      const endpoints = new Endpoints(configured.map(addressOf));
       const current = endpoints.next();
       const isElsewhere = portOf(current) !== leader;
       const where = endpoints.prefer([urlOf(leader)], current);
@@ -42,7 +46,7 @@ test("[REM-11] who leads is next, once, unless it is where the client is (any en
   );
 });
 
-test("[REM-10] urls that are none, and those told over a local socket, are not heeded (any)", () => {
+test("[REM-10] invalid URLs and URLs advertised over a local socket are ignored", () => {
   const local = new Endpoints([{ kind: "local", path: "/d" }]);
   local.learn(["http://h:1"]);
   assert.equal(local.prefer(["http://h:1"], undefined), "unreachable");

@@ -1,46 +1,53 @@
 /**
- * Where the servers of a remote backend are: the endpoints that were given, those that servers tell of, and which of them
- * leads. Pure: says where to go next, and goes nowhere.
+ * Chooses the server that the remote backend connects to next. Tracks the configured endpoints, the
+ * endpoints that servers advertise, and the leader. Does no I/O.
  *
- * Invariants: I1 a given endpoint is never forgotten: what servers tell may not be reachable from here. I2 every endpoint
- * has its turn. I3 who is said to lead is tried first, once for each time that it is said.
+ * Invariants:
+ * - I1 A configured endpoint is never dropped, because advertised endpoints may be unreachable from
+ *   this client.
+ * - I2 Every endpoint is tried in turn.
+ * - I3 Each time a server reports the leader, the next attempt goes to the leader.
  */
 import type { Address } from "../../base/ports/network.ts";
 
 const DEFAULT_PORT = 2379;
-/** Told endpoints that are kept. */
-const TOLD_MAX = 64;
+/** The maximum number of advertised endpoints to keep. */
+const ADVERTISED_MAX = 64;
 
 export class Endpoints {
-  readonly #given: readonly Address[];
+  readonly #configured: readonly Address[];
   #all: readonly Address[];
-  /** The one that was tried last, or was left since. */
+  /** The endpoint most recently tried or disconnected from. The rotation continues after it. */
   #last: Address;
   #preferred: Address | undefined;
 
-  constructor(given: readonly Address[]) {
-    this.#given = given;
-    this.#all = given;
-    this.#last = given.at(-1) as Address;
+  constructor(configured: readonly Address[]) {
+    this.#configured = configured;
+    this.#all = configured;
+    this.#last = configured.at(-1) as Address;
   }
 
   get all(): readonly Address[] {
     return this.#all;
   }
-  get areSeveral(): boolean {
+  get hasMultiple(): boolean {
     return this.#all.length > 1;
   }
 
-  /** Servers say who they are, as urls. Over a local socket, which leads to one process, it is not heeded. */
+  /**
+   * Replaces the advertised endpoints with `urls`. Does nothing for a local socket, which always
+   * leads to the same process.
+   */
   learn(urls: readonly string[]): void {
-    if (this.#given.some(({ kind }) => kind === "local")) return;
-    const told = addressesOf(urls).filter((each) => !includes(this.#given, each));
-    this.#all = [...this.#given, ...told.slice(0, TOLD_MAX)];
+    if (this.#configured.some(({ kind }) => kind === "local")) return;
+    const advertised = addressesOf(urls).filter((each) => !includes(this.#configured, each));
+    this.#all = [...this.#configured, ...advertised.slice(0, ADVERTISED_MAX)];
   }
 
   /**
-   * Where the leader is, seen from `current`. If elsewhere, one of its addresses is next; one that was given counts for more.
-   * `unreachable`: it has no address that could be dialled from here.
+   * Makes the leader at `urls` the next endpoint, preferring a configured address, and returns
+   * `elsewhere`. Returns `here` if `current` is the leader, or `unreachable` if the leader has no
+   * address that this client can dial.
    */
   prefer(
     urls: readonly string[],
@@ -55,12 +62,15 @@ export class Endpoints {
     return this.#preferred === undefined ? "unreachable" : "elsewhere";
   }
 
-  /** The connection to `address` is lost: another one comes next, whichever was tried in vain meanwhile. */
-  left(address: Address): void {
+  /**
+   * Records that the connection to `address` was lost, so that the rotation continues after that
+   * address.
+   */
+  markDisconnected(address: Address): void {
     this.#last = address;
   }
 
-  /** Where to go next. */
+  /** Returns the next endpoint to try. */
   next(): Address {
     const preferred = this.#preferred;
     this.#preferred = undefined;

@@ -1,49 +1,52 @@
-/** Errors of a connection to a server: each names the address, the cause and what to do. */
+/** Errors for connections to a server. Each names the address, the cause and a remedy. */
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
 import type { Address } from "../../base/ports/network.ts";
 import { addressText } from "../../base/ports/network.ts";
 import { PROTOCOL } from "../../wire/native/messages.ts";
 
-export function anotherProtocol(address: Address, error: unknown): QuorateError {
-  const what = `answers in another protocol (${error instanceof Error ? error.message : String(error)})`;
+export function wrongProtocolError(address: Address, error: unknown): QuorateError {
+  const what = `replied in another protocol (${error instanceof Error ? error.message : String(error)})`;
   return fail("PROTOCOL", { object: `server ${addressText(address)}`, what, remedy: "" }, error);
 }
 
-/** A server of another version says which one it speaks; the first version did not say so. */
-export function whyRefused(address: Address, failure: Failure): QuorateError {
+/**
+ * Returns the error for a rejected handshake. On a version mismatch the server reports its protocol
+ * version, except in version 1.
+ */
+export function handshakeError(address: Address, failure: Failure): QuorateError {
   if (failure.code !== "PROTOCOL") return new QuorateError(failure);
   const protocol = Number(failure.details?.["protocol"] ?? 1);
   return fail("PROTOCOL", {
     object: `server ${addressText(address)}`,
-    what: `speaks protocol ${protocol}, and this client protocol ${PROTOCOL}`,
+    what: `speaks protocol ${protocol}, but this client speaks protocol ${PROTOCOL}`,
     remedy: "Install the same version of Quorate on both sides.",
     outcome: "definite",
     details: { protocol },
   });
 }
 
-export function isOfVersions({ code, details }: Failure): boolean {
+export function isVersionMismatch({ code, details }: Failure): boolean {
   return code === "PROTOCOL" && details?.["protocol"] !== undefined;
 }
 
-export function unreachable(address: Address, reason: Error | undefined): QuorateError {
+export function unreachableError(address: Address, reason: Error | undefined): QuorateError {
   const remedy = "Check that a Quorate server listens there.";
   if (QuorateError.is(reason)) {
     const known = reason.failure.remedy === "" ? remedy : reason.failure.remedy;
     return new QuorateError({ ...reason.failure, outcome: "definite", remedy: known }, reason);
   }
-  const what = `cannot be used: ${reason?.message ?? "it closed the connection before a greeting"}`;
-  return unavailable(address, what, reason);
+  const what = `cannot be used: ${reason?.message ?? "it closed the connection before the handshake"}`;
+  return unavailableError(address, what, reason);
 }
 
-export function unavailable(address: Address, what: string, cause?: Error): QuorateError {
+export function unavailableError(address: Address, what: string, cause?: Error): QuorateError {
   const object = `server ${addressText(address)}`;
   const remedy = "Check that a Quorate server listens there.";
   return fail("UNAVAILABLE", { object, what, remedy, outcome: "definite" }, cause);
 }
 
-export function leaderless(address: Address | undefined): QuorateError {
+export function noLeaderError(address: Address | undefined): QuorateError {
   const object = address === undefined ? "cluster" : `server ${addressText(address)}`;
   const remedy = "More than half of the voters must reach each other: see quorate cluster status.";
   return fail("NOT_LEADER", { object, what: "knows no leader", remedy });

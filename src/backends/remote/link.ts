@@ -1,11 +1,18 @@
 /**
- * The link: one native connection at a time, made again with backoff when it ends.
+ * The client's connection to a server over the native protocol. Uses one connection at a time and
+ * reconnects with backoff.
  *
- * Invariants: I1 messages of one turn leave in few writes. I2 nothing is queued while there is no connection: whoever owns
- * a message sends it again at `connected`. I3 endpoints are tried in turn, who leads first, each for a bounded time. I4 a
- * peer that is silent while something is expected of it is asked for a sign, then given up; sooner where there is another
- * to go to. I5 a move to another endpoint ends the old connection when the new one stands, and not before. I6 a leader that
- * cannot be reached from here is reached through the server at hand, until another leader is named.
+ * Invariants:
+ * - I1 Messages sent in the same event-loop turn are batched into few writes.
+ * - I2 Nothing is queued while disconnected. The sender must resend its messages on the `connected`
+ *   event.
+ * - I3 Endpoints are tried in turn, the leader first. Each attempt has a timeout.
+ * - I4 If the client expects data and the server is silent, the client sends a ping and later
+ *   disconnects. Both happen sooner if there are other endpoints.
+ * - I5 When the client switches endpoints, it closes the old connection only after the new one is
+ *   established.
+ * - I6 If the client cannot reach the leader, the connected server forwards requests until a new
+ *   leader is reported.
  */
 import { toArray } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
@@ -28,30 +35,35 @@ import {
 import { abandoned } from "../../contract/pending.ts";
 import { Endpoints } from "./endpoints.ts";
 import {
-  anotherProtocol,
-  isOfVersions,
-  leaderless,
-  unavailable,
-  unreachable,
-  whyRefused,
+  wrongProtocolError,
+  isVersionMismatch,
+  noLeaderError,
+  unavailableError,
+  unreachableError,
+  handshakeError,
 } from "./link-errors.ts";
 import type { RemoteOptions } from "./remote.ts";
 
 const BACKOFF_MIN_MS = 20;
 const BACKOFF_MAX_MS = 2_000;
-/** Bounds the back-off between servers that do not lead: 160 ms. */
-const MISPLACED_MAX = 3;
-/** How long an endpoint may take to connect and say hello; a server may be reading its data. */
-const GREETING_MS = 5_000;
-/** The same where there are others to try. */
-const GREETING_OF_SEVERAL_MS = 1_500;
-/** Bytes that wait for the network before more are turned away. */
+/** The maximum backoff exponent after repeated redirects. It limits the delay to 160 ms. */
+const REDIRECT_EXPONENT_MAX = 3;
+/** The timeout for connecting and receiving `hello`. The server may still be loading its data. */
+const HANDSHAKE_MS = 5_000;
+/** The handshake timeout when there are other endpoints to try. */
+const FAILOVER_HANDSHAKE_MS = 1_500;
+/** New requests are rejected while more than this many bytes wait to be sent. */
 const BACKLOG_BYTES_MAX: number = 64 << 20;
-/** Silence after which a peer that owes something is asked for a sign, and after which it is given up, ms. */
+/**
+ * How long the server may be silent before the client pings it, and before the client disconnects.
+ */
 export const PING_AFTER_MS = 2_000;
 export const SILENCE_MAX_MS = 8_000;
-/** The same where there are others to go to: by then these have elected another leader, as a rule. */
-const OF_SEVERAL = { pingAfterMs: 400, silenceMaxMs: 1_000 };
+/**
+ * Shorter limits for a client with several endpoints. Within this time, a cluster has usually
+ * replaced a failed leader.
+ */
+const FAILOVER_TIMEOUTS = { pingAfterMs: 400, silenceMaxMs: 1_000 };
 
 export type WatchMessage = Extract<
   ServerMessage,
@@ -65,16 +77,21 @@ export interface LinkEvents {
   replied(id: number, reply: Reply): void;
   watch(message: WatchMessage): void;
   interrupted(): void;
-  /** The server that refused to carry out requests, or the next one, may do so now. */
-  again(): void;
-  /** The only server speaks another version of the protocol: nothing can be answered. */
+  /** Called when requests that a non-leader rejected may be sent again. */
+  readyToRetry(): void;
+  /**
+   * Called when the only server speaks another protocol version, so that no request can succeed.
+   */
   refused(failure: Failure): void;
-  /** Whether the other side owes an answer or may have news. */
+  /** Returns true if the client is waiting for a reply or for watch events. */
   expecting(): boolean;
 }
 
-/** What became of a message: `offline` ones are the sender's to send again. */
-export type Sent = "sent" | "offline" | "tooLarge";
+/**
+ * The result of sending a message. After `offline`, the sender must resend the message once
+ * connected.
+ */
+export type SendResult = "sent" | "offline" | "tooLarge";
 
 export class Link {
   readonly #options: RemoteOptions;
@@ -84,34 +101,36 @@ export class Link {
   readonly #closing = new AbortController();
   readonly #endpoints: Endpoints;
   #stream: ByteStream | undefined;
-  /** Where `stream` leads. */
+  /** The address of `#stream`. */
   #current: Address | undefined;
   #cluster: string | undefined;
-  /** Refusals in a row of servers that do not lead. */
-  #misplaced = 0;
-  /** What was refused waits for a connection to the leader, or for the leader to be known. */
-  #isMoving = false;
-  /** The latest term in which somebody was said to lead. */
-  #ledTerm = 0;
-  /** Urls of the leader as they were named last; empty: none was known. */
+  /** The number of consecutive rejections by servers that are not the leader. */
+  #redirects = 0;
+  /** True while rejected requests wait for the client to find the leader and connect to it. */
+  #isRedirecting = false;
+  /** The highest term for which a server has reported a leader. */
+  #leaderTerm = 0;
+  /** The comma-separated URLs of the last reported leader. Empty if no leader is known. */
   #leader = "";
-  /** Urls of a leader that cannot be reached from here. */
-  #unreached = "";
-  /** Why the last attempt to get to a server, or to the leader, failed; until a request is answered. */
-  #trouble: QuorateError | undefined;
+  /** The comma-separated URLs of a leader that this client cannot reach. Otherwise empty. */
+  #unreachableLeader = "";
+  /**
+   * The last error in reaching a server or the leader. Cleared by a successful handshake or reply.
+   */
+  #lastError: QuorateError | undefined;
   #state: WireState = "suspended";
   #attempts = 0;
   #flushScheduled = false;
-  #held = false;
+  #keepsAlive = false;
   #backlog = 0;
-  #heardMs = 0;
-  #asked = false;
+  #lastReceivedMs = 0;
+  #pingSent = false;
   #cancelRetry: Cancel = () => {};
-  #cancelMove: Cancel = () => {};
-  #cancelLook: Cancel = () => {};
+  #cancelRedirect: Cancel = () => {};
+  #cancelLivenessCheck: Cancel = () => {};
   procedures: ReadonlySet<string> | undefined;
-  /** The server has said that it takes no more. */
-  leaving = false;
+  /** True after the server has sent `goAway`. It accepts no new requests. */
+  isServerDraining = false;
 
   constructor(options: RemoteOptions, events: LinkEvents) {
     this.#options = options;
@@ -119,20 +138,22 @@ export class Link {
     this.#endpoints = new Endpoints(options.addresses);
   }
 
-  /** Whether requests are to ask the server to forward them to the leader, which cannot be reached from here. */
-  get asksToForward(): boolean {
-    return this.#unreached !== "";
+  /** True if the client cannot reach the leader, so the connected server must forward requests. */
+  get needsForwarding(): boolean {
+    return this.#unreachableLeader !== "";
   }
 
-  /** What keeps requests from being answered, as far as it is known. */
+  /** The known reason, if any, why requests get no reply. */
   get trouble(): QuorateError | undefined {
-    if (this.#current === undefined || !this.#asked) return this.#trouble;
-    const silentMs = Math.round(this.#options.clock.monotonicMs() - this.#heardMs);
-    return unavailable(this.#current, `has not answered for ${silentMs} ms`);
+    if (this.#current === undefined || !this.#pingSent) return this.#lastError;
+    const silentMs = Math.round(this.#options.clock.monotonicMs() - this.#lastReceivedMs);
+    return unavailableError(this.#current, `has not answered for ${silentMs} ms`);
   }
 
-  /** Makes the first connection: every endpoint is tried once, and the last failure is thrown. */
-  async first(signal: AbortSignal | undefined): Promise<void> {
+  /**
+   * Makes the first connection. Tries each endpoint once, and throws the last error if all fail.
+   */
+  async connect(signal: AbortSignal | undefined): Promise<void> {
     let last: unknown;
     for (let tries = this.#options.addresses.length; tries > 0; tries--) {
       try {
@@ -151,19 +172,19 @@ export class Link {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Whether the connection keeps the process alive. */
-  hold(hold: boolean): void {
-    if (hold === this.#held) return;
-    this.#held = hold;
+  /** Sets whether the connection keeps the process alive. */
+  keepAlive(hold: boolean): void {
+    if (hold === this.#keepsAlive) return;
+    this.#keepsAlive = hold;
     this.#stream?.keepAlive(hold);
   }
 
-  /** More waits for the network than should. */
+  /** True if the send backlog exceeds its limit. */
   get full(): boolean {
     return this.#backlog > BACKLOG_BYTES_MAX;
   }
 
-  send(message: ClientMessage): Sent {
+  send(message: ClientMessage): SendResult {
     if (this.#stream === undefined) return "offline";
     if (!this.#writer.add(message)) return "tooLarge";
     if (this.#writer.full) this.#flush();
@@ -174,9 +195,9 @@ export class Link {
   close(): void {
     this.#flush();
     this.#cancelRetry();
-    this.#cancelMove();
-    this.#cancelLook();
-    this.#tell("closed");
+    this.#cancelRedirect();
+    this.#cancelLivenessCheck();
+    this.#setState("closed");
     this.#closing.abort();
     this.#stream?.end();
     this.#stream = undefined;
@@ -197,7 +218,10 @@ export class Link {
     this.#backlog = this.#stream.write(gathered) ? 0 : this.#backlog + gathered.length;
   }
 
-  /** Resolves when the server has said hello: only then is it known to be one. */
+  /**
+   * Connects to `address`. Resolves on the `hello` message, which shows that the peer is a Quorate
+   * server.
+   */
   #dial(address: Address, signal: AbortSignal | undefined): Promise<void> {
     const { network, clock, label } = this.#options;
     return new Promise((resolve, reject) => {
@@ -214,13 +238,13 @@ export class Link {
         giveUp.abort();
         opened?.destroy();
         if (QuorateError.is(reason, "ABORTED")) return reject(reason);
-        this.#trouble = unreachable(address, reason);
-        reject(this.#trouble);
+        this.#lastError = unreachableError(address, reason);
+        reject(this.#lastError);
       };
       const abandon = (): void => stop(abandoned(label, signal?.reason));
-      const greetingMs = this.#endpoints.areSeveral ? GREETING_OF_SEVERAL_MS : GREETING_MS;
-      const late = (): void => stop(new Error(`no greeting within ${greetingMs} ms`));
-      const cancelTimer = clock.after(greetingMs, late, { idle: !this.#held });
+      const handshakeMs = this.#endpoints.hasMultiple ? FAILOVER_HANDSHAKE_MS : HANDSHAKE_MS;
+      const onTimeout = (): void => stop(new Error(`no handshake within ${handshakeMs} ms`));
+      const cancelTimer = clock.after(handshakeMs, onTimeout, { idle: !this.#keepsAlive });
       const stopWaiting = [signal, this.#closing.signal].map((each) => onAbort(each, abandon));
       if (signal?.aborted === true || this.#closing.signal.aborted) return abandon();
       const attach = (stream: ByteStream): StreamHandler =>
@@ -228,10 +252,10 @@ export class Link {
           stream,
           address,
           (hello) => {
-            if (!this.#isOfCluster(hello.cluster))
+            if (!this.#isSameCluster(hello.cluster))
               return stop(new Error("it belongs to another cluster"));
             greeted = true;
-            this.#greeted(stream, address, hello);
+            this.#onHello(stream, address, hello);
             stop();
           },
           stop,
@@ -252,25 +276,26 @@ export class Link {
   ): StreamHandler {
     const reader = new FrameReader<ServerMessage>(serverCodec, REPLY_FRAME_BYTES_MAX);
     let known = false;
-    const heed = (message: ServerMessage): boolean => {
+    const onMessage = (message: ServerMessage): boolean => {
       if (known) {
-        if (this.#stream === stream) this.#heed(message);
+        if (this.#stream === stream) this.#handleMessage(message);
       } else if (message.kind === "hello") {
         known = true;
         greeted(message);
-      } else if (message.kind === "goAway") ended(whyRefused(address, message.failure));
+      } else if (message.kind === "goAway") ended(handshakeError(address, message.failure));
       return true;
     };
     return {
       received: (bytes) => {
-        this.#heardMs = this.#options.clock.monotonicMs();
-        this.#asked = false;
+        this.#lastReceivedMs = this.#options.clock.monotonicMs();
+        this.#pingSent = false;
         try {
           reader.push(bytes);
-          reader.take(heed);
+          reader.take(onMessage);
         } catch (error) {
-          // Bytes that are no message: the connection cannot be trusted any more; what is in flight goes again.
-          if (!known) ended(anotherProtocol(address, error));
+          // The data is malformed, so drop the connection. Requests in flight are resent after the
+          // reconnect.
+          if (!known) ended(wrongProtocolError(address, error));
           stream.destroy();
         }
       },
@@ -278,18 +303,21 @@ export class Link {
         if (this.#stream === stream) this.#backlog = 0;
       },
       closed: (reason) => {
-        if (known) this.#interrupted(stream);
+        if (known) this.#onDisconnect(stream);
         else ended(reason);
       },
     };
   }
 
-  /** Of several endpoints each must be of the same cluster; the one that there is may have been made anew. */
-  #isOfCluster(cluster: string): boolean {
-    return !this.#endpoints.areSeveral || (this.#cluster ?? cluster) === cluster;
+  /**
+   * Checks that all endpoints belong to one cluster. A single endpoint always passes, because its
+   * cluster may have been recreated.
+   */
+  #isSameCluster(cluster: string): boolean {
+    return !this.#endpoints.hasMultiple || (this.#cluster ?? cluster) === cluster;
   }
 
-  #greeted(stream: ByteStream, address: Address, { procedures, cluster }: Hello): void {
+  #onHello(stream: ByteStream, address: Address, { procedures, cluster }: Hello): void {
     if (this.#state === "closed") return stream.destroy();
     const before = this.#stream;
     if (before !== undefined) {
@@ -302,98 +330,107 @@ export class Link {
     this.#cluster = cluster;
     this.#attempts = 0;
     this.#backlog = 0;
-    this.#trouble = undefined;
-    this.leaving = false;
+    this.#lastError = undefined;
+    this.isServerDraining = false;
     this.procedures = new Set(procedures);
-    stream.keepAlive(this.#held);
-    // What an earlier connection left unsent is sent again by its owners.
+    stream.keepAlive(this.#keepsAlive);
+    // Discard unsent messages of the previous connection. Their senders resend them.
     this.#writer.take();
     this.send({ kind: "hello", program: this.#options.program, version: CLIENT_VERSION });
     const { credentials } = this.#options;
     if (credentials !== undefined) this.send({ kind: "authenticate", ...credentials });
-    this.#look();
-    if (before === undefined) this.#tell("connected");
+    this.#startLivenessCheck();
+    if (before === undefined) this.#setState("connected");
     this.#events.connected();
   }
 
   /**
-   * The server does not lead, and says in `refusal` who does if it knows: goes there, or after a while to the next
-   * endpoint, and says `again` when the request may be sent again.
+   * Handles a rejection by a server that is not the leader. Connects to the leader if `refusal`
+   * names one, and otherwise to the next endpoint after a delay. Emits `connected` or
+   * `readyToRetry` when the request may be resent.
    */
-  misplaced(refusal: Failure): void {
-    if (this.#isMoving || this.#state === "closed") return;
+  redirect(refusal: Failure): void {
+    if (this.#isRedirecting || this.#state === "closed") return;
     const urls = String(refusal.details?.["leaderUrls"] ?? "");
     const term = Number(refusal.details?.["term"] ?? 0);
-    // Terms only grow: two servers that name each other send nobody to and fro without a pause.
-    const isNews = urls !== "" && term > this.#ledTerm;
-    if (isNews) {
-      this.#ledTerm = term;
-      this.#misplaced = 0;
-      this.#unreached = "";
+    // Only a higher term resets the backoff. Otherwise two servers that name each other as leader
+    // would cause a busy loop.
+    const isNewTerm = urls !== "" && term > this.#leaderTerm;
+    if (isNewTerm) {
+      this.#leaderTerm = term;
+      this.#redirects = 0;
+      this.#unreachableLeader = "";
     }
-    // Who was asked to forward and names the same leader cannot reach it either: the others have their turn.
-    this.#aim(urls === "" || urls === this.#unreached ? [] : urls.split(","));
+    // If the server names the unreachable leader again, it could not forward the request. Try the
+    // other endpoints.
+    this.#scheduleRedirect(urls === "" || urls === this.#unreachableLeader ? [] : urls.split(","));
   }
 
-  /** The server tells who leads now: what waits to go somewhere goes there, and so does what is being forwarded. */
-  #led(urls: readonly string[]): void {
+  /**
+   * Handles a leader announcement. Switches to the new leader if the client is looking for one or
+   * its requests are being forwarded.
+   */
+  #onLeaderAnnounced(urls: readonly string[]): void {
     const leader = urls.join();
     if (leader === this.#leader) return;
-    if (!this.asksToForward && (!this.#isMoving || leader === "")) return;
-    this.#misplaced = 0;
-    this.#aim(urls);
+    if (!this.needsForwarding && (!this.#isRedirecting || leader === "")) return;
+    this.#redirects = 0;
+    this.#scheduleRedirect(urls);
   }
 
-  #aim(leaderUrls: readonly string[]): void {
+  #scheduleRedirect(leaderUrls: readonly string[]): void {
     const leader = leaderUrls.join();
     this.#leader = leader;
-    this.#isMoving = true;
-    const isKnownUnreached = leader !== "" && leader === this.#unreached;
+    this.#isRedirecting = true;
+    const isKnownUnreached = leader !== "" && leader === this.#unreachableLeader;
     const where = this.#endpoints.prefer(isKnownUnreached ? [] : leaderUrls, this.#current);
-    if (leader === "") this.#trouble ??= leaderless(this.#current);
-    else if (where === "unreachable") this.#unreached = leader;
-    // An election takes a while, and not much longer. Who refuses and leads has only begun to.
-    const attempts = Math.min(MISPLACED_MAX, this.#misplaced);
-    const isAtOnce = this.#misplaced === 0 && leader !== "" && where !== "here";
+    if (leader === "") this.#lastError ??= noLeaderError(this.#current);
+    else if (where === "unreachable") this.#unreachableLeader = leader;
+    // Keep the backoff short, because elections end quickly. If the leader itself rejected the
+    // request, it was only just elected.
+    const attempts = Math.min(REDIRECT_EXPONENT_MAX, this.#redirects);
+    const isAtOnce = this.#redirects === 0 && leader !== "" && where !== "here";
     const delayMs = isAtOnce ? 0 : this.#backoffMs(attempts);
-    this.#misplaced++;
-    this.#cancelMove();
+    this.#redirects++;
+    this.#cancelRedirect();
     const go = (): void => {
-      if (leader !== "" && where !== "elsewhere") this.#again();
-      else this.#move(leader);
+      if (leader !== "" && where !== "elsewhere") this.#retryHere();
+      else this.#switchEndpoint(leader);
     };
-    this.#cancelMove = this.#options.clock.after(delayMs, go, { idle: !this.#held });
+    this.#cancelRedirect = this.#options.clock.after(delayMs, go, { idle: !this.#keepsAlive });
   }
 
-  #again(): void {
-    this.#isMoving = false;
-    if (this.#stream !== undefined) this.#events.again();
+  #retryHere(): void {
+    this.#isRedirecting = false;
+    if (this.#stream !== undefined) this.#events.readyToRetry();
   }
 
-  /** Goes to the next endpoint: that of `leader`, unless it is empty. */
-  #move(leader: string): void {
-    if (this.#stream === undefined || this.#state === "closed") return this.#again();
+  /** Switches to the next endpoint, which is the leader's unless `leader` is empty. */
+  #switchEndpoint(leader: string): void {
+    if (this.#stream === undefined || this.#state === "closed") return this.#retryHere();
     const address = this.#endpoints.next();
-    if (address === this.#current) return this.#again();
-    // A paused server accepts a connection and stays silent. If another leader is named meanwhile, the client goes there.
+    if (address === this.#current) return this.#retryHere();
+    // A paused server accepts the connection but stays silent. Abort the attempt if another leader
+    // is reported meanwhile.
     const elsewhere = new AbortController();
-    this.#cancelMove = () => elsewhere.abort();
-    // Whoever waits hears of it by `connected`, or is refused again where it is.
+    this.#cancelRedirect = () => elsewhere.abort();
+    // On success, the `connected` event resends waiting requests. On failure, they are retried on
+    // the old connection.
     const ended = (isThere: boolean) => (): void => {
       if (elsewhere.signal.aborted) return;
-      if (leader !== "") this.#unreached = isThere ? "" : leader;
-      if (isThere) this.#isMoving = false;
-      else this.#again();
+      if (leader !== "") this.#unreachableLeader = isThere ? "" : leader;
+      if (isThere) this.#isRedirecting = false;
+      else this.#retryHere();
     };
     this.#dial(address, elsewhere.signal).then(ended(true), ended(false));
   }
 
-  #heed(message: ServerMessage): void {
+  #handleMessage(message: ServerMessage): void {
     switch (message.kind) {
       case "reply":
         if (message.reply.ok) {
-          this.#misplaced = 0;
-          this.#trouble = undefined;
+          this.#redirects = 0;
+          this.#lastError = undefined;
         }
         return this.#events.replied(message.id, message.reply);
       case "watchStarted":
@@ -401,56 +438,58 @@ export class Link {
       case "watchEnded":
         return this.#events.watch(message);
       case "goAway":
-        this.leaving = true;
+        this.isServerDraining = true;
         return;
       case "members":
         this.#endpoints.learn(message.urls);
-        return this.#led(message.leaderUrls);
+        return this.#onLeaderAnnounced(message.leaderUrls);
       case "hello":
       case "pong":
       case "ordered":
-      // Nobody asks for a snapshot here.
+      // The link never requests a snapshot.
       case "snapshotPart":
       case "snapshotEnded":
         return;
     }
   }
 
-  /** From time to time: is the other side still there? */
-  #look(): void {
+  /**
+   * Starts a periodic check that pings a silent server, and disconnects if the server stays silent.
+   */
+  #startLivenessCheck(): void {
     const { clock } = this.#options;
-    this.#heardMs = clock.monotonicMs();
-    this.#asked = false;
-    const look = (): void => {
-      const { pingAfterMs, silenceMaxMs } = this.#patience;
-      const silentMs = clock.monotonicMs() - this.#heardMs;
-      if (!this.#events.expecting()) this.#heardMs = clock.monotonicMs();
-      else if (silentMs >= silenceMaxMs && this.#asked) return this.#stream?.destroy();
-      else if (silentMs >= pingAfterMs && !this.#asked) {
-        this.#asked = true;
+    this.#lastReceivedMs = clock.monotonicMs();
+    this.#pingSent = false;
+    const check = (): void => {
+      const { pingAfterMs, silenceMaxMs } = this.#timeouts;
+      const silentMs = clock.monotonicMs() - this.#lastReceivedMs;
+      if (!this.#events.expecting()) this.#lastReceivedMs = clock.monotonicMs();
+      else if (silentMs >= silenceMaxMs && this.#pingSent) return this.#stream?.destroy();
+      else if (silentMs >= pingAfterMs && !this.#pingSent) {
+        this.#pingSent = true;
         this.send({ kind: "ping" });
       }
-      this.#cancelLook = clock.after(pingAfterMs / 2, look, { idle: true });
+      this.#cancelLivenessCheck = clock.after(pingAfterMs / 2, check, { idle: true });
     };
-    this.#cancelLook();
-    this.#cancelLook = clock.after(this.#patience.pingAfterMs / 2, look, { idle: true });
+    this.#cancelLivenessCheck();
+    this.#cancelLivenessCheck = clock.after(this.#timeouts.pingAfterMs / 2, check, { idle: true });
   }
 
-  get #patience(): typeof OF_SEVERAL {
-    if (this.#endpoints.areSeveral) return OF_SEVERAL;
+  get #timeouts(): typeof FAILOVER_TIMEOUTS {
+    if (this.#endpoints.hasMultiple) return FAILOVER_TIMEOUTS;
     return { pingAfterMs: PING_AFTER_MS, silenceMaxMs: SILENCE_MAX_MS };
   }
 
-  #interrupted(stream: ByteStream): void {
+  #onDisconnect(stream: ByteStream): void {
     if (this.#stream !== stream) return;
     this.#stream = undefined;
-    if (this.#current !== undefined) this.#endpoints.left(this.#current);
+    if (this.#current !== undefined) this.#endpoints.markDisconnected(this.#current);
     this.#current = undefined;
-    this.#cancelLook();
-    this.#cancelMove();
-    this.#isMoving = false;
+    this.#cancelLivenessCheck();
+    this.#cancelRedirect();
+    this.#isRedirecting = false;
     if (this.#state === "closed") return;
-    this.#tell("suspended");
+    this.#setState("suspended");
     this.#events.interrupted();
     this.#retry();
   }
@@ -460,24 +499,31 @@ export class Link {
     const delayMs = this.#attempts === 0 ? 0 : this.#backoffMs(this.#attempts);
     const address = this.#endpoints.next();
     this.#attempts++;
-    const again = (): void => {
+    const reconnect = (): void => {
       this.#dial(address, undefined).catch((error: unknown) => {
         if (this.#state === "closed") return;
-        if (QuorateError.is(error) && isOfVersions(error.failure) && !this.#endpoints.areSeveral)
+        if (
+          QuorateError.is(error) &&
+          isVersionMismatch(error.failure) &&
+          !this.#endpoints.hasMultiple
+        )
           this.#events.refused(error.failure);
         this.#retry();
       });
     };
-    this.#cancelRetry = clock.after(delayMs, again, { idle: !this.#held });
+    this.#cancelRetry = clock.after(delayMs, reconnect, { idle: !this.#keepsAlive });
   }
 
-  /** Full jitter: clients that lost one server do not come back as one wave. */
+  /**
+   * Returns a backoff delay with full jitter, so that clients that lost the same server do not all
+   * reconnect at once.
+   */
   #backoffMs(attempts: number): number {
     const ceiling = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** Math.min(attempts, 8));
     return (this.#options.entropy.u32() / 0x1_0000_0000) * ceiling;
   }
 
-  #tell(state: WireState): void {
+  #setState(state: WireState): void {
     this.#state = state;
     for (const listener of this.#listeners) listener(state);
   }

@@ -1,4 +1,4 @@
-/** One order about the members of a cluster, given to a server by a connection of its own. */
+/** Sends one cluster membership command to a server, over a dedicated connection. */
 import { toArray } from "../../base/bytes.ts";
 import { Malformed } from "../../base/codec.ts";
 import type { ErrorCode, Failure } from "../../base/errors.ts";
@@ -18,7 +18,7 @@ import {
   serverCodec,
 } from "../../wire/native/messages.ts";
 
-export interface OrderOptions {
+export interface MemberCommandOptions {
   readonly addresses: readonly Address[];
   readonly network: Network;
   readonly clock: Clock;
@@ -29,53 +29,58 @@ export interface OrderOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** What came of an order, and of which cluster. */
-export interface OrderOutcome {
-  /** Decimal. */
+/** The result of a membership command. */
+export interface MemberCommandResult {
+  /** The cluster id, in decimal. */
   readonly cluster: string;
   readonly answer: ClusterAnswer;
 }
 
 /**
- * Has `order` carried out by the first server that can be reached. Errors: those of the server; UNAVAILABLE, definite if
- * no server took the order, else indefinite; TIMEOUT, ABORTED, indefinite for what changes something.
+ * Runs the command on the first reachable server.
+ *
+ * Rejects with the server's error, or with UNAVAILABLE, TIMEOUT or ABORTED. These three are
+ * indefinite if a command other than `list` was already sent.
  */
-export async function orderAt(options: OrderOptions, order: ClusterOrder): Promise<OrderOutcome> {
+export async function sendMemberCommand(
+  options: MemberCommandOptions,
+  command: ClusterOrder,
+): Promise<MemberCommandResult> {
   let last: unknown;
   for (const address of options.addresses) {
     try {
-      return await new Ordering(options, order).at(address);
+      return await new CommandConnection(options, command).run(address);
     } catch (error) {
       last = error;
-      const isElsewhere = QuorateError.is(error, "UNAVAILABLE") && error.outcome === "definite";
-      if (!isElsewhere) break;
+      const canTryNext = QuorateError.is(error, "UNAVAILABLE") && error.outcome === "definite";
+      if (!canTryNext) break;
     }
   }
   throw last;
 }
 
-class Ordering implements StreamHandler {
-  readonly #options: OrderOptions;
-  readonly #order: ClusterOrder;
+class CommandConnection implements StreamHandler {
+  readonly #options: MemberCommandOptions;
+  readonly #command: ClusterOrder;
   readonly #reader = new FrameReader<ServerMessage>(serverCodec, REPLY_FRAME_BYTES_MAX);
-  readonly #over = new AbortController();
+  readonly #finished = new AbortController();
   #stream: ByteStream | undefined;
   #cluster: string | undefined;
-  /** Why the server takes no more. */
-  #leaving: Failure | undefined;
-  #resolve: (outcome: OrderOutcome) => void = () => {};
+  /** The reason in the server's `goAway` message. */
+  #goAwayReason: Failure | undefined;
+  #resolve: (outcome: MemberCommandResult) => void = () => {};
   #reject: (error: unknown) => void = () => {};
 
-  constructor(options: OrderOptions, order: ClusterOrder) {
+  constructor(options: MemberCommandOptions, command: ClusterOrder) {
     this.#options = options;
-    this.#order = order;
+    this.#command = command;
   }
 
-  at(address: Address): Promise<OrderOutcome> {
+  run(address: Address): Promise<MemberCommandResult> {
     const { network, clock, timeoutMs, signal } = this.#options;
-    return new Promise<OrderOutcome>((resolve, reject) => {
+    return new Promise<MemberCommandResult>((resolve, reject) => {
       const cancelLate = clock.after(timeoutMs, () =>
-        this.#fail("TIMEOUT", `had no answer within ${timeoutMs} ms`),
+        this.#fail("TIMEOUT", `got no reply within ${timeoutMs} ms`),
       );
       const stopWaiting = onAbort(signal, () =>
         this.#fail("ABORTED", "was interrupted", signal?.reason),
@@ -83,7 +88,7 @@ class Ordering implements StreamHandler {
       const end = (): void => {
         cancelLate();
         stopWaiting();
-        this.#over.abort();
+        this.#finished.abort();
         this.#stream?.destroy();
       };
       this.#resolve = (outcome) => {
@@ -95,7 +100,7 @@ class Ordering implements StreamHandler {
         end();
       };
       network
-        .dial(address, () => this, this.#over.signal)
+        .dial(address, () => this, this.#finished.signal)
         .then(
           (stream) => this.#begin(stream),
           (error: unknown) => this.#reject(error),
@@ -106,16 +111,16 @@ class Ordering implements StreamHandler {
   received(bytes: Uint8Array): void {
     try {
       this.#reader.push(bytes);
-      this.#reader.take((message) => this.#heed(message));
+      this.#reader.take((message) => this.#handleMessage(message));
     } catch (error) {
       if (!(error instanceof Malformed)) throw error;
-      this.#fail("PROTOCOL", `answers in another protocol (${error.message})`, error);
+      this.#fail("PROTOCOL", `replied in another protocol (${error.message})`, error);
     }
   }
   drained(): void {}
   closed(reason: Error | undefined): void {
-    const { code = "UNAVAILABLE", what = "ended the connection before an answer" } =
-      this.#leaving ?? {};
+    const { code = "UNAVAILABLE", what = "closed the connection before replying" } =
+      this.#goAwayReason ?? {};
     this.#fail(code, what, reason);
   }
 
@@ -124,14 +129,14 @@ class Ordering implements StreamHandler {
     stream.write(toArray(MAGIC));
   }
 
-  #heed(message: ServerMessage): boolean {
+  #handleMessage(message: ServerMessage): boolean {
     if (message.kind === "hello") {
       this.#cluster = message.cluster;
-      this.#ask();
+      this.#sendCommand();
     } else if (message.kind === "goAway") {
-      // Whoever goes still answers what it was asked before.
+      // A server that is shutting down still replies to the requests that it has already received.
       if (this.#cluster === undefined) this.#reject(new QuorateError(message.failure));
-      else this.#leaving = message.failure;
+      else this.#goAwayReason = message.failure;
     } else if (message.kind === "ordered") {
       const { reply } = message;
       if (reply.ok) this.#resolve({ cluster: this.#cluster ?? "", answer: reply.answer });
@@ -140,21 +145,21 @@ class Ordering implements StreamHandler {
     return true;
   }
 
-  #ask(): void {
+  #sendCommand(): void {
     const { program, credentials } = this.#options;
     const writer = new FrameWriter<ClientMessage>(clientCodec, REQUEST_FRAME_BYTES_MAX);
     writer.add({ kind: "hello", program, version: CLIENT_VERSION });
     if (credentials !== undefined) writer.add({ kind: "authenticate", ...credentials });
-    writer.add({ kind: "order", id: 1, order: this.#order });
+    writer.add({ kind: "order", id: 1, order: this.#command });
     this.#stream?.write(writer.take());
   }
 
   #fail(code: ErrorCode, what: string, cause?: unknown): void {
-    const wasAsked = this.#cluster !== undefined && this.#order.kind !== "list";
-    const remedy = wasAsked
-      ? "See quorate cluster members before repeating it."
+    const mayHaveRun = this.#cluster !== undefined && this.#command.kind !== "list";
+    const remedy = mayHaveRun
+      ? "Check the output of quorate cluster members before you retry."
       : "Nothing happened; check that a Quorate server listens there.";
-    const outcome = wasAsked ? "indefinite" : "definite";
+    const outcome = mayHaveRun ? "indefinite" : "definite";
     this.#reject(fail(code, { object: this.#options.label, what, remedy, outcome }, cause));
   }
 }

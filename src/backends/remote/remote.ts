@@ -1,13 +1,22 @@
 /**
- * The remote backend: the Keyspace contract over the native wire.
+ * The remote backend: implements the Keyspace contract over the native protocol. `caller-window.ts`
+ * explains callers and stamps.
  *
- * Invariants: I1 a command is sent again after a reconnect with the same caller and sequence, so it happens once. I2 a
- * caller's opening goes ahead of its commands; a caller that the server does not know is replaced, and only what went
- * onto a wire once, so that it cannot have happened, is stamped anew. I3 a watch goes on from the revision after the last
- * one delivered: never a gap, never a repeat. I4 only calls that somebody waits for keep the process alive. I5 a refusal
- * by a server that drains, or does not lead, is no answer: the next connection takes the request. I6 what a server that
- * lost leadership may have done is sent to the next one if its stamp, or its nature, has it happen once.
- * Source: Lee et al., RIFL (SOSP 2015), for I1. Cost: one round trip a call; one more when a caller is opened.
+ * Invariants:
+ * - I1 After a reconnect, a command is resent with the same stamp, so it is executed at most once.
+ * - I2 `callerOpen` is sent before the caller's commands. If the server does not know a caller, the
+ *   client replaces the caller. A rejected command gets a new stamp only if it was sent once,
+ *   because it then cannot have been executed.
+ * - I3 A watch resumes from the first undelivered revision. No event is missed or repeated.
+ * - I4 Only calls that the application still waits for keep the process alive.
+ * - I5 A request that a draining server or a non-leader rejects does not fail. It is resent on the
+ *   next connection.
+ * - I6 A request that a former leader may have executed is resent to the new leader only if it is
+ *   stamped or idempotent.
+ *
+ * Cost: one round trip per call, plus one to open a caller.
+ *
+ * Source for I1: Lee et al., RIFL (SOSP 2015).
  */
 import { fail, failure, QuorateError } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
@@ -30,29 +39,29 @@ import { changesState, pending } from "../../contract/pending.ts";
 import type { CallState } from "../../contract/pending.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { REQUEST_FRAME_BYTES_MAX } from "../../wire/native/messages.ts";
-import { CallerWindow, onWire } from "./caller-window.ts";
+import { CallerWindow, toWireStamp } from "./caller-window.ts";
 import type { Stamp } from "./caller-window.ts";
-import type { Sent } from "./link.ts";
+import type { SendResult } from "./link.ts";
 import { Link } from "./link.ts";
 import { RemoteWatches } from "./watches.ts";
 
-/** Requests that may wait for answers before more are turned away. */
-const WAITING_MAX = 16_384;
+/** The maximum number of pending requests. Further calls fail with OVERLOADED. */
+const PENDING_MAX = 16_384;
 
-/** A request without an answer yet. */
-interface Waiting {
+/** A request that has no reply yet. */
+interface PendingRequest {
   id: number;
-  /** Requests are sent again in this order. */
+  /** Requests are resent in ascending order of this number. */
   place: number;
   readonly request: Request;
   stamp: Stamp | undefined;
   readonly state: CallState;
   done: (reply: Reply) => void;
-  /** How often it has gone onto a wire and may have been carried out. */
+  /** The number of sent copies that may have been executed. */
   sends: number;
-  /** Somebody waits for its answer. */
+  /** True while the application waits for the reply. */
   wanted: boolean;
-  /** Refused by a server that does not lead: waits until it may be sent again. */
+  /** True if a non-leader rejected the request and it waits to be resent. */
   isParked: boolean;
 }
 
@@ -64,9 +73,9 @@ export interface RemoteOptions {
   readonly label: string;
   readonly guarantee: Guarantee;
   readonly program: string;
-  /** Who asks, where the server has users enabled. */
+  /** Required if the server has authentication enabled. */
   readonly credentials?: { readonly user: string; readonly password: string } | undefined;
-  /** Evaluates a procedure that the server does not know, in this process. */
+  /** Runs a procedure in this process if the server does not have it. */
   readonly evaluate?:
     | (<A, R>(
         keyspace: Keyspace,
@@ -77,7 +86,7 @@ export interface RemoteOptions {
     | undefined;
 }
 
-/** What a server over the native wire gives: what its own replica gives. */
+/** The guarantees of the remote backend, which are those of the server's replica. */
 export const REMOTE_GUARANTEE: Guarantee = {
   consistency: "linearizable",
   durability: "disk",
@@ -96,8 +105,8 @@ const STAMPED: ReadonlySet<Request["kind"]> = new Set([
   "auth",
 ]);
 
-/** What has the same effect if it is done twice, without a stamp. */
-const REPEATABLE: ReadonlySet<Request["kind"]> = new Set([
+/** Requests that are safe to resend without a stamp. */
+const IDEMPOTENT: ReadonlySet<Request["kind"]> = new Set([
   "range",
   "hash",
   "status",
@@ -108,7 +117,10 @@ const REPEATABLE: ReadonlySet<Request["kind"]> = new Set([
   "callerOpen",
 ]);
 
-/** Opens the backend; resolves when the first connection stands, rejects with UNAVAILABLE if none can be made. */
+/**
+ * Opens the backend and resolves once it is connected. Rejects with UNAVAILABLE if no server can be
+ * reached.
+ */
 export async function openRemote(options: RemoteOptions, signal?: AbortSignal): Promise<Keyspace> {
   const remote = new Remote(options);
   await remote.connect(signal);
@@ -122,11 +134,11 @@ class Remote implements Keyspace {
   readonly #link: Link;
   readonly #watches: RemoteWatches;
   readonly #callers: CallerWindow;
-  readonly #waiting = new Slots<Waiting>();
+  readonly #waiting = new Slots<PendingRequest>();
   #wanted = 0;
   #places = 0;
-  /** Something was sent more than once: an earlier copy may still arrive. */
-  #hasCopies = false;
+  /** True if any request was resent. An earlier copy may then still reach the server. */
+  #hasResent = false;
   #closed: Promise<void> | undefined;
 
   constructor(options: RemoteOptions) {
@@ -136,28 +148,28 @@ class Remote implements Keyspace {
     this.#callers = new CallerWindow(options.entropy);
     this.#link = new Link(options, {
       connected: () => this.#resend(),
-      replied: (id, reply) => this.#replied(id, reply),
-      watch: (message) => this.#watches.heed(message),
-      interrupted: () => this.#interrupted(),
-      again: () => this.#sendParked(),
-      refused: (reason) => this.#refuseAll(reason),
+      replied: (id, reply) => this.#onReply(id, reply),
+      watch: (message) => this.#watches.handleMessage(message),
+      interrupted: () => this.#onDisconnect(),
+      readyToRetry: () => this.#sendParked(),
+      refused: (reason) => this.#failAll(reason),
       expecting: () => this.#waiting.size > 0 || this.#watches.count > 0,
     });
     this.#watches = new RemoteWatches(
       (message) => this.#link.send(message) === "sent",
-      () => this.#link.leaving,
+      () => this.#link.isServerDraining,
     );
   }
 
   connect(signal: AbortSignal | undefined): Promise<void> {
-    return this.#link.first(signal);
+    return this.#link.connect(signal);
   }
 
   call<R extends Request>(request: R, options?: CallOptions): Promise<ResponseOf[R["kind"]]> {
     if (this.#closed !== undefined) return Promise.reject(closedError(this.label));
-    if (this.#waiting.size >= WAITING_MAX || this.#link.full)
+    if (this.#waiting.size >= PENDING_MAX || this.#link.full)
       return Promise.reject(overloaded(this.label, this.#waiting.size));
-    let waiting: Waiting | undefined;
+    let waiting: PendingRequest | undefined;
     return pending(
       this.#options.clock,
       this.label,
@@ -167,7 +179,7 @@ class Remote implements Keyspace {
         waiting = this.#send(request, state, done);
       },
       () => {
-        if (waiting !== undefined) this.#forget(waiting);
+        if (waiting !== undefined) this.#abandon(waiting);
         return this.#link.trouble;
       },
     );
@@ -199,10 +211,11 @@ class Remote implements Keyspace {
       prefix: options.prefix,
     };
     try {
-      const answer: RunResponse = await this.call(request, options);
-      return { result: dataOf(answer.result) as R, revision: answer.revision };
+      const response: RunResponse = await this.call(request, options);
+      return { result: dataOf(response.result) as R, revision: response.revision };
     } catch (error) {
-      // The server that answered after a reconnect may be of another version than the one that was greeted.
+      // After a reconnect, the request may have reached a server of another version that lacks the
+      // procedure.
       if (evaluate === undefined || !QuorateError.is(error, "PROCEDURE_UNKNOWN")) throw error;
       return evaluate(this, procedure, args, options);
     }
@@ -224,17 +237,18 @@ class Remote implements Keyspace {
   async #close(): Promise<void> {
     const reason = closedError(this.label).failure;
     this.#watches.endAll(reason);
-    this.#refuseAll(reason);
+    this.#failAll(reason);
     const { current } = this.#callers;
-    // A copy that comes late must find its caller, lest it is carried out again: that one ends when it has been idle.
-    if (current.opened && !this.#hasCopies) {
+    // If a delayed duplicate may still arrive, leave the caller open so that the server can
+    // deduplicate it. Idle callers expire.
+    if (current.opened && !this.#hasResent) {
       const request = { kind: "callerClose" as const, id: current.id };
       this.#link.send({ kind: "request", id: 0, request });
     }
     this.#link.close();
   }
 
-  #refuseAll(reason: Failure): void {
+  #failAll(reason: Failure): void {
     for (const waiting of this.#waiting.all()) {
       this.#remove(waiting);
       const { state, done, request } = waiting;
@@ -243,14 +257,17 @@ class Remote implements Keyspace {
     }
   }
 
-  #send(request: Request, state: CallState, done: (reply: Reply) => void): Waiting {
+  #send(request: Request, state: CallState, done: (reply: Reply) => void): PendingRequest {
     const stamp = STAMPED.has(request.kind) ? this.#stamp() : undefined;
     this.#wanted++;
-    this.#link.hold(true);
+    this.#link.keepAlive(true);
     return this.#enqueue({ request, stamp, state, done, wanted: true });
   }
 
-  /** A stamp of a caller whose opening goes ahead of it, now and whenever both are sent again. */
+  /**
+   * Returns the next stamp. For a new caller, first queues `callerOpen`, which also keeps its place
+   * when requests are resent.
+   */
   #stamp(): Stamp {
     const { current } = this.#callers;
     if (!current.opened) {
@@ -267,46 +284,55 @@ class Remote implements Keyspace {
     return current.stamp();
   }
 
-  #enqueue(call: Pick<Waiting, "request" | "stamp" | "state" | "done" | "wanted">): Waiting {
-    const waiting: Waiting = { id: 0, place: ++this.#places, sends: 0, isParked: false, ...call };
+  #enqueue(
+    call: Pick<PendingRequest, "request" | "stamp" | "state" | "done" | "wanted">,
+  ): PendingRequest {
+    const waiting: PendingRequest = {
+      id: 0,
+      place: ++this.#places,
+      sends: 0,
+      isParked: false,
+      ...call,
+    };
     waiting.id = this.#waiting.add(waiting);
     this.#transmit(waiting);
     return waiting;
   }
 
-  #transmit(waiting: Waiting): void {
+  #transmit(waiting: PendingRequest): void {
     const { id, request, stamp, state } = waiting;
     waiting.isParked = false;
-    const caller = stamp === undefined ? undefined : onWire(stamp);
-    let sent: Sent;
+    const caller = stamp === undefined ? undefined : toWireStamp(stamp);
+    let sent: SendResult;
     try {
-      const forward = this.#link.asksToForward || undefined;
+      const forward = this.#link.needsForwarding || undefined;
       sent = this.#link.send({ kind: "request", id, request, caller, forward });
     } catch (error) {
-      return this.#refuse(waiting, unwritable(request, this.label, error));
+      return this.#failLocally(waiting, encodingError(request, this.label, error));
     }
     if (sent === "offline") return;
-    if (sent === "tooLarge") return this.#refuse(waiting, tooLarge(request, this.label));
+    if (sent === "tooLarge") return this.#failLocally(waiting, tooLarge(request, this.label));
     state.sent = true;
-    if (waiting.sends > 0) this.#hasCopies = true;
+    if (waiting.sends > 0) this.#hasResent = true;
     waiting.sends++;
   }
 
-  /** What no frame carries is answered from this side. */
-  #refuse(waiting: Waiting, reason: Failure): void {
+  /** Fails a request locally, because it cannot be encoded in a frame. */
+  #failLocally(waiting: PendingRequest, reason: Failure): void {
     const { id } = waiting;
     this.#options.clock.soon(() => {
-      if (this.#waiting.get(id) === waiting) this.#replied(id, { ok: false, failure: reason });
+      if (this.#waiting.get(id) === waiting) this.#onReply(id, { ok: false, failure: reason });
     });
   }
 
-  #interrupted(): void {
-    this.#watches.interrupted();
-    // What nobody waits for is not sent again: its stamp, given up, makes a late copy of it refused.
+  #onDisconnect(): void {
+    this.#watches.onDisconnect();
+    // Drop abandoned requests. This acknowledges their stamps, so the server rejects any delayed
+    // copy.
     for (const waiting of this.#waiting.all()) if (!isNeeded(waiting)) this.#remove(waiting);
   }
 
-  /** After a reconnect: whatever has no answer yet is sent again, in order, under the same stamps. */
+  /** Resends all pending requests after a reconnect, in order and with the same stamps. */
   #resend(): void {
     this.#transmitAll(this.#waiting.all());
     this.#watches.resume();
@@ -315,103 +341,121 @@ class Remote implements Keyspace {
   #sendParked(): void {
     const parked = this.#waiting.all().filter(({ isParked }) => isParked);
     this.#transmitAll(parked.filter(isNeeded));
-    // What nobody waits for any more is not sent again.
+    // Drop abandoned requests instead of resending them.
     for (const each of parked) if (!isNeeded(each)) this.#remove(each);
   }
 
-  #transmitAll(all: readonly Waiting[]): void {
+  #transmitAll(all: readonly PendingRequest[]): void {
     for (const waiting of all.toSorted((a, b) => a.place - b.place)) this.#transmit(waiting);
   }
 
-  #replied(id: number, reply: Reply): void {
+  #onReply(id: number, reply: Reply): void {
     const waiting = this.#waiting.get(id);
     if (waiting === undefined) return;
-    if (!reply.ok && this.#triesAgain(waiting, reply.failure)) return;
+    if (!reply.ok && this.#retryIfSafe(waiting, reply.failure)) return;
     this.#remove(waiting);
     if (reply.ok) return waiting.done(reply);
     const { failure: reason } = reply;
-    const told = refusedOpening(waiting, reason) ?? ofAllCopies(waiting, reason);
-    waiting.done({ ok: false, failure: told });
+    const reported = callerOpenError(waiting, reason) ?? accountForResends(waiting, reason);
+    waiting.done({ ok: false, failure: reported });
   }
 
-  #remove(waiting: Waiting): void {
+  #remove(waiting: PendingRequest): void {
     this.#waiting.take(waiting.id);
     const { stamp } = waiting;
-    if (stamp !== undefined) stamp.caller.answered(stamp.sequence);
-    if (waiting.wanted) this.#unwanted(waiting);
+    if (stamp !== undefined) stamp.caller.acknowledge(stamp.sequence);
+    if (waiting.wanted) this.#markUnwanted(waiting);
   }
 
-  #unwanted(waiting: Waiting): void {
+  #markUnwanted(waiting: PendingRequest): void {
     waiting.wanted = false;
-    if (--this.#wanted === 0) this.#link.hold(false);
+    if (--this.#wanted === 0) this.#link.keepAlive(false);
   }
 
-  /** Whether a refusal is dealt with here: the request has certainly not happened and can still be carried out. */
-  #triesAgain(waiting: Waiting, reason: Failure): boolean {
+  /**
+   * Arranges a retry of a failed request if that is safe. Returns false if the error must go to the
+   * application.
+   */
+  #retryIfSafe(waiting: PendingRequest, reason: Failure): boolean {
     const { stamp } = waiting;
-    const isLeft = reason.code === "SHUTDOWN" && this.#link.leaving && isNeeded(waiting);
-    const isForNext = isLeft && (reason.outcome === "definite" || isRepeatable(waiting));
-    if (isForNext || this.#isForAnother(waiting, reason)) {
+    const isDraining =
+      reason.code === "SHUTDOWN" && this.#link.isServerDraining && isNeeded(waiting);
+    const retriesOnReconnect =
+      isDraining && (reason.outcome === "definite" || isRepeatable(waiting));
+    if (retriesOnReconnect || this.#canRedirect(waiting, reason)) {
       if (reason.outcome === "definite" && --waiting.sends === 0) waiting.state.sent = false;
-      // The server has said that it goes: the next connection takes it.
-      if (isForNext) return true;
+      // The server is shutting down. The request is resent on the next connection.
+      if (retriesOnReconnect) return true;
       waiting.isParked = true;
-      this.#link.misplaced(reason);
+      this.#link.redirect(reason);
       return true;
     }
     if (reason.code !== "CALLER_UNKNOWN" || stamp === undefined) return false;
     this.#callers.retire(stamp.caller);
-    // A server that would not open one caller is not asked to open the next for the same request.
+    // If the server refused to open the caller, fail the request instead of trying another caller.
     if (waiting.sends !== 1 || !waiting.wanted || stamp.caller.refused !== undefined) return false;
-    stamp.caller.answered(stamp.sequence);
+    stamp.caller.acknowledge(stamp.sequence);
     waiting.sends = 0;
     waiting.stamp = this.#stamp();
-    // Behind the opening of its new caller.
+    // Order the request after the `callerOpen` of its new caller.
     waiting.place = ++this.#places;
     this.#transmit(waiting);
     return true;
   }
 
-  /** Whether the server that refuses does not lead, or did so until now, and the request can go to the one that does. */
-  #isForAnother(waiting: Waiting, { code, outcome }: Failure): boolean {
+  /**
+   * Returns true if the request failed because the server is not the leader, and can safely be
+   * resent to the leader.
+   */
+  #canRedirect(waiting: PendingRequest, { code, outcome }: Failure): boolean {
     if (!isNeeded(waiting)) return false;
     if (code === "NOT_LEADER") return outcome === "definite";
-    // A member that forwarded it has had no answer from the leader in its time: TIMEOUT.
+    // TIMEOUT means that a member forwarded the request and the leader did not reply in time.
     return (code === "LEADER_CHANGED" || code === "TIMEOUT") && isRepeatable(waiting);
   }
 
-  /** Whoever called gave up. What was sent keeps its stamp until the answer comes, which nobody takes. */
-  #forget(waiting: Waiting): void {
+  /**
+   * Abandons a request after a timeout or abort. A sent request keeps its stamp until the reply
+   * arrives, and the reply is discarded.
+   */
+  #abandon(waiting: PendingRequest): void {
     if (!waiting.wanted) return;
     waiting.done = (): void => {};
-    this.#unwanted(waiting);
+    this.#markUnwanted(waiting);
     if (waiting.sends === 0) this.#remove(waiting);
   }
 }
 
-/** Whether somebody waits for it, be it as the opening of a caller that commands behind it need. */
-function isNeeded({ wanted, request }: Waiting): boolean {
+/**
+ * Returns true if the application waits for the request, or if it is a `callerOpen` that later
+ * commands depend on.
+ */
+function isNeeded({ wanted, request }: PendingRequest): boolean {
   return wanted || request.kind === "callerOpen";
 }
 
-/** Whether it happens once however often it is sent, or is the same as if it did. */
-function isRepeatable({ request, stamp }: Waiting): boolean {
-  return stamp !== undefined || REPEATABLE.has(request.kind);
+/** Returns true if the request is safe to resend, because it is stamped or idempotent. */
+function isRepeatable({ request, stamp }: PendingRequest): boolean {
+  return stamp !== undefined || IDEMPOTENT.has(request.kind);
 }
 
 /**
- * The refusal of one copy says nothing of those that were sent before: of a server that takes nothing any more, and of
- * what has no stamp, which the first copy may have made impossible.
+ * Makes the error indefinite if an earlier copy of a resent write may have been executed. A
+ * SHUTDOWN error applies only to the last copy. An unstamped write may have been rejected precisely
+ * because its first copy succeeded.
  */
-function ofAllCopies(waiting: Waiting, reason: Failure): Failure {
+function accountForResends(waiting: PendingRequest, reason: Failure): Failure {
   const { request, sends } = waiting;
-  const isOfOne = reason.code === "SHUTDOWN" || !isRepeatable(waiting);
-  if (sends < 2 || !isOfOne || !changesState(request)) return reason;
+  const coversLastCopyOnly = reason.code === "SHUTDOWN" || !isRepeatable(waiting);
+  if (sends < 2 || !coversLastCopyOnly || !changesState(request)) return reason;
   return { ...reason, outcome: "indefinite" };
 }
 
-/** Why a command of a caller that was never opened has certainly not happened. */
-function refusedOpening({ sends, stamp }: Waiting, reason: Failure): Failure | undefined {
+/**
+ * If the command failed because the server refused to open its caller, returns that refusal as a
+ * definite error.
+ */
+function callerOpenError({ sends, stamp }: PendingRequest, reason: Failure): Failure | undefined {
   if (reason.code !== "CALLER_UNKNOWN" || sends !== 1) return undefined;
   const refused = stamp?.caller.refused;
   return refused === undefined ? undefined : { ...refused, outcome: "definite" };
@@ -428,16 +472,16 @@ function closedError(label: string): QuorateError {
 function overloaded(label: string, waiting: number): QuorateError {
   return fail("OVERLOADED", {
     object: label,
-    what: `has ${waiting} requests without an answer, more than it can carry`,
-    remedy: "Await answers before sending more.",
+    what: `has ${waiting} pending requests and cannot accept more`,
+    remedy: "Wait for pending calls to finish before you send more.",
   });
 }
 
-function unwritable(request: Request, label: string, error: unknown): Failure {
+function encodingError(request: Request, label: string, error: unknown): Failure {
   return failure("INVALID", {
     object: `${request.kind} at ${label}`,
-    what: `cannot be written: ${error instanceof Error ? error.message : String(error)}`,
-    remedy: "Give each field what its type says.",
+    what: `cannot be encoded: ${error instanceof Error ? error.message : String(error)}`,
+    remedy: "Check that each field has the declared type.",
   });
 }
 

@@ -1,4 +1,7 @@
-/** The watches of a remote backend: each goes on after a reconnect from the revision after the last one delivered. */
+/**
+ * The watches of the remote backend. After a reconnect, each watch resumes from its first
+ * undelivered revision.
+ */
 import type { Failure } from "../../base/errors.ts";
 import type { WatchBatch, WatchRequest } from "../../contract/keyspace.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
@@ -6,31 +9,34 @@ import type { ClientMessage } from "../../wire/native/messages.ts";
 import type { WatchMessage } from "./link.ts";
 
 interface RemoteWatch {
-  /** A reconnect gives it a new one. */
+  /** Changes on every reconnect. */
   id: number;
   readonly request: WatchRequest;
   readonly sink: WatchSink;
-  /** First revision not delivered yet; 0 until the server has said where the watch stands. */
+  /** The first undelivered revision. 0 until the start revision is known. */
   next: number;
-  /** Of a revision whose batch was partial: events delivered, which a resumed watch skips. */
+  /**
+   * The number of events of revision `next` that were already delivered. A resumed watch skips
+   * them.
+   */
   delivered: number;
   skip: number;
   started: boolean;
-  /** Batches taken whose acknowledgement waits until the sink takes more. */
-  owed: number;
+  /** The number of unacknowledged batches. They are acknowledged when the sink can accept more. */
+  unacknowledged: number;
   held: boolean;
 }
 
 export class RemoteWatches {
   readonly #send: (message: ClientMessage) => boolean;
-  readonly #leaving: () => boolean;
+  readonly #isServerDraining: () => boolean;
   readonly #open = new Map<number, RemoteWatch>();
   #ids = 0;
 
-  /** `leaving`: the server has said that it goes. */
-  constructor(send: (message: ClientMessage) => boolean, leaving: () => boolean) {
+  /** `isServerDraining` returns true if the server has announced its shutdown. */
+  constructor(send: (message: ClientMessage) => boolean, isServerDraining: () => boolean) {
     this.#send = send;
-    this.#leaving = leaving;
+    this.#isServerDraining = isServerDraining;
   }
 
   get count(): number {
@@ -46,11 +52,11 @@ export class RemoteWatches {
       delivered: 0,
       skip: 0,
       started: false,
-      owed: 0,
+      unacknowledged: 0,
       held: false,
     };
     this.#open.set(watch.id, watch);
-    this.#ask(watch, request.startRevision);
+    this.#sendOpen(watch, request.startRevision);
     return {
       resume: () => {
         watch.held = false;
@@ -62,7 +68,7 @@ export class RemoteWatches {
     };
   }
 
-  heed(message: WatchMessage): void {
+  handleMessage(message: WatchMessage): void {
     const watch = this.#open.get(message.id);
     if (watch === undefined) return;
     switch (message.kind) {
@@ -72,35 +78,38 @@ export class RemoteWatches {
         watch.started = true;
         return;
       case "watchBatch":
-        return this.#batch(watch, message.batch);
+        return this.#handleBatch(watch, message.batch);
       case "watchEnded":
-        // The next connection takes it on.
-        if (message.failure.code === "SHUTDOWN" && this.#leaving()) return;
+        // The watch resumes on the next connection.
+        if (message.failure.code === "SHUTDOWN" && this.#isServerDraining()) return;
         this.#open.delete(message.id);
         return watch.sink.ended(message.failure);
     }
   }
 
-  /** The connection is gone; acknowledgements of it mean nothing any more. */
-  interrupted(): void {
+  /** Handles a lost connection. Batches received on it no longer need an acknowledgement. */
+  onDisconnect(): void {
     for (const watch of this.#open.values()) {
-      watch.owed = 0;
+      watch.unacknowledged = 0;
       watch.skip = watch.delivered;
     }
   }
 
-  /** Opens every watch again where it stands. */
+  /** Reopens every watch at its first undelivered revision. */
   resume(): void {
     for (const watch of [...this.#open.values()]) {
       this.#open.delete(watch.id);
       watch.id = ++this.#ids;
       this.#open.set(watch.id, watch);
-      this.#ask(watch, watch.next === 0 ? undefined : watch.next);
+      this.#sendOpen(watch, watch.next === 0 ? undefined : watch.next);
     }
   }
 
-  /** Progress moves `next` on, so that a quiet watch can go on elsewhere however long it was quiet. */
-  #ask(watch: RemoteWatch, startRevision: number | undefined): void {
+  /**
+   * Sends `watchOpen`. Always requests progress notifications, which advance `next`, so an idle
+   * watch can resume after a compaction.
+   */
+  #sendOpen(watch: RemoteWatch, startRevision: number | undefined): void {
     const request = { ...watch.request, startRevision, progress: true };
     this.#send({ kind: "watchOpen", id: watch.id, request });
   }
@@ -110,12 +119,12 @@ export class RemoteWatches {
     this.#open.clear();
   }
 
-  #batch(watch: RemoteWatch, batch: WatchBatch): void {
+  #handleBatch(watch: RemoteWatch, batch: WatchBatch): void {
     const events = batch.events.slice(watch.skip);
     watch.skip = Math.max(0, watch.skip - batch.events.length);
     watch.delivered = batch.partial ? watch.delivered + events.length : 0;
     watch.next = batch.partial ? batch.revision : batch.revision + 1;
-    watch.owed++;
+    watch.unacknowledged++;
     const isProgress = batch.events.length === 0 && watch.request.progress === true;
     const taken = events.length > 0 || isProgress ? watch.sink.batch({ ...batch, events }) : true;
     watch.held = !taken;
@@ -123,8 +132,8 @@ export class RemoteWatches {
   }
 
   #acknowledge(watch: RemoteWatch): void {
-    if (watch.owed === 0) return;
-    this.#send({ kind: "watchTaken", id: watch.id, batches: watch.owed });
-    watch.owed = 0;
+    if (watch.unacknowledged === 0) return;
+    this.#send({ kind: "watchTaken", id: watch.id, batches: watch.unacknowledged });
+    watch.unacknowledged = 0;
   }
 }

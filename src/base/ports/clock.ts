@@ -1,17 +1,24 @@
 /**
- * Time as a port. `monotonicMs` never jumps and measures elapsed time; `wallMs` is what people read and may jump.
- * No other module may ask for the time or set a timer.
+ * The clock port. Other modules must read the time and set timers only through this interface.
+ *
+ * `monotonicMs` measures elapsed time and never jumps. `wallMs` is calendar time and may jump.
  */
 import { onAbort } from "./on-abort.ts";
 
-/** Stops a timer that has not fired; afterwards does nothing. */
+/** Cancels a timer. Does nothing if the timer has already fired. */
 export type Cancel = () => void;
 
-/** The time of one process. */
+/** The clocks and timers of one process. */
 export interface Clock {
-  /** Milliseconds since an arbitrary start, never decreasing; fractions allowed. */
+  /**
+   * Returns the milliseconds since an arbitrary start. The value never decreases and may be
+   * fractional.
+   */
   monotonicMs(): number;
-  /** Milliseconds since 1970 by the machine's wall clock; may jump either way. */
+  /**
+   * Returns the milliseconds since 1970 on the machine's wall clock. The value may jump in either
+   * direction.
+   */
   wallMs(): number;
   /** Runs `fire` once, `delayMs` from now or later. `idle` timers do not keep the process alive. */
   after(
@@ -19,16 +26,16 @@ export interface Clock {
     fire: () => void,
     options?: { readonly idle?: boolean | undefined },
   ): Cancel;
-  /** Runs `fire` after the work at hand, before any timer: the end of the present tick. */
+  /** Runs `fire` as soon as the current work has finished, without waiting for a timer. */
   soon(fire: () => void): void;
   /**
-   * Runs `fire` in each turn of the event loop, as the first thing after it has waited. Wakes nobody up and does not keep the
-   * process alive. Absent where a process cannot be paused.
+   * Runs `fire` in every event-loop turn, right after the loop wakes up. It neither wakes the loop
+   * nor keeps the process alive. Absent in environments where a process cannot be paused.
    */
   eachTurn?(fire: () => void): Cancel;
 }
 
-/** `clock` for what goes on in the background: it does not keep the process alive. */
+/** Wraps `clock` so that its timers do not keep the process alive. Use it for background work. */
 export function idle(clock: Clock): Clock {
   return {
     monotonicMs: () => clock.monotonicMs(),
@@ -38,7 +45,7 @@ export function idle(clock: Clock): Clock {
   };
 }
 
-/** A promise of `delayMs` having passed, or of `signal` having aborted, whichever is first. Never rejects. */
+/** Resolves after `delayMs` or when `signal` aborts, whichever comes first. Never rejects. */
 export function sleep(
   clock: Clock,
   delayMs: number,

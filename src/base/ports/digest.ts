@@ -1,11 +1,11 @@
-/** Cryptographic hashing as a port: the pure modules have none of their own. */
+/** The port that gives the pure modules access to cryptographic hashing. */
 
-/** One SHA-256 in the making. */
+/** An incremental SHA-256 computation. */
 export interface Digest {
   add(bytes: Uint8Array): void;
-  /** The hash of all that was added; once. */
+  /** Returns the hash of all added bytes. Call it only once. */
   take(): Uint8Array;
 }
 
-/** Begins a SHA-256. */
+/** Starts a SHA-256 computation. */
 export type Sha256 = () => Digest;

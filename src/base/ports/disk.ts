@@ -1,20 +1,26 @@
 /**
- * The disk as a port: the few operations that the log and the snapshots need, with what each promises after a crash.
- * `host` gives the real one, the simulator one that tears, flips, loses and fails.
+ * The disk port, with the operations that the log and the snapshots need. `host` implements it on a
+ * real disk. The simulator's implementation injects torn writes, bit flips, lost writes and errors.
  *
- * Promises: a `write` to a file opened `durable` is on stable storage when its promise resolves. Any other write is
- * there only after `sync`. A created, renamed or removed name is there only after `syncDirectory`.
- * A rejected `write` or `sync` leaves the range undefined, and the caller must stop: never retry a failed flush
- * (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
+ * Durability guarantees:
+ * - A `write` to a file opened as `durable` is on stable storage when its promise resolves.
+ * - Any other write is durable only after `sync`.
+ * - Creating, renaming or removing a file is durable only after `syncDirectory`.
+ *
+ * If `write` or `sync` fails, the contents of the range are undefined and the caller must stop.
+ * Never retry a failed flush (Rebello et al., "Can Applications Recover from fsync Failures?", ATC
+ * 2020).
  */
 
 import type { ByteStream, StreamHandler } from "./network.ts";
 
-/** How a file is opened. */
 export interface OpenOptions {
   /** `create` fails if the file exists. */
   readonly mode: "read" | "write" | "create";
-  /** Writes are on stable storage when they resolve (O_DSYNC, or a flush per write where a platform lacks it). */
+  /**
+   * If true, a write is on stable storage when it resolves. Uses O_DSYNC if available, and
+   * otherwise flushes after each write.
+   */
   readonly durable?: boolean | undefined;
 }
 
@@ -22,37 +28,43 @@ export interface OpenOptions {
 export interface DiskFile {
   /** Writes all of `data` at `offset`. At most one write per file is in flight. */
   write(offset: number, data: Uint8Array): Promise<void>;
-  /** Reads up to `length` bytes at `offset`; fewer only at the end of the file. */
+  /** Reads `length` bytes at `offset`. Returns fewer bytes only at the end of the file. */
   read(offset: number, length: number): Promise<Uint8Array>;
   size(): Promise<number>;
   sync(): Promise<void>;
   close(): Promise<void>;
 }
 
-/** Who holds a data directory that cannot be opened. */
+/** The process that holds the lock on a data directory. */
 export interface DirectoryHolder {
   readonly pid: number;
   readonly program: string;
   readonly url: string;
 }
 
-/** A held data directory. */
+/** An exclusive lock on a data directory. */
 export interface DirectoryLock {
   /** Calls `listener` once if the directory is deleted or replaced while it is held. */
   onLost(listener: () => void): void;
-  /** Says to others where this process can be reached. */
+  /** Publishes the URL at which other processes can reach this process. */
   announce(url: string): Promise<void>;
-  /** Gives `attach` the streams of the machine's other processes that reach for the directory, also those that wait. */
+  /**
+   * Calls `attach` for each connection from another local process, including connections that are
+   * already waiting.
+   */
   accept(attach: (stream: ByteStream) => StreamHandler): void;
-  /** Lets another process take it. Streams stay open. */
+  /** Releases the lock. Accepted streams stay open. */
   release(): Promise<void>;
 }
 
-/** One data directory; names are plain file names in it. */
+/** One data directory. All names are plain file names within it. */
 export interface Disk {
-  /** How messages name the directory. */
+  /** The directory's name in error messages. */
   readonly label: string;
-  /** Takes the directory for this process alone, or says who has it. Creates the directory if it is missing. */
+  /**
+   * Locks the directory exclusively, or returns its current holder. Creates the directory if it is
+   * missing.
+   */
   lock(): Promise<DirectoryLock | DirectoryHolder>;
   list(): Promise<readonly string[]>;
   open(name: string, options: OpenOptions): Promise<DiskFile>;

@@ -1,11 +1,11 @@
-/** gRPC as a port, from the client's side: unary calls and two-way streams of bytes. */
+/** The gRPC client port, with unary calls and bidirectional streams of bytes. */
 
-/** A call that failed, with the status that gRPC gives it. */
+/** The gRPC status of a failed call. */
 export class GrpcStatus extends Error {
   override readonly name = "GrpcStatus";
   /** gRPC status code. */
   readonly code: number;
-  /** The request certainly did not leave this process. */
+  /** True if the request certainly did not leave this process. */
   readonly unsent: boolean;
   constructor(code: number, message: string, unsent: boolean) {
     super(message);
@@ -16,27 +16,27 @@ export class GrpcStatus extends Error {
 
 export interface GrpcStreamHandler {
   received(bytes: Uint8Array): void;
-  /** The stream is over. Called once. */
+  /** Called once when the stream ends. */
   ended(status: GrpcStatus): void;
 }
 
-/** An open stream; flow control stops the other side while it is paused. */
+/** An open stream. While the stream is paused, flow control stops the server from sending. */
 export interface GrpcStream {
   send(bytes: Uint8Array): void;
-  /** No more will be sent. */
+  /** Closes the sending side of the stream. */
   end(): void;
   pause(): void;
   resume(): void;
-  /** Gives it up; `ended` may still be called. */
+  /** Cancels the stream. `ended` may still be called. */
   cancel(): void;
 }
 
-/** A client of one service; every call is to one of its endpoints. */
+/** A client for one service. Each call goes to one of the service's endpoints. */
 export interface GrpcClient {
   /** Rejects with `GrpcStatus`. */
   unary(path: string, request: Uint8Array): Promise<Uint8Array>;
   duplex(path: string, handler: GrpcStreamHandler): GrpcStream;
-  /** Resolves when a connection stands, rejects with `GrpcStatus` when none could be made in time. */
+  /** Resolves when the client is connected. Rejects with `GrpcStatus` on timeout. */
   ready(timeoutMs: number): Promise<void>;
   close(): void;
 }

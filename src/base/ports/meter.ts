@@ -1,6 +1,6 @@
 /**
- * Measurements as a port: counters, gauges and histograms under names that a dashboard reads. The server renders them
- * as Prometheus text; a library user may give a sink of their own.
+ * The metrics port, with named counters, gauges and histograms. The server renders them in the
+ * Prometheus text format. Library users can supply their own implementation.
  */
 
 export interface Counter {
@@ -13,7 +13,7 @@ export interface Histogram {
   record(value: number): void;
 }
 
-/** Makes instruments; the same name gives the same instrument. */
+/** Creates instruments. Calls with the same name return the same instrument. */
 export interface Meter {
   counter(name: string, help: string): Counter;
   gauge(name: string, help: string): Gauge;
@@ -21,7 +21,7 @@ export interface Meter {
 }
 
 const nothing = { add: () => {}, set: () => {}, record: () => {} };
-/** A meter that forgets. */
+/** A meter that discards all measurements. */
 export const silentMeter: Meter = {
   counter: () => nothing,
   gauge: () => nothing,

@@ -1,48 +1,49 @@
 /**
- * Byte streams as a port. A stream delivers in order or ends; it says nothing about whether the other side acted.
+ * The network port. A stream delivers bytes in order until it closes. A successful write does not
+ * mean that the peer has processed the bytes.
  */
 
-/** What a stream tells its owner. */
+/** Callbacks for the events of a stream. */
 export interface StreamHandler {
-  /** Bytes came in; the array is the handler's to keep. */
+  /** Called when bytes arrive. The handler may keep the array. */
   received(bytes: Uint8Array): void;
-  /** The outgoing buffer has emptied after `write` returned false. */
+  /** Called when the outgoing buffer has emptied after `write` returned false. */
   drained(): void;
-  /** The stream is over, by either side, with the reason if it was not orderly. Called once. */
+  /** Called once when either side closes the stream. `reason` is undefined for a clean close. */
   closed(reason: Error | undefined): void;
 }
 
 /** An open two-way stream of bytes. */
 export interface ByteStream {
-  /** Names the other side in messages. */
+  /** The peer's name in error messages. */
   readonly peer: string;
-  /** Queues `bytes`; false means: wait for `drained` before writing more. */
+  /** Queues `bytes`. If it returns false, wait for `drained` before writing more. */
   write(bytes: Uint8Array): boolean;
-  /** Stops or resumes delivery of incoming bytes: back-pressure to the other side. */
+  /** Stops delivering incoming bytes until `resume`. This applies backpressure to the peer. */
   pause(): void;
   resume(): void;
-  /** Whether this stream keeps the process alive. */
+  /** Sets whether this stream keeps the process alive. */
   keepAlive(hold: boolean): void;
-  /** Ends the stream at once; queued bytes may be lost. */
+  /** Closes the stream immediately. Queued bytes may be lost. */
   destroy(): void;
   /**
-   * Ends the stream after what is queued, and destroys it if the other side does not end too within a moment: what it has not
-   * taken by then is lost.
+   * Closes the stream after sending the queued bytes. If the peer does not close its side within a
+   * short grace period, the stream is destroyed and unread bytes are lost.
    */
   end(): void;
 }
 
-/** How to reach a server. */
+/** The address of a server. */
 export type Address =
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }
   | { readonly kind: "local"; readonly path: string };
 
-/** An address as messages name it. */
+/** Formats an address for messages. */
 export function addressText(address: Address): string {
   return address.kind === "tcp" ? `${address.host}:${address.port}` : address.path;
 }
 
-/** Whether only programs of this machine reach `host`. */
+/** Reports whether `host` is reachable only from this machine. */
 export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || /^127(\.\d{1,3}){3}$/.test(host);
 }

@@ -5,24 +5,24 @@ import { onAbort } from "./on-abort.ts";
 
 const listeners = (signal: AbortSignal): number => getEventListeners(signal, "abort").length;
 
-test("[API-11] many calls wait for a signal with one listener, and each is told once (20 calls)", () => {
+test("[API-11] 20 callbacks share one abort listener, and each callback still registered runs once", () => {
   const controller = new AbortController();
   const { signal } = controller;
-  const told: number[] = [];
-  const stops = Array.from({ length: 20 }, (_, at) => onAbort(signal, () => void told.push(at)));
+  const called: number[] = [];
+  const stops = Array.from({ length: 20 }, (_, at) => onAbort(signal, () => void called.push(at)));
   assert.equal(listeners(signal), 1);
   stops[3]?.();
   stops[3]?.();
   controller.abort();
   assert.deepEqual(
-    told,
+    called,
     [...stops.keys()].filter((at) => at !== 3),
   );
 });
 
-test("[API-11] a signal that no call waits for has no listener (2 calls)", () => {
+test("[API-11] the abort listener is removed with the last callback", () => {
   const { signal } = new AbortController();
-  const same = (): void => assert.fail("nobody waits");
+  const same = (): void => assert.fail("the callback must not run");
   const stops = [onAbort(signal, same), onAbort(signal, same)];
   stops[0]?.();
   assert.equal(listeners(signal), 1);

@@ -1,20 +1,21 @@
 /**
- * Passwords as a port: hashing takes a while and memory, on purpose, so it is asynchronous and bounded. What is kept is
- * the hash; in clear a password is nowhere.
+ * The password hashing port. Hashing is deliberately slow and memory-intensive, so it is
+ * asynchronous and its concurrency is limited. Only hashes are stored, never plaintext passwords.
  *
- * A hash says itself how it was made: `$scrypt$ln=14,r=8,p=1$<salt>$<hash>`, both in unpadded base64 (the PHC string
- * format). Its cost is bounded, because whoever may add users chooses the hash that a login must compute.
+ * A hash includes its parameters, in the PHC string format: `$scrypt$ln=14,r=8,p=1$<salt>$<hash>`.
+ * The salt and the hash are unpadded base64. The cost parameter is capped, because a client that
+ * adds a user can supply the hash, and every login pays that cost.
  */
 
-/** Errors: OVERLOADED when too many wait. */
+/** Hashes and verifies passwords. Both methods throw OVERLOADED if too many calls are queued. */
 export interface Passwords {
-  /** A fresh hash of `password`. */
+  /** Hashes `password` with a new salt. */
   hash(password: string): Promise<string>;
-  /** Whether `password` is the one that was hashed; takes as long when `hash` is absent. */
+  /** Reports whether `password` matches `hash`. Takes the same time if `hash` is undefined. */
   matches(password: string, hash: string | undefined): Promise<boolean>;
 }
 
-/** What a hash says of how it was made. */
+/** A parsed password hash. */
 export interface PasswordHash {
   /** Binary logarithm of scrypt's N. */
   readonly logN: number;
@@ -22,11 +23,11 @@ export interface PasswordHash {
   readonly hash: string;
 }
 
-/** Of scrypt's memory: 128 · 8 · 2^logN bytes. */
+/** Caps scrypt's memory use, which is 128 · 8 · 2^logN bytes. */
 const LOG_N_MAX = 15;
 const FORM = /^\$scrypt\$ln=(\d{1,2}),r=8,p=1\$([A-Za-z0-9+/]{22,44})\$([A-Za-z0-9+/]{43})$/;
 
-/** Reads a hash; undefined if it is none that is taken. */
+/** Parses a hash. Returns undefined if its format or cost is not supported. */
 export function parsePasswordHash(text: string): PasswordHash | undefined {
   const [, logN, salt, hash] = FORM.exec(text) ?? [];
   if (salt === undefined || hash === undefined || !(Number(logN) <= LOG_N_MAX)) return undefined;

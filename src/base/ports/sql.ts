@@ -1,10 +1,13 @@
-/** Connections to PostgreSQL as a port. Errors of the server carry its SQLSTATE in `code`. */
+/** The PostgreSQL connection port. Errors from the server have their SQLSTATE in `code`. */
 
 export type SqlRow = Readonly<Record<string, unknown>>;
 
-/** One connection. It does not keep the process alive while no statement is in flight. */
+/** One connection. It keeps the process alive only while a statement is in flight. */
 export interface SqlSession {
-  /** Without `values`, `text` may hold several statements. Resolves with the rows of the last one that has any. */
+  /**
+   * Runs a query. Without `values`, `text` may contain several statements. Resolves with the last
+   * non-empty result set.
+   */
   query(text: string, values?: readonly unknown[]): Promise<readonly SqlRow[]>;
   /** Closes the connection at once. */
   close(): void;
@@ -12,7 +15,7 @@ export interface SqlSession {
 
 export interface SqlEvents {
   notified(channel: string, payload: string): void;
-  /** The connection has broken. */
+  /** Called when the connection breaks. */
   broken(): void;
 }
 

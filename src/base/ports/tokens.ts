@@ -1,18 +1,27 @@
-/** Tokens as a port: what a client shows instead of its password. */
+/** The port for auth tokens, which a client sends in place of its password. */
 
-/** Who was found good, and at which auth revision. */
+/** An authenticated user, and the auth revision at the time of authentication. */
 export interface Claim {
   readonly name: string;
   readonly revision: number;
 }
 
 export interface Tokens {
-  /** A token for whoever has just shown a good password; undefined: this server can only check them. */
+  /**
+   * Issues a token for an authenticated user. Returns undefined if this server can only verify
+   * tokens.
+   */
   assign(claim: Claim): string | undefined;
-  /** Lets the other members of a cluster know a token that was assigned here; absent: nobody needs to be told. */
+  /**
+   * Sends a token issued here to the other cluster members. Absent if tokens do not need to be
+   * shared.
+   */
   share?(token: string, claim: Claim): Promise<unknown>;
-  /** Whose token it is; undefined if it is none of ours or has expired. */
+  /** Returns the token's claim, or undefined if the token is invalid or expired. */
   claim(token: string): Claim | undefined;
-  /** Tokens are good for what the user may do now, and not only for what it could do when they were made. */
+  /**
+   * If true, a token grants the user's current permissions. If false, it is tied to the auth
+   * revision at which it was issued.
+   */
   readonly renewed: boolean;
 }

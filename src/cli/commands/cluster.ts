@@ -6,7 +6,7 @@
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { ClusterAnswer, ClusterOrder, MemberShown } from "../../contract/cluster.ts";
 import type { StatusResponse } from "../../contract/requests.ts";
-import { orderAt } from "../../backends/remote/member-command.ts";
+import { sendMemberCommand } from "../../backends/remote/member-command.ts";
 import { hostClock } from "../../host/clock.ts";
 import { parseServerUrl, shownUrl } from "../../sdk/address.ts";
 import { networkOf } from "../../sdk/connect.ts";
@@ -184,7 +184,7 @@ async function ordered(context: Context, order: ClusterOrder): Promise<ClusterAn
     });
   const { addresses, credentials: inUrl } = parseServerUrl(url);
   const network = await networkOf(url, { tls });
-  const { answer } = await orderAt(
+  const { answer } = await sendMemberCommand(
     {
       addresses,
       network,

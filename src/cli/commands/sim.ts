@@ -19,8 +19,8 @@ export async function run(
   _operands: readonly string[],
   flags: Flags,
 ): Promise<ExitCode> {
-  const { isThread, workHere } = await import("../../testing/swarm-jobs.ts");
-  if (isThread()) return await workHere();
+  const { isWorker, runWorker } = await import("../../testing/swarm-jobs.ts");
+  if (isWorker()) return await runWorker();
   const seed = flags.text("seed") ?? "1";
   const seeds = flags.integer("seeds", 1);
   const servers = flags.integer("servers", 1);
@@ -48,8 +48,8 @@ async function one(
   seed: string,
   options: { readonly servers: number | undefined; readonly history: string | undefined },
 ): Promise<ExitCode> {
-  const { story } = await import("../../testing/swarm.ts");
-  const { text, outcome } = await story(seed, options);
+  const { runDetailed } = await import("../../testing/swarm.ts");
+  const { text, outcome } = await runDetailed(seed, options);
   const { violation, trace, virtualMs, operations, faults, leaderChanges, plan } = outcome;
   if (terminal.format === "json") {
     terminal.json({
@@ -73,7 +73,7 @@ async function many(
   file: string | undefined,
 ): Promise<ExitCode> {
   const { runSeeds } = await import("../../testing/swarm-jobs.ts");
-  const { figuresOf } = await import("../../testing/swarm.ts");
+  const { aggregateStats } = await import("../../testing/swarm.ts");
   let count = 0;
   let found = 0;
   let toldAt = performance.now();
@@ -89,7 +89,7 @@ async function many(
   };
   if (file !== undefined) begin(file);
   const program = process.argv[1] ?? "";
-  const figures = figuresOf(await runSeeds({ ...options, program, signal: interrupt, done }));
+  const figures = aggregateStats(await runSeeds({ ...options, program, signal: interrupt, done }));
   if (terminal.format === "json") terminal.json(figures);
   else
     for (const [name, value] of Object.entries(figures))

@@ -21,9 +21,9 @@ type Message =
 interface State {
   /** This node's copy of the register. */
   value: number;
-  /** The operations to do. The first one is running. */
+  /** The queued operations. The first one is running. */
   operations: string[];
-  /** Numbers the requests, so that a late reply is not counted for a later one. */
+  /** The number of the current request. Replies to earlier requests are ignored. */
   round: number;
   request: Request | undefined;
   replied: Set<number>;
@@ -111,7 +111,7 @@ function* begin(state: State, self: Self): Effects<Message> {
   yield* communicate(state, isWrite ? "store" : "query", self);
 }
 
-/** Sends a request to all nodes. The operation goes on when a majority has replied. */
+/** Sends a request to all nodes. The operation continues when a majority has replied. */
 function* communicate(state: State, kind: Request["kind"], self: Self): Effects<Message> {
   const round = ++state.round;
   state.request = kind === "query" ? { kind, round } : { kind, round, value: state.result };

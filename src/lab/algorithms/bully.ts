@@ -1,21 +1,23 @@
 /**
- * The bully election. A node asks all nodes with higher ids. If none answers in time, it takes over.
+ * The bully election. A node sends `election` to all nodes with higher ids. If none answers in
+ * time, the node becomes the leader.
  *
- * Silence proves a crash only if messages have a known maximum delay. That is the synchronous model.
- * This is the usual form with three messages. It leaves out the paper's halt phase, which a node
- * needs to come back after a crash, and the failure detector: a command starts the election.
+ * Silence proves a crash only in the synchronous model, where messages have a known maximum delay.
+ *
+ * This is the common form with three kinds of message. It omits the paper's halt phase, so a
+ * crashed node cannot rejoin. It also omits the failure detector, so a command starts the election.
  */
-import { type Algorithm, named } from "../algorithm.ts";
+import { type Algorithm, formatNames } from "../algorithm.ts";
 import type { Effects, Self } from "../protocol.ts";
 import { clearTimer, note, send, setTimer } from "../protocol.ts";
 
-/** Longer than a synchronous round trip, also on a fast clock. */
+/** Longer than a synchronous round trip, even on a fast clock. */
 const ANSWER_MS = 30;
 
 interface State {
   readonly id: number;
   isElecting: boolean;
-  /** 0 if the node knows none. */
+  /** The id of the leader, or 0 if unknown. */
   leader: number;
 }
 
@@ -31,7 +33,7 @@ export const bully: Algorithm<State, Message> = {
     seed: 780,
     safe: "n1 and n2 get an answer from a higher node in time, so they wait. No node answers n3, so it leads.",
     unsafe:
-      "The messages take longer than the timeout. n1 and n2 each take the silence for a crash, and both lead.",
+      "The messages take longer than the timeout. n1 and n2 each mistake the silence for a crash, and both lead.",
   },
   timing: "synchronous",
   faults: ["crash", "drift", "reorder"],
@@ -69,7 +71,7 @@ export const bully: Algorithm<State, Message> = {
 
   violation({ alive }) {
     const leaders = alive.filter(leads);
-    return leaders.length > 1 ? `${named(leaders)} both lead.` : undefined;
+    return leaders.length > 1 ? `${formatNames(leaders)} both lead.` : undefined;
   },
   // The winner may have crashed after its announcement.
   goal: ({ alive }) => alive.every(({ leader }) => alive.every(({ id }) => leader >= id)),

@@ -1,5 +1,5 @@
 /** The application and the invariant that the three mutual exclusion algorithms share. */
-import { named } from "../algorithm.ts";
+import { formatNames } from "../algorithm.ts";
 import type { Effects, Protocol } from "../protocol.ts";
 import { note, setTimer } from "../protocol.ts";
 
@@ -7,7 +7,7 @@ const WORK_MS = 15;
 
 export interface Contender {
   readonly id: number;
-  /** The commands that are not done yet. The node works on one at a time. */
+  /** The number of unfinished commands. The node handles one at a time. */
   wanted: number;
   isInside: boolean;
 }
@@ -20,15 +20,15 @@ export const mutualExclusion: Pick<
   commands: (all) => all.map((node) => ({ node, name: "wants to enter", jitterMs: 40 })),
   violation({ alive, isIdle }) {
     const inside = alive.filter(({ isInside }) => isInside);
-    if (inside.length > 1) return `${named(inside)} are both in the critical section.`;
+    if (inside.length > 1) return `${formatNames(inside)} are both in the critical section.`;
     const stuck = isIdle ? alive.filter(({ wanted }) => wanted > 0) : [];
-    return stuck.length > 0 ? `Deadlock: ${named(stuck)} will wait forever.` : undefined;
+    return stuck.length > 0 ? `Deadlock: ${formatNames(stuck)} will wait forever.` : undefined;
   },
   goal: ({ alive }) => alive.every(({ wanted }) => wanted === 0),
   holds: ({ isInside }) => isInside,
 };
 
-/** A timer tells the node when to leave. */
+/** Enters the critical section, and sets a timer for leaving it. */
 export function* enter(state: Contender): Effects<never> {
   state.isInside = true;
   yield note("enters");

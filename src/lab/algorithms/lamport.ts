@@ -1,8 +1,8 @@
 /**
  * Lamport's mutual exclusion. Every node keeps a copy of one queue of requests, ordered by logical
- * time. The comments give the numbers of the paper's five rules.
+ * time. The comments refer to the paper's five rules by number.
  *
- * It needs an answer from every node, so one crash or lost message blocks all of them.
+ * A request needs a reply from every node, so one crash or lost message blocks all nodes.
  */
 import { type Algorithm, byStamp, type Stamp } from "../algorithm.ts";
 import type { Effects, Self } from "../protocol.ts";
@@ -26,7 +26,7 @@ export const lamport: Algorithm<State, Message> = {
   safeguard: { text: "Each link delivers its messages in order.", fault: "reorder" },
   scenario: {
     seed: 1211,
-    safe: "n1 and n2 request at the same logical time. n2 gets the request of n1 before its ack, so it knows that n1 is first.",
+    safe: "n1 and n2 request at the same logical time. n2 receives n1's request before n1's ack, so it knows that n1 is first.",
     unsafe:
       "The ack of n1 overtakes its request. n2 sees no earlier request and enters. Then n1 enters too.",
   },
@@ -67,7 +67,9 @@ function* request(state: State, { id, others }: Self): Effects<Message> {
   yield send(others, { kind: "request", time: state.clock });
 }
 
-/** Rule 5. On an ordered link, a later message proves that no earlier request is still on its way. */
+/**
+ * Rule 5. On an ordered link, a later message proves that no earlier request is still in flight.
+ */
 function isGranted({ queue: [first], heard }: State, self: Self): boolean {
   return first?.id === self.id && self.others.every((id) => (heard[id] ?? 0) > first.time);
 }

@@ -1,12 +1,14 @@
 /**
- * Maekawa's mutual exclusion. A node needs the votes of its quorum only: its row and its column in a
- * grid. Any two quorums share a node, and each node is locked for one request at a time.
+ * Maekawa's mutual exclusion. A node needs only the votes of its quorum, which is its row and its
+ * column in a grid. Any two quorums share a node, and each node votes for one request at a time.
  *
- * Requests that each have some of the votes would deadlock. So a voter inquires when an earlier
- * request arrives, and a node that has failed elsewhere relinquishes the vote.
- * Deviation: a request that loses the first place in a queue also gets `failed`. The paper's version
- * can deadlock without that (Sanders, "The Information Structure of Distributed Mutual Exclusion
- * Algorithms", 1987). Links must be reliable and ordered.
+ * Requests that each hold some of the votes could deadlock. So when an earlier request arrives, a
+ * voter sends `inquire` to ask for its vote back. The requester returns the vote if another voter
+ * has sent it `failed`.
+ *
+ * Deviation: a request that loses the first place in a queue also gets `failed`. The paper's
+ * version can deadlock without that (Sanders, "The Information Structure of Distributed Mutual
+ * Exclusion Algorithms", 1987). Links must be reliable and ordered.
  */
 import { type Algorithm, byStamp, type Stamp } from "../algorithm.ts";
 import type { Effects, Self } from "../protocol.ts";
@@ -15,11 +17,11 @@ import { type Contender, enter, leave, mutualExclusion } from "./critical-sectio
 
 interface State extends Contender {
   clock: number;
-  // As a requester.
+  // Requester state.
   votes: Set<number>;
   inquirers: number[];
   hasFailed: boolean;
-  // As a voter.
+  // Voter state.
   lockedFor: Stamp | undefined;
   waiting: Stamp[];
 }
@@ -65,7 +67,7 @@ export const maekawa: Algorithm<State, Message> = {
         yield* enqueue(state, { time: input.time, id: input.from }, self);
         break;
       case "inquire":
-        // An inquiry that crossed a release is about a vote that is already returned.
+        // Ignore an inquiry about a vote that this node has already released.
         if (state.votes.has(input.from)) state.inquirers.push(input.from);
         yield* relinquish(state);
         break;
@@ -96,7 +98,10 @@ export const maekawa: Algorithm<State, Message> = {
   },
 };
 
-/** Quorums also intersect if the last row of the grid is short. */
+/**
+ * Returns the nodes in this node's row and column. Quorums intersect even if the last row of the
+ * grid is incomplete.
+ */
 function quorum({ id, all }: Self): readonly number[] {
   const side = Math.ceil(Math.sqrt(all.length));
   return all.filter(
@@ -115,7 +120,7 @@ function* enqueue(state: State, arrived: Stamp, { safe }: Self): Effects<Message
   if (lockedFor === undefined) yield* lockForFirst(state);
   else if (first !== arrived || byStamp(lockedFor, arrived) < 0)
     yield send(arrived.id, { kind: "failed" });
-  // The inquiry was already sent for the request that is now second.
+  // The new request displaced `second` from the front of the queue, so an inquiry was already sent.
   else if (second !== undefined && byStamp(second, lockedFor) < 0)
     yield send(second.id, { kind: "failed" });
   else if (safe) yield send(lockedFor.id, { kind: "inquire" });

@@ -1,12 +1,14 @@
 /**
- * Multi-Paxos chooses a log: one instance of Paxos for each slot. A leader runs phase 1 once for all
- * slots. After that, each command needs only phase 2, which is one round trip.
+ * Multi-Paxos agrees on a log, with one instance of Paxos per slot. A leader runs phase 1 once for
+ * all slots. After that, each command needs only phase 2, which is one round trip.
  *
- * A node that has a command tries to lead. Two nodes may believe that they lead, and the log is still
- * safe. The whole state is on disk. Leaves out: catching up of idle nodes, and removing a command
- * that was chosen for two slots.
+ * A node that receives a command tries to become the leader. The log stays safe even if two nodes
+ * believe that they lead. All state is on disk.
+ *
+ * Not implemented: catch-up for idle nodes, and deduplication of a command that was chosen for two
+ * slots.
  */
-import { type Algorithm, divergence } from "../algorithm.ts";
+import { type Algorithm, findDivergence } from "../algorithm.ts";
 import type { Effects, Self } from "../protocol.ts";
 import { choose, note, send, setTimer } from "../protocol.ts";
 import { highest, numberAbove, paxos, type Proposal, RETRY_MS } from "./paxos.ts";
@@ -15,17 +17,17 @@ type Slots = (Proposal | undefined)[];
 
 interface State {
   readonly id: number;
-  /** This node's commands that it has not seen chosen. */
+  /** This node's commands that are not yet known to be chosen. */
   wanted: string[];
-  // As a leader.
+  // Leader state.
   number: number;
   isLeader: boolean;
   promises: Map<number, Slots>;
   proposed: { readonly value: string; readonly acceptors: Set<number> }[];
-  // As an acceptor.
+  // Acceptor state.
   promised: number;
   accepted: Slots;
-  // As a learner.
+  // Learner state.
   log: (string | undefined)[];
 }
 
@@ -116,7 +118,7 @@ export const multiPaxos: Algorithm<State, Message> = {
     }
   },
 
-  violation: ({ states }) => divergence(states),
+  violation: ({ states }) => findDivergence(states),
   goal: ({ alive }) => alive.every(({ wanted }) => wanted.length === 0),
   holds: ({ isLeader }) => isLeader,
   label(message) {
@@ -141,7 +143,10 @@ function promise(state: State, number: number): void {
   state.isLeader = false;
 }
 
-/** Completes what earlier leaders began, fills the gaps, and then adds this node's commands. */
+/**
+ * Proposes the values of earlier leaders again, fills gaps with no-ops, and then proposes this
+ * node's commands.
+ */
 function* lead(state: State, self: Self): Effects<Message> {
   state.isLeader = true;
   yield note(`leads with #${state.number}`);

@@ -19,15 +19,15 @@ export interface Proposal {
 
 interface State {
   readonly id: number;
-  // As a proposer.
+  // Proposer state.
   wanted: string | undefined;
   number: number;
   promises: Map<number, Proposal | undefined>;
   acceptors: Set<number>;
-  // As an acceptor.
+  // Acceptor state.
   promised: number;
   accepted: Proposal | undefined;
-  /** As a learner. More than one value is a violation. */
+  /** Learner state. Learning more than one value is a violation. */
   learned: Set<string>;
 }
 
@@ -136,12 +136,15 @@ export const paxos: Algorithm<State, Message> = {
   },
 };
 
-/** The next proposal number above `seen`. Each node has its own: id, id + n, id + 2n and so on. */
+/**
+ * Returns this node's next proposal number above `seen`. A node uses id, id + n, id + 2n and so on,
+ * so numbers are unique.
+ */
 export function numberAbove(seen: number, { id, all }: Self): number {
   return id + all.length * (Math.floor((seen - id) / all.length) + 1);
 }
 
-/** The proposal with the highest number, if there is any. */
+/** Returns the proposal with the highest number, if any. */
 export function highest(proposals: Iterable<Proposal | undefined>): Proposal | undefined {
   return [...proposals].filter((each) => each !== undefined).sort((a, b) => b.number - a.number)[0];
 }

@@ -1,14 +1,15 @@
 /**
- * PBFT orders requests although f of 3f + 1 replicas lie. The primary proposes an order
- * (pre-prepare). The replicas compare what they were told (prepare), and confirm that a quorum agrees
- * (commit). Any two quorums share an honest replica. If no quorum forms, the next replica becomes
- * primary (view change).
+ * PBFT orders requests even if f of 3f + 1 replicas lie. The primary proposes an order
+ * (pre-prepare). The replicas compare the proposals that they received (prepare), and confirm that
+ * a quorum agrees (commit). Any two quorums share an honest replica. If no quorum forms, the next
+ * replica becomes the primary (view change).
  *
- * Signatures are modelled by what the liar cannot do: it cannot invent a request or a certificate.
- * Leaves out: checkpoints and state transfer, so a deceived replica stays behind until a view change;
- * retransmission between replicas, so links must be reliable.
+ * Instead of using signatures, the model does not let the liar forge a request or a certificate.
+ *
+ * There are no checkpoints and no state transfer, so a deceived replica lags until a view change.
+ * Replicas do not retransmit, so links must be reliable.
  */
-import { type Algorithm, divergence } from "../algorithm.ts";
+import { type Algorithm, findDivergence } from "../algorithm.ts";
 import type { Effect, Effects, Input, Self } from "../protocol.ts";
 import { clearTimer, note, send, setTimer } from "../protocol.ts";
 
@@ -16,8 +17,8 @@ const TIMEOUT_MS = 80;
 /** The request that does nothing. */
 const NULL = "null";
 
-/** In `view`, `request` has the sequence number `n`, from 1. */
-interface Order {
+/** Assigns the sequence number `n` to `request` in `view`. Sequence numbers start at 1. */
+interface Assignment {
   readonly view: number;
   readonly n: number;
   readonly request: string;
@@ -25,24 +26,24 @@ interface Order {
 
 interface State {
   readonly id: number;
-  /** The requests that the replica has not executed, or that the client has no result for. */
+  /** On a replica, the requests not yet executed. On the client, the requests without a result. */
   waiting: string[];
   view: number;
   isChangingView: boolean;
-  prePrepares: Order[];
+  prePrepares: Assignment[];
   /** The senders of each prepare, commit and reply. */
   senders: Record<string, Set<number>>;
-  /** Each order that this replica prepared. It stands for the signed messages that prove it. */
-  prepared: Order[];
-  viewChanges: { readonly from: number; readonly view: number; readonly prepared: Order[] }[];
+  /** The assignments that this replica has prepared. Each stands in for a signed certificate. */
+  prepared: Assignment[];
+  viewChanges: { readonly from: number; readonly view: number; readonly prepared: Assignment[] }[];
   /** The executed requests. */
   log: string[];
 }
 
 type Message =
   | { kind: "request"; request: string }
-  | { kind: "pre-prepare" | "prepare" | "commit" | "reply"; order: Order }
-  | { kind: "view-change" | "new-view"; view: number; prepared: Order[] };
+  | { kind: "pre-prepare" | "prepare" | "commit" | "reply"; order: Assignment }
+  | { kind: "view-change" | "new-view"; view: number; prepared: Assignment[] };
 
 export const pbft: Algorithm<State, Message> = {
   name: "pbft",
@@ -80,7 +81,7 @@ export const pbft: Algorithm<State, Message> = {
     );
     return others.map((request) => ({ ...message, order: { ...message.order, request } }));
   },
-  violation: ({ states }) => divergence(states),
+  violation: ({ states }) => findDivergence(states),
   goal: ({ states }) => states.at(-1)?.waiting.length === 0,
   label(message) {
     if ("order" in message) return `${message.kind} [${message.order.n}]=${message.order.request}`;
@@ -88,7 +89,10 @@ export const pbft: Algorithm<State, Message> = {
   },
 };
 
-/** §4.1. Among f + 1 equal replies, one is from an honest replica. */
+/**
+ * Runs the client (§4.1). It waits for f + 1 matching replies, because at least one of them is from
+ * an honest replica.
+ */
 function* client(state: State, input: Input<Message>, self: Self): Effects<Message> {
   if (input.kind === "command") {
     state.waiting.push(input.value);
@@ -98,7 +102,9 @@ function* client(state: State, input: Input<Message>, self: Self): Effects<Messa
     for (const request of state.waiting) yield send(self.all, { kind: "request", request });
   } else if (input.kind === "reply" && state.waiting.includes(input.order.request)) {
     // Replies of different views count together.
-    if (senders(state, "reply", { ...input.order, view: 0 }).add(input.from).size <= faulty(self))
+    if (
+      senders(state, "reply", { ...input.order, view: 0 }).add(input.from).size <= maxFaulty(self)
+    )
       return;
     state.waiting = state.waiting.filter((each) => each !== input.order.request);
     yield note(`${input.order.request} is done`);
@@ -109,11 +115,15 @@ function* replica(state: State, input: Input<Message>, self: Self): Effects<Mess
   switch (input.kind) {
     case "request":
       if (state.log.includes(input.request) || state.waiting.includes(input.request)) break;
-      if (state.waiting.push(input.request) === 1 && !state.isChangingView) yield watch(state);
+      if (state.waiting.push(input.request) === 1 && !state.isChangingView)
+        yield setProgressTimer(state);
       break;
     case "pre-prepare": {
       const { view, n } = input.order;
-      if (input.from === primary(view, self) && !ordersOf(state, view).some((each) => each.n === n))
+      if (
+        input.from === primary(view, self) &&
+        !assignmentsOf(state, view).some((each) => each.n === n)
+      )
         state.prePrepares.push(input.order);
       break;
     }
@@ -146,24 +156,24 @@ function* replica(state: State, input: Input<Message>, self: Self): Effects<Mess
   if (!state.isChangingView) yield* advance(state, self);
 }
 
-/** §4.2. Takes each request of the view as far as the received messages allow. */
+/** Moves each request of the view through as many phases as the received messages allow (§4.2). */
 function* advance(state: State, self: Self): Effects<Message> {
   const { view } = state;
   const isPrimary = primary(view, self) === self.id;
   for (const request of isPrimary ? state.waiting : []) {
-    const orders = ordersOf(state, view);
+    const orders = assignmentsOf(state, view);
     if (orders.some((each) => each.request === request)) continue;
     const order = { view, n: orders.length + 1, request };
     state.prePrepares.push(order);
     yield send(self.others, { kind: "pre-prepare", order });
   }
-  for (const order of ordersOf(state, view)) {
+  for (const order of assignmentsOf(state, view)) {
     const prepares = senders(state, "prepare", order);
     if (!isPrimary && !prepares.has(self.id)) {
       prepares.add(self.id);
       yield send(self.others, { kind: "prepare", order });
     }
-    // The pre-prepare counts for the primary.
+    // The pre-prepare counts as the primary's vote.
     if (prepares.size + 1 < quorum(self)) continue;
     const commits = senders(state, "commit", order);
     if (!commits.has(self.id)) {
@@ -176,7 +186,7 @@ function* advance(state: State, self: Self): Effects<Message> {
   }
 }
 
-function* execute(state: State, order: Order, self: Self): Effects<Message> {
+function* execute(state: State, order: Assignment, self: Self): Effects<Message> {
   // A lying primary can order one request twice.
   const request = state.log.includes(order.request) ? NULL : order.request;
   state.log.push(request);
@@ -185,7 +195,7 @@ function* execute(state: State, order: Order, self: Self): Effects<Message> {
   if (request !== NULL) yield send(self.all.length + 1, { kind: "reply", order });
 }
 
-/** §4.4. */
+/** Starts a view change (§4.4). */
 function* changeView(state: State, view: number, self: Self): Effects<Message> {
   state.view = view;
   state.isChangingView = true;
@@ -193,12 +203,15 @@ function* changeView(state: State, view: number, self: Self): Effects<Message> {
   yield send(self.all, { kind: "view-change", view, prepared: state.prepared });
 }
 
-/** §4.5.2. A replica joins f + 1 others, because one of them is honest. */
+/**
+ * Joins a view change once f + 1 replicas request it, because at least one of them is honest
+ * (§4.5.2).
+ */
 function* countViewChanges(state: State, view: number, self: Self): Effects<Message> {
   const received = state.viewChanges.filter((each) => each.view === view);
-  if (view > state.view && received.length > faulty(self)) yield* changeView(state, view, self);
+  if (view > state.view && received.length > maxFaulty(self)) yield* changeView(state, view, self);
   if (view !== state.view || !state.isChangingView || received.length !== quorum(self)) return;
-  yield watch(state);
+  yield setProgressTimer(state);
   if (primary(view, self) === self.id)
     yield send(self.all, {
       kind: "new-view",
@@ -207,8 +220,11 @@ function* countViewChanges(state: State, view: number, self: Self): Effects<Mess
     });
 }
 
-/** Each replica derives the first orders of the view from the certificates, so the primary cannot change them. */
-function* enterView(state: State, view: number, prepared: readonly Order[]): Effects<Message> {
+/**
+ * Enters a view. Each replica derives the initial assignments from the certificates, so the primary
+ * cannot alter them.
+ */
+function* enterView(state: State, view: number, prepared: readonly Assignment[]): Effects<Message> {
   state.view = view;
   state.isChangingView = false;
   const last = Math.max(0, ...prepared.map(({ n }) => n));
@@ -221,19 +237,26 @@ function* enterView(state: State, view: number, prepared: readonly Order[]): Eff
       request: latestFirst.find((each) => each.n === n)?.request ?? NULL,
     });
   yield note(`enters view ${view}`);
-  yield watch(state);
+  yield setProgressTimer(state);
 }
 
-/** The timeout grows with the view, so it ends up longer than the delays. */
-function watch({ view }: State): Effect<Message> {
+/**
+ * Sets the view-change timer. The timeout grows with each view, so it eventually exceeds the
+ * message delays.
+ */
+function setProgressTimer({ view }: State): Effect<Message> {
   return setTimer("no progress", TIMEOUT_MS * (view + 1));
 }
 
-function ordersOf({ prePrepares }: State, view: number): readonly Order[] {
+function assignmentsOf({ prePrepares }: State, view: number): readonly Assignment[] {
   return prePrepares.filter((each) => each.view === view).sort((a, b) => a.n - b.n);
 }
 
-function senders(state: State, kind: Message["kind"], { view, n, request }: Order): Set<number> {
+function senders(
+  state: State,
+  kind: Message["kind"],
+  { view, n, request }: Assignment,
+): Set<number> {
   return (state.senders[`${kind} ${view} ${n} ${request}`] ??= new Set());
 }
 
@@ -241,12 +264,15 @@ function primary(view: number, { all }: Self): number {
   return (view % all.length) + 1;
 }
 
-/** The paper's f. */
-function faulty({ all }: Self): number {
+/** Returns the paper's f, the maximum number of faulty replicas. */
+function maxFaulty({ all }: Self): number {
   return Math.floor((all.length - 1) / 3);
 }
 
-/** Two quorums share f + 1 replicas. With 3f + 1 replicas, the size is 2f + 1. */
+/**
+ * Returns the quorum size, which is 2f + 1 for 3f + 1 replicas. Any two quorums share f + 1
+ * replicas.
+ */
 function quorum(self: Self): number {
-  return self.safe ? Math.ceil((self.all.length + faulty(self) + 1) / 2) : faulty(self) + 1;
+  return self.safe ? Math.ceil((self.all.length + maxFaulty(self) + 1) / 2) : maxFaulty(self) + 1;
 }

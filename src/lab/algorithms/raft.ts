@@ -1,6 +1,7 @@
 /**
- * The Raft machine of the Quorate server, as a protocol of the lab. This file only translates inputs
- * and effects. A write is on disk at once, and a restart builds a new machine from what was written.
+ * Adapts the Raft state machine of the Quorate server to the lab. This file only translates inputs
+ * and effects. Disk writes complete immediately, and a restart rebuilds the machine from the
+ * written state.
  *
  * A client sends its write to every node, and the leader appends it.
  */
@@ -8,7 +9,7 @@ import type { Durable } from "../../store/raft/core.ts";
 import type { Message } from "../../store/raft/messages.ts";
 import { type Raft, startRaft } from "../../store/raft/raft.ts";
 import { RULES } from "../../store/raft/rules.ts";
-import { type Algorithm, divergence, named } from "../algorithm.ts";
+import { type Algorithm, findDivergence, formatNames } from "../algorithm.ts";
 import type { Effects, Self } from "../protocol.ts";
 import { choose, note, send, setTimer } from "../protocol.ts";
 
@@ -93,9 +94,9 @@ export const raft: Algorithm<State, Message> = {
   violation({ states }) {
     for (const term of states.flatMap(({ led }) => led)) {
       const leaders = states.filter(({ led }) => led.includes(term));
-      if (leaders.length > 1) return `${named(leaders)} both lead term ${term}.`;
+      if (leaders.length > 1) return `${formatNames(leaders)} both lead term ${term}.`;
     }
-    return divergence(states);
+    return findDivergence(states);
   },
   goal: ({ alive }) =>
     alive.every(
@@ -140,13 +141,13 @@ function appendWrites({ machine, wanted }: State): void {
     machine.step({ kind: "propose", data: Uint8Array.of(write) });
 }
 
-/** Does what the machine asks for, until it asks for nothing more. */
+/** Processes the output of the Raft machine until none is left. */
 function* drain({ machine, led, log }: State): Effects<Message> {
   for (;;) {
-    const { standing, messages, write, apply } = machine.ready();
-    if (standing?.role === "leader") {
-      led.push(standing.term);
-      yield note(`leads term ${standing.term}`);
+    const { roleState, messages, write, apply } = machine.ready();
+    if (roleState?.role === "leader") {
+      led.push(roleState.term);
+      yield note(`leads term ${roleState.term}`);
     }
     for (const message of messages) yield send(message.to, message);
     if (write !== undefined) machine.step({ kind: "written", ticket: write.ticket });

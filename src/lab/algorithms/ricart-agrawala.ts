@@ -1,8 +1,9 @@
 /**
- * Ricart and Agrawala's mutual exclusion. A node enters when all others have replied. A node with an
- * earlier request defers its reply until it leaves, so the reply also serves as Lamport's release.
+ * Ricart and Agrawala's mutual exclusion. A node enters when all others have replied. A node with
+ * an earlier request defers its reply until it leaves, so the reply also serves as Lamport's
+ * release.
  *
- * Links need no order. One crash or lost message blocks all nodes.
+ * Links may reorder messages. One crash or lost message blocks all nodes.
  */
 import type { Algorithm } from "../algorithm.ts";
 import type { Effects, Self } from "../protocol.ts";

@@ -4,13 +4,13 @@
  *
  * It has no timeout, so slow messages do no harm. One crash or lost message stops the election.
  */
-import { type Algorithm, named } from "../algorithm.ts";
+import { type Algorithm, formatNames } from "../algorithm.ts";
 import { note, send } from "../protocol.ts";
 
 interface State {
   readonly id: number;
   isParticipant: boolean;
-  /** 0 if the node knows none. */
+  /** The id of the leader, or 0 if unknown. */
   leader: number;
 }
 
@@ -62,7 +62,7 @@ export const ring: Algorithm<State, Message> = {
 
   violation({ states }) {
     const leaders = states.filter(({ id }) => states.some(({ leader }) => leader === id));
-    return leaders.length > 1 ? `${named(leaders)} are both elected.` : undefined;
+    return leaders.length > 1 ? `${formatNames(leaders)} are both elected.` : undefined;
   },
   goal: ({ alive, states }) => alive.every(({ leader }) => leader === states.length),
   holds: ({ id, leader }) => leader === id,

@@ -7,7 +7,7 @@
  * It needs a proposal from every node. To survive crashes, use a log of Multi-Paxos or Raft.
  */
 import { must } from "../../base/assert.ts";
-import { type Algorithm, byStamp, divergence, type Stamp } from "../algorithm.ts";
+import { type Algorithm, byStamp, findDivergence, type Stamp } from "../algorithm.ts";
 import type { Effects, Self } from "../protocol.ts";
 import { note, send } from "../protocol.ts";
 
@@ -77,7 +77,7 @@ export const totalOrder: Algorithm<State, Message> = {
     }
   },
 
-  violation: ({ states }) => divergence(states),
+  violation: ({ states }) => findDivergence(states),
   goal: ({ states, alive }) =>
     states
       .flatMap(({ proposals }) => [...proposals.keys()])

@@ -1,16 +1,19 @@
 /**
- * A lock that expires, and a counter that it protects. Each node acquires the lock, reads the counter
- * and writes it back with 1 added.
+ * A lock that expires, and a counter that it protects. Each node acquires the lock, reads the
+ * counter and writes back the value plus 1.
  *
- * A paused holder does not notice that its lock expired. No check in the holder can help, because the
- * pause can come right after the check. Only the storage can refuse it, by the fencing token.
- * Reads carry the token too: otherwise the old holder could write between the new one's read and write.
+ * A paused holder does not notice that its lock has expired. No check in the holder can help,
+ * because the pause can come right after the check. Only the storage can reject the stale holder,
+ * by checking the fencing token.
+ *
+ * Reads carry the token too. Otherwise the old holder could write between the new holder's read and
+ * write.
  */
 import type { Algorithm } from "../algorithm.ts";
 import type { Effects, Input, Self } from "../protocol.ts";
 import { clearTimer, note, send, setTimer } from "../protocol.ts";
 
-/** Enough for a holder that is not paused: five messages of at most 10 ms. */
+/** Long enough for a holder that is not paused, which needs five messages of at most 10 ms each. */
 const TTL_MS = 55;
 
 type Client = { readonly role: "client"; isHolder: boolean; wanted: number };

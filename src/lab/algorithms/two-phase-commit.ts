@@ -5,7 +5,7 @@
  * locks for as long as the coordinator is down. So the protocol blocks, and under the fault `crash`
  * some runs never finish. Votes and decisions are on disk before they are sent.
  */
-import { type Algorithm, named } from "../algorithm.ts";
+import { type Algorithm, formatNames } from "../algorithm.ts";
 import type { Effects, Input, Self } from "../protocol.ts";
 import { choose, note, send, setTimer } from "../protocol.ts";
 
@@ -18,7 +18,7 @@ interface State {
   readonly id: number;
   vote: "yes" | "no" | undefined;
   decision: Decision | undefined;
-  // As the coordinator.
+  // Coordinator state.
   yes: Set<number>;
   acks: Set<number>;
 }
@@ -30,7 +30,7 @@ export const twoPhaseCommit: Algorithm<State, Message> = {
   title: "Two-phase commit",
   source: 'Gray, "Notes on Data Base Operating Systems" (1978)',
   invariant: "If one node commits, all voted yes and none aborts.",
-  safeguard: { text: "A participant that voted yes waits for the decision, without a limit." },
+  safeguard: { text: "A participant that voted yes waits for the decision without a timeout." },
   scenario: {
     seed: 4404,
     safe: "The coordinator n1 commits and crashes. Its decision has not reached n3. n3 is blocked and keeps its locks until n1 restarts.",
@@ -46,7 +46,7 @@ export const twoPhaseCommit: Algorithm<State, Message> = {
     const committed = states.filter(({ decision }) => decision === "commit");
     const against = states.find(({ vote, decision }) => vote !== "yes" || decision === "abort");
     if (committed.length === 0 || against === undefined) return undefined;
-    return `${named(committed)} committed, but n${against.id} ${against.vote === "yes" ? "aborted" : "did not vote yes"}.`;
+    return `${formatNames(committed)} committed, but n${against.id} ${against.vote === "yes" ? "aborted" : "did not vote yes"}.`;
   },
   goal: ({ alive }) => alive.every(({ decision }) => decision !== undefined),
   holds: (state) => state.id !== COORDINATOR && isInDoubt(state),
@@ -77,7 +77,7 @@ function* coordinator(state: State, input: Input<Message>, self: Self): Effects<
   }
 }
 
-/** The timer repeats the decision until every participant has acknowledged it. */
+/** Sends the decision. A timer resends it until every participant has acknowledged it. */
 function* announce(state: State, decision: Decision, { others }: Self): Effects<Message> {
   yield* decide(state, decision);
   const missing = others.filter((id) => !state.acks.has(id));
@@ -89,7 +89,7 @@ function* announce(state: State, decision: Decision, { others }: Self): Effects<
 function* participant(state: State, input: Input<Message>, { safe }: Self): Effects<Message> {
   switch (input.kind) {
     case "prepare":
-      // One time in six, the participant cannot do its part.
+      // The participant votes no with a probability of 1 in 6.
       yield choose(6);
       break;
     case "choice":

@@ -1,6 +1,6 @@
 /**
- * A server's part in a cluster: the listener for other members, the connections to them, and how requests find the one
- * that leads. What it is made of is made before the driver opens; what needs the driver, after.
+ * Runs a server as a cluster member: the peer listener, the peer connections, and request
+ * forwarding to the leader. Call `prepare` before the driver opens, and `begin` afterwards.
  */
 import type { Failure } from "../../base/errors.ts";
 import { fail, failure } from "../../base/errors.ts";
@@ -12,7 +12,7 @@ import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
 import type { Meter } from "../../base/ports/meter.ts";
 import { isLoopback } from "../../base/ports/network.ts";
-import { belong } from "../../store/service/cluster/member-runtime.ts";
+import { startMemberRuntime } from "../../store/service/cluster/member-runtime.ts";
 import { Cluster } from "../../store/service/cluster/cluster.ts";
 import type { Forwarder } from "../../store/service/peers/forwarder.ts";
 import type { Self } from "../../store/service/peers/handshake.ts";
@@ -22,13 +22,13 @@ import type { Refusal } from "../../store/service/peers/peer-handshake.ts";
 import { parseListen } from "../net/addresses.ts";
 import type { Bound } from "../net/addresses.ts";
 import type { MemberOptions, Membership } from "./membership.ts";
-import { isMember, membershipOf } from "./membership.ts";
+import { isMember, resolveMembership } from "./membership.ts";
 import { peerDialler, PeerListener } from "./peer-sockets.ts";
 
-/** Before a member asks again for what is to be on record of it. */
-const SETTLE_MS = 500;
+/** Interval between attempts to update this member's record. */
+const RECONCILE_MS = 500;
 
-export interface MemberPlace {
+export interface MemberContext {
   readonly name: string;
   readonly dataDir: string | undefined;
   readonly bound: readonly Bound[];
@@ -36,9 +36,9 @@ export interface MemberPlace {
   readonly isSecure: boolean;
   readonly insecureBind: boolean;
   readonly meter: Meter;
-  readonly turns: FairScheduler;
+  readonly scheduler: FairScheduler;
   readonly warn: (message: string) => void;
-  /** What it reads and writes. */
+  /** The data formats that this member supports. */
   readonly formats: Formats;
 }
 
@@ -46,31 +46,33 @@ export class Member {
   readonly links: PeerLinks | undefined;
   readonly #membership: Membership | undefined;
   readonly #options: MemberOptions;
-  readonly #place: MemberPlace;
+  readonly #context: MemberContext;
   readonly #listener: PeerListener | undefined;
   readonly #onRefused: ((failure: Failure) => void)[] = [];
   readonly #warned = new Set<string>();
   #cluster: Cluster | undefined;
-  #settling: ReturnType<typeof setInterval> | undefined;
+  #reconcileTimer: ReturnType<typeof setInterval> | undefined;
 
-  /** Throws CONFIG, ADDRESS_IN_USE (definite); what asking a cluster throws that is joined. */
-  static async prepare(options: MemberOptions, place: MemberPlace): Promise<Member> {
-    const { insecureBind, turns, warn, dataDir } = place;
+  /**
+   * Throws CONFIG or ADDRESS_IN_USE (definite), or the error of a failed attempt to join a cluster.
+   */
+  static async prepare(options: MemberOptions, context: MemberContext): Promise<Member> {
+    const { insecureBind, scheduler, warn, dataDir } = context;
     if (!(await isMember(options, dataDir)))
-      return new Member(options, place, undefined, undefined);
+      return new Member(options, context, undefined, undefined);
     const wanted = [options.peerListen ?? []].flat().map(parseListen);
     const listener =
       wanted.length === 0
         ? undefined
-        : await PeerListener.open(wanted, options, { insecureBind, turns, warn });
+        : await PeerListener.open(wanted, options, { insecureBind, scheduler, warn });
     try {
       const dial = peerDialler(options);
-      const peerUrls = urlsOf(listener, options, place);
-      const membership = await membershipOf(options, { ...place, peerUrls, dial });
-      if (listener === undefined) refuseShared(place);
-      refuseNowhere(membership.peerUrls, "--peer-advertise");
-      refuseNowhere(place.clientUrls, "--advertise");
-      return new Member(options, place, membership, listener);
+      const peerUrls = urlsOf(listener, options, context);
+      const membership = await resolveMembership(options, { ...context, peerUrls, dial });
+      if (listener === undefined) checkSharedPort(context);
+      rejectWildcard(membership.peerUrls, "--peer-advertise");
+      rejectWildcard(context.clientUrls, "--advertise");
+      return new Member(options, context, membership, listener);
     } catch (error) {
       await listener?.close();
       throw error;
@@ -79,44 +81,44 @@ export class Member {
 
   private constructor(
     options: MemberOptions,
-    place: MemberPlace,
+    context: MemberContext,
     membership: Membership | undefined,
     listener: PeerListener | undefined,
   ) {
     this.#options = options;
-    this.#place = place;
+    this.#context = context;
     this.#membership = membership;
     this.#listener = listener;
     if (membership === undefined) return;
-    const { meter, warn } = place;
+    const { meter, warn } = context;
     this.links = new PeerLinks({
       self: this.#selfOf(membership),
       dial: peerDialler(options),
       clock: hostClock,
       entropy: hostEntropy,
       meter,
-      // Told before it is so: the driver has taken the change when this turn is over.
+      // Deferred, because the driver applies the change later in this event-loop turn.
       onMembers: () => hostClock.soon(() => this.#cluster?.changed()),
-      onRefused: (member, refusal, by) => this.#refused(member, refusal, by, warn),
+      onRefused: (member, refusal, by) => this.#handleRefusal(member, refusal, by, warn),
     });
   }
 
   #selfOf({ id, clusterId, peerUrls }: Membership): Omit<Self, "identity"> {
-    const { name, clientUrls, formats } = this.#place;
+    const { name, clientUrls, formats } = this.#context;
     return { id, cluster: clusterId.toString(), name, peerUrls, clientUrls, formats };
   }
 
-  /** Whether members come to the clients' port. */
-  get isShared(): boolean {
+  /** Whether peers connect to the client port. */
+  get sharesClientPort(): boolean {
     return this.links !== undefined && this.#listener === undefined;
   }
 
-  /** What the driver is told of the cluster. */
+  /** The driver's cluster options. Undefined for a standalone server. */
   get clusterOptions(): ClusterOptions | undefined {
     const { links } = this;
     if (this.#membership === undefined || links === undefined) return undefined;
     const { id, clusterId, initial, known } = this.#membership;
-    const { name, clientUrls } = this.#place;
+    const { name, clientUrls } = this.#context;
     const { electionMs, heartbeatMs } = this.#options;
     return {
       id,
@@ -131,10 +133,10 @@ export class Member {
     };
   }
 
-  /** Begins to speak with the others for `driver`. */
+  /** Starts peer communication for `driver`. */
   begin(driver: Driver): { readonly cluster: Cluster; readonly forwarder: Forwarder | undefined } {
     const { links } = this;
-    const { name, clientUrls } = this.#place;
+    const { name, clientUrls } = this.#context;
     const ports = { clock: hostClock, entropy: hostEntropy };
     const membership = this.#membership;
     if (links === undefined || membership === undefined) {
@@ -144,99 +146,103 @@ export class Member {
     }
     const { id, peerUrls } = membership;
     const self = this.#selfOf(membership);
-    const { cluster, forwarder } = belong(driver, links, self, {
+    const { cluster, forwarder } = startMemberRuntime(driver, links, self, {
       ...ports,
       dial: peerDialler(this.#options),
     });
     this.#cluster = cluster;
-    this.#tellRepair(driver);
+    this.#reportRepair(driver);
     this.#listener?.serve(links);
-    this.#settle(cluster, id, peerUrls);
+    this.#reconcileRecord(cluster, id, peerUrls);
     return { cluster, forwarder };
   }
 
-  /** Says that this member is being repaired, and when it is over. */
-  #tellRepair(driver: Driver): void {
-    const { warn, name, dataDir } = this.#place;
-    let isRepairing = driver.standing().isRepairing;
+  /** Logs a warning if this member is being repaired, and another when the repair ends. */
+  #reportRepair(driver: Driver): void {
+    const { warn, name, dataDir } = this.#context;
+    let isRepairing = driver.memberState().isRepairing;
     if (!isRepairing) return;
     warn(
-      `member ${name}: part of ${dataDir ?? "its directory"} is damaged and was set aside (*.damaged); the other members send what it held`,
+      `member ${name}: part of ${dataDir ?? "its directory"} is damaged and was set aside (*.damaged); restoring the data from the other members`,
     );
-    driver.onStanding((standing) => {
+    driver.onMemberState((standing) => {
       if (!isRepairing || standing.isRepairing) return;
       isRepairing = false;
-      warn(`member ${name} is repaired: it holds again what it had`);
+      warn(`member ${name} is repaired: its data has been restored`);
     });
   }
 
-  /** Calls `listener` when the others turn this member away for good. */
+  /** Calls `listener` when another member rejects this member permanently. */
   onRefused(listener: (failure: Failure) => void): void {
     this.#onRefused.push(listener);
   }
 
-  /** Before this member goes: clients find the next leader while this one still says who it is. */
+  /**
+   * Transfers leadership before shutdown, while this member can still redirect clients to the new
+   * leader.
+   */
   async handOver(): Promise<void> {
     await this.#cluster?.handOver();
   }
 
   async close(): Promise<void> {
-    clearInterval(this.#settling);
+    clearInterval(this.#reconcileTimer);
     this.#cluster?.close();
     await this.links?.close();
     await this.#listener?.close();
   }
 
   /**
-   * Until the record of this member says where it is reached, and that it votes if it joined to vote: asks whoever leads
-   * for that. A leader that was to see to it may be gone, and a member may come back at another address.
+   * Asks the leader to update this member's record until it is correct. The record must list the
+   * current peer URLs, which may change across restarts. If the member joined as a voter, it must
+   * also be promoted. The leader that should have promoted it may have failed.
    */
-  #settle(cluster: Cluster, id: number, peerUrls: readonly string[]): void {
+  #reconcileRecord(cluster: Cluster, id: number, peerUrls: readonly string[]): void {
     const wantsVote = this.#options.join !== undefined && this.#options.learner !== true;
-    let isAsking = false;
-    const ask = (order: ClusterOrder): void => {
-      isAsking = true;
-      cluster.order(order, () => (isAsking = false));
+    let isPending = false;
+    const submit = (command: ClusterOrder): void => {
+      isPending = true;
+      cluster.submitCommand(command, () => (isPending = false));
     };
-    this.#settling = setInterval(() => {
-      const own = cluster.recorded(id);
-      if (own === undefined || isAsking) return;
+    this.#reconcileTimer = setInterval(() => {
+      const own = cluster.recordOf(id);
+      if (own === undefined || isPending) return;
       if (own.peerUrls.toSorted().join() !== peerUrls.toSorted().join())
-        return ask({ kind: "update", id, peerUrls });
-      if (own.learner && wantsVote) return ask({ kind: "promote", id });
-      clearInterval(this.#settling);
-    }, SETTLE_MS);
-    this.#settling.unref();
+        return submit({ kind: "update", id, peerUrls });
+      if (own.learner && wantsVote) return submit({ kind: "promote", id });
+      clearInterval(this.#reconcileTimer);
+    }, RECONCILE_MS);
+    this.#reconcileTimer.unref();
   }
 
-  #refused(
+  #handleRefusal(
     member: number,
     { reason, what }: Refusal,
     by: "us" | "them",
     warn: (message: string) => void,
   ): void {
-    const isForGood = by === "them" && (reason === "removed" || reason === "identity");
-    const whom = by === "us" ? "is not let in" : "does not let this one in";
-    const text = `member ${member} ${whom}: ${what}`;
-    if (!isForGood && !this.#warned.has(text)) warn(text);
+    const isPermanent = by === "them" && (reason === "removed" || reason === "identity");
+    const verdict = by === "us" ? "was rejected" : "rejected this member";
+    const text = `member ${member} ${verdict}: ${what}`;
+    if (!isPermanent && !this.#warned.has(text)) warn(text);
     this.#warned.add(text);
-    if (!isForGood) return;
-    const { name, dataDir } = this.#place;
-    const gone = failure("CONFIG", {
+    if (!isPermanent) return;
+    const { name, dataDir } = this.#context;
+    const rejection = failure("CONFIG", {
       object: `member ${name}, data directory ${dataDir ?? ""}`,
-      what: `is turned away by member ${member}: ${what}`,
+      what: `was rejected by member ${member}: ${what}`,
       remedy:
-        "Remove it from the cluster if it is still there, and add it anew with an empty directory.",
+        "Remove the member from the cluster if it is still listed, then add it again with an empty directory.",
       details: { reason },
     });
-    for (const listener of this.#onRefused.splice(0)) listener(gone);
+    for (const listener of this.#onRefused.splice(0)) listener(rejection);
   }
 }
 
 function urlsOf(
   listener: PeerListener | undefined,
   { peerCertFile }: MemberOptions,
-  { bound, isSecure }: MemberPlace,
+  { bound, isSecure }: MemberContext,
 ): readonly string[] {
   if (listener !== undefined) {
     const scheme = peerCertFile === undefined ? "http" : "https";
@@ -245,29 +251,31 @@ function urlsOf(
   return bound.map(({ authority }) => `${isSecure ? "https" : "http"}://${authority}`);
 }
 
-/** An address that stands for all of a machine's is no address to anybody else. */
-function refuseNowhere(urls: readonly string[], flag: string): void {
-  const nowhere = urls.find((url) => /\/\/(0\.0\.0\.0|\[::\]):/.test(url));
-  if (nowhere === undefined) return;
+/** Throws CONFIG for a wildcard address, because other machines cannot connect to it. */
+function rejectWildcard(urls: readonly string[], flag: string): void {
+  const wildcard = urls.find((url) => /\/\/(0\.0\.0\.0|\[::\]):/.test(url));
+  if (wildcard === undefined) return;
   throw fail("CONFIG", {
     object: "cluster",
-    what: `would tell others that this member is at ${nowhere}, where they find nobody`,
-    remedy: `Give ${flag} with the urls at which they reach it.`,
+    what: `would advertise the wildcard address ${wildcard}, which other machines cannot connect to`,
+    remedy: `Set ${flag} to the URLs at which this member is reachable.`,
   });
 }
 
-/** Members know each other by certificates of their own; on the clients' port there are none. */
-function refuseShared({ bound, insecureBind, isSecure }: MemberPlace): void {
-  const isNear = bound.every(({ authority }) =>
+/**
+ * Throws CONFIG if peers cannot safely use the client port, which does not check peer certificates.
+ */
+function checkSharedPort({ bound, insecureBind, isSecure }: MemberContext): void {
+  const isLocal = bound.every(({ authority }) =>
     isLoopback(authority.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1")),
   );
-  if ((isNear || insecureBind) && !isSecure) return;
+  if ((isLocal || insecureBind) && !isSecure) return;
   throw fail("CONFIG", {
     object: "cluster",
     what: isSecure
-      ? "members cannot come to a port where clients show certificates"
-      : "members would come to a port that other machines can reach, and nobody would know who they are",
+      ? "members cannot share a client port that uses TLS"
+      : "members would connect without authentication to a port that other machines can reach",
     remedy:
-      "Give --peer-listen with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --insecure-bind if the network is trusted.",
+      "Set --peer-listen with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --insecure-bind if the network is trusted.",
   });
 }

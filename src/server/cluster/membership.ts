@@ -1,18 +1,20 @@
 /**
- * As which member a server starts: what its data directory says, else what its options say, else what the cluster says
- * that it joins.
+ * Determines a server's member id and cluster id at startup. The sources, in order of precedence,
+ * are the data directory, the options, and the cluster that the server joins.
  *
- * Invariants: I1 a directory that belongs to a member stays that member's, whatever the options say of the beginning. I2
- * every member of a new cluster finds the same ids from the same options. I3 a member that is added and was not started
- * yet is found by its urls: whoever starts again goes on as the same member.
+ * Invariants:
+ * - I1 An existing data directory keeps its member id, regardless of the bootstrap options.
+ * - I2 All members of a new cluster derive the same ids from the same options.
+ * - I3 A member that was added but never started is identified by its URLs, so a repeated join
+ *   reuses its id.
  */
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { MemberShown } from "../../contract/cluster.ts";
 import type { PeerAddress } from "../../store/driver/peers.ts";
-import { orderAt } from "../../backends/remote/member-command.ts";
-import { identityIn } from "../../store/driver/identity.ts";
+import { sendMemberCommand } from "../../backends/remote/member-command.ts";
+import { peekIdentity } from "../../store/driver/identity.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostDisk } from "../../host/disk.ts";
 import { hostEntropy } from "../../host/entropy.ts";
@@ -20,46 +22,51 @@ import { id63 } from "../../base/ports/entropy.ts";
 import { networkOf } from "../../sdk/connect.ts";
 import { parseServerUrl, shownUrl } from "../../sdk/address.ts";
 import type { TlsConnectOptions } from "../../host/tls-network.ts";
-import { askMember } from "../../store/service/peers/discovery.ts";
+import { discoverCluster } from "../../store/service/peers/discovery.ts";
 import type { DialPeer } from "../../store/service/peers/peer-dial.ts";
 import type { PeerTlsOptions } from "./peer-sockets.ts";
 
-/** Joining takes an order of the cluster, which may be electing. */
+/** Timeout of each join command. It allows time for an election. */
 const JOIN_MS = 10_000;
 const TOKEN = "quorate-cluster";
 
-/** One of the members that a cluster begins with. */
+/** A founding member of a cluster. */
 export interface InitialMember {
   readonly name: string;
   readonly peerUrls: readonly string[];
 }
 
-/** How a server is a member of a cluster. None given: it is alone. */
+/** Cluster options of a server. Without them, the server is standalone. */
 export interface MemberOptions extends PeerTlsOptions {
-  /** `HOST:PORT`s at which the other members reach it. Default: where it listens for clients. */
+  /** The `HOST:PORT` addresses on which to listen for peers. Default: the client addresses. */
   readonly peerListen?: string | readonly string[] | undefined;
-  /** Listening for others does not by itself make it a member that others can be added to. Default false. */
+  /** If true, the server stays standalone when only `peerListen` is set. Default false. */
   readonly aloneUnlessNamed?: boolean | undefined;
-  /** The urls that the others are told; default where it listens for them. */
+  /** The URLs to advertise to peers. Default: the peer listen addresses. */
   readonly peerAdvertise?: readonly string[] | undefined;
-  /** Every member of a new cluster, this one included; the same at each of them. */
+  /** All members of a new cluster, including this one. Must be the same on every member. */
   readonly initialCluster?: readonly InitialMember[] | undefined;
-  /** Tells clusters apart that begin with the same members. */
+  /** Distinguishes clusters that have the same initial members. */
   readonly initialClusterToken?: string | undefined;
-  /** `existing`: this member has been added to the cluster that `initialCluster` names. Default `new`. */
+  /**
+   * Use `existing` if this member was added to a running cluster, listed in `initialCluster`.
+   * Default `new`.
+   */
   readonly initialClusterState?: "new" | "existing" | undefined;
-  /** The url of a server of a cluster to become a member of; `credentials` in it if it has users enabled. */
+  /**
+   * The URL of any server in the cluster to join. Include credentials if authentication is enabled.
+   */
   readonly join?: string | undefined;
   readonly joinTls?: TlsConnectOptions | undefined;
-  /** Joins without a vote. */
+  /** Joins as a non-voting member. */
   readonly learner?: boolean | undefined;
-  /** Time without a leader after which an election begins, ms; default 500. */
+  /** Election timeout in ms. Default 500. */
   readonly electionMs?: number | undefined;
-  /** Time between a leader's heartbeats, ms; default 50. */
+  /** The leader's heartbeat interval in ms. Default 50. */
   readonly heartbeatMs?: number | undefined;
 }
 
-/** As whom a server starts. */
+/** The ids and peers with which a member starts. */
 export interface Membership {
   readonly id: number;
   readonly clusterId: bigint;
@@ -68,68 +75,78 @@ export interface Membership {
   readonly known?: readonly PeerAddress[] | undefined;
 }
 
-export interface Place {
+export interface LocalServer {
   readonly name: string;
   readonly dataDir: string | undefined;
-  /** Where it is reached by the others, unless the options say otherwise. */
+  /** Default peer URLs, which the options can override. */
   readonly peerUrls: readonly string[];
   readonly clientUrls: readonly string[];
   readonly dial: DialPeer;
 }
 
-/** Whether the server is a member of a cluster, or wants to be. */
+/** Returns whether the server belongs to a cluster, or is configured to create or join one. */
 export async function isMember(
   { initialCluster, join: at, peerListen, aloneUnlessNamed }: MemberOptions,
   dataDir: string | undefined,
 ): Promise<boolean> {
   if (initialCluster !== undefined || at !== undefined) return true;
   if (peerListen !== undefined && aloneUnlessNamed !== true) return true;
-  return (await directoryOf(dataDir))?.made === "cluster";
+  return (await readStoredIds(dataDir))?.made === "cluster";
 }
 
-/** As whom a member starts. Throws CONFIG (definite); what asking the cluster throws. */
-export async function membershipOf(options: MemberOptions, place: Place): Promise<Membership> {
-  const found = await directoryOf(place.dataDir);
+/**
+ * Determines the member's ids and peers. Throws CONFIG (definite), or the error of a failed request
+ * to the cluster.
+ */
+export async function resolveMembership(
+  options: MemberOptions,
+  server: LocalServer,
+): Promise<Membership> {
+  const found = await readStoredIds(server.dataDir);
   const { initialCluster, join: at, initialClusterState: state } = options;
-  const peerUrls = ownUrls(options, place);
+  const peerUrls = ownUrls(options, server);
   if (found !== undefined) return { ...found, peerUrls };
-  if (at !== undefined) return await joining(options, place, peerUrls);
+  if (at !== undefined) return await joinCluster(options, server, peerUrls);
   if (initialCluster !== undefined && state === "existing")
-    return await existing(initialCluster, place, peerUrls);
-  if (initialCluster !== undefined) return founding(options, initialCluster, place, peerUrls);
+    return await discoverMembership(initialCluster, server, peerUrls);
+  if (initialCluster !== undefined)
+    return bootstrapCluster(options, initialCluster, server, peerUrls);
   const id = freshId();
-  const initial = [memberAt({ id, name: place.name, peerUrls }, place.clientUrls)];
+  const initial = [memberAt({ id, name: server.name, peerUrls }, server.clientUrls)];
   return { id, clusterId: id63(hostEntropy), peerUrls, initial };
 }
 
-function ownUrls(options: MemberOptions, place: Place): readonly string[] {
+function ownUrls(options: MemberOptions, server: LocalServer): readonly string[] {
   const { peerAdvertise, initialCluster } = options;
   if (peerAdvertise !== undefined) return peerAdvertise;
-  return initialCluster?.find(({ name }) => name === place.name)?.peerUrls ?? place.peerUrls;
+  return initialCluster?.find(({ name }) => name === server.name)?.peerUrls ?? server.peerUrls;
 }
 
-/** Whose directory it is. What cannot be read is refused here: a member must not be asked in for it. */
-async function directoryOf(
+/**
+ * Reads the ids stored in the data directory. Throws if they are unreadable, so that the server
+ * does not join as a new member.
+ */
+async function readStoredIds(
   dataDir: string | undefined,
 ): Promise<{ readonly id: number; readonly clusterId: bigint; readonly made: string } | undefined> {
   if (dataDir === undefined || !existsSync(dataDir)) return undefined;
-  const found = await identityIn(hostDisk(dataDir));
+  const found = await peekIdentity(hostDisk(dataDir));
   if (found === undefined) return undefined;
   return { id: Number(found.memberId), clusterId: BigInt(found.clusterId), made: found.made };
 }
 
-function founding(
+function bootstrapCluster(
   { initialClusterToken: token = TOKEN }: MemberOptions,
   initialCluster: readonly InitialMember[],
-  { name, clientUrls }: Place,
+  { name, clientUrls }: LocalServer,
   peerUrls: readonly string[],
 ): Membership {
   const own = initialCluster.find((each) => each.name === name);
-  if (own === undefined || asOne(own.peerUrls) !== asOne(peerUrls))
+  if (own === undefined || canonicalUrls(own.peerUrls) !== canonicalUrls(peerUrls))
     throw fail("CONFIG", {
       object: "--initial-cluster",
-      what: `does not name ${name} at ${peerUrls.join(",")}, this member`,
-      remedy: "Name every member with the urls at which the others reach it, this one too.",
+      what: `does not list this member, ${name} at ${peerUrls.join(",")}`,
+      remedy: "List every member with its peer URLs, including this member.",
     });
   const initial = initialCluster.map((each) =>
     memberAt({ ...each, id: derivedId(each.peerUrls, token) }, each === own ? clientUrls : []),
@@ -138,27 +155,27 @@ function founding(
   if (new Set(ids).size < ids.length)
     throw fail("CONFIG", {
       object: "--initial-cluster",
-      what: "names one member twice",
-      remedy: "Give each member its own name and urls.",
+      what: "lists the same member twice",
+      remedy: "Give each member its own name and URLs.",
     });
-  const clusterId = hashed([token, ...ids.map(String)]) >> 1n;
+  const clusterId = hash64([token, ...ids.map(String)]) >> 1n;
   return { id: derivedId(own.peerUrls, token), clusterId, peerUrls, initial };
 }
 
-/** Urls in an order of their own, by which they can be compared. */
-function asOne(urls: readonly string[]): string {
+/** Returns a canonical form of `urls` for comparison. */
+function canonicalUrls(urls: readonly string[]): string {
   return urls
     .map((url) => url.replace("//localhost:", "//127.0.0.1:"))
     .toSorted()
     .join();
 }
 
-/** The same wherever it is made: of 52 bits, and never 0. */
+/** Derives a deterministic, nonzero 52-bit member id. */
 function derivedId(peerUrls: readonly string[], token: string): number {
-  return Number(hashed([token, ...peerUrls.toSorted()]) >> 12n) || 1;
+  return Number(hash64([token, ...peerUrls.toSorted()]) >> 12n) || 1;
 }
 
-function hashed(parts: readonly string[]): bigint {
+function hash64(parts: readonly string[]): bigint {
   return createHash("sha256").update(JSON.stringify(parts)).digest().readBigUInt64BE(0);
 }
 
@@ -166,20 +183,25 @@ function freshId(): number {
   return (hostEntropy.u32() & 0xf_ffff) * 2 ** 32 + hostEntropy.u32() || 1;
 }
 
-/** Of a member that was added before: who it is, the others know. */
-async function existing(
+/** Asks the other members for the id under which this member was added. */
+async function discoverMembership(
   initialCluster: readonly InitialMember[],
-  { name, dial }: Place,
+  { name, dial }: LocalServer,
   peerUrls: readonly string[],
 ): Promise<Membership> {
   const others = initialCluster.flatMap((each) => (each.name === name ? [] : each.peerUrls));
   let last: unknown;
   for (const url of others) {
     try {
-      const { cluster, members } = await askMember(url, dial, hostClock);
+      const { cluster, members } = await discoverCluster(url, dial, hostClock);
       const own = members.find((each) => each.peerUrls.some((at) => peerUrls.includes(at)));
       if (own !== undefined)
-        return { id: own.id, clusterId: BigInt(cluster), peerUrls, known: members.map(known) };
+        return {
+          id: own.id,
+          clusterId: BigInt(cluster),
+          peerUrls,
+          known: members.map(toPeerAddress),
+        };
       last = fail("CONFIG", {
         object: `member ${name} at ${peerUrls.join(",")}`,
         what: `is not among the members that ${url} knows`,
@@ -189,12 +211,12 @@ async function existing(
       last = error;
     }
   }
-  throw last ?? fail("CONFIG", nobodyElse());
+  throw last ?? fail("CONFIG", noOtherMembers());
 }
 
-async function joining(
+async function joinCluster(
   { join: url = "", joinTls, learner = false }: MemberOptions,
-  { name }: Place,
+  { name }: LocalServer,
   peerUrls: readonly string[],
 ): Promise<Membership> {
   const { addresses, credentials } = parseServerUrl(url);
@@ -208,32 +230,38 @@ async function joining(
     program: "quorate serve",
     timeoutMs: JOIN_MS,
   };
-  const listed = await orderAt(at, { kind: "list" });
+  const listed = await sendMemberCommand(at, { kind: "list" });
   const isHere = (each: MemberShown): boolean =>
     each.peerUrls.some((own) => peerUrls.includes(own));
-  // Added before, by an earlier start that ended, or by somebody else for this one.
+  // An interrupted start or an operator may have added this member already.
   const before = listed.answer.members.find((each) => each.name === "" && isHere(each));
   const { cluster, answer } =
-    before === undefined ? await orderAt(at, { kind: "add", name: "", peerUrls, learner }) : listed;
+    before === undefined
+      ? await sendMemberCommand(at, { kind: "add", name: "", peerUrls, learner })
+      : listed;
   const id = before?.id ?? answer.added;
   if (id === 0) throw new QuorateError(notAdded(name));
-  return { id, clusterId: BigInt(cluster), peerUrls, known: answer.members.map(known) };
+  return { id, clusterId: BigInt(cluster), peerUrls, known: answer.members.map(toPeerAddress) };
 }
 
 function notAdded(name: string): QuorateError["failure"] {
   return fail("UNAVAILABLE", {
     object: `member ${name}`,
-    what: "was not added by the cluster that it wants to join",
+    what: "could not be added to the cluster",
     remedy: "Start it again.",
     outcome: "definite",
   }).failure;
 }
 
-function nobodyElse(): { readonly object: string; readonly what: string; readonly remedy: string } {
+function noOtherMembers(): {
+  readonly object: string;
+  readonly what: string;
+  readonly remedy: string;
+} {
   return {
     object: "--initial-cluster",
-    what: "names nobody but this member, and the cluster is there already",
-    remedy: "Name the other members with their urls.",
+    what: "lists no other member of the existing cluster",
+    remedy: "List the other members with their URLs.",
   };
 }
 
@@ -244,6 +272,6 @@ function memberAt(
   return { id, name, peerUrls, clientUrls, learner: false, identity: "" };
 }
 
-function known(member: MemberShown): PeerAddress {
+function toPeerAddress(member: MemberShown): PeerAddress {
   return { ...member, identity: "" };
 }

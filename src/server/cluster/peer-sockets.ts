@@ -1,9 +1,10 @@
 /**
- * Sockets between members: how one dials another's url, and where it listens for them.
+ * Dials and accepts the sockets between members.
  *
- * Invariants: I1 an address that other machines can reach takes only members that show a certificate of the given
- * authority, unless that is waived by name: whoever speaks as a member can change everything. I2 a listener for members
- * speaks nothing else.
+ * Invariants:
+ * - I1 On an address that other machines can reach, peers must present a certificate from the
+ *   trusted CA, unless `insecureBind` is set. This is required because a peer can change any data.
+ * - I2 A peer listener serves only the peer protocol.
  */
 import type { Server, Socket } from "node:net";
 import { fail } from "../../base/errors.ts";
@@ -20,18 +21,23 @@ import { detectProtocol } from "../net/detect-protocol.ts";
 import type { TlsGate } from "../net/tls.ts";
 import { peerNameOf, tlsGate } from "../net/tls.ts";
 
-/** The certificates that members show to each other. Files in PEM; they mean what etcd's flags of that name mean. */
+/**
+ * TLS options for peer connections, with the same meaning as etcd's flags. Files are in PEM format.
+ */
 export interface PeerTlsOptions {
   readonly peerCertFile?: string | undefined;
   readonly peerKeyFile?: string | undefined;
-  /** Members must show a certificate that this authority signed. */
+  /** Peers must present a certificate signed by this CA. */
   readonly peerTrustedCaFile?: string | undefined;
   readonly peerCrlFile?: string | undefined;
-  /** The common name that a member's certificate must bear. */
+  /** The common name that a peer's certificate must have. */
   readonly peerCertAllowedCn?: string | undefined;
 }
 
-/** How members dial each other: `http:` and `quorate:` in the clear, `https:` and `quorates:` over TLS. */
+/**
+ * Returns a function that dials peers: `http:` and `quorate:` in plaintext, `https:` and
+ * `quorates:` over TLS.
+ */
 export function peerDialler(tls: PeerTlsOptions): DialPeer {
   const { peerCertFile: cert, peerKeyFile: key, peerTrustedCaFile: ca } = tls;
   const secure = tlsNetwork({ cert, key, ca });
@@ -42,7 +48,7 @@ export function peerDialler(tls: PeerTlsOptions): DialPeer {
   };
 }
 
-/** Reads `https://HOST:PORT`. Throws CONFIG (definite). */
+/** Parses a URL such as `https://HOST:PORT`. Throws CONFIG (definite). */
 export function parsePeerUrl(url: string): Address & { readonly isSecure: boolean } {
   const found = /^(https?|quorates?):\/\/(\[[^\]]+\]|[^:/]+):(\d{1,5})\/?$/.exec(url);
   const [, scheme = "", host = "", port] = found ?? [];
@@ -55,17 +61,17 @@ export function parsePeerUrl(url: string): Address & { readonly isSecure: boolea
   throw fail("CONFIG", {
     object: `peer url ${url}`,
     what: "is not HTTP://HOST:PORT",
-    remedy: "Give for example http://10.0.0.1:2380, or https:// for TLS.",
+    remedy: "Use a URL such as http://10.0.0.1:2380, or https:// for TLS.",
   });
 }
 
-/** Where a member listens for the others. */
+/** Listens for connections from other members. */
 export class PeerListener {
   readonly #listeners: readonly Server[];
-  readonly #gate: TlsGate | undefined;
+  readonly #tlsGate: TlsGate | undefined;
   readonly #allowedName: string | undefined;
   readonly #sockets = new Set<Socket>();
-  /** `HOST:PORT`s. */
+  /** The bound addresses, as `HOST:PORT`. */
   readonly authorities: readonly string[];
   #links: PeerLinks | undefined;
 
@@ -75,7 +81,7 @@ export class PeerListener {
     tls: PeerTlsOptions,
     options: {
       readonly insecureBind: boolean;
-      readonly turns: FairScheduler;
+      readonly scheduler: FairScheduler;
       readonly warn: (message: string) => void;
     },
   ): Promise<PeerListener> {
@@ -86,12 +92,13 @@ export class PeerListener {
         trustedCaFile: tls.peerTrustedCaFile,
         clientCrlFile: tls.peerCrlFile,
       },
-      options.turns,
+      options.scheduler,
       options.warn,
     );
     const isMutual = gate !== undefined && tls.peerTrustedCaFile !== undefined;
     for (const { host, port } of addresses)
-      if (!isLoopback(host) && !isMutual && !options.insecureBind) throw reachable(host, port);
+      if (!isLoopback(host) && !isMutual && !options.insecureBind)
+        throw exposedAddressError(host, port);
     const bound = await bindAll(addresses);
     const listeners = bound.map(({ listener }) => listener);
     const authorities = bound.map(({ authority }) => authority);
@@ -106,23 +113,25 @@ export class PeerListener {
   ) {
     this.#listeners = listeners;
     this.authorities = authorities;
-    this.#gate = gate;
+    this.#tlsGate = gate;
     this.#allowedName = allowedName;
-    if (gate !== undefined) gate.onSecure = (socket): void => this.#greet(socket);
+    if (gate !== undefined) gate.onSecure = (socket): void => this.#accept(socket);
     for (const listener of listeners)
       listener.on("connection", (socket) => {
-        if (gate === undefined) this.#greet(socket);
+        if (gate === undefined) this.#accept(socket);
         else gate.admit(socket);
       });
   }
 
-  /** From now on whoever comes is given to `links`; before, nobody is let in. */
+  /**
+   * Passes new connections to `links`. Until this is called, the listener closes every connection.
+   */
   serve(links: PeerLinks): void {
     this.#links = links;
   }
 
   async close(): Promise<void> {
-    this.#gate?.close();
+    this.#tlsGate?.close();
     for (const socket of this.#sockets) socket.destroy();
     await Promise.all(
       this.#listeners.map(
@@ -131,7 +140,7 @@ export class PeerListener {
     );
   }
 
-  #greet(socket: Socket): void {
+  #accept(socket: Socket): void {
     this.#sockets.add(socket);
     socket.on("close", () => this.#sockets.delete(socket));
     socket.on("error", () => socket.destroy());
@@ -145,7 +154,7 @@ export class PeerListener {
   }
 }
 
-/** Gives `links` a socket of which `first` has been read. */
+/** Passes a socket to `links`. `first` holds the bytes already read from it. */
 export function acceptPeer(socket: Socket, first: Uint8Array, links: PeerLinks): void {
   let handler: StreamHandler | undefined;
   streamOf(socket, `${socket.remoteAddress ?? "?"}:${socket.remotePort ?? 0}`, (stream) => {
@@ -155,11 +164,11 @@ export function acceptPeer(socket: Socket, first: Uint8Array, links: PeerLinks):
   handler?.received(first);
 }
 
-function reachable(host: string, port: number): Error {
+function exposedAddressError(host: string, port: number): Error {
   return fail("CONFIG", {
     object: `peer address ${host}:${port}`,
-    what: "is one that other machines can reach, and members would not know each other there",
+    what: "is reachable from other machines, but peers would not be authenticated",
     remedy:
-      "Give --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, listen on 127.0.0.1, or say --insecure-bind if the network is trusted.",
+      "Set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, listen on 127.0.0.1, or pass --insecure-bind if the network is trusted.",
   });
 }

@@ -1,13 +1,13 @@
 /**
- * `etcdserverpb.Auth`: users, roles, permissions, and logging in. Passwords are hashed here, before an order about them
- * is given; they are in no order, log or message of ours.
+ * `etcdserverpb.Auth`: users, roles, permissions and login. Passwords are hashed here, so no
+ * command, log or internal message contains a plaintext password.
  */
 import type { AuthOrder, Permission } from "../../contract/auth.ts";
 import type { AuthShowRequest, AuthShowResponse } from "../../contract/requests.ts";
 import type { PermissionMessage } from "../../wire/etcd/auth.ts";
 import { AUTH } from "../../wire/etcd/auth.ts";
-import type { Headed, Header, Method } from "../../wire/etcd/messages.ts";
-import { said } from "../grpc/etcd-statuses.ts";
+import type { WithHeader, Header, Method } from "../../wire/etcd/messages.ts";
+import { etcdError } from "../grpc/etcd-statuses.ts";
 import type { Init } from "../../wire/protobuf.ts";
 import type { UnaryMethod } from "../grpc/method.ts";
 import { unary } from "../grpc/method.ts";
@@ -18,7 +18,7 @@ const ACCESS = ["read", "write", "readwrite"] as const;
 
 function permissionOf({ permType, key, rangeEnd }: PermissionMessage): Permission {
   const access = ACCESS[permType];
-  if (access === undefined) throw said("badManagement");
+  if (access === undefined) throw etcdError("badManagement");
   return { access, key, end: endOf(rangeEnd) };
 }
 
@@ -27,18 +27,18 @@ function permissionMessage({ access, key, end }: Permission): Init<PermissionMes
 }
 
 export function authMethods(context: EtcdContext): readonly (readonly [string, UnaryMethod])[] {
-  const { gate } = context;
-  /** Gives the order that a message stands for. */
-  const ordered = <Q extends object>(
-    shape: Method<Q, Headed>,
-    orderOf: (message: Q) => AuthOrder | Promise<AuthOrder>,
+  const { authenticator } = context;
+  /** Defines a method that converts its request to an auth command and submits it. */
+  const commandMethod = <Q extends object>(
+    shape: Method<Q, WithHeader>,
+    toCommand: (message: Q) => AuthOrder | Promise<AuthOrder>,
   ): readonly [string, UnaryMethod] =>
     unary(shape, async (message): Promise<{ readonly header: Header }> => {
-      const order = await orderOf(message);
+      const order = await toCommand(message);
       const { revision } = await context.submit({ kind: "auth", order });
       return { header: context.header(revision) };
     });
-  const asked = async (
+  const query = async (
     of: AuthShowRequest["of"],
     name?: string,
   ): Promise<AuthShowResponse & { readonly header: Header }> => {
@@ -46,49 +46,58 @@ export function authMethods(context: EtcdContext): readonly (readonly [string, U
     return { ...found, header: context.header(found.revision) };
   };
   return [
-    ordered(AUTH.enable, () => ({ kind: "enable" })),
-    ordered(AUTH.disable, () => ({ kind: "disable" })),
-    unary(AUTH.status, () => asked("state")),
+    commandMethod(AUTH.enable, () => ({ kind: "enable" })),
+    commandMethod(AUTH.disable, () => ({ kind: "disable" })),
+    unary(AUTH.status, () => query("state")),
     unary(AUTH.authenticate, async ({ name, password }) => {
-      const token = await gate.login(name, password);
+      const token = await authenticator.login(name, password);
       return { header: context.header(context.driver.status().revision), token };
     }),
-    ordered(AUTH.userAdd, async ({ name, password, options }) => {
-      // Whoever may not add a user need not wait for a hash, nor make the server compute one.
-      context.demand({ kind: "maintain" });
+    commandMethod(AUTH.userAdd, async ({ name, password, options }) => {
+      // Check the permission first, so that an unauthorized caller cannot make the server compute a
+      // hash.
+      context.authorize({ kind: "maintain" });
       if (options?.noPassword === true || name === "") return { kind: "addUser", name };
-      return { kind: "addUser", name, password: await gate.passwords.hash(password) };
+      return { kind: "addUser", name, password: await authenticator.passwords.hash(password) };
     }),
-    ordered(AUTH.userChangePassword, async ({ name, password }) => {
-      context.demand({ kind: "maintain" });
-      return { kind: "changePassword", name, password: await gate.passwords.hash(password) };
+    commandMethod(AUTH.userChangePassword, async ({ name, password }) => {
+      context.authorize({ kind: "maintain" });
+      return {
+        kind: "changePassword",
+        name,
+        password: await authenticator.passwords.hash(password),
+      };
     }),
-    ordered(AUTH.userDelete, ({ name }) => ({ kind: "deleteUser", name })),
-    ordered(AUTH.userGrantRole, ({ user, role }) => ({ kind: "grantRole", name: user, role })),
-    ordered(AUTH.userRevokeRole, ({ name, role }) => ({ kind: "revokeRole", name, role })),
+    commandMethod(AUTH.userDelete, ({ name }) => ({ kind: "deleteUser", name })),
+    commandMethod(AUTH.userGrantRole, ({ user, role }) => ({
+      kind: "grantRole",
+      name: user,
+      role,
+    })),
+    commandMethod(AUTH.userRevokeRole, ({ name, role }) => ({ kind: "revokeRole", name, role })),
     unary(AUTH.userGet, async ({ name }) => {
-      const { header, names: roles } = await asked("user", name);
+      const { header, names: roles } = await query("user", name);
       return { header, roles };
     }),
     unary(AUTH.userList, async () => {
-      const { header, names: users } = await asked("users");
+      const { header, names: users } = await query("users");
       return { header, users };
     }),
-    ordered(AUTH.roleAdd, ({ name }) => ({ kind: "addRole", name })),
-    ordered(AUTH.roleDelete, ({ role }) => ({ kind: "deleteRole", name: role })),
+    commandMethod(AUTH.roleAdd, ({ name }) => ({ kind: "addRole", name })),
+    commandMethod(AUTH.roleDelete, ({ role }) => ({ kind: "deleteRole", name: role })),
     unary(AUTH.roleGet, async ({ role }) => {
-      const { header, permissions } = await asked("role", role);
+      const { header, permissions } = await query("role", role);
       return { header, perm: permissions.map(permissionMessage) };
     }),
     unary(AUTH.roleList, async () => {
-      const { header, names: roles } = await asked("roles");
+      const { header, names: roles } = await query("roles");
       return { header, roles };
     }),
-    ordered(AUTH.roleGrantPermission, ({ name, perm }) => {
-      if (perm === undefined) throw said("noPermission");
+    commandMethod(AUTH.roleGrantPermission, ({ name, perm }) => {
+      if (perm === undefined) throw etcdError("noPermission");
       return { kind: "grantPermission", name, permission: permissionOf(perm) };
     }),
-    ordered(AUTH.roleRevokePermission, ({ role, key, rangeEnd }) => {
+    commandMethod(AUTH.roleRevokePermission, ({ role, key, rangeEnd }) => {
       return { kind: "revokePermission", name: role, range: { key, end: endOf(rangeEnd) } };
     }),
   ];

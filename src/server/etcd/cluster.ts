@@ -1,26 +1,26 @@
 /**
- * `etcdserverpb.Cluster`: who the members are, and changes of that, wherever they are decided.
+ * `etcdserverpb.Cluster`: lists and changes the members. Changes are forwarded to the leader.
  *
- * Deviation: who is added learns first, also where etcd would let it vote at once; it votes when it has caught up.
+ * Unlike in etcd, a new voter always starts as a learner. It is promoted once it has caught up.
  */
 import { QuorateError } from "../../base/errors.ts";
 import type { ClusterAnswer, ClusterOrder, MemberShown } from "../../contract/cluster.ts";
 import { CLUSTER } from "../../wire/etcd/cluster.ts";
 import type { Member } from "../../wire/etcd/cluster.ts";
 import type { Header } from "../../wire/etcd/messages.ts";
-import { said } from "../grpc/etcd-statuses.ts";
+import { etcdError } from "../grpc/etcd-statuses.ts";
 import type { Init } from "../../wire/protobuf.ts";
 import type { UnaryMethod } from "../grpc/method.ts";
 import { unary } from "../grpc/method.ts";
 import type { EtcdContext } from "./context.ts";
 
 export function clusterMethods(context: EtcdContext): readonly (readonly [string, UnaryMethod])[] {
-  const order = async (wanted: ClusterOrder): Promise<ClusterAnswer> => {
-    context.demand({ kind: wanted.kind === "list" ? "attend" : "maintain" });
-    return await ordered(context, wanted);
+  const submitCommand = async (command: ClusterOrder): Promise<ClusterAnswer> => {
+    context.authorize({ kind: command.kind === "list" ? "attend" : "maintain" });
+    return await runCommand(context, command);
   };
-  /** Etcd's answers about members carry no revision either. */
-  const told = (
+  /** As in etcd, the header of a membership response has no revision. */
+  const toResponse = (
     members: readonly MemberShown[],
   ): { readonly header: Init<Header>; readonly members: Init<Member>[] } => ({
     header: context.ids(),
@@ -28,47 +28,50 @@ export function clusterMethods(context: EtcdContext): readonly (readonly [string
   });
   return [
     unary(CLUSTER.list, async ({ linearizable }) => {
-      context.demand({ kind: "attend" });
-      if (!linearizable) return told(context.cluster.members());
-      return told((await order({ kind: "list" })).members);
+      context.authorize({ kind: "attend" });
+      if (!linearizable) return toResponse(context.cluster.members());
+      return toResponse((await submitCommand({ kind: "list" })).members);
     }),
     unary(CLUSTER.add, async ({ peerUrls, isLearner: learner }) => {
       const hasLearner = context.cluster.members().some((each) => each.learner);
-      if (learner && hasLearner) throw said("tooManyLearners");
-      const answer = await order({ kind: "add", name: "", peerUrls, learner });
-      const added = answer.members.find(({ id }) => id === answer.added);
+      if (learner && hasLearner) throw etcdError("tooManyLearners");
+      const result = await submitCommand({ kind: "add", name: "", peerUrls, learner });
+      const added = result.members.find(({ id }) => id === result.added);
       const member = added === undefined ? undefined : memberOf({ ...added, learner });
-      return { ...told(answer.members), member };
+      return { ...toResponse(result.members), member };
     }),
     unary(CLUSTER.remove, async ({ id }) =>
-      told((await order({ kind: "remove", id: known(id) })).members),
+      toResponse((await submitCommand({ kind: "remove", id: toMemberId(id) })).members),
     ),
     unary(CLUSTER.update, async ({ id, peerUrls }) =>
-      told((await order({ kind: "update", id: known(id), peerUrls })).members),
+      toResponse((await submitCommand({ kind: "update", id: toMemberId(id), peerUrls })).members),
     ),
     unary(CLUSTER.promote, async ({ id }) => {
       try {
-        return told((await order({ kind: "promote", id: known(id) })).members);
+        return toResponse((await submitCommand({ kind: "promote", id: toMemberId(id) })).members);
       } catch (error) {
-        if (QuorateError.is(error, "CONTENTION")) throw said("learnerNotReady");
+        if (QuorateError.is(error, "CONTENTION")) throw etcdError("learnerNotReady");
         throw error;
       }
     }),
   ];
 }
 
-/** Has `order` carried out. Rejects with `QuorateError`. */
-function ordered({ cluster }: EtcdContext, order: ClusterOrder): Promise<ClusterAnswer> {
+/** Runs a cluster command on the leader. Rejects with `QuorateError`. */
+function runCommand({ cluster }: EtcdContext, command: ClusterOrder): Promise<ClusterAnswer> {
   return new Promise((resolve, reject) => {
-    cluster.order(order, (reply) => {
+    cluster.submitCommand(command, (reply) => {
       if (reply.ok) resolve(reply.answer);
       else reject(new QuorateError(reply.failure));
     });
   });
 }
 
-/** Ids of ours are safe integers: what is none is nobody's. */
-function known(id: bigint): number {
+/**
+ * Converts an etcd member id. Returns 0, which matches no member, unless the id is a positive safe
+ * integer.
+ */
+function toMemberId(id: bigint): number {
   return id > 0n && id <= BigInt(Number.MAX_SAFE_INTEGER) ? Number(id) : 0;
 }
 
@@ -76,8 +79,8 @@ function memberOf({ id, name, peerUrls, clientUrls, learner }: MemberShown): Ini
   return { id: BigInt(id), name, peerUrls, clientUrls, isLearner: learner };
 }
 
-/** Makes another member lead: asked of the one that leads, as in etcd. */
+/** Transfers leadership to `target`. As in etcd, only the leader accepts this request. */
 export async function moveLeader(context: EtcdContext, target: bigint): Promise<void> {
-  if (!context.cluster.isLeader) throw said("notLeader");
-  await ordered(context, { kind: "transfer", to: known(target) });
+  if (!context.cluster.isLeader) throw etcdError("notLeader");
+  await runCommand(context, { kind: "transfer", to: toMemberId(target) });
 }

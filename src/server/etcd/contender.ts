@@ -1,10 +1,13 @@
 /**
- * Contenders under a prefix, as etcd's concurrency package lays them out: a key for each lease, whose turn it is when
- * no older one is left. Locks and elections are made of it.
+ * The queue of contenders behind etcd's locks and elections. Each lease has one key under a common
+ * prefix, and the oldest key wins.
  *
- * Invariants: I1 who has its turn was, at a revision, the oldest of the prefix. I2 a wait ends when the call is over,
- * and when the contender itself has gone. Source: etcd `client/v3/concurrency/{mutex,election,key}.go`; there a waiter
- * whose own key has gone waits on.
+ * Invariants:
+ * - I1 A contender wins only if its key was the oldest under the prefix at some revision.
+ * - I2 A wait ends if the call ends or the contender's own key is deleted. In etcd, such a
+ *   contender keeps waiting.
+ *
+ * Source: etcd `client/v3/concurrency/{mutex,election,key}.go`.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
@@ -16,7 +19,7 @@ import { GRPC, RpcStatus } from "../grpc/status.ts";
 import type { Call } from "../grpc/method.ts";
 import type { EtcdContext } from "./context.ts";
 
-/** What a caller without a lease is given; nobody keeps it alive. */
+/** TTL of the lease granted to a caller that passes none. The server does not renew it. */
 const SESSION_TTL_MS = 60_000;
 
 export interface Contender {
@@ -27,29 +30,35 @@ export interface Contender {
   readonly created: number;
 }
 
-/** The keys of the lock or election `name`. */
+/** Returns the key prefix of the lock or election `name`. */
 export function prefixOf(name: Bytes): Bytes {
   return `${name}/` as Bytes;
 }
 
-function within(prefix: Bytes): { readonly key: Bytes; readonly end: Bytes } {
+function prefixRange(prefix: Bytes): { readonly key: Bytes; readonly end: Bytes } {
   return { key: prefix, end: `${prefix.slice(0, -1)}0` as Bytes };
 }
 
-/** Has not been replaced since. `created` 0: is not there. */
-export function unchanged(key: Bytes, created: number): Compare {
+/**
+ * Returns a comparison that `key` was created at revision `created`. With 0, the key must not
+ * exist.
+ */
+export function createdAt(key: Bytes, created: number): Compare {
   return { key, result: "equal", target: { kind: "create", value: created } };
 }
 
 interface Joined {
   readonly contender: Contender;
-  /** The revision of the store then. */
+  /** The store's revision when the contender joined. */
   readonly revision: number;
-  /** The key as it was, if the lease contended before. */
+  /** The existing key, if the lease was already in the queue. */
   readonly before: KeyValue | undefined;
 }
 
-/** Puts the contender of `lease` (0: of a new one) in line, or finds it there. */
+/**
+ * Queues a contender for the lease `given`, or returns the existing contender. If `given` is 0,
+ * grants a new lease.
+ */
 export async function join(
   context: EtcdContext,
   prefix: Bytes,
@@ -60,7 +69,7 @@ export async function join(
   const key = `${prefix}${lease.toString(16)}` as Bytes;
   const { revision, succeeded, responses } = await context.submit({
     kind: "txn",
-    compare: [unchanged(key, 0)],
+    compare: [createdAt(key, 0)],
     success: [{ kind: "put", key, value, lease }],
     failure: [{ kind: "range", key }],
   });
@@ -73,14 +82,17 @@ async function grant(context: EtcdContext): Promise<bigint> {
   return (await context.submit({ kind: "leaseGrant", id: 0n, ttlMs: SESSION_TTL_MS })).id;
 }
 
-/** Waits until it is the turn of `contender`; gives the revision of then, undefined if its key is gone. */
-export async function turn(
+/**
+ * Waits until the contender is the oldest, and returns the revision at that point. Returns
+ * undefined if its key was deleted.
+ */
+export async function waitForTurn(
   context: EtcdContext,
   { prefix, key, created }: Contender,
   signal: AbortSignal,
 ): Promise<number | undefined> {
   for (;;) {
-    if (signal.aborted) throw ended(signal);
+    if (signal.aborted) throw abortStatus(signal);
     const { revision, responses } = await context.submit({
       kind: "txn",
       compare: [],
@@ -90,14 +102,14 @@ export async function turn(
     const [own, ahead] = responses.map((each) => (each.kind === "range" ? each.kvs[0] : undefined));
     if (own?.createRevision !== created) return undefined;
     if (ahead === undefined) return revision;
-    await gone(context, [ahead.key, key], revision + 1, signal);
+    await waitForDelete(context, [ahead.key, key], revision + 1, signal);
   }
 }
 
 function newestBefore(prefix: Bytes, created: number): TxnOperation {
   return {
     kind: "range",
-    ...within(prefix),
+    ...prefixRange(prefix),
     maxCreateRevision: created - 1,
     sort: { target: "create", order: "descend" },
     limit: 1,
@@ -105,28 +117,31 @@ function newestBefore(prefix: Bytes, created: number): TxnOperation {
   };
 }
 
-/** The oldest contender, and the revision of the store. */
-export async function oldest(
+/** Returns the oldest contender's key and the store's revision. */
+export async function findOldest(
   context: EtcdContext,
   prefix: Bytes,
 ): Promise<{ readonly kv: KeyValue | undefined; readonly revision: number }> {
   const { kvs, revision } = await context.submit({
     kind: "range",
-    ...within(prefix),
+    ...prefixRange(prefix),
     sort: { target: "create", order: "ascend" },
     limit: 1,
   });
   return { kv: kvs[0], revision };
 }
 
-/** The first put under `prefix` from `from` on; undefined if it is not known any more, or the call is over. */
-export async function firstPut(
+/**
+ * Waits for the first put under `prefix` at or after revision `from`. Returns undefined if the call
+ * ends first.
+ */
+export async function waitForPut(
   context: EtcdContext,
   prefix: Bytes,
   from: number,
   signal: AbortSignal,
 ): Promise<KeyValue | undefined> {
-  const range = { ...within(prefix), startRevision: from, without: "delete" } as const;
+  const range = { ...prefixRange(prefix), startRevision: from, without: "delete" } as const;
   for await (const { events } of context.watch(range, signal)) {
     const [first] = events;
     if (first !== undefined) return first.kv;
@@ -134,20 +149,20 @@ export async function firstPut(
   return undefined;
 }
 
-/** Takes the contender out of the line, if it is still the same. */
+/** Deletes the contender's key, unless the key has been recreated since. */
 export async function leave(context: EtcdContext, contender: Contender): Promise<number> {
   const { key, created } = contender;
   const { revision } = await context.submit({
     kind: "txn",
-    compare: [unchanged(key, created)],
+    compare: [createdAt(key, created)],
     success: [{ kind: "deleteRange", key }],
     failure: [],
   });
   return revision;
 }
 
-/** `contender` leaves because of `error`, which is thrown whatever comes of it. */
-export async function giveUp(
+/** Tries to remove `contender` from the queue, then throws `error`. */
+export async function leaveAndThrow(
   context: EtcdContext,
   contender: Contender,
   error: unknown,
@@ -156,8 +171,11 @@ export async function giveUp(
   throw error;
 }
 
-/** Resolves when one of `keys` has been deleted since `from`, or nobody can tell any more. */
-function gone(
+/**
+ * Resolves when one of `keys` is deleted at or after revision `from`, or when a watch misses
+ * events.
+ */
+function waitForDelete(
   context: EtcdContext,
   keys: readonly Bytes[],
   from: number,
@@ -175,7 +193,7 @@ function gone(
     };
     const aborted = (): void => {
       stop();
-      reject(ended(signal));
+      reject(abortStatus(signal));
     };
     for (const key of keys) {
       const handle = context.driver.watch(
@@ -196,16 +214,21 @@ function gone(
       handles.push(handle);
     }
     signal.addEventListener("abort", aborted, { once: true });
-    // It may have been given up while the queue was read.
+    // The call may have been aborted while the queue was being read.
     if (signal.aborted) aborted();
   });
 }
 
-/** The codes that a client needs to know whether to try again. */
-const KEPT: ReadonlySet<number> = new Set([GRPC.cancelled, GRPC.unavailable]);
+/**
+ * Status codes that pass through unchanged, because clients use them to decide whether to retry.
+ */
+const PRESERVED_CODES: ReadonlySet<number> = new Set([GRPC.cancelled, GRPC.unavailable]);
 
-/** `run`, with its refusals as etcd's locks and elections say them: they reach the keyspace through a client. */
-export function throughClient<Q, S>(
+/**
+ * Wraps `run` so that most errors get the code UNKNOWN. etcd's lock and election services do the
+ * same, because they use an internal client.
+ */
+export function withClientErrors<Q, S>(
   run: (request: Q, call: Call) => Promise<S>,
 ): (request: Q, call: Call) => Promise<S> {
   return async (request, call) => {
@@ -213,12 +236,12 @@ export function throughClient<Q, S>(
       return await run(request, call);
     } catch (error) {
       const { code, message } = statusOf(error);
-      throw new RpcStatus(KEPT.has(code) ? code : GRPC.unknown, message);
+      throw new RpcStatus(PRESERVED_CODES.has(code) ? code : GRPC.unknown, message);
     }
   };
 }
 
-/** Why a call that waited has no answer. */
-function ended({ reason }: AbortSignal): RpcStatus {
+/** Returns the status of a call that was aborted while waiting. */
+function abortStatus({ reason }: AbortSignal): RpcStatus {
   return reason instanceof RpcStatus ? reason : new RpcStatus(GRPC.cancelled, "context canceled");
 }

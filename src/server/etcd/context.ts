@@ -1,6 +1,6 @@
 /**
- * What all services of the etcd face share: the replica as whoever calls may see it, the header of every answer, the
- * member as clients see it, the gate where they log in.
+ * The state that all services of the etcd API share: the driver, response headers, server settings
+ * and the authenticator.
  */
 import { QuorateError } from "../../base/errors.ts";
 import type { Watch, WatchRequest } from "../../contract/keyspace.ts";
@@ -14,52 +14,54 @@ import type { Header } from "../../wire/etcd/messages.ts";
 import type { Authenticator } from "../../store/service/auth/authenticator.ts";
 import type { Cluster } from "../../store/service/cluster/cluster.ts";
 
-/** How the server presents itself to clients of etcd. */
-export interface Presented {
-  /** The version of etcd whose interface it has: clients switch features by it. */
+/** Settings of the etcd API. */
+export interface EtcdSettings {
+  /** The etcd version to report. Clients use it to enable features. */
   readonly version: string;
-  /** After this long without a change, watches that want it are told how far they are, ms. */
+  /** Interval between progress notifications for idle watches, in ms. */
   readonly watchProgressMs: number;
 }
 
 export interface EtcdParts {
-  /** Acting for whoever calls. */
+  /** Runs requests with the caller's identity. */
   readonly driver: Driver;
   readonly clock: Clock;
-  readonly presented: Presented;
+  readonly settings: EtcdSettings;
   readonly sha256: Sha256;
-  readonly gate: Authenticator;
+  readonly authenticator: Authenticator;
   readonly cluster: Cluster;
 }
 
 export class EtcdContext implements EtcdParts {
   readonly driver: Driver;
   readonly clock: Clock;
-  readonly presented: Presented;
+  readonly settings: EtcdSettings;
   readonly sha256: Sha256;
-  readonly gate: Authenticator;
+  readonly authenticator: Authenticator;
   readonly cluster: Cluster;
   #ids: Omit<Header, "revision"> | undefined;
-  /** The last one: what goes to many watches at once has the same. */
+  /** The most recent header, cached because one event may go to many watches. */
   #header: Header | undefined;
   #headerIds: Omit<Header, "revision"> | undefined;
 
-  constructor({ driver, clock, presented, sha256, gate, cluster }: EtcdParts) {
+  constructor({ driver, clock, settings, sha256, authenticator, cluster }: EtcdParts) {
     this.sha256 = sha256;
     this.driver = driver;
     this.clock = clock;
-    this.presented = presented;
-    this.gate = gate;
+    this.settings = settings;
+    this.authenticator = authenticator;
     this.cluster = cluster;
   }
 
-  /** Throws unless whoever calls may do what is not asked of the replica. */
-  demand(operation: Operation): void {
-    const refused = this.driver.refuses(operation);
+  /**
+   * Throws unless the caller may perform `operation`. Needed for operations that bypass `submit`.
+   */
+  authorize(operation: Operation): void {
+    const refused = this.driver.authorize(operation);
     if (refused !== undefined) throw new QuorateError(refused);
   }
 
-  /** Asks the replica. Rejects with `QuorateError`. */
+  /** Submits a request to the replica. Rejects with `QuorateError`. */
   submit<R extends Request>(request: R): Promise<ResponseOf[R["kind"]]> {
     return new Promise((resolve, reject) => {
       this.driver.submit(request, undefined, (reply) => {
@@ -69,7 +71,7 @@ export class EtcdContext implements EtcdParts {
     });
   }
 
-  /** A watch that `signal` ends quietly. */
+  /** Opens a watch, which ends without an error when `signal` aborts. */
   watch(request: WatchRequest, signal: AbortSignal): Watch {
     return watchStream((sink) => this.driver.watch(request, sink), signal);
   }
@@ -83,7 +85,10 @@ export class EtcdContext implements EtcdParts {
     return this.#header;
   }
 
-  /** Cluster, member and term: looked up once in a turn, because every answer carries them. */
+  /**
+   * Returns the cluster id, member id and term. Cached for one event-loop turn, because every
+   * response needs them.
+   */
   ids(): Omit<Header, "revision"> {
     if (this.#ids !== undefined) return this.#ids;
     const { clusterId, memberId, term } = this.driver.status();

@@ -1,8 +1,10 @@
 /**
- * `v3electionpb.Election`: the oldest candidate under a name leads, and its value is what it proclaims.
+ * `v3electionpb.Election`: the oldest candidate under a name is the leader, and publishes a value
+ * in its key.
  *
- * Deviations: a candidate whose key has gone while it waited is told that it does not lead, where etcd makes it leader;
- * an observer goes on when compaction has passed it.
+ * Differences from etcd:
+ * - A waiting candidate whose key is deleted gets "not leader". etcd makes it the leader.
+ * - An observer continues after compaction has removed events that it has not seen.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
@@ -10,7 +12,7 @@ import { hasMissedEvents } from "../../contract/keyspace.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { LeaderKey, LeaderResponse } from "../../wire/etcd/concurrency.ts";
 import { ELECTION } from "../../wire/etcd/concurrency.ts";
-import { said } from "../grpc/etcd-statuses.ts";
+import { etcdError } from "../grpc/etcd-statuses.ts";
 import { GRPC, RpcStatus } from "../grpc/status.ts";
 import type { Init } from "../../wire/protobuf.ts";
 import type { StreamMethod, UnaryMethod } from "../grpc/method.ts";
@@ -18,15 +20,15 @@ import { unary } from "../grpc/method.ts";
 import { serverStream } from "../grpc/server-stream.ts";
 import type { Contender } from "./contender.ts";
 import {
-  firstPut,
-  giveUp,
+  waitForPut,
+  leaveAndThrow,
   join,
   leave,
-  oldest,
+  findOldest,
   prefixOf,
-  throughClient,
-  turn,
-  unchanged,
+  withClientErrors,
+  waitForTurn,
+  createdAt,
 } from "./contender.ts";
 import type { EtcdContext } from "./context.ts";
 
@@ -36,7 +38,7 @@ const noLeader = (): RpcStatus => new RpcStatus(GRPC.unknown, "election: no lead
 function contenderOf(leader: LeaderKey | undefined): Contender {
   if (leader === undefined) throw new RpcStatus(GRPC.unknown, '"leader" field must be provided');
   const { name, key, lease, rev } = leader;
-  if (key === "") throw said("emptyKey");
+  if (key === "") throw etcdError("emptyKey");
   return { prefix: prefixOf(name), key, lease, created: rev };
 }
 
@@ -46,14 +48,14 @@ export function electionMethods(
   return [
     unary(
       ELECTION.campaign,
-      throughClient(async ({ name, lease, value }, { signal }) => {
+      withClientErrors(async ({ name, lease, value }, { signal }) => {
         const { contender, revision, before } = await join(context, prefixOf(name), lease, value);
         try {
           if (before !== undefined && before.value !== value)
             await proclaim(context, contender, value);
-          if ((await turn(context, contender, signal)) === undefined) throw notLeader();
+          if ((await waitForTurn(context, contender, signal)) === undefined) throw notLeader();
         } catch (error) {
-          return await giveUp(context, contender, error);
+          return await leaveAndThrow(context, contender, error);
         }
         const { key, created: rev } = contender;
         const leader = { name, key, rev, lease: contender.lease };
@@ -62,22 +64,22 @@ export function electionMethods(
     ),
     unary(
       ELECTION.proclaim,
-      throughClient(async ({ leader, value }) => {
+      withClientErrors(async ({ leader, value }) => {
         const revision = await proclaim(context, contenderOf(leader), value);
         return { header: context.header(revision) };
       }),
     ),
     unary(
       ELECTION.resign,
-      throughClient(async ({ leader }) => {
+      withClientErrors(async ({ leader }) => {
         const revision = await leave(context, contenderOf(leader));
         return { header: context.header(revision) };
       }),
     ),
     unary(
       ELECTION.leader,
-      throughClient(async ({ name }) => {
-        const { kv, revision } = await oldest(context, prefixOf(name));
+      withClientErrors(async ({ name }) => {
+        const { kv, revision } = await findOldest(context, prefixOf(name));
         if (kv === undefined) throw noLeader();
         return { header: context.header(revision), kv };
       }),
@@ -95,7 +97,7 @@ async function proclaim(
 ): Promise<number> {
   const { succeeded, revision } = await context.submit({
     kind: "txn",
-    compare: [unchanged(key, created)],
+    compare: [createdAt(key, created)],
     success: [{ kind: "put", key, value, lease }],
     failure: [],
   });
@@ -103,37 +105,37 @@ async function proclaim(
   return revision;
 }
 
-type Tell = (message: Init<LeaderResponse>) => Promise<void>;
+type SendLeader = (message: Init<LeaderResponse>) => Promise<void>;
 
-/** Tells who leads, and every proclamation, until the call is over. */
+/** Streams the current leader and each value it proclaims, until the call ends. */
 async function observe(
   context: EtcdContext,
   prefix: Bytes,
-  send: Tell,
+  send: SendLeader,
   signal: AbortSignal,
 ): Promise<void> {
   while (!signal.aborted) {
     try {
-      const found = await oldest(context, prefix);
+      const found = await findOldest(context, prefix);
       const from = found.revision + 1;
-      const kv = found.kv ?? (await firstPut(context, prefix, from, signal));
+      const kv = found.kv ?? (await waitForPut(context, prefix, from, signal));
       if (kv === undefined) continue;
       const revision = found.kv === undefined ? kv.modRevision : found.revision;
       await send({ header: context.header(revision), kv });
       await follow(context, kv, revision + 1, send, signal);
     } catch (error) {
-      // The present state says enough.
+      // After missed events, start again from the current state.
       if (!QuorateError.is(error) || !hasMissedEvents(error.failure)) throw error;
     }
   }
 }
 
-/** Tells what the leader proclaims until its key goes. */
+/** Streams the leader's values until its key is deleted. */
 async function follow(
   context: EtcdContext,
   { key }: KeyValue,
   from: number,
-  send: Tell,
+  send: SendLeader,
   signal: AbortSignal,
 ): Promise<void> {
   for await (const { events, revision } of context.watch({ key, startRevision: from }, signal)) {

@@ -1,20 +1,21 @@
 /**
- * Where the methods of the etcd face are in the JSON gateway, and what their statuses are to HTTP.
+ * The JSON gateway's routes, and the mapping from gRPC statuses to HTTP statuses.
  *
- * Source: the `google.api.http` options of etcd's protos; grpc-gateway v1 `runtime/errors.go` and `runtime/handler.go`.
+ * Source: the `google.api.http` options of etcd's protos; grpc-gateway v1 `runtime/errors.go` and
+ * `runtime/handler.go`.
  */
 import { AUTH } from "../../wire/etcd/auth.ts";
-import { CARE, CLUSTER } from "../../wire/etcd/cluster.ts";
+import { MAINTENANCE, CLUSTER } from "../../wire/etcd/cluster.ts";
 import { ELECTION, LOCK } from "../../wire/etcd/concurrency.ts";
 import { METHODS } from "../../wire/etcd/messages.ts";
 import type { RpcStatus } from "../grpc/status.ts";
 import type { Methods, StreamMethod, UnaryMethod } from "../grpc/method.ts";
 
 const PREFIX = "/v3/";
-/** Longest body that is read; base64 and names make it longer than the message. */
+/** Maximum body size. It exceeds the protobuf limit to allow for base64 and field names. */
 export const JSON_BYTES_MAX: number = 3 << 20;
 
-/** All of them are POST. */
+/** All routes use POST. */
 const ROUTES: Readonly<Record<string, { readonly path: string }>> = {
   "kv/range": METHODS.range,
   "kv/put": METHODS.put,
@@ -37,12 +38,12 @@ const ROUTES: Readonly<Record<string, { readonly path: string }>> = {
   "cluster/member/promote": CLUSTER.promote,
   "maintenance/alarm": METHODS.alarm,
   "maintenance/status": METHODS.status,
-  "maintenance/defragment": CARE.defragment,
-  "maintenance/hash": CARE.hash,
+  "maintenance/defragment": MAINTENANCE.defragment,
+  "maintenance/hash": MAINTENANCE.hash,
   "maintenance/hashkv": METHODS.hashKv,
-  "maintenance/snapshot": CARE.snapshot,
-  "maintenance/transfer-leadership": CARE.moveLeader,
-  "maintenance/downgrade": CARE.downgrade,
+  "maintenance/snapshot": MAINTENANCE.snapshot,
+  "maintenance/transfer-leadership": MAINTENANCE.moveLeader,
+  "maintenance/downgrade": MAINTENANCE.downgrade,
   "auth/enable": AUTH.enable,
   "auth/disable": AUTH.disable,
   "auth/status": AUTH.status,
@@ -69,12 +70,12 @@ const ROUTES: Readonly<Record<string, { readonly path: string }>> = {
   "election/resign": ELECTION.resign,
 };
 
-/** Whether `path` is the gateway's at all. */
+/** Returns whether `path` is under the gateway's prefix. */
 export function isGateway(path: string): boolean {
   return path.startsWith(PREFIX);
 }
 
-/** The methods by their path in HTTP. */
+/** Returns the methods, keyed by HTTP path. */
 export function gatewayRoutes(methods: Methods): ReadonlyMap<string, UnaryMethod | StreamMethod> {
   const found = new Map<string, UnaryMethod | StreamMethod>();
   for (const [path, { path: name }] of Object.entries(ROUTES)) {
@@ -105,12 +106,12 @@ export function httpStatus(code: number): number {
   return HTTP_STATUS[code] ?? 500;
 }
 
-/** The body of a call that failed. */
+/** Returns the response body for a failed call. */
 export function errorBody({ code, message }: RpcStatus): object {
   return { error: message, message, code };
 }
 
-/** The line that ends a stream that failed; `reason` is the text of the HTTP status. */
+/** Returns the last line of a failed stream. `reason` is the HTTP status text. */
 export function errorLine({ code, message }: RpcStatus, reason: string): object {
   const http = httpStatus(code);
   return { error: { grpc_code: code, http_code: http, message, http_status: reason } };

@@ -1,8 +1,10 @@
 /**
- * JSON values one after another in a stream of bytes, as text.
+ * Splits a byte stream into the texts of consecutive JSON values.
  *
- * Invariants: I1 what is given out is one value, or what is left when the stream ends; whether it is JSON is for the
- * parser to say. I2 a value longer than the limit throws `RpcStatus` before it is kept.
+ * Invariants:
+ * - I1 Each emitted text is one value, or the remainder at the end of the stream. The caller's
+ *   parser must validate it.
+ * - I2 A value over the size limit throws `RpcStatus` before the excess is buffered.
  */
 import { GRPC, RpcStatus } from "../grpc/status.ts";
 
@@ -12,7 +14,7 @@ export class JsonValues {
   readonly #bytesMax: number;
   readonly #decoder = new TextDecoder("utf-8", { fatal: true });
   #parts: Uint8Array[] = [];
-  #gathered = 0;
+  #bufferedBytes = 0;
   #depth = 0;
   #inString = false;
   #escaped = false;
@@ -21,28 +23,28 @@ export class JsonValues {
     this.#bytesMax = bytesMax;
   }
 
-  /** Gives each value that `chunk` completes to `each`. */
+  /** Calls `each` for every value that `chunk` completes. */
   push(chunk: Uint8Array, each: (text: string, bytes: number) => void): void {
     let start = 0;
     for (let at = 0; at < chunk.length; at++) {
       const code = chunk[at] as number;
-      if (!this.#ends(code)) continue;
-      // A bare word ends before the space, an object with its brace.
+      if (!this.#scan(code)) continue;
+      // A closing bracket is part of the value, but trailing whitespace is not.
       const end = isSpace(code) ? at : at + 1;
-      this.#keep(chunk.subarray(start, end));
-      this.#give(each);
+      this.#buffer(chunk.subarray(start, end));
+      this.#emit(each);
       start = at + 1;
     }
-    this.#keep(chunk.subarray(start));
+    this.#buffer(chunk.subarray(start));
   }
 
-  /** The stream is over: what is left is given out as it is. */
+  /** Emits the remaining bytes at the end of the stream. */
   end(each: (text: string, bytes: number) => void): void {
-    this.#give(each);
+    this.#emit(each);
   }
 
-  /** Whether a value ends with `code`. */
-  #ends(code: number): boolean {
+  /** Advances the scanner by one byte. Returns true if the byte ends a value. */
+  #scan(code: number): boolean {
     if (this.#inString) {
       if (this.#escaped) this.#escaped = false;
       else if (code === BACKSLASH) this.#escaped = true;
@@ -55,21 +57,21 @@ export class JsonValues {
     return this.#depth === 0 && isSpace(code);
   }
 
-  #keep(part: Uint8Array): void {
+  #buffer(part: Uint8Array): void {
     if (part.length === 0) return;
-    this.#gathered += part.length;
-    if (this.#gathered > this.#bytesMax)
+    this.#bufferedBytes += part.length;
+    if (this.#bufferedBytes > this.#bytesMax)
       throw new RpcStatus(
         GRPC.resourceExhausted,
-        `quorate: a request longer than ${this.#bytesMax} bytes of JSON`,
+        `quorate: the JSON request is longer than ${this.#bytesMax} bytes`,
       );
     this.#parts.push(part.slice());
   }
 
-  #give(each: (text: string, bytes: number) => void): void {
-    const bytes = joined(this.#parts, this.#gathered);
+  #emit(each: (text: string, bytes: number) => void): void {
+    const bytes = concat(this.#parts, this.#bufferedBytes);
     this.#parts = [];
-    this.#gathered = 0;
+    this.#bufferedBytes = 0;
     this.#depth = 0;
     const text = this.#decode(bytes);
     if (text.trim() !== "") each(text, bytes.length);
@@ -79,7 +81,7 @@ export class JsonValues {
     try {
       return this.#decoder.decode(bytes);
     } catch {
-      throw new RpcStatus(GRPC.invalidArgument, "quorate: a request that is not UTF-8");
+      throw new RpcStatus(GRPC.invalidArgument, "quorate: the request is not valid UTF-8");
     }
   }
 }
@@ -88,13 +90,13 @@ function isSpace(code: number): boolean {
   return code === 32 || (code >= 9 && code <= 13);
 }
 
-function joined(parts: readonly Uint8Array[], length: number): Uint8Array {
+function concat(parts: readonly Uint8Array[], length: number): Uint8Array {
   if (parts.length === 1) return parts[0] as Uint8Array;
-  const whole = new Uint8Array(length);
+  const result = new Uint8Array(length);
   let at = 0;
   for (const part of parts) {
-    whole.set(part, at);
+    result.set(part, at);
     at += part.length;
   }
-  return whole;
+  return result;
 }

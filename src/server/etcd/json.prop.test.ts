@@ -1,4 +1,7 @@
-/** Messages as JSON: round trips, the spellings of etcd's gateway, what is refused, streams cut at random. */
+/**
+ * Tests the JSON mapping: round trips, etcd's field names, invalid input and randomly split
+ * streams.
+ */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
@@ -28,7 +31,7 @@ const bytes = fc
 const safe = fc.maxSafeInteger();
 const big = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n });
 
-/** Any value of `message`, a few levels deep. */
+/** Generates values of type `message`, nested at most `depth` levels deep. */
 function anyOf(message: Message<object>, depth = 3): fc.Arbitrary<object> {
   const fields = message.fields.map(([name, field]) => {
     if (field.type === "message" && depth === 0) return [name, fc.constant(field.zero)];
@@ -51,7 +54,7 @@ function anyOf(message: Message<object>, depth = 3): fc.Arbitrary<object> {
   return record as fc.Arbitrary<object>;
 }
 
-describe("JSON of messages", () => {
+describe("JSON mapping", () => {
   for (const [name, message] of Object.entries({
     KeyValue,
     RangeRequest,
@@ -61,7 +64,7 @@ describe("JSON of messages", () => {
     AlarmRequest,
     Members: CLUSTER.list.response,
   })) {
-    test(`[GW-1] what is read is what was written (random ${name})`, () => {
+    test(`[GW-1] a random ${name} survives a JSON round trip`, () => {
       const shape = message as unknown as Message<object>;
       fc.assert(
         fc.property(anyOf(shape), (value) => {
@@ -73,7 +76,7 @@ describe("JSON of messages", () => {
     });
   }
 
-  test("[GW-1] names, words and numbers are etcd's (worked by hand)", () => {
+  test("[GW-1] field names, enum values and numbers are written as etcd writes them", () => {
     const status = {
       leader: -1n,
       raftTerm: 2,
@@ -94,7 +97,7 @@ describe("JSON of messages", () => {
     });
   });
 
-  test("[GW-2] requests are read in either spelling, numbers as numbers or strings (table)", () => {
+  test("[GW-2] requests may use snake case or camel case, and quoted or unquoted numbers", () => {
     const txn = parseJson(
       TxnRequest,
       `{"compare":[{"key":"YQ==","target":"MOD","result":2,"modRevision":"7"}],
@@ -123,7 +126,7 @@ describe("JSON of messages", () => {
     assert.equal(parseJson(PutRequest, "null").key, "");
   });
 
-  test("[GW-3] what does not fit is refused, and nothing else is thrown (table)", () => {
+  test("[GW-3] invalid JSON and values of the wrong type fail with INVALID_ARGUMENT", () => {
     const refused: readonly (readonly [Message<never>, string])[] = [
       [PutRequest, "nonsense"],
       [PutRequest, "[1]"],
@@ -150,7 +153,7 @@ describe("JSON of messages", () => {
     assert.deepEqual(Object.keys(parseJson(PutRequest, `{"__proto__":{"key":"YQ=="}}`)).length, 6);
   });
 
-  test("[GW-1] base64 is that of everybody else (random bytes)", () => {
+  test("[GW-1] base64 encoding matches Node's and survives a round trip", () => {
     fc.assert(
       fc.property(bytes, (value) => {
         const text = toBase64(value);
@@ -160,7 +163,7 @@ describe("JSON of messages", () => {
     );
   });
 
-  test("[GW-4] values come out of a stream as they went in, however it is cut (random cuts)", () => {
+  test("[GW-4] a stream yields the same JSON values for any chunk size", () => {
     const values = fc.array(
       fc.dictionary(fc.string({ unit: "binary" }), fc.oneof(fc.string(), fc.array(fc.string())), {
         noNullPrototype: true,
@@ -186,7 +189,7 @@ describe("JSON of messages", () => {
     );
   });
 
-  test("[GW-4] a value beyond the limit is refused before it is kept (endless value)", () => {
+  test("[GW-4] a value that grows past the size limit fails with RESOURCE_EXHAUSTED", () => {
     const reader = new JsonValues(1_000);
     const chunk = Buffer.from(`{"a":"${"x".repeat(300)}`);
     assert.throws(

@@ -1,16 +1,21 @@
 /**
- * Messages as JSON, as etcd's gateway reads and writes them.
+ * Converts messages to and from the JSON of etcd's gateway.
  *
- * Invariants: I1 what has its zero value is left out, except a message that is there. I2 64-bit numbers are written as
- * strings and read as either; digits beyond 2^53 are not lost. I3 names are read in etcd's spelling and in camel case;
- * unknown ones are skipped. I4 what does not fit its type throws `RpcStatus` INVALID_ARGUMENT.
+ * Invariants:
+ * - I1 Fields with a zero value are omitted. A nested message is written if it is present, even
+ *   when empty.
+ * - I2 64-bit integers are written as strings, and read from strings or numbers. Digits beyond 2^53
+ *   are not lost.
+ * - I3 Field names are accepted in etcd's spelling and in camel case. Unknown fields are ignored.
+ * - I4 A value of the wrong type throws `RpcStatus` INVALID_ARGUMENT.
+ *
  * Source: proto3's JSON mapping with grpc-gateway v1's settings (original names, no zero values).
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { fromBase64, toBase64 } from "../../base/base64.ts";
 import { GRPC, RpcStatus } from "../grpc/status.ts";
 import type { LongList } from "../grpc/chunks.ts";
-import { pieces } from "../grpc/chunks.ts";
+import { splitList } from "../grpc/chunks.ts";
 import type { Field, Message } from "../../wire/protobuf.ts";
 import type { FieldName } from "./names.ts";
 import { fieldName, fieldNames } from "./names.ts";
@@ -20,15 +25,15 @@ const INT64_MAX: bigint = (1n << 63n) - 1n;
 const UINT64_MAX: bigint = (1n << 64n) - 1n;
 const SAFE: bigint = BigInt(Number.MAX_SAFE_INTEGER);
 
-interface Named extends FieldName {
+interface NamedField extends FieldName {
   readonly key: string;
   readonly name: string;
   readonly field: Field<unknown>;
 }
 interface Shape {
-  readonly fields: readonly Named[];
-  /** By every spelling that is read. */
-  readonly byName: ReadonlyMap<string, Named>;
+  readonly fields: readonly NamedField[];
+  /** The fields, keyed by each accepted spelling of their names. */
+  readonly byName: ReadonlyMap<string, NamedField>;
 }
 const shapes = new WeakMap<Message<object>, Shape>();
 
@@ -36,12 +41,12 @@ function shapeOf(message: Message<object>): Shape {
   const known = shapes.get(message);
   if (known !== undefined) return known;
   const names = fieldNames(message);
-  const fields = message.fields.map(([key, field]): Named => {
+  const fields = message.fields.map(([key, field]): NamedField => {
     return { ...names[key], key, field, name: fieldName(message, key) };
   });
   const byName = new Map(
     fields.flatMap((each) => [
-      [camel(each.name), each],
+      [toCamelCase(each.name), each],
       [each.name, each],
     ]),
   );
@@ -50,11 +55,11 @@ function shapeOf(message: Message<object>): Shape {
   return shape;
 }
 
-function camel(name: string): string {
+function toCamelCase(name: string): string {
   return name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase());
 }
 
-/** `value`, a message, as what `JSON.stringify` takes. */
+/** Converts a message to an object for `JSON.stringify`. */
 export function toJson(message: Message<object>, value: object): object {
   const given = value as Readonly<Record<string, unknown>>;
   const out: Record<string, unknown> = {};
@@ -72,8 +77,11 @@ export function toJson(message: Message<object>, value: object): object {
   return out;
 }
 
-/** The text of `value` in pieces. Names have no order in JSON: the long list goes to the end. */
-export function* jsonPieces(
+/**
+ * Yields the JSON text of `value` in chunks. The long list comes last, since field order does not
+ * matter in JSON.
+ */
+export function* jsonChunks(
   message: Message<object>,
   value: object,
   long: LongList,
@@ -83,7 +91,7 @@ export function* jsonPieces(
   const of = long.field.message as Message<object>;
   const rest = JSON.stringify(toJson(message, { ...value, [long.name]: undefined }));
   let before = `${rest.slice(0, -1)}${rest === "{}" ? "" : ","}"${name}":[`;
-  for (const piece of pieces(long, value)) {
+  for (const piece of splitList(long, value)) {
     const text = JSON.stringify(piece.map((each) => toJson(of, each as object)));
     yield before + text.slice(1, -1);
     before = ",";
@@ -101,7 +109,7 @@ const ZEROS: Readonly<Record<Field<unknown>["type"], unknown>> = {
   message: undefined,
 };
 
-function scalarToJson({ field, unsigned, words }: Named, value: unknown): unknown {
+function scalarToJson({ field, unsigned, enumValues }: NamedField, value: unknown): unknown {
   switch (field.type) {
     case "bytes":
       return toBase64(value as Bytes);
@@ -110,7 +118,7 @@ function scalarToJson({ field, unsigned, words }: Named, value: unknown): unknow
     case "big64":
       return String(unsigned === true ? BigInt.asUintN(64, value as bigint) : value);
     case "int32":
-      return words?.[value as number] ?? value;
+      return enumValues?.[value as number] ?? value;
     case "message":
       return toJson(field.message as Message<object>, value as object);
     default:
@@ -118,23 +126,23 @@ function scalarToJson({ field, unsigned, words }: Named, value: unknown): unknow
   }
 }
 
-function refused(what: string): RpcStatus {
+function invalidJson(what: string): RpcStatus {
   return new RpcStatus(GRPC.invalidArgument, `json: ${what}`);
 }
 
-/** The message that `text` holds. Throws `RpcStatus`. */
+/** Parses `text` as a message. Throws `RpcStatus`. */
 export function parseJson<T extends object>(message: Message<T>, text: string): T {
   let value: unknown;
   try {
-    value = JSON.parse(keepDigits(text));
+    value = JSON.parse(quoteLargeIntegers(text));
   } catch (error) {
-    throw refused(error instanceof Error ? error.message : "cannot be read");
+    throw invalidJson(error instanceof Error ? error.message : "cannot be read");
   }
   return fromJson(message as unknown as Message<object>, value ?? {}, DEPTH_MAX) as T;
 }
 
-/** Integers that would lose digits become strings, which are read as well. */
-function keepDigits(text: string): string {
+/** Quotes large integers, so that `JSON.parse` does not round them. */
+function quoteLargeIntegers(text: string): string {
   if (!/[[:,]\s*-?\d{16}/.test(text)) return text;
   return text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d{16,}/g, (token) =>
     token.startsWith('"') ? token : `"${token}"`,
@@ -143,8 +151,8 @@ function keepDigits(text: string): string {
 
 function fromJson(message: Message<object>, value: unknown, depth: number): object {
   if (typeof value !== "object" || value === null || Array.isArray(value))
-    throw refused(`${kindOf(value)} where an object is expected`);
-  if (depth === 0) throw refused("objects nested too deeply");
+    throw invalidJson(`${kindOf(value)} where an object is expected`);
+  if (depth === 0) throw invalidJson("objects nested too deeply");
   const shape = shapeOf(message);
   const out: Record<string, unknown> = {};
   for (const { key, field } of shape.fields) out[key] = field.zero;
@@ -154,46 +162,46 @@ function fromJson(message: Message<object>, value: unknown, depth: number): obje
     if (!named.field.repeated) out[named.key] = scalarFromJson(named, each, depth);
     else if (Array.isArray(each))
       out[named.key] = each.map((one) => scalarFromJson(named, one, depth));
-    else throw refused(`${kindOf(each)} where ${named.name} expects a list`);
+    else throw invalidJson(`${kindOf(each)} where ${named.name} expects a list`);
   }
   return out;
 }
 
-function scalarFromJson(named: Named, value: unknown, depth: number): unknown {
+function scalarFromJson(named: NamedField, value: unknown, depth: number): unknown {
   const { field, name } = named;
   const found = READ[field.type](value, named, depth);
-  if (found === undefined) throw refused(`${kindOf(value)} that does not fit ${name}`);
+  if (found === undefined) throw invalidJson(`${kindOf(value)} that is not valid for ${name}`);
   return found;
 }
 
-/** Undefined: does not fit. */
-type Read = (value: unknown, named: Named, depth: number) => unknown;
+/** Converts a JSON value to a field value. Returns undefined if it is invalid for the field. */
+type Read = (value: unknown, named: NamedField, depth: number) => unknown;
 
 const READ: Readonly<Record<Field<unknown>["type"], Read>> = {
   bytes: (value) => (typeof value === "string" ? fromBase64(value) : undefined),
   string: (value) => (typeof value === "string" ? value : undefined),
   bool: (value) => (typeof value === "boolean" ? value : undefined),
   int64: (value, named) => {
-    const number = integer(value, named);
+    const number = parseInteger(value, named);
     if (number === undefined) return undefined;
     const nearest = number > SAFE ? SAFE : number < -SAFE ? -SAFE : number;
     return Number(nearest);
   },
   big64: (value, named) => {
-    const number = integer(value, named);
+    const number = parseInteger(value, named);
     return number === undefined ? undefined : BigInt.asIntN(64, number);
   },
-  int32: (value, { words }) => {
-    if (typeof value !== "string" || words === undefined)
+  int32: (value, { enumValues }) => {
+    if (typeof value !== "string" || enumValues === undefined)
       return Number.isInteger(value) && Math.abs(value as number) < 2 ** 31 ? value : undefined;
-    const at = words.indexOf(value);
+    const at = enumValues.indexOf(value);
     return at < 0 ? undefined : at;
   },
   message: (value, { field }, depth) =>
     fromJson(field.message as Message<object>, value, depth - 1),
 };
 
-function integer(value: unknown, { unsigned }: Named): bigint | undefined {
+function parseInteger(value: unknown, { unsigned }: NamedField): bigint | undefined {
   const text = typeof value === "number" ? String(value) : value;
   if (typeof text !== "string" || !/^-?\d{1,20}$/.test(text)) return undefined;
   const number = BigInt(text);

@@ -1,6 +1,6 @@
 /**
- * `etcdserverpb.Lease`: grants in whole seconds. Keeping a lease alive that is gone answers with no time left, which is
- * no error; asking for one gives -1.
+ * `etcdserverpb.Lease`, with TTLs in whole seconds. For a lease that no longer exists, KeepAlive
+ * returns a TTL of 0 and TimeToLive returns -1. Neither fails.
  */
 import { METHODS } from "../../wire/etcd/messages.ts";
 import type { LeaseId, LeaseKeepAliveResponse } from "../../wire/etcd/messages.ts";
@@ -9,8 +9,8 @@ import type { Incoming, Outgoing, StreamMethod, UnaryMethod } from "../grpc/meth
 import { stream, unary } from "../grpc/method.ts";
 import type { EtcdContext } from "./context.ts";
 
-/** Rounded down: nobody may believe in more time than there is. */
-function seconds(ms: number): number {
+/** Rounds down, so that a client never overestimates the remaining time. */
+function toSeconds(ms: number): number {
   return Math.floor(ms / 1_000);
 }
 
@@ -21,7 +21,7 @@ export function leaseMethods(
     unary(METHODS.leaseGrant, async ({ ttl, id }) => {
       const granted = await context.submit({ kind: "leaseGrant", id, ttlMs: ttl * 1_000 });
       const header = context.header(granted.revision);
-      return { header, id: granted.id, ttl: seconds(granted.ttlMs) };
+      return { header, id: granted.id, ttl: toSeconds(granted.ttlMs) };
     }),
     unary(METHODS.leaseRevoke, async ({ id }) => {
       const { revision } = await context.submit({ kind: "leaseRevoke", id });
@@ -33,8 +33,8 @@ export function leaseMethods(
       return {
         header: context.header(found.revision),
         id,
-        ttl: found.ttlMs < 0 ? -1 : seconds(found.ttlMs),
-        grantedTtl: seconds(found.grantedTtlMs),
+        ttl: found.ttlMs < 0 ? -1 : toSeconds(found.ttlMs),
+        grantedTtl: toSeconds(found.grantedTtlMs),
         keys: found.keys,
       };
     }),
@@ -49,26 +49,26 @@ function keepAlive(
   context: EtcdContext,
   outgoing: Outgoing<LeaseKeepAliveResponse>,
 ): Incoming<LeaseId> {
-  let asked = 0;
+  let inFlight = 0;
   let finished = false;
-  const settle = (): void => {
-    if (finished && asked === 0) outgoing.end();
+  const endIfDone = (): void => {
+    if (finished && inFlight === 0) outgoing.end();
   };
   return {
     received: ({ id }) => {
-      asked++;
+      inFlight++;
       context.submit({ kind: "leaseKeepAlive", id }).then(
         ({ revision, ttlMs }) => {
-          outgoing.send({ header: context.header(revision), id, ttl: seconds(ttlMs) });
-          asked--;
-          settle();
+          outgoing.send({ header: context.header(revision), id, ttl: toSeconds(ttlMs) });
+          inFlight--;
+          endIfDone();
         },
         (error: unknown) => outgoing.end(statusOf(error)),
       );
     },
     finished: () => {
       finished = true;
-      settle();
+      endIfDone();
     },
     drained: () => {},
     closed: () => {},

@@ -1,18 +1,22 @@
 /**
- * `etcdserverpb.Maintenance`: the state of the member, its alarms, hashes of what it holds.
+ * `etcdserverpb.Maintenance`: member status, alarms and data hashes.
  *
- * Deviations: an alarm is the cluster's, shown as this member's, and taken off under the id of any; hashes are comparable between servers of ours only. Nothing needs
- * defragmentation: what compaction frees is free. There is no lower version that could serve the data, so no version is
- * a target of a downgrade, where etcd takes the one before its own.
+ * Differences from etcd:
+ * - Alarms are cluster-wide. They are reported under this member's id, and any member id clears
+ *   them.
+ * - Hashes are comparable only between Quorate servers.
+ * - Defragment does nothing, because compaction already frees the space.
+ * - Downgrade rejects every target, because no older version could serve the data. etcd accepts its
+ *   previous version.
  */
 import { fail } from "../../base/errors.ts";
 import type { AlarmKind } from "../../contract/requests.ts";
 import type { DowngradeRequest } from "../../wire/etcd/cluster.ts";
-import { CARE } from "../../wire/etcd/cluster.ts";
+import { MAINTENANCE } from "../../wire/etcd/cluster.ts";
 import type { AlarmMember, AlarmRequest, Header } from "../../wire/etcd/messages.ts";
 import { METHODS } from "../../wire/etcd/messages.ts";
-import type { Word } from "../grpc/etcd-statuses.ts";
-import { said } from "../grpc/etcd-statuses.ts";
+import type { EtcdErrorName } from "../grpc/etcd-statuses.ts";
+import { etcdError } from "../grpc/etcd-statuses.ts";
 import type { UnaryMethod } from "../grpc/method.ts";
 import { unary } from "../grpc/method.ts";
 import { moveLeader } from "./cluster.ts";
@@ -21,9 +25,9 @@ import type { EtcdContext } from "./context.ts";
 const NO_ALARM = 0;
 const ACTIONS = ["get", "activate", "deactivate"] as const;
 const DOWNGRADES = ["validate", "enable", "cancel"] as const;
-/** By etcd's number; it knows none of our others. */
+/** Indexed by etcd's alarm number. Quorate's other alarms have no etcd equivalent. */
 const ALARMS: readonly (AlarmKind | undefined)[] = [undefined, "NOSPACE", "CORRUPT"];
-/** What etcd says of a store that has never been compacted. */
+/** The compact revision that etcd reports for a store that was never compacted. */
 const NEVER_COMPACTED = -1;
 
 export function maintenanceMethods(
@@ -31,12 +35,12 @@ export function maintenanceMethods(
 ): readonly (readonly [string, UnaryMethod])[] {
   return [
     unary(METHODS.status, () => {
-      context.demand({ kind: "status" });
+      context.authorize({ kind: "status" });
       const status = context.driver.status();
       const { bytes, leader, term, commitIndex, alarms, revision } = status;
       return {
         header: context.header(revision),
-        version: context.presented.version,
+        version: context.settings.version,
         dbSize: bytes,
         dbSizeInUse: bytes,
         leader,
@@ -45,47 +49,47 @@ export function maintenanceMethods(
         raftTerm: term,
         errors: [
           ...(leader === 0n ? ["etcdserver: no leader"] : []),
-          ...shown(context, alarms).map(
+          ...toEtcdAlarms(context, alarms).map(
             ({ memberId, alarm }) => `memberID:${memberId} alarm:${ALARMS[alarm]} `,
           ),
         ],
         isLearner: context.cluster.isLearner,
       };
     }),
-    unary(METHODS.alarm, (message) => alarmed(context, message)),
+    unary(METHODS.alarm, (message) => handleAlarm(context, message)),
     unary(METHODS.hashKv, async ({ revision: at }) => {
-      context.demand({ kind: "hash" });
+      context.authorize({ kind: "hash" });
       refuseCompacted(at, context.driver.status().compactRevision);
       const found = await context.submit({ kind: "hash", revision: at });
       const { revision, hash, compactRevision } = found;
       const compacted = compactRevision > 0 ? compactRevision : NEVER_COMPACTED;
       return { header: context.header(revision), hash, compactRevision: compacted };
     }),
-    unary(CARE.hash, async () => {
+    unary(MAINTENANCE.hash, async () => {
       const { revision, hash } = await context.submit({ kind: "hash", withAuth: true });
       return { header: context.header(revision), hash };
     }),
-    unary(CARE.defragment, () => {
-      context.demand({ kind: "maintain" });
+    unary(MAINTENANCE.defragment, () => {
+      context.authorize({ kind: "maintain" });
       return {};
     }),
-    unary(CARE.moveLeader, async ({ targetId }) => {
-      context.demand({ kind: "maintain" });
+    unary(MAINTENANCE.moveLeader, async ({ targetId }) => {
+      context.authorize({ kind: "maintain" });
       await moveLeader(context, targetId);
       return {};
     }),
-    unary(CARE.downgrade, (message) => {
-      context.demand({ kind: "maintain" });
-      throw said(downgradeRefusal(message));
+    unary(MAINTENANCE.downgrade, (message) => {
+      context.authorize({ kind: "maintain" });
+      throw etcdError(downgradeRefusal(message));
     }),
   ];
 }
 
-/** What etcd takes for a version: all of it, or without its patch. */
+/** The version syntax that etcd accepts. The patch number is optional. */
 const VERSION = /^\d{1,18}\.\d{1,18}(\.\d{1,18}(-[0-9A-Za-z.-]*)?(\+[0-9A-Za-z.-]*)?)?$/;
 
-/** Nothing can be enabled, so there is nothing to cancel. */
-function downgradeRefusal({ action, version }: DowngradeRequest): Word {
+/** Returns the error for a downgrade request. Even `cancel` fails, since no downgrade can start. */
+function downgradeRefusal({ action, version }: DowngradeRequest): EtcdErrorName {
   switch (DOWNGRADES[action]) {
     case "validate":
     case "enable":
@@ -97,7 +101,7 @@ function downgradeRefusal({ action, version }: DowngradeRequest): Word {
   }
 }
 
-/** A hash covers the changes up to a revision; those up to the compacted one are gone. */
+/** Throws COMPACTED if the history needed to hash `revision` has been compacted. */
 function refuseCompacted(revision: number, compactRevision: number): void {
   if (revision <= 0 || revision > compactRevision) return;
   throw fail("COMPACTED", {
@@ -107,29 +111,33 @@ function refuseCompacted(revision: number, compactRevision: number): void {
   });
 }
 
-/** The alarms that etcd knows, as this member's. */
-function shown(context: EtcdContext, kinds: readonly AlarmKind[]): readonly AlarmMember[] {
+/** Converts alarms to etcd's form, under this member's id. Omits kinds that etcd does not have. */
+function toEtcdAlarms(context: EtcdContext, kinds: readonly AlarmKind[]): readonly AlarmMember[] {
   const { memberId } = context.ids();
   return ALARMS.flatMap((kind, alarm) =>
     kind !== undefined && kinds.includes(kind) ? [{ memberId, alarm }] : [],
   );
 }
 
-/** Etcd answers a question with what is raised, an order with what it concerned. */
-async function alarmed(
+/**
+ * Handles an alarm request. As in etcd, `get` returns the active alarms, and the other actions
+ * return the affected alarms.
+ */
+async function handleAlarm(
   context: EtcdContext,
   { action, alarm, memberId }: AlarmRequest,
 ): Promise<{ readonly header: Header; readonly alarms: readonly AlarmMember[] }> {
-  const about = (each: AlarmMember): boolean => alarm === NO_ALARM || each.alarm === alarm;
-  const order = ACTIONS[action] ?? "get";
-  if (order !== "get") context.demand({ kind: "alarm", action: order });
+  const matches = (each: AlarmMember): boolean => alarm === NO_ALARM || each.alarm === alarm;
+  const actionName = ACTIONS[action] ?? "get";
+  if (actionName !== "get") context.authorize({ kind: "alarm", action: actionName });
   const kind = ALARMS[alarm];
   const before = await context.submit({ kind: "alarm", action: "get" });
-  const raised = shown(context, before.alarms).filter(about);
-  if (order === "get") return { header: context.header(before.revision), alarms: raised };
-  const ours = order === "activate" || memberId !== 0n;
+  const raised = toEtcdAlarms(context, before.alarms).filter(matches);
+  if (actionName === "get") return { header: context.header(before.revision), alarms: raised };
+  const ours = actionName === "activate" || memberId !== 0n;
   if (kind === undefined || !ours) return { header: context.header(before.revision), alarms: [] };
-  const after = await context.submit({ kind: "alarm", action: order, alarm: kind });
-  const alarms = order === "activate" ? shown(context, after.alarms).filter(about) : raised;
+  const after = await context.submit({ kind: "alarm", action: actionName, alarm: kind });
+  const alarms =
+    actionName === "activate" ? toEtcdAlarms(context, after.alarms).filter(matches) : raised;
   return { header: context.header(after.revision), alarms };
 }

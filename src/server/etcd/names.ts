@@ -1,25 +1,27 @@
 /**
- * What the fields of etcd's messages are called in its protos, and so in JSON, where it is not our name in snake case: ids,
- * sizes and URLs keep etcd's capitals; arms of a oneof have longer names; enumerations are words; ids of members are
- * unsigned.
+ * Field metadata from etcd's protos, for JSON and reflection: names, oneofs, enum values and
+ * unsigned integers. By default, a field's proto name is its TypeScript name in snake case.
  */
 import { HEALTH } from "../grpc/health-messages.ts";
 import { REFLECTION } from "../grpc/reflection-messages.ts";
 import type { Message } from "../../wire/protobuf.ts";
 import { AuthStatusResponse, Permission } from "../../wire/etcd/auth.ts";
-import { CARE, CLUSTER, Member } from "../../wire/etcd/cluster.ts";
+import { MAINTENANCE, CLUSTER, Member } from "../../wire/etcd/cluster.ts";
 import * as etcd from "../../wire/etcd/messages.ts";
 
 export interface FieldName {
   readonly name?: string | undefined;
-  /** A number that is shown unsigned. */
+  /** The integer is unsigned. */
   readonly unsigned?: true | undefined;
-  /** The oneof of which it is an arm. */
+  /** The oneof that contains the field. */
   readonly oneof?: string | undefined;
-  /** The enumeration whose words those are: of the message, or, with a dot, of the package. */
+  /**
+   * The field's enum type. A name with a dot is declared in the package, any other name in the
+   * message.
+   */
   readonly enumeration?: string | undefined;
-  /** The words of an enumeration, by number. */
-  readonly words?: readonly string[] | undefined;
+  /** The names of the enum's values, indexed by number. */
+  readonly enumValues?: readonly string[] | undefined;
 }
 type Names = Readonly<Record<string, FieldName>>;
 
@@ -27,7 +29,7 @@ const id: FieldName = { name: "ID" };
 const ttl: FieldName = { name: "TTL" };
 const ALARM_MEMBER: Names = {
   memberId: { name: "memberID", unsigned: true },
-  alarm: { enumeration: "etcdserverpb.AlarmType", words: ["NONE", "NOSPACE", "CORRUPT"] },
+  alarm: { enumeration: "etcdserverpb.AlarmType", enumValues: ["NONE", "NOSPACE", "CORRUPT"] },
 };
 const MEMBER: Names = {
   id: { name: "ID", unsigned: true },
@@ -48,20 +50,20 @@ const RESPONSE_OP: Names = {
   txn: { name: "response_txn", oneof: "response" },
 };
 
-const ASKED: FieldName = { oneof: "message_request" };
+const REQUEST_ONEOF: FieldName = { oneof: "message_request" };
 const REFLECTION_REQUEST: Names = {
-  fileByFilename: ASKED,
-  fileContainingSymbol: ASKED,
-  fileContainingExtension: ASKED,
-  allExtensionNumbersOfType: ASKED,
-  listServices: ASKED,
+  fileByFilename: REQUEST_ONEOF,
+  fileContainingSymbol: REQUEST_ONEOF,
+  fileContainingExtension: REQUEST_ONEOF,
+  allExtensionNumbersOfType: REQUEST_ONEOF,
+  listServices: REQUEST_ONEOF,
 };
-const ANSWERED: FieldName = { oneof: "message_response" };
+const RESPONSE_ONEOF: FieldName = { oneof: "message_response" };
 const REFLECTION_RESPONSE: Names = {
-  fileDescriptorResponse: ANSWERED,
-  allExtensionNumbersResponse: ANSWERED,
-  listServicesResponse: ANSWERED,
-  errorResponse: ANSWERED,
+  fileDescriptorResponse: RESPONSE_ONEOF,
+  allExtensionNumbersResponse: RESPONSE_ONEOF,
+  listServicesResponse: RESPONSE_ONEOF,
+  errorResponse: RESPONSE_ONEOF,
 };
 
 const TABLE: readonly (readonly [object, Names])[] = [
@@ -73,24 +75,27 @@ const TABLE: readonly (readonly [object, Names])[] = [
       raftTerm: { unsigned: true },
     },
   ],
-  [etcd.Event, { type: { enumeration: "EventType", words: ["PUT", "DELETE"] } }],
+  [etcd.Event, { type: { enumeration: "EventType", enumValues: ["PUT", "DELETE"] } }],
   [
     etcd.RangeRequest,
     {
-      sortOrder: { enumeration: "SortOrder", words: ["NONE", "ASCEND", "DESCEND"] },
+      sortOrder: { enumeration: "SortOrder", enumValues: ["NONE", "ASCEND", "DESCEND"] },
       sortTarget: {
         enumeration: "SortTarget",
-        words: ["KEY", "VERSION", "CREATE", "MOD", "VALUE"],
+        enumValues: ["KEY", "VERSION", "CREATE", "MOD", "VALUE"],
       },
     },
   ],
   [
     etcd.Compare,
     {
-      result: { enumeration: "CompareResult", words: ["EQUAL", "GREATER", "LESS", "NOT_EQUAL"] },
+      result: {
+        enumeration: "CompareResult",
+        enumValues: ["EQUAL", "GREATER", "LESS", "NOT_EQUAL"],
+      },
       target: {
         enumeration: "CompareTarget",
-        words: ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"],
+        enumValues: ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"],
       },
       version: { oneof: "target_union" },
       createRevision: { oneof: "target_union" },
@@ -111,7 +116,7 @@ const TABLE: readonly (readonly [object, Names])[] = [
   ],
   [
     etcd.WatchCreateRequest,
-    { filters: { enumeration: "FilterType", words: ["NOPUT", "NODELETE"] } },
+    { filters: { enumeration: "FilterType", enumValues: ["NOPUT", "NODELETE"] } },
   ],
   [etcd.LeaseGrantRequest, { id, ttl }],
   [etcd.LeaseGrantResponse, { id, ttl }],
@@ -123,7 +128,7 @@ const TABLE: readonly (readonly [object, Names])[] = [
     etcd.AlarmRequest,
     {
       ...ALARM_MEMBER,
-      action: { enumeration: "AlarmAction", words: ["GET", "ACTIVATE", "DEACTIVATE"] },
+      action: { enumeration: "AlarmAction", enumValues: ["GET", "ACTIVATE", "DEACTIVATE"] },
     },
   ],
   [etcd.AlarmMember, ALARM_MEMBER],
@@ -142,26 +147,32 @@ const TABLE: readonly (readonly [object, Names])[] = [
   [AuthStatusResponse, { authRevision: { name: "authRevision", unsigned: true } }],
   [
     Permission,
-    { permType: { name: "permType", enumeration: "Type", words: ["READ", "WRITE", "READWRITE"] } },
+    {
+      permType: {
+        name: "permType",
+        enumeration: "Type",
+        enumValues: ["READ", "WRITE", "READWRITE"],
+      },
+    },
   ],
   [CLUSTER.add.request, MEMBER],
   [CLUSTER.remove.request, MEMBER],
   [CLUSTER.update.request, MEMBER],
   [Member, MEMBER],
   [
-    CARE.downgrade.request,
-    { action: { enumeration: "DowngradeAction", words: ["VALIDATE", "ENABLE", "CANCEL"] } },
+    MAINTENANCE.downgrade.request,
+    { action: { enumeration: "DowngradeAction", enumValues: ["VALIDATE", "ENABLE", "CANCEL"] } },
   ],
-  [CARE.moveLeader.request, { targetId: { name: "targetID", unsigned: true } }],
+  [MAINTENANCE.moveLeader.request, { targetId: { name: "targetID", unsigned: true } }],
   [etcd.HashKvResponse, { hash: { unsigned: true } }],
-  [CARE.hash.response, { hash: { unsigned: true } }],
-  [CARE.snapshot.response, { remainingBytes: { unsigned: true } }],
+  [MAINTENANCE.hash.response, { hash: { unsigned: true } }],
+  [MAINTENANCE.snapshot.response, { remainingBytes: { unsigned: true } }],
   [
     HEALTH.check.response,
     {
       status: {
         enumeration: "ServingStatus",
-        words: ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"],
+        enumValues: ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"],
       },
     },
   ],
@@ -172,12 +183,12 @@ const TABLE: readonly (readonly [object, Names])[] = [
 ];
 const NAMES: ReadonlyMap<object, Names> = new Map(TABLE);
 
-/** What is said of the fields of `message` beyond their codec. */
+/** Returns the metadata for the fields of `message`. */
 export function fieldNames(message: Message<object>): Names {
   return NAMES.get(message) ?? {};
 }
 
-/** What the field `key` of `message` is called. */
+/** Returns the proto name of the field `key`. */
 export function fieldName(message: Message<object>, key: string): string {
   const given = fieldNames(message)[key]?.name;
   return given ?? key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);

@@ -1,32 +1,32 @@
 /**
- * etcd's requests as the contract's. What etcd refuses for its shape is refused here, in etcd's order and words; what
- * depends on state is the keyspace's to refuse.
+ * Converts etcd requests to keyspace requests. A malformed request throws `RpcStatus`, with etcd's
+ * messages and order of checks. The keyspace performs the checks that depend on state.
  *
- * Source: etcd `api/v3rpc/key.go`. Throws `RpcStatus`.
+ * Source: etcd `api/v3rpc/key.go`.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type * as contract from "../../contract/requests.ts";
 import type * as etcd from "../../wire/etcd/messages.ts";
-import { said } from "../grpc/etcd-statuses.ts";
+import { etcdError } from "../grpc/etcd-statuses.ts";
 import { GRPC, RpcStatus } from "../grpc/status.ts";
 
-/** Operations that a branch may hold, nested ones included: etcd's default. */
+/** Maximum operations per branch, including nested operations. This is etcd's default. */
 const OPERATIONS_MAX = 128;
 
 const SORT_ORDERS = ["none", "ascend", "descend"] as const;
 const SORT_TARGETS = ["key", "version", "create", "mod", "value"] as const;
 const RESULTS = ["equal", "greater", "less", "notEqual"] as const;
 
-/** etcd's range end: empty means the single key. */
+/** Converts etcd's range end, where an empty value selects a single key. */
 export function endOf(rangeEnd: Bytes): Bytes | undefined {
   return rangeEnd === "" ? undefined : rangeEnd;
 }
 
 export function rangeOf(message: etcd.RangeRequest): contract.RangeRequest {
-  if (message.key === "") throw said("emptyKey");
+  if (message.key === "") throw etcdError("emptyKey");
   const order = SORT_ORDERS[message.sortOrder];
   const target = SORT_TARGETS[message.sortTarget];
-  if (order === undefined || target === undefined) throw said("invalidSort");
+  if (order === undefined || target === undefined) throw etcdError("invalidSort");
   return {
     kind: "range",
     key: message.key,
@@ -45,14 +45,14 @@ export function rangeOf(message: etcd.RangeRequest): contract.RangeRequest {
 }
 
 export function putOf(message: etcd.PutRequest): contract.PutRequest {
-  if (message.key === "") throw said("emptyKey");
-  if (message.ignoreValue && message.value !== "") throw said("valueProvided");
-  if (message.ignoreLease && message.lease !== 0n) throw said("leaseProvided");
+  if (message.key === "") throw etcdError("emptyKey");
+  if (message.ignoreValue && message.value !== "") throw etcdError("valueProvided");
+  if (message.ignoreLease && message.lease !== 0n) throw etcdError("leaseProvided");
   return { kind: "put", ...message };
 }
 
 export function deleteOf(message: etcd.DeleteRangeRequest): contract.DeleteRangeRequest {
-  if (message.key === "") throw said("emptyKey");
+  if (message.key === "") throw etcdError("emptyKey");
   const { key, rangeEnd, prevKv } = message;
   return { kind: "deleteRange", key, end: endOf(rangeEnd), prevKv };
 }
@@ -63,7 +63,7 @@ export function txnOf(
 ): contract.TxnRequest {
   const { compare, success, failure } = message;
   const widest = Math.max(compare.length, success.length, failure.length);
-  if (widest > budget) throw said("tooManyOperations");
+  if (widest > budget) throw etcdError("tooManyOperations");
   const operation = (each: etcd.RequestOp): contract.TxnOperation =>
     operationOf(each, budget - widest);
   return {
@@ -80,11 +80,11 @@ function operationOf(message: etcd.RequestOp, budget: number): contract.TxnOpera
   if (put !== undefined) return putOf(put);
   if (deleteRange !== undefined) return deleteOf(deleteRange);
   if (txn !== undefined) return txnOf(txn, budget);
-  throw said("keyNotFound");
+  throw etcdError("keyNotFound");
 }
 
 type Target = contract.Compare["target"];
-/** By etcd's number of the target; an operand that is not given is zero. */
+/** Indexed by etcd's compare target number. A missing operand counts as zero. */
 const TARGETS: readonly ((message: etcd.Compare) => Target)[] = [
   ({ version }) => ({ kind: "version", value: version ?? 0 }),
   ({ createRevision }) => ({ kind: "create", value: createRevision ?? 0 }),
@@ -94,7 +94,7 @@ const TARGETS: readonly ((message: etcd.Compare) => Target)[] = [
 ];
 
 function compareOf(message: etcd.Compare): contract.Compare {
-  if (message.key === "") throw said("emptyKey");
+  if (message.key === "") throw etcdError("emptyKey");
   const result = RESULTS[message.result];
   const target = TARGETS[message.target]?.(message);
   if (result === undefined || target === undefined)

@@ -1,5 +1,6 @@
 /**
- * The contract's responses as etcd's. The answers inside a transaction carry a header with nothing but the revision.
+ * Converts keyspace responses to etcd responses. Inside a transaction, a response header holds only
+ * the revision.
  */
 import type * as contract from "../../contract/requests.ts";
 import type * as etcd from "../../wire/etcd/messages.ts";

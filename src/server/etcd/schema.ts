@@ -1,14 +1,15 @@
 /**
- * The names under which etcd declares its types, for descriptors: files, messages, and what `names.ts` says of fields.
+ * etcd's file, message and field names, for building descriptors. Request and response types are
+ * named after their method. Nested message types are listed in a table, and field names come from
+ * `names.ts`.
  *
- * Sources: etcd 3.5 `api/etcdserverpb/rpc.proto` and its neighbours; a type that only a field leads to stands in a table,
- * the others follow from the name of their method.
+ * Sources: etcd 3.5 `api/etcdserverpb/rpc.proto` and related protos.
  */
 import { must } from "../../base/assert.ts";
 import type { Message } from "../../wire/protobuf.ts";
 import { HEALTH } from "../grpc/health-messages.ts";
 import { REFLECTION } from "../grpc/reflection-messages.ts";
-import type { Declared, Naming } from "../grpc/schema.ts";
+import type { FieldDeclaration, Naming } from "../grpc/schema.ts";
 import { AUTH, Permission } from "../../wire/etcd/auth.ts";
 import { Member } from "../../wire/etcd/cluster.ts";
 import { ELECTION } from "../../wire/etcd/concurrency.ts";
@@ -30,8 +31,8 @@ const FILES: Readonly<Record<string, string>> = {
   "grpc.reflection.v1alpha": "grpc/reflection/v1alpha/reflection.proto",
 };
 
-/** Requests and responses that are not called after their method. */
-const OF_METHODS: Readonly<Record<string, readonly [request: string, response: string]>> = {
+/** Request and response types that are not named after their method. */
+const METHOD_TYPE_NAMES: Readonly<Record<string, readonly [request: string, response: string]>> = {
   [etcd.METHODS.compact.path]: [`${ETCD}.CompactionRequest`, `${ETCD}.CompactionResponse`],
   [ELECTION.observe.path]: [`${ELECTIONS}.LeaderRequest`, `${ELECTIONS}.LeaderResponse`],
   [HEALTH.check.path]: ["grpc.health.v1.HealthCheckRequest", "grpc.health.v1.HealthCheckResponse"],
@@ -47,8 +48,8 @@ const OF_METHODS: Readonly<Record<string, readonly [request: string, response: s
   ),
 };
 
-/** The message in field `key` of `message`. */
-function within(message: Message<object>, key: string): Message<object> {
+/** Returns the message type of the field `key`. */
+function fieldType(message: Message<object>, key: string): Message<object> {
   const [, field] = must(
     message.fields.find(([name]) => name === key),
     `there is a field ${key}`,
@@ -58,12 +59,12 @@ function within(message: Message<object>, key: string): Message<object> {
 
 const any = (message: object): Message<object> => message as Message<object>;
 
-/** Messages in fields. */
-const OF_MESSAGES: ReadonlyMap<Message<object>, string> = new Map<Message<object>, string>([
+/** The full names of the message types that fields use. */
+const MESSAGE_NAMES: ReadonlyMap<Message<object>, string> = new Map<Message<object>, string>([
   [any(etcd.KeyValue), "mvccpb.KeyValue"],
   [any(etcd.Event), "mvccpb.Event"],
   [any(Permission), "authpb.Permission"],
-  [within(any(AUTH.userAdd.request), "options"), "authpb.UserAddOptions"],
+  [fieldType(any(AUTH.userAdd.request), "options"), "authpb.UserAddOptions"],
   [any(etcd.Header), `${ETCD}.ResponseHeader`],
   [any(etcd.RangeRequest), `${ETCD}.RangeRequest`],
   [any(etcd.RangeResponse), `${ETCD}.RangeResponse`],
@@ -82,7 +83,7 @@ const OF_MESSAGES: ReadonlyMap<Message<object>, string> = new Map<Message<object
   [any(etcd.LeaseId), `${ETCD}.LeaseStatus`],
   [any(etcd.AlarmMember), `${ETCD}.AlarmMember`],
   [any(Member), `${ETCD}.Member`],
-  [within(any(ELECTION.resign.request), "leader"), `${ELECTIONS}.LeaderKey`],
+  [fieldType(any(ELECTION.resign.request), "leader"), `${ELECTIONS}.LeaderKey`],
   ...Object.entries(REFLECTION).flatMap(([version, { parts }]) =>
     Object.entries(parts).map(
       ([name, part]) => [part, `grpc.reflection.${version}.${name}`] as const,
@@ -91,7 +92,7 @@ const OF_MESSAGES: ReadonlyMap<Message<object>, string> = new Map<Message<object
 ]);
 
 function ofMethod(path: string): readonly [string, string] {
-  const known = OF_METHODS[path];
+  const known = METHOD_TYPE_NAMES[path];
   if (known !== undefined) return known;
   const [, service = "", name = ""] = path.split("/");
   const [home = "", last = ""] = service.split(".");
@@ -99,14 +100,14 @@ function ofMethod(path: string): readonly [string, string] {
   return [`${home}.${full}Request`, `${home}.${full}Response`];
 }
 
-function ofField(message: Message<object>, key: string): Declared {
-  const { unsigned = false, oneof, enumeration, words = [] } = fieldNames(message)[key] ?? {};
-  return { name: fieldName(message, key), unsigned, oneof, enumeration, words };
+function ofField(message: Message<object>, key: string): FieldDeclaration {
+  const { unsigned = false, oneof, enumeration, enumValues = [] } = fieldNames(message)[key] ?? {};
+  return { name: fieldName(message, key), unsigned, oneof, enumeration, enumValues };
 }
 
 export const ETCD_NAMING: Naming = {
   files: FILES,
   ofMethod,
-  ofMessage: (message) => must(OF_MESSAGES.get(message), "a message in a field has a name"),
+  ofMessage: (message) => must(MESSAGE_NAMES.get(message), "every nested message type has a name"),
   ofField,
 };

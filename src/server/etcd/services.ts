@@ -1,11 +1,11 @@
-/** The services of the etcd face, as one table of methods. */
+/** Combines the services of the etcd API into one method table. */
 import { ETCD_NAMING } from "./schema.ts";
 import { describeServices } from "../grpc/schema.ts";
 import { healthMethods } from "../grpc/health.ts";
 import type { Cluster } from "../../store/service/cluster/cluster.ts";
-import { CARE } from "../../wire/etcd/cluster.ts";
+import { MAINTENANCE } from "../../wire/etcd/cluster.ts";
 import { METHODS } from "../../wire/etcd/messages.ts";
-import { said } from "../grpc/etcd-statuses.ts";
+import { etcdError } from "../grpc/etcd-statuses.ts";
 import type { Methods, StreamMethod, UnaryMethod } from "../grpc/method.ts";
 import { Catalogue, reflectionMethods } from "../grpc/reflection.ts";
 import { authMethods } from "./auth.ts";
@@ -19,40 +19,45 @@ import { maintenanceMethods } from "./maintenance.ts";
 import { snapshotMethods } from "./snapshot.ts";
 import { watchMethods } from "./watch.ts";
 
-/** What a learner answers, besides serializable ranges: what is said of itself. */
-const OF_LEARNERS: ReadonlySet<string> = new Set([METHODS.status.path, CARE.snapshot.path]);
+/** The methods that a learner serves, in addition to serializable ranges. */
+const LEARNER_METHODS: ReadonlySet<string> = new Set([
+  METHODS.status.path,
+  MAINTENANCE.snapshot.path,
+]);
 
-/** `healthy`: whether the server takes calls. */
+/** Returns all methods of the etcd API. `healthy` reports whether the server accepts calls. */
 export function etcdMethods(context: EtcdContext, healthy: () => boolean): Methods {
   const all = allMethods(context, healthy);
-  return context.cluster.isShared ? exceptLearners(all, context.cluster) : all;
+  return context.cluster.isClustered ? restrictLearnerMethods(all, context.cluster) : all;
 }
 
-/** As etcd has it: a learner may be far behind, and does not say so. */
-function exceptLearners(all: Methods, cluster: Cluster): Methods {
+/**
+ * Makes most methods fail on a learner, as etcd does, because a learner's data may be very stale.
+ */
+function restrictLearnerMethods(all: Methods, cluster: Cluster): Methods {
   return new Map(
     [...all].map(([path, method]) => {
-      const isOpen = path.startsWith("/grpc.") || OF_LEARNERS.has(path);
-      return [path, isOpen ? method : exceptLearner(method, cluster)];
+      const isOpen = path.startsWith("/grpc.") || LEARNER_METHODS.has(path);
+      return [path, isOpen ? method : rejectOnLearner(method, cluster)];
     }),
   );
 }
 
-function exceptLearner(
+function rejectOnLearner(
   method: UnaryMethod | StreamMethod,
   cluster: Cluster,
 ): UnaryMethod | StreamMethod {
   if (method.kind === "unary") {
     const run: UnaryMethod["run"] = (request, call) => {
-      const isFree = "serializable" in request && request.serializable === true;
-      if (isFree || !cluster.isLearner) return method.run(request, call);
-      throw said("notForLearners");
+      const isSerializable = "serializable" in request && request.serializable === true;
+      if (isSerializable || !cluster.isLearner) return method.run(request, call);
+      throw etcdError("notForLearners");
     };
     return { ...method, run };
   }
   const open: StreamMethod["open"] = (outgoing) => {
     if (!cluster.isLearner) return method.open(outgoing);
-    outgoing.end(said("notForLearners"));
+    outgoing.end(etcdError("notForLearners"));
     return { received: () => {}, finished: () => {}, drained: () => {}, closed: () => {} };
   };
   return { ...method, open };
@@ -75,7 +80,7 @@ function allMethods(context: EtcdContext, healthy: () => boolean): Methods {
   return methods;
 }
 
-/** Whoever is served, the methods and their messages are the same. */
+/** Built once, because the descriptors are the same for every caller. */
 let catalogue: Catalogue | undefined;
 
 function catalogueOf(methods: Methods): Catalogue {

@@ -1,14 +1,17 @@
 /**
- * `Maintenance/Snapshot`: the present state, streamed, in our own form of a snapshot file.
+ * `Maintenance/Snapshot`: streams the current state in Quorate's snapshot file format.
  *
- * Invariants: I1 what a client has written down once the stream ended well is a file that `quorate snapshot restore`
- * takes. I2 the hash of all that was sent comes last, as etcd's clients expect. I3 the state is read at one revision,
- * piece by piece as the client reads.
- * Deviation: how much remains is an estimate, because the length of a snapshot is not known before it is made.
+ * Invariants:
+ * - I1 The bytes of a successful stream form a file that `quorate snapshot restore` accepts.
+ * - I2 The last message holds the hash of all previous bytes, as etcd clients expect.
+ * - I3 The state is read at a single revision, only as fast as the client receives it.
+ *
+ * Unlike in etcd, `remainingBytes` is an estimate, because the snapshot's size is not known in
+ * advance.
  */
 import { fromArray } from "../../base/bytes.ts";
-import { sealPadding } from "../../store/driver/snapshot-files.ts";
-import { CARE } from "../../wire/etcd/cluster.ts";
+import { trailerPadding } from "../../store/driver/snapshot-files.ts";
+import { MAINTENANCE } from "../../wire/etcd/cluster.ts";
 import type { SnapshotResponse } from "../../wire/etcd/cluster.ts";
 import { GRPC, RpcStatus } from "../grpc/status.ts";
 import type { Init } from "../../wire/protobuf.ts";
@@ -16,13 +19,15 @@ import type { StreamMethod } from "../grpc/method.ts";
 import { serverStream } from "../grpc/server-stream.ts";
 import type { EtcdContext } from "./context.ts";
 
-/** What one message carries at most: any client takes that. */
+/** Maximum payload per message, small enough for every client. */
 const BLOB_BYTES_MAX: number = 1 << 20;
 
 export function snapshotMethods(
   context: EtcdContext,
 ): readonly (readonly [string, StreamMethod])[] {
-  return [serverStream(CARE.snapshot, (_request, send, signal) => snapshot(context, send, signal))];
+  return [
+    serverStream(MAINTENANCE.snapshot, (_request, send, signal) => snapshot(context, send, signal)),
+  ];
 }
 
 async function snapshot(
@@ -45,6 +50,6 @@ async function snapshot(
     }
   };
   await context.driver.snapshot(sendAll);
-  await sendAll(sealPadding(sent));
+  await sendAll(trailerPadding(sent));
   await send({ header, blob: fromArray(digest.take()) });
 }

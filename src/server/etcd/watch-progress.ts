@@ -1,64 +1,72 @@
 /**
- * Progress of a stream of watches: what the client asked for as a whole, and what single watches are told when idle.
+ * Tracks progress on a watch stream. Handles progress requests for the whole stream, and periodic
+ * notifications for idle watches.
  *
- * Invariants: I1 the answer to a request for progress names a revision up to which every watch of the stream has been
- * given everything. I2 a watch that was sent something since the last interval is not told.
+ * Invariants:
+ * - I1 A progress response reports a revision up to which every watch on the stream has received
+ *   all its events.
+ * - I2 A watch that received events during the last interval gets no notification.
  */
 
-/** A watch as progress sees it. */
-export interface Progressing {
-  /** Asks for an empty batch once everything has been delivered. */
-  ask(): void;
-  /** Wants to be told when idle. */
+/** The part of a watch that progress tracking needs. */
+export interface TrackedWatch {
+  /** Requests an empty batch after all pending events have been delivered. */
+  requestProgress(): void;
+  /** Whether the client wants progress notifications for this watch. */
   readonly notify: boolean;
-  /** First revision wanted; what lies in the future has nothing outstanding. */
+  /** The start revision. A watch that starts in the future has no pending events. */
   readonly from: number;
-  /** Has been given everything that deliveries have looked at. */
+  /** Returns whether the watch has received all events dispatched so far. */
   complete(): boolean;
 }
 
-export class Progress<W extends Progressing> {
+export class Progress<W extends TrackedWatch> {
   readonly #watches: () => Iterable<W>;
-  readonly #answer: (revision: number) => void;
-  /** Watches that have not yet confirmed the request. */
+  readonly #respond: (revision: number) => void;
+  /** Watches that have not yet confirmed their progress. */
   readonly #awaited = new Set<W>();
   readonly #notifying = new Set<W>();
   readonly #busy = new WeakSet<W>();
-  #asked = 0;
+  #pendingRequests = 0;
   #revision = 0;
-  /** Only one watch has been asked so far. */
-  #sounding = false;
+  /** True during the first phase, which probes a single watch. */
+  #probing = false;
 
-  /** `answer` gets the revision for the stream as a whole, once for each request. */
-  constructor(watches: () => Iterable<W>, answer: (revision: number) => void) {
+  /**
+   * Calls `respond` once per progress request, with the revision that the whole stream has reached.
+   */
+  constructor(watches: () => Iterable<W>, respond: (revision: number) => void) {
     this.#watches = watches;
-    this.#answer = answer;
+    this.#respond = respond;
   }
 
-  /** The client asks how far all its watches are; the store is at `revision`. */
+  /** Handles a client's progress request. `revision` is the store's current revision. */
   request(revision: number): void {
-    this.#asked++;
+    this.#pendingRequests++;
     this.#revision = revision;
-    this.#sound();
+    this.#probe();
   }
 
-  /** The interval is over: whoever was idle and wants to hear of it is asked. */
-  interval(): void {
+  /** Requests progress for each idle watch that wants notifications. Called once per interval. */
+  notifyIdle(): void {
     for (const watch of this.#watches()) {
       if (!watch.notify) continue;
       if (this.#busy.delete(watch)) continue;
       this.#notifying.add(watch);
-      watch.ask();
+      watch.requestProgress();
     }
   }
 
-  /** `watch` has been sent events. */
+  /** Records that events were sent to `watch`. */
   delivered(watch: W): void {
     this.#busy.add(watch);
     this.#notifying.delete(watch);
   }
 
-  /** `watch` has been given everything up to `revision`; true if it is to be told itself. */
+  /**
+   * Records that `watch` has all events up to `revision`. Returns true if it is due a progress
+   * notification.
+   */
   confirmed(watch: W, revision: number): boolean {
     if (this.#awaited.delete(watch)) {
       this.#revision = Math.min(this.#revision, revision);
@@ -67,40 +75,41 @@ export class Progress<W extends Progressing> {
     return this.#notifying.delete(watch);
   }
 
-  gone(watch: W): void {
+  remove(watch: W): void {
     this.#notifying.delete(watch);
     if (!this.#awaited.delete(watch)) return;
-    if (this.#sounding) this.#sound();
+    if (this.#probing) this.#probe();
     else this.#settle();
   }
 
   /**
-   * Asks one watch: when it confirms, deliveries have looked at everything, and whoever is not complete then is known.
-   * To ask each of very many would cost each a turn.
+   * Requests progress from a single watch. Its confirmation proves that all events were dispatched,
+   * so only incomplete watches need a request afterwards. A request for every watch would be
+   * expensive on a large stream.
    */
-  #sound(): void {
-    this.#sounding = true;
+  #probe(): void {
+    this.#probing = true;
     for (const watch of this.#watches()) {
       if (watch.from > this.#revision) continue;
       this.#awaited.add(watch);
-      watch.ask();
+      watch.requestProgress();
       return;
     }
     this.#settle();
   }
 
-  #askIncomplete(): void {
-    this.#sounding = false;
+  #requestFromIncomplete(): void {
+    this.#probing = false;
     for (const watch of this.#watches()) {
       if (watch.from > this.#revision || watch.complete()) continue;
       this.#awaited.add(watch);
-      watch.ask();
+      watch.requestProgress();
     }
   }
 
   #settle(): void {
-    if (this.#awaited.size === 0 && this.#sounding) this.#askIncomplete();
+    if (this.#awaited.size === 0 && this.#probing) this.#requestFromIncomplete();
     if (this.#awaited.size > 0) return;
-    for (; this.#asked > 0; this.#asked--) this.#answer(this.#revision);
+    for (; this.#pendingRequests > 0; this.#pendingRequests--) this.#respond(this.#revision);
   }
 }

@@ -1,9 +1,13 @@
 /**
- * `etcdserverpb.Watch`: one stream, many watches.
+ * `etcdserverpb.Watch`: multiplexes many watches on one stream.
  *
- * Invariants: I1 a watch is announced before its first event, and hears nothing after its cancellation. I2 a revision
- * is in one message, unless the watch takes fragments. I3 a client that does not read costs positions in the history,
- * not buffers; when compaction passes a watch it is cancelled with the revision from which it can go on.
+ * Invariants:
+ * - I1 A watch's `created` response precedes its first event. Nothing follows its cancellation.
+ * - I2 All events of a revision are in one message, unless the watch allows fragments.
+ * - I3 For a client that stops reading, the server keeps each watch's position instead of buffering
+ *   events. If compaction passes that position, the watch is cancelled with the revision from which
+ *   it can resume.
+ *
  * Source: etcd `api/v3rpc/watch.go`.
  */
 import type { Bytes } from "../../base/bytes.ts";
@@ -26,15 +30,17 @@ import { GRPC } from "../grpc/status.ts";
 import type { Init } from "../../wire/protobuf.ts";
 import type { Incoming, Outgoing, StreamMethod } from "../grpc/method.ts";
 import { stream } from "../grpc/method.ts";
-import { laterOfWatch } from "../../store/service/fair-scheduler.ts";
+import { watchCostMs } from "../../store/service/fair-scheduler.ts";
 import type { EtcdContext } from "./context.ts";
 import { endOf } from "./requests.ts";
-import type { Progressing } from "./watch-progress.ts";
+import type { TrackedWatch } from "./watch-progress.ts";
 import { Progress } from "./watch-progress.ts";
 
-/** Held watches that are tried at once when there is room again; each that has its turn brings the next. */
-const TRIED_AT_ONCE = 64;
-/** Stands for "no watch": of a refused creation, and of progress of the whole stream. */
+/**
+ * Number of paused watches to resume when the stream drains. Each of them then resumes one more.
+ */
+const RESUME_BATCH = 64;
+/** The watch id in a response to a rejected create request or to a progress request. */
 const NO_WATCH = -1;
 const NO_PUT = 0;
 const NO_DELETE = 1;
@@ -46,26 +52,26 @@ const REFUSED = {
 } as const;
 
 export function watchMethods(context: EtcdContext): readonly (readonly [string, StreamMethod])[] {
-  const messages = new Messages();
+  const messages = new EventCache();
   return [stream(METHODS.watch, (outgoing) => new WatchStream(context, messages, outgoing))];
 }
 
-/** What a watch may ask of its stream. */
+/** The stream operations that a watch uses. */
 interface WatchOwner {
-  /** Whether there is room for what `watch` would be given; if not it is held until there is. */
+  /** Returns whether the stream can send more. If not, pauses `watch` until the stream drains. */
   room(watch: Watch): boolean;
   batch(watch: Watch, batch: WatchBatch): void;
   ended(watch: Watch, reason: Failure): void;
 }
 
-/** A class, because its methods are there once: there may be very many watches. */
-class Watch implements Progressing, WatchSink {
+/** One watch. A class uses less memory than closures, and there may be very many watches. */
+class Watch implements TrackedWatch, WatchSink {
   readonly #owner: WatchOwner;
   readonly id: number;
   readonly notify: boolean;
   readonly from: number;
   /** Both kinds of event are filtered out. */
-  readonly deaf: boolean;
+  readonly filtersAll: boolean;
   handle: HubHandle | undefined;
 
   constructor(owner: WatchOwner, id: number, { filters, ...request }: WatchCreateRequest) {
@@ -73,9 +79,9 @@ class Watch implements Progressing, WatchSink {
     this.id = id;
     this.notify = request.progressNotify;
     this.from = request.startRevision;
-    this.deaf = filters.includes(NO_PUT) && filters.includes(NO_DELETE);
+    this.filtersAll = filters.includes(NO_PUT) && filters.includes(NO_DELETE);
   }
-  ask(): void {
+  requestProgress(): void {
     this.handle?.progress();
   }
   complete(): boolean {
@@ -96,32 +102,32 @@ class Watch implements Progressing, WatchSink {
 
 class WatchStream implements Incoming<WatchRequest> {
   readonly #context: EtcdContext;
-  readonly #messages: Messages;
+  readonly #messages: EventCache;
   readonly #outgoing: Outgoing<WatchResponse>;
   readonly #owner: WatchOwner = {
     room: (watch) => {
-      if (this.#full) this.#held.add(watch);
-      else this.#tryNext();
+      if (this.#full) this.#paused.add(watch);
+      else this.#resumeNext();
       return !this.#full;
     },
     batch: (watch, batch) => this.#batch(watch, batch),
     ended: (watch, reason) => this.#ended(watch, reason),
   };
   readonly #watches = new Map<number, Watch>();
-  readonly #held = new Set<Watch>();
-  /** Where among those held the next one is: what went before is not walked over again. */
-  #nextHeld: IterableIterator<Watch>;
+  readonly #paused = new Set<Watch>();
+  /** A cursor into `#paused`, kept to avoid scanning the set from its start each time. */
+  #nextPaused: IterableIterator<Watch>;
   readonly #progress: Progress<Watch>;
   #nextId = 0;
-  /** Nothing more is wanted until what was sent has left. */
+  /** True while the send buffer is full. */
   #full = false;
   #stopTicking: (() => void) | undefined;
 
-  constructor(context: EtcdContext, messages: Messages, outgoing: Outgoing<WatchResponse>) {
+  constructor(context: EtcdContext, messages: EventCache, outgoing: Outgoing<WatchResponse>) {
     this.#context = context;
     this.#messages = messages;
     this.#outgoing = outgoing;
-    this.#nextHeld = this.#held.values();
+    this.#nextPaused = this.#paused.values();
     this.#progress = new Progress(
       () => this.#watches.values(),
       (revision) => this.#send(NO_WATCH, revision, {}),
@@ -131,27 +137,30 @@ class WatchStream implements Incoming<WatchRequest> {
   received({ create, cancel, progress }: WatchRequest): void {
     if (create !== undefined) this.#create(create);
     else if (cancel !== undefined) this.#cancel(cancel.watchId);
-    else if (progress !== undefined) this.#progress.request(this.#now());
+    else if (progress !== undefined) this.#progress.request(this.#currentRevision());
   }
 
-  /** A client that sends no more may go on listening. */
+  /** Does nothing, because watches continue after the client has finished sending. */
   finished(): void {}
 
   drained(): void {
     this.#full = false;
-    for (let tried = 0; tried < TRIED_AT_ONCE; tried++) this.#tryNext();
+    for (let tried = 0; tried < RESUME_BATCH; tried++) this.#resumeNext();
   }
 
-  /** Lets one of the held watches go on: all at once would each be asked, and most of them held again. */
-  #tryNext(): void {
-    if (this.#held.size === 0) return;
-    let next = this.#nextHeld.next();
+  /**
+   * Resumes one paused watch. Resuming all at once would fill the buffer and pause most of them
+   * again.
+   */
+  #resumeNext(): void {
+    if (this.#paused.size === 0) return;
+    let next = this.#nextPaused.next();
     if (next.done === true) {
-      this.#nextHeld = this.#held.values();
-      next = this.#nextHeld.next();
+      this.#nextPaused = this.#paused.values();
+      next = this.#nextPaused.next();
     }
     if (next.done === true) return;
-    this.#held.delete(next.value);
+    this.#paused.delete(next.value);
     next.value.handle?.resume();
   }
 
@@ -159,10 +168,10 @@ class WatchStream implements Incoming<WatchRequest> {
     this.#stopTicking?.();
     for (const watch of this.#watches.values()) watch.handle?.cancel();
     this.#watches.clear();
-    this.#held.clear();
+    this.#paused.clear();
   }
 
-  #now(): number {
+  #currentRevision(): number {
     return this.#context.driver.status().revision;
   }
 
@@ -172,10 +181,10 @@ class WatchStream implements Incoming<WatchRequest> {
   }
 
   #create(request: WatchCreateRequest): void {
-    const revision = this.#now();
+    const revision = this.#currentRevision();
     const key = request.key === "" ? ("\0" as Bytes) : request.key;
     const end = endOf(request.rangeEnd);
-    const refused = this.#refusal(request, key, end) ?? this.#forbidden(key, end);
+    const refused = this.#validate(request, key, end) ?? this.#checkPermission(key, end);
     if (refused !== undefined) {
       const rest = { created: true, canceled: true, cancelReason: refused };
       this.#send(NO_WATCH, revision, rest);
@@ -185,7 +194,7 @@ class WatchStream implements Incoming<WatchRequest> {
     const id = request.watchId === 0 ? this.#freeId() : request.watchId;
     const watch = new Watch(this.#owner, id, request);
     this.#watches.set(watch.id, watch);
-    this.#outgoing.owes?.(laterOfWatch(this.#watches.size));
+    this.#outgoing.charge?.(watchCostMs(this.#watches.size));
     if (watch.notify) this.#tick();
     this.#send(watch.id, revision, { created: true });
     const without = filters.includes(NO_PUT)
@@ -199,16 +208,16 @@ class WatchStream implements Incoming<WatchRequest> {
     );
   }
 
-  #refusal(request: WatchCreateRequest, key: Bytes, end: Bytes | undefined): string | undefined {
+  #validate(request: WatchCreateRequest, key: Bytes, end: Bytes | undefined): string | undefined {
     if (end !== undefined && end !== OPEN_END && key >= end) return REFUSED.emptyRange;
     if (request.watchId !== 0 && this.#watches.has(request.watchId)) return REFUSED.duplicate;
     return request.startRevision < 0 ? REFUSED.past : undefined;
   }
 
-  /** Why whoever calls may not watch this, as etcd says it. */
-  #forbidden(key: Bytes, end: Bytes | undefined): string | undefined {
-    const refused = this.#context.driver.refuses({ kind: "watch", key, end });
-    return refused === undefined ? undefined : spelled(statusOf(new QuorateError(refused)));
+  /** Returns etcd's cancel reason if the caller may not watch the range. */
+  #checkPermission(key: Bytes, end: Bytes | undefined): string | undefined {
+    const refused = this.#context.driver.authorize({ kind: "watch", key, end });
+    return refused === undefined ? undefined : formatStatus(statusOf(new QuorateError(refused)));
   }
 
   #freeId(): number {
@@ -221,7 +230,7 @@ class WatchStream implements Incoming<WatchRequest> {
       if (this.#progress.confirmed(watch, revision)) this.#send(watch.id, revision, {});
       return;
     }
-    if (watch.deaf) return;
+    if (watch.filtersAll) return;
     this.#progress.delivered(watch);
     this.#send(watch.id, revision, { events: this.#messages.of(events), fragment: partial });
   }
@@ -230,34 +239,37 @@ class WatchStream implements Incoming<WatchRequest> {
     const watch = this.#watches.get(id);
     if (watch === undefined) return;
     watch.handle?.cancel();
-    this.#forget(watch);
-    this.#send(id, this.#now(), { canceled: true });
+    this.#remove(watch);
+    this.#send(id, this.#currentRevision(), { canceled: true });
   }
 
   #ended(watch: Watch, reason: Failure): void {
-    this.#forget(watch);
+    this.#remove(watch);
     const compactRevision = Number(reason.details?.["compactRevision"] ?? 0);
     if (compactRevision > 0)
-      return this.#send(watch.id, this.#now(), { canceled: true, compactRevision });
+      return this.#send(watch.id, this.#currentRevision(), { canceled: true, compactRevision });
     const status = statusOf(new QuorateError(reason));
-    if (!FORBIDDING.has(reason.code)) return this.#outgoing.end(status);
-    this.#send(watch.id, this.#now(), { canceled: true, cancelReason: spelled(status) });
+    if (!AUTH_ERRORS.has(reason.code)) return this.#outgoing.end(status);
+    this.#send(watch.id, this.#currentRevision(), {
+      canceled: true,
+      cancelReason: formatStatus(status),
+    });
   }
 
-  #forget(watch: Watch): void {
+  #remove(watch: Watch): void {
     this.#watches.delete(watch.id);
-    // Unless it was held, it may have been the one to bring the next.
-    if (!this.#held.delete(watch) && !this.#full) this.#tryNext();
-    this.#progress.gone(watch);
+    // An active watch may have been due to resume the next paused watch, so do that for it.
+    if (!this.#paused.delete(watch) && !this.#full) this.#resumeNext();
+    this.#progress.remove(watch);
   }
 
-  /** Starts the interval at which idle watches are told how far they are. */
+  /** Starts the timer for progress notifications. */
   #tick(): void {
     this.#stopTicking ??= this.#context.clock.after(
-      this.#context.presented.watchProgressMs,
+      this.#context.settings.watchProgressMs,
       () => {
         this.#stopTicking = undefined;
-        this.#progress.interval();
+        this.#progress.notifyIdle();
         this.#tick();
       },
       { idle: true },
@@ -265,8 +277,11 @@ class WatchStream implements Incoming<WatchRequest> {
   }
 }
 
-/** Watches of the same range are given the same events: the messages are the same for all of them. */
-class Messages {
+/**
+ * Caches the last converted batch of events, because watches on the same range receive the same
+ * batch.
+ */
+class EventCache {
   #events: readonly WatchEvent[] = [];
   #messages: readonly Init<Event>[] = [];
 
@@ -279,15 +294,15 @@ class Messages {
   }
 }
 
-/** With these one watch ends, and its stream goes on. */
-const FORBIDDING: ReadonlySet<ErrorCode> = new Set([
+/** Errors that cancel one watch but leave its stream open. */
+const AUTH_ERRORS: ReadonlySet<ErrorCode> = new Set([
   "PERMISSION_DENIED",
   "UNAUTHENTICATED",
   "AUTH_STALE",
 ]);
 
-/** As Go prints a status. */
-function spelled({ code, message }: RpcStatus): string {
+/** Formats a status as grpc-go does. */
+function formatStatus({ code, message }: RpcStatus): string {
   return `rpc error: code = ${CODE_NAMES[code] ?? "Unknown"} desc = ${message}`;
 }
 const CODE_NAMES: Readonly<Record<number, string>> = {

@@ -1,18 +1,18 @@
-/** Long messages in pieces: put together again they are what they were. */
+/** Tests that the chunks of a large message reassemble to the original. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
 import { must } from "../../base/assert.ts";
 import type { Bytes } from "../../base/bytes.ts";
-import { jsonPieces, toJson } from "../etcd/json.ts";
+import { jsonChunks, toJson } from "../etcd/json.ts";
 import { LeaseLeasesResponse, RangeResponse } from "../../wire/etcd/messages.ts";
-import { encodedPieces, longList } from "./chunks.ts";
+import { encodeChunks, findLongList } from "./chunks.ts";
 import type { Message } from "../../wire/protobuf.ts";
 
-const OF = RangeResponse as unknown as Message<object>;
+const MESSAGE = RangeResponse as unknown as Message<object>;
 
-/** A range of `sizes.length` keys with values of these sizes. */
-function ranged(sizes: readonly number[]): object {
+/** Returns a range response with one value of each given size. */
+function rangeResponse(sizes: readonly number[]): object {
   const kvs = sizes.map((size, at) => ({
     key: `key/${at}` as Bytes,
     value: "v".repeat(size) as Bytes,
@@ -25,40 +25,49 @@ function ranged(sizes: readonly number[]): object {
   return { header, kvs, more: true, count: sizes.length };
 }
 
-const KVS = must(longList(OF, ranged([300_000])), "that is long");
+const KVS = must(
+  findLongList(MESSAGE, rangeResponse([300_000])),
+  "a 300 kB response needs chunking",
+);
 
-describe("Messages in pieces", () => {
+describe("chunked encoding", () => {
   const sizes = fc.array(fc.constantFrom(0, 10, 5_000, 200_000, 300_000), {
     minLength: 1,
     maxLength: 12,
   });
 
-  test("[GRPC-11] pieces are an encoding of the whole, none much longer than asked (random sizes)", () => {
+  test("[GRPC-11] chunks have a bounded size and together decode to the original message", () => {
     fc.assert(
       fc.property(sizes, (each) => {
-        const value = ranged(each);
-        const parts = [...encodedPieces(OF, value, KVS)];
-        assert.deepEqual(OF.decode(Buffer.concat(parts)), value);
+        const value = rangeResponse(each);
+        const parts = [...encodeChunks(MESSAGE, value, KVS)];
+        assert.deepEqual(MESSAGE.decode(Buffer.concat(parts)), value);
         const longest = Math.max(...parts.map((part) => part.length));
         assert.ok(longest < Math.max(...each) + (256 << 10) + 1_000);
-        assert.deepEqual(JSON.parse([...jsonPieces(OF, value, KVS)].join("")), toJson(OF, value));
+        assert.deepEqual(
+          JSON.parse([...jsonChunks(MESSAGE, value, KVS)].join("")),
+          toJson(MESSAGE, value),
+        );
       }),
       { numRuns: 60 },
     );
   });
 
-  test("[GRPC-11] what is long by count or by bytes is known, what is short is not cut (table)", () => {
-    assert.equal(longList(OF, ranged([10, 10])), undefined);
-    assert.equal(longList(OF, {}), undefined);
-    assert.equal(longList(OF, ranged([300_000]))?.name, "kvs");
-    assert.equal(longList(OF, ranged(Array.from({ length: 300 }, () => 0)))?.name, "kvs");
+  test("[GRPC-11] only lists with many elements or many bytes are split into chunks", () => {
+    assert.equal(findLongList(MESSAGE, rangeResponse([10, 10])), undefined);
+    assert.equal(findLongList(MESSAGE, {}), undefined);
+    assert.equal(findLongList(MESSAGE, rangeResponse([300_000]))?.name, "kvs");
+    assert.equal(
+      findLongList(MESSAGE, rangeResponse(Array.from({ length: 300 }, () => 0)))?.name,
+      "kvs",
+    );
     const leases = { leases: Array.from({ length: 300 }, (_, at) => ({ id: BigInt(at) })) };
     const of = LeaseLeasesResponse as unknown as Message<object>;
-    const long = longList(of, leases);
+    const long = findLongList(of, leases);
     assert.ok(long !== undefined);
     assert.equal(long.name, "leases");
-    assert.deepEqual(JSON.parse([...jsonPieces(of, leases, long)].join("")), toJson(of, leases));
+    assert.deepEqual(JSON.parse([...jsonChunks(of, leases, long)].join("")), toJson(of, leases));
     const many = Array.from({ length: 100_000 }, () => 1);
-    assert.ok([...encodedPieces(OF, ranged(many), KVS)].length > 20);
+    assert.ok([...encodeChunks(MESSAGE, rangeResponse(many), KVS)].length > 20);
   });
 });

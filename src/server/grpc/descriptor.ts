@@ -1,11 +1,11 @@
 /**
- * The messages with which Protocol Buffers describe themselves: names and numbers of `google/protobuf/descriptor.proto`.
- * Leaves out: options, extensions, services' and messages' places in their source.
+ * The descriptor messages of `google/protobuf/descriptor.proto`, without options, extensions and
+ * source locations.
  */
 import type { Message } from "../../wire/protobuf.ts";
 import * as pb from "../../wire/protobuf.ts";
 
-/** What a field holds, by the numbers of `FieldDescriptorProto.Type`. */
+/** The values of `FieldDescriptorProto.Type`. */
 export const FIELD_TYPE = {
   int64: 3,
   uint64: 4,
@@ -19,7 +19,10 @@ export const FIELD_TYPE = {
 } as const;
 export const LABEL = { optional: 1, repeated: 3 } as const;
 
-/** `typeName`: with a dot before it; absent for a scalar. `oneofIndex` tells the first from none. */
+/**
+ * `typeName` starts with a dot, or is empty for a scalar. `oneofIndex` is undefined outside a
+ * oneof.
+ */
 export interface FieldDescriptor {
   readonly name: string;
   readonly number: number;

@@ -1,5 +1,7 @@
 /**
- * Failures as etcd says them: clients tell errors apart by these codes and texts, so both are etcd's to the letter.
+ * Maps errors to etcd's gRPC statuses. Codes and messages must match etcd's exactly, because
+ * clients compare them.
+ *
  * Source: etcd `api/v3rpc/rpctypes/error.go` (3.4 to 3.6).
  */
 import type { ErrorCode, Failure } from "../../base/errors.ts";
@@ -7,9 +9,9 @@ import { QuorateError } from "../../base/errors.ts";
 import { Malformed } from "../../base/codec.ts";
 import { GRPC, RpcStatus } from "./status.ts";
 
-type Said = readonly [code: number, text: string];
+type StatusEntry = readonly [code: number, text: string];
 
-const BY_CODE: Partial<Record<ErrorCode, Said>> = {
+const BY_CODE: Partial<Record<ErrorCode, StatusEntry>> = {
   COMPACTED: [GRPC.outOfRange, "etcdserver: mvcc: required revision has been compacted"],
   FUTURE_REVISION: [GRPC.outOfRange, "etcdserver: mvcc: required revision is a future revision"],
   QUOTA: [GRPC.resourceExhausted, "etcdserver: mvcc: database space exceeded"],
@@ -33,23 +35,26 @@ const BY_CODE: Partial<Record<ErrorCode, Said>> = {
   AUTH_STALE: [GRPC.invalidArgument, "etcdserver: revision of auth store is old"],
 };
 
-const NO_USER: Said = [GRPC.invalidArgument, "etcdserver: user name is empty"];
-const BAD_TOKEN: Said = [GRPC.unauthenticated, "etcdserver: invalid auth token"];
-const BAD_MANAGEMENT: Said = [GRPC.invalidArgument, "etcdserver: invalid auth management"];
-const missing = (what: string): Said => [GRPC.failedPrecondition, `etcdserver: ${what}`];
-/** Of failures that say more, by `details.reason`. */
-const BY_REASON: Readonly<Record<string, Said>> = {
-  rootUserMissing: missing("root user does not exist"),
-  rootRoleMissing: missing("root user does not have root role"),
-  userExists: missing("user name already exists"),
+const NO_USER: StatusEntry = [GRPC.invalidArgument, "etcdserver: user name is empty"];
+const BAD_TOKEN: StatusEntry = [GRPC.unauthenticated, "etcdserver: invalid auth token"];
+const BAD_MANAGEMENT: StatusEntry = [GRPC.invalidArgument, "etcdserver: invalid auth management"];
+const failedPrecondition = (what: string): StatusEntry => [
+  GRPC.failedPrecondition,
+  `etcdserver: ${what}`,
+];
+/** Statuses keyed by `details.reason`. These take precedence over `BY_CODE`. */
+const BY_REASON: Readonly<Record<string, StatusEntry>> = {
+  rootUserMissing: failedPrecondition("root user does not exist"),
+  rootRoleMissing: failedPrecondition("root user does not have root role"),
+  userExists: failedPrecondition("user name already exists"),
   userEmpty: NO_USER,
-  userMissing: missing("user name not found"),
-  roleExists: missing("role name already exists"),
+  userMissing: failedPrecondition("user name not found"),
+  roleExists: failedPrecondition("role name already exists"),
   roleEmpty: [GRPC.invalidArgument, "etcdserver: role name is empty"],
-  roleMissing: missing("role name not found"),
-  roleNotGranted: missing("role is not granted to the user"),
-  permissionNotGranted: missing("permission is not granted to the role"),
-  notEnabled: missing("authentication is not enabled"),
+  roleMissing: failedPrecondition("role name not found"),
+  roleNotGranted: failedPrecondition("role is not granted to the user"),
+  permissionNotGranted: failedPrecondition("permission is not granted to the role"),
+  notEnabled: failedPrecondition("authentication is not enabled"),
   guarding: [
     GRPC.failedPrecondition,
     "quorate: authentication guards an address that other machines can reach",
@@ -60,25 +65,25 @@ const BY_REASON: Readonly<Record<string, Said>> = {
   badToken: BAD_TOKEN,
   changed: BAD_TOKEN,
   memberNotFound: [GRPC.notFound, "etcdserver: member not found"],
-  // Etcd's own table would say FAILED_PRECONDITION; its servers do not.
+  // etcd's error table lists FAILED_PRECONDITION, but its servers return UNKNOWN.
   notEnoughStarted: [
     GRPC.unknown,
     "etcdserver: re-configuration failed due to not enough started members",
   ],
   unhealthy: [GRPC.unavailable, "etcdserver: unhealthy cluster"],
-  notLearner: missing("can only promote a learner member"),
+  notLearner: failedPrecondition("can only promote a learner member"),
   badPeerUrls: [GRPC.invalidArgument, "etcdserver: given member URLs are invalid"],
-  peerUrlExists: missing("Peer URLs already exists"),
+  peerUrlExists: failedPrecondition("Peer URLs already exists"),
   oneMember: [GRPC.unimplemented, "quorate: this server is the only member of its cluster"],
-  badTransferee: missing("bad leader transferee"),
+  badTransferee: failedPrecondition("bad leader transferee"),
   badPassword: [
     GRPC.invalidArgument,
     "etcdserver: authentication failed, invalid user ID or password",
   ],
 };
 
-/** What only the faces of etcd find wrong. */
-export type Word =
+/** Errors that only the etcd API raises. */
+export type EtcdErrorName =
   | "emptyKey"
   | "valueProvided"
   | "leaseProvided"
@@ -98,7 +103,7 @@ export type Word =
   | "unknownMethod"
   | "noPermission"
   | "badManagement";
-const SAID: Readonly<Record<Word, Said>> = {
+const BY_NAME: Readonly<Record<EtcdErrorName, StatusEntry>> = {
   emptyKey: [GRPC.invalidArgument, "etcdserver: key is not provided"],
   valueProvided: [GRPC.invalidArgument, "etcdserver: value is provided"],
   leaseProvided: [GRPC.invalidArgument, "etcdserver: lease is provided"],
@@ -108,34 +113,36 @@ const SAID: Readonly<Record<Word, Said>> = {
   tooLarge: [GRPC.invalidArgument, "etcdserver: request is too large"],
   stopped: [GRPC.unavailable, "etcdserver: server stopped"],
   memberNotFound: [GRPC.notFound, "etcdserver: member not found"],
-  learnerNotReady: missing("can only promote a learner member which is in sync with leader"),
-  tooManyLearners: missing("too many learner members in cluster"),
-  notLeader: missing("not leader"),
-  notForLearners: missing("rpc not supported for learner"),
+  learnerNotReady: failedPrecondition(
+    "can only promote a learner member which is in sync with leader",
+  ),
+  tooManyLearners: failedPrecondition("too many learner members in cluster"),
+  notLeader: failedPrecondition("not leader"),
+  notForLearners: failedPrecondition("rpc not supported for learner"),
   wrongVersion: [GRPC.invalidArgument, "etcdserver: wrong downgrade target version format"],
   badTarget: [GRPC.invalidArgument, "etcdserver: invalid downgrade target version"],
-  noDowngrade: missing("no inflight downgrade job"),
+  noDowngrade: failedPrecondition("no inflight downgrade job"),
   unknownMethod: [GRPC.unknown, "etcdserver: unknown method"],
   noPermission: [GRPC.invalidArgument, "etcdserver: permission not given"],
   badManagement: BAD_MANAGEMENT,
 };
 
-export function said(word: Word): RpcStatus {
-  return new RpcStatus(...SAID[word]);
+export function etcdError(name: EtcdErrorName): RpcStatus {
+  return new RpcStatus(...BY_NAME[name]);
 }
 
-/** What a failure of ours is to a client of etcd. */
-function ofFailure(failure: Failure): RpcStatus {
+/** Converts a Quorate error to the status that an etcd client expects. */
+function toStatus(failure: Failure): RpcStatus {
   const known = BY_REASON[String(failure.details?.["reason"])] ?? BY_CODE[failure.code];
   if (known !== undefined) return new RpcStatus(...known);
   const code = failure.code === "INVALID" ? GRPC.invalidArgument : GRPC.unknown;
   return new RpcStatus(code, `quorate: ${failure.code} ${failure.object} ${failure.what}`);
 }
 
-/** The status with which a call ends that threw `error`. */
+/** Returns the status for a call that threw `error`. */
 export function statusOf(error: unknown): RpcStatus {
   if (error instanceof RpcStatus) return error;
-  if (QuorateError.is(error)) return ofFailure(error.failure);
+  if (QuorateError.is(error)) return toStatus(error.failure);
   if (error instanceof Malformed)
     return new RpcStatus(GRPC.internal, `grpc: error unmarshalling request: ${error.message}`);
   return new RpcStatus(GRPC.unknown, error instanceof Error ? error.message : String(error));

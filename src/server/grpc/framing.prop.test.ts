@@ -1,4 +1,4 @@
-/** gRPC framing: messages come out of any cut as they went in; statuses and deadlines as the protocol writes them. */
+/** Tests gRPC message framing, and the encoding of statuses and deadlines. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
@@ -7,7 +7,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import type { Message } from "../../wire/protobuf.ts";
 import * as pb from "../../wire/protobuf.ts";
 import { frame, MessageReader } from "./framing.ts";
-import { encodeStatusMessage, RpcStatus, timeoutMs } from "./status.ts";
+import { encodeStatusMessage, RpcStatus, parseTimeoutMs } from "./status.ts";
 
 interface Blob {
   readonly body: Bytes;
@@ -15,7 +15,7 @@ interface Blob {
 const Blob: Message<Blob> = pb.message<Blob>({ body: pb.bytes(1) });
 
 describe("gRPC framing", () => {
-  test("[GRPC-9] messages survive any cut of the stream (random messages, random cuts)", () => {
+  test("[GRPC-9] a stream yields the same messages wherever it is split", () => {
     const bodies = fc.array(fc.uint8Array({ maxLength: 400 }), { maxLength: 8 });
     const cuts = fc.array(fc.integer({ min: 1, max: 90 }), { minLength: 1, maxLength: 20 });
     fc.assert(
@@ -34,13 +34,13 @@ describe("gRPC framing", () => {
           read,
           given.map((body) => Uint8Array.from(body)),
         );
-        assert.equal(reader.clean, true);
+        assert.equal(reader.atBoundary, true);
       }),
       { numRuns: 300 },
     );
   });
 
-  test("[GRPC-4] the head alone decides on length and compression", () => {
+  test("[GRPC-4] an oversized or compressed message is rejected as soon as its header arrives", () => {
     const refusal = (bytes: readonly number[]): number => {
       try {
         new MessageReader(10).push(Uint8Array.from(bytes), () => {});
@@ -63,8 +63,8 @@ describe("gRPC framing", () => {
 
   test("[GRPC-6] deadlines have six units and at most eight digits", () => {
     const given = ["1H", "2M", "3S", "4m", "5000u", "6000000n"];
-    assert.deepEqual(given.map(timeoutMs), [3_600_000, 120_000, 3_000, 4, 5, 6]);
+    assert.deepEqual(given.map(parseTimeoutMs), [3_600_000, 120_000, 3_000, 4, 5, 6]);
     for (const malformed of ["", "S", "1", "1s", "123456789S", "-1S", "1.5S"])
-      assert.throws(() => timeoutMs(malformed), RpcStatus);
+      assert.throws(() => parseTimeoutMs(malformed), RpcStatus);
   });
 });

@@ -1,9 +1,12 @@
 /**
- * Messages in a gRPC stream: one byte that says whether it is compressed, four of length, the message.
+ * gRPC message framing: a one-byte compression flag, a four-byte length, then the message.
+ * Compressed messages are rejected.
  *
- * Invariants: I1 a message longer than the limit is refused by its head, before its bytes are kept. I2 a message that
- * lies whole in one chunk is not copied. I3 what is kept of an unfinished message is what has arrived, not what is
- * promised. Leaves out: compression, which is refused.
+ * Invariants:
+ * - I1 An oversized message is rejected by its header, before its body is buffered.
+ * - I2 A message that arrives in a single chunk is not copied.
+ * - I3 The buffer for an incomplete message grows with the bytes received, not with the declared
+ *   length.
  */
 import type { Init, Message } from "../../wire/protobuf.ts";
 import { ProtoWriter } from "../../wire/protobuf.ts";
@@ -12,16 +15,16 @@ import { GRPC, RpcStatus } from "./status.ts";
 const HEAD_BYTES = 5;
 const NOTHING = new Uint8Array(0);
 
-const single = new ProtoWriter();
+const sharedWriter = new ProtoWriter();
 
-/** `value` as a message of the stream. */
+/** Encodes `value` as a framed message. */
 export function frame<T extends object>(of: Message<T>, value: Init<T>): Uint8Array {
-  single.clear();
-  writeFrame(single, of, value);
-  return single.take();
+  sharedWriter.clear();
+  writeFrame(sharedWriter, of, value);
+  return sharedWriter.take();
 }
 
-/** Appends `value` as a message of the stream. */
+/** Appends `value` to `writer` as a framed message. */
 export function writeFrame<T extends object>(
   writer: ProtoWriter,
   of: Message<T>,
@@ -33,7 +36,7 @@ export function writeFrame<T extends object>(
   writer.patchU32(length, writer.length - length - 4);
 }
 
-/** What goes before a message that is made of `parts`. */
+/** Returns the frame header for a message that consists of `parts`. */
 export function frameHead(parts: readonly Uint8Array[]): Uint8Array {
   const head = new Uint8Array(HEAD_BYTES);
   const length = parts.reduce((sum, part) => sum + part.length, 0);
@@ -41,15 +44,17 @@ export function frameHead(parts: readonly Uint8Array[]): Uint8Array {
   return head;
 }
 
-/** Cuts a stream of bytes into messages. */
+/** Splits a byte stream into messages. */
 export class MessageReader {
   readonly #bytesMax: number;
-  /** Of the head, as far as it has come. */
+  /** Number of header bytes received so far. */
   #headLength = 0;
   #compressed = 0;
-  #wanted = 0;
-  /** The beginning of an unfinished message: one array, because it may come byte by byte. */
-  #begun: Uint8Array = NOTHING;
+  #messageLength = 0;
+  /**
+   * The incomplete message. A single array avoids per-chunk overhead if it arrives byte by byte.
+   */
+  #partial: Uint8Array = NOTHING;
   #filled = 0;
 
   constructor(bytesMax: number) {
@@ -57,66 +62,66 @@ export class MessageReader {
   }
 
   /** True between two messages. */
-  get clean(): boolean {
+  get atBoundary(): boolean {
     return this.#headLength === 0;
   }
 
-  /** What is kept of an unfinished message. */
-  get keptBytes(): number {
+  /** Number of bytes buffered for the incomplete message. */
+  get bufferedBytes(): number {
     return this.#filled;
   }
 
-  /** Gives each message that `chunk` completes to `each`. Throws `RpcStatus`. */
+  /** Calls `each` for every message that `chunk` completes. Throws `RpcStatus`. */
   push(chunk: Uint8Array, each: (message: Uint8Array) => void): void {
     let at = 0;
     while (at < chunk.length) {
       if (this.#headLength < HEAD_BYTES) {
         this.#addToHead(chunk[at++] as number);
         if (this.#headLength < HEAD_BYTES) continue;
-        this.#accept();
+        this.#checkHeader();
       }
-      const end = Math.min(chunk.length, at + this.#wanted - this.#filled);
+      const end = Math.min(chunk.length, at + this.#messageLength - this.#filled);
       const part = chunk.subarray(at, end);
       at = end;
-      if (this.#filled + part.length < this.#wanted) return this.#keep(part);
+      if (this.#filled + part.length < this.#messageLength) return this.#buffer(part);
       each(this.#take(part));
     }
   }
 
   #addToHead(byte: number): void {
-    if (this.#headLength++ > 0) this.#wanted = this.#wanted * 0x100 + byte;
-    else [this.#compressed, this.#wanted] = [byte, 0];
+    if (this.#headLength++ > 0) this.#messageLength = this.#messageLength * 0x100 + byte;
+    else [this.#compressed, this.#messageLength] = [byte, 0];
   }
 
-  /** Refuses by the head what is not taken. */
-  #accept(): void {
+  /** Throws if the header announces a compressed or oversized message. */
+  #checkHeader(): void {
     if (this.#compressed !== 0)
       throw new RpcStatus(GRPC.unimplemented, "grpc: compressed messages are not supported");
-    if (this.#wanted <= this.#bytesMax) return;
+    if (this.#messageLength <= this.#bytesMax) return;
     throw new RpcStatus(
       GRPC.resourceExhausted,
-      `grpc: received message larger than max (${this.#wanted} vs. ${this.#bytesMax})`,
+      `grpc: received message larger than max (${this.#messageLength} vs. ${this.#bytesMax})`,
     );
   }
 
   #take(last: Uint8Array): Uint8Array {
     this.#headLength = 0;
     if (this.#filled === 0) return last;
-    this.#keep(last);
-    const whole = this.#begun;
-    this.#begun = NOTHING;
+    this.#buffer(last);
+    const message = this.#partial;
+    this.#partial = NOTHING;
     this.#filled = 0;
-    return whole;
+    return message;
   }
 
-  #keep(part: Uint8Array): void {
+  #buffer(part: Uint8Array): void {
     const filled = this.#filled + part.length;
-    if (filled > this.#begun.length) {
-      const larger = new Uint8Array(Math.min(this.#wanted, 2 * filled));
-      larger.set(this.#begun.subarray(0, this.#filled));
-      this.#begun = larger;
+    if (filled > this.#partial.length) {
+      const larger = new Uint8Array(Math.min(this.#messageLength, 2 * filled));
+      larger.set(this.#partial.subarray(0, this.#filled));
+      this.#partial = larger;
     }
-    this.#begun.set(part, this.#filled);
+    this.#partial.set(part, this.#filled);
     this.#filled = filled;
   }
 }

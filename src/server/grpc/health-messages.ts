@@ -1,4 +1,4 @@
-/** The messages of `grpc.health.v1`, with its names and numbers. */
+/** The messages of `grpc.health.v1`. */
 import type { Message } from "../../wire/protobuf.ts";
 import * as pb from "../../wire/protobuf.ts";
 
@@ -9,7 +9,7 @@ const HealthCheckRequest: Message<HealthCheckRequest> = pb.message<HealthCheckRe
   service: pb.string(1),
 });
 
-/** `status`: unknown, serving, not serving, service unknown. */
+/** `status` is 0 (unknown), 1 (serving), 2 (not serving) or 3 (service unknown). */
 export interface HealthCheckResponse {
   readonly status: number;
 }

@@ -1,7 +1,8 @@
 /**
- * `grpc.health.v1`: the server as a whole, under the empty name, as etcd registers it.
+ * `grpc.health.v1`: reports the health of the whole server under the empty service name, as etcd
+ * does.
  *
- * A watch is told the state once and when it changes; the only change is the end of the server, which ends the stream.
+ * `Watch` sends the status once. The status changes only at shutdown, which ends the stream.
  */
 import { HEALTH } from "./health-messages.ts";
 import { GRPC, RpcStatus } from "./status.ts";

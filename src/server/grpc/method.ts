@@ -1,38 +1,42 @@
 /**
- * What a gRPC method is to the server: how its messages are read and written, and what answers them. No sockets here.
+ * Defines gRPC methods by their codecs and handlers, independently of the transport.
  *
- * Invariants: I1 a call that fails by throwing or rejecting ends with the status that `statusOf` gives the error. I2 a
- * stream's `closed` is called once, whatever ended it, and after it nothing is sent.
+ * Invariants:
+ * - I1 If a handler throws or rejects, the call ends with `statusOf(error)`.
+ * - I2 A stream's `closed` is called exactly once, and nothing is sent afterwards.
  */
 import type { Init, Message } from "../../wire/protobuf.ts";
 import type { RpcStatus } from "./status.ts";
 
 /** One unary call. */
 export interface Call {
-  /** Aborts when the client has gone, its deadline is over, or the server drains. */
+  /** Aborts when the client disconnects, the deadline passes, or the server drains. */
   readonly signal: AbortSignal;
-  /** Length of the request as it came. */
+  /** Size of the encoded request. */
   readonly requestBytes: number;
 }
 
 /** The server's half of a stream. */
 export interface Outgoing<S extends object> {
-  /** False: wait for `drained` before sending what can wait. */
+  /** Returns false if the buffer is full. The caller should then wait for `drained` if it can. */
   send(message: Init<S>): boolean;
-  /** Ends the call; without a status, with success. */
+  /** Ends the call. The default status is OK. */
   end(status?: RpcStatus): void;
-  /** The message that was received causes as much beyond the time that it takes, ms. Absent: nobody counts it. */
-  owes?(ms: number): void;
+  /**
+   * Charges the connection for `ms` of deferred work. Absent if the transport does not track such
+   * costs.
+   */
+  charge?(ms: number): void;
 }
 
-/** The client's half, as it is told to whoever serves the stream. */
+/** The handler for the client's half of a stream. */
 export interface Incoming<Q extends object> {
   received(message: Q): void;
-  /** The client sends no more. */
+  /** Called when the client has finished sending. */
   finished(): void;
-  /** What was sent has left. */
+  /** Called when the send buffer has drained. */
   drained(): void;
-  /** The call is over. */
+  /** Called when the call has ended. */
   closed(): void;
 }
 
@@ -44,7 +48,7 @@ export interface UnaryMethod {
 }
 export interface StreamMethod {
   readonly kind: "stream";
-  /** Messages that its client sends. */
+  /** How many messages the client sends. */
   readonly takes: "one" | "many";
   readonly request: Message<object>;
   readonly response: Message<object>;
@@ -53,7 +57,7 @@ export interface StreamMethod {
 /** Methods by path: `/package.Service/Method`. */
 export type Methods = ReadonlyMap<string, UnaryMethod | StreamMethod>;
 
-/** The shape of a method: path and messages. */
+/** A method's path and message types. */
 export interface MethodShape<Q extends object, S extends object> {
   readonly path: string;
   readonly request: Message<Q>;

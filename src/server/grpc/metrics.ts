@@ -1,10 +1,10 @@
 /**
- * Calls counted as go-grpc-prometheus counts them, because etcd's dashboards and alerts ask for that: begun, ended by
- * code, by method. Only methods that exist are counted, so a stranger cannot make the page longer.
+ * Counts started and completed calls as go-grpc-prometheus does, for etcd's dashboards and alerts.
+ * Unknown methods are not counted, so a client cannot create arbitrary labels.
  */
 import type { Methods, StreamMethod, UnaryMethod } from "./method.ts";
 
-/** By number. */
+/** Status names, indexed by code. */
 const CODES = [
   "OK",
   "Canceled",
@@ -25,7 +25,7 @@ const CODES = [
   "Unauthenticated",
 ] as const;
 
-/** What is told of one method's calls. */
+/** Counts the calls of one method. */
 export interface CallCounter {
   begun(): void;
   ended(code: number): void;

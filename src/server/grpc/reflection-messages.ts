@@ -1,6 +1,4 @@
-/**
- * The messages of `grpc.reflection`, whose versions `v1` and `v1alpha` differ in nothing but the name.
- */
+/** The messages of `grpc.reflection`. Versions `v1` and `v1alpha` differ only in name. */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Message } from "../../wire/protobuf.ts";
 import * as pb from "../../wire/protobuf.ts";
@@ -9,7 +7,7 @@ interface ExtensionRequest {
   readonly containingType: string;
   readonly extensionNumber: number;
 }
-/** Exactly one of the fields after `host` is there. */
+/** Exactly one of the fields after `host` is set. */
 export interface ReflectionRequest {
   readonly host: string;
   readonly fileByFilename: string | undefined;
@@ -20,7 +18,7 @@ export interface ReflectionRequest {
 }
 
 interface FileDescriptorResponse {
-  /** Encoded: the file that was asked for, then those that it needs. */
+  /** Encoded descriptors of the requested file, followed by its dependencies. */
   readonly fileDescriptorProto: readonly Bytes[];
 }
 interface ExtensionNumberResponse {
@@ -51,11 +49,11 @@ export interface Reflection {
   readonly path: string;
   readonly request: Message<ReflectionRequest>;
   readonly response: Message<ReflectionResponse>;
-  /** The messages within those two, by the names that they have in the package. */
+  /** The message types nested in the request and response, keyed by unqualified name. */
   readonly parts: Readonly<Record<string, Message<object>>>;
 }
 
-/** Each version has messages of its own, because a message has one name. */
+/** Creates separate message objects for each version, because each object maps to one full name. */
 function reflection(version: string): Reflection {
   const extension = pb.message<ExtensionRequest>({
     containingType: pb.string(1),

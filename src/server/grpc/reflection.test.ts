@@ -1,4 +1,4 @@
-/** Reflection without sockets: what a client that does not read costs. */
+/** Tests backpressure in the reflection service, without sockets. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { ReflectionRequest, ReflectionResponse } from "./reflection-messages.ts";
@@ -15,14 +15,16 @@ const FILE = {
   service: [{ name: "S", method: [] }],
   syntax: "proto3",
 };
-const QUESTION: ReflectionRequest = {
+const REQUEST: ReflectionRequest = {
   ...REFLECTION.v1.request.decode(new Uint8Array()),
   fileContainingSymbol: "a.S",
 };
 
 describe("reflection", () => {
-  test("[RFL-2] questions wait while their answers are not taken, and are forgotten with the call (no server)", () => {
-    const [[, method] = assert.fail("a method")] = reflectionMethods(() => new Catalogue([FILE]));
+  test("[RFL-2] requests are queued while the client is not reading, and dropped when the call closes", () => {
+    const [[, method] = assert.fail("no reflection method")] = reflectionMethods(
+      () => new Catalogue([FILE]),
+    );
     const sent: Init<ReflectionResponse>[] = [];
     let ended = false;
     const stream = method.open({
@@ -32,8 +34,8 @@ describe("reflection", () => {
       },
       end: () => (ended = true),
     });
-    for (let at = 0; at < 10; at++) stream.received(QUESTION);
-    assert.equal(sent.length, 3, "the third is more than the client takes");
+    for (let at = 0; at < 10; at++) stream.received(REQUEST);
+    assert.equal(sent.length, 3, "the third response fills the send buffer");
     stream.finished();
     stream.drained();
     assert.deepEqual([sent.length, ended], [6, false]);
@@ -41,7 +43,7 @@ describe("reflection", () => {
     stream.drained();
     assert.deepEqual([sent.length, ended], [10, true]);
     const closing = method.open({ send: () => (sent.push({}), false), end: () => {} });
-    for (let at = 0; at < 10; at++) closing.received(QUESTION);
+    for (let at = 0; at < 10; at++) closing.received(REQUEST);
     closing.closed();
     closing.drained();
     assert.equal(sent.length, 11);

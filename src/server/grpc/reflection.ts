@@ -1,10 +1,12 @@
 /**
- * `grpc.reflection`: what services there are, and the descriptors of their messages, for clients that have none of their own.
+ * `grpc.reflection`: lists the services and their descriptors, for clients without proto files. It
+ * reveals no stored data, so it needs no permission. Extensions are not supported, since proto3 has
+ * none.
  *
- * Invariants: I1 a request is answered by one message, also what is not found; the order is kept. I2 what a client asks
- * while it does not read is kept as questions, which are small, not as answers, which are not. It says nothing of what
- * is stored, so nobody needs a permission for it.
- * Leaves out: extensions, of which proto3 has none.
+ * Invariants:
+ * - I1 Each request gets one response, in order, even if the lookup finds nothing.
+ * - I2 While a client is not reading, the server queues its small requests instead of the large
+ *   responses.
  */
 import { fromArray } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";
@@ -17,16 +19,16 @@ import type { Init } from "../../wire/protobuf.ts";
 import type { Incoming, Outgoing, StreamMethod } from "./method.ts";
 import { stream } from "./method.ts";
 
-interface Described {
+interface EncodedFile {
   readonly encoded: Bytes;
   readonly dependencies: readonly string[];
 }
-type Answer = Init<Omit<ReflectionResponse, "validHost" | "originalRequest">>;
+type LookupResult = Init<Omit<ReflectionResponse, "validHost" | "originalRequest">>;
 
-/** Descriptors as they are asked for. */
+/** An index of descriptors by file name and by symbol. */
 export class Catalogue {
-  readonly #files: ReadonlyMap<string, Described>;
-  /** The file of each full name. */
+  readonly #files: ReadonlyMap<string, EncodedFile>;
+  /** Maps each full name to the file that declares it. */
   readonly #symbols: ReadonlyMap<string, string>;
   readonly #services: readonly string[];
 
@@ -45,25 +47,25 @@ export class Catalogue {
       .sort();
   }
 
-  /** Undefined: the request asks for nothing. */
-  answer(request: ReflectionRequest): Answer | undefined {
+  /** Returns the response to `request`, or undefined if the request is empty. */
+  lookup(request: ReflectionRequest): LookupResult | undefined {
     const { fileByFilename, fileContainingSymbol, listServices } = request;
     const { fileContainingExtension, allExtensionNumbersOfType: extended } = request;
     if (fileByFilename !== undefined) return this.#file(fileByFilename, fileByFilename);
     if (fileContainingSymbol !== undefined)
       return this.#file(this.#symbols.get(fileContainingSymbol), fileContainingSymbol);
     if (fileContainingExtension !== undefined)
-      return missing(`extensions of ${fileContainingExtension.containingType}`);
-    if (extended !== undefined) return missing(`extensions of ${extended}`);
+      return notFound(`extensions of ${fileContainingExtension.containingType}`);
+    if (extended !== undefined) return notFound(`extensions of ${extended}`);
     if (listServices === undefined) return undefined;
     return { listServicesResponse: { service: this.#services.map((name) => ({ name })) } };
   }
 
-  #file(name: string | undefined, wanted: string): Answer {
-    if (name === undefined || !this.#files.has(name)) return missing(wanted);
+  #file(name: string | undefined, wanted: string): LookupResult {
+    if (name === undefined || !this.#files.has(name)) return notFound(wanted);
     const needed = new Set([name]);
     const fileDescriptorProto: Bytes[] = [];
-    // A set is walked in the order of its growth: the file that was asked for comes first.
+    // A set iterates in insertion order, so the requested file comes first.
     for (const each of needed) {
       const file = this.#files.get(each);
       if (file === undefined) continue;
@@ -74,20 +76,22 @@ export class Catalogue {
   }
 }
 
-/** `catalogue` is asked for at the first request: most servers are never asked. */
+/**
+ * Returns the reflection methods. `catalogue` is called lazily, because most servers never need it.
+ */
 export function reflectionMethods(
   catalogue: () => Catalogue,
 ): readonly (readonly [string, StreamMethod])[] {
   return Object.values(REFLECTION).map((shape) =>
-    stream(shape, (outgoing) => new Reflecting(outgoing, catalogue)),
+    stream(shape, (outgoing) => new ReflectionStream(outgoing, catalogue)),
   );
 }
 
-function missing(what: string): Answer {
+function notFound(what: string): LookupResult {
   return { errorResponse: { errorCode: GRPC.notFound, errorMessage: `not found: ${what}` } };
 }
 
-class Reflecting implements Incoming<ReflectionRequest> {
+class ReflectionStream implements Incoming<ReflectionRequest> {
   readonly #outgoing: Outgoing<ReflectionResponse>;
   readonly #catalogue: () => Catalogue;
   readonly #waiting: ReflectionRequest[] = [];
@@ -101,34 +105,34 @@ class Reflecting implements Incoming<ReflectionRequest> {
 
   received(request: ReflectionRequest): void {
     this.#waiting.push(request);
-    this.#answer();
+    this.#respond();
   }
 
   finished(): void {
     this.#finished = true;
-    this.#answer();
+    this.#respond();
   }
 
   drained(): void {
     this.#full = false;
-    this.#answer();
+    this.#respond();
   }
 
   closed(): void {
     this.#waiting.length = 0;
   }
 
-  #answer(): void {
+  #respond(): void {
     while (!this.#full) {
       const request = this.#waiting.shift();
       if (request === undefined) break;
-      const answer = this.#catalogue().answer(request);
-      if (answer === undefined)
+      const result = this.#catalogue().lookup(request);
+      if (result === undefined)
         return this.#outgoing.end(
-          new RpcStatus(GRPC.invalidArgument, "reflection: the request asks for nothing"),
+          new RpcStatus(GRPC.invalidArgument, "reflection: the request is empty"),
         );
       const { host: validHost } = request;
-      this.#full = !this.#outgoing.send({ validHost, originalRequest: request, ...answer });
+      this.#full = !this.#outgoing.send({ validHost, originalRequest: request, ...result });
     }
     if (this.#finished && this.#waiting.length === 0) this.#outgoing.end();
   }

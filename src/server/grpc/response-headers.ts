@@ -1,5 +1,5 @@
 /**
- * The header blocks of answers: what every call gets is made once.
+ * Header blocks for responses. The common blocks are encoded only once.
  *
  * Source: gRPC over HTTP/2, "Responses".
  */
@@ -13,22 +13,22 @@ const HEAD: readonly HeaderField[] = [
   ["content-type", "application/grpc"],
 ];
 
-/** Before the messages. */
-export const ANSWER_HEAD: Uint8Array = encodeBlock(HEAD);
-/** After them, if the call went well. */
+/** The headers that precede the messages. */
+export const RESPONSE_HEADERS: Uint8Array = encodeBlock(HEAD);
+/** The trailers of a successful call. */
 export const OK_TRAILERS: Uint8Array = encodeBlock(trailers(undefined));
 
-/** After the messages. */
+/** Returns the trailers for `status`. */
 export function statusTrailers(status: RpcStatus | undefined): Uint8Array {
   return status === undefined ? OK_TRAILERS : encodeBlock(trailers(status));
 }
 
-/** The whole answer, if it has no messages. */
+/** Returns a trailers-only response, for a call that sent no messages. */
 export function statusOnly(status: RpcStatus | undefined): Uint8Array {
   return encodeBlock([...HEAD, ...trailers(status)]);
 }
 
-/** What somebody gets who does not speak gRPC. */
+/** Returns plain HTTP response headers, for a request that is not valid gRPC. */
 export function httpStatus(status: number): Uint8Array {
   return encodeBlock([[":status", String(status)]]);
 }

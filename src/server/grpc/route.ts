@@ -1,30 +1,30 @@
 /**
- * What the head of a request asks for: which method, until when, or why not.
+ * Resolves request headers to a method and a timeout, or to an error.
  *
- * Heads that say the same are often one object, so that what follows from one is found once.
+ * Identical headers are often the same object, so the caller can cache the route.
  */
 import type { Methods, StreamMethod, UnaryMethod } from "./method.ts";
-import { GRPC, RpcStatus, timeoutMs } from "./status.ts";
+import { GRPC, RpcStatus, parseTimeoutMs } from "./status.ts";
 import type { RequestHead } from "../http2/request-head.ts";
 import { fieldOf } from "../http2/request-head.ts";
 import type { CallCounter, RpcMetrics } from "./metrics.ts";
 
 export interface Route {
   readonly counter: CallCounter | undefined;
-  /** Or why there is none. */
+  /** The method, or the error with which to reject the call. */
   readonly method: UnaryMethod | StreamMethod | RpcStatus;
-  /** How long the client waits. */
+  /** The client's timeout. */
   readonly timeoutMs: number | undefined;
 }
 
 const GRPC_CONTENT = /^application\/grpc(\+proto)?(;|$)/;
 
-/** Whether the request says that it is gRPC. */
-export function saysGrpc(head: RequestHead): boolean {
+/** Returns whether the request has a gRPC content type. */
+export function isGrpc(head: RequestHead): boolean {
   return fieldOf(head, "content-type")?.startsWith("application/grpc") === true;
 }
 
-/** The HTTP status of what says that it is gRPC and is no call of it; undefined: it is one. */
+/** Returns an HTTP error status if the request's method or content subtype is unsupported. */
 export function httpRefusal(head: RequestHead): number | undefined {
   if (head.method !== "POST") return 405;
   return GRPC_CONTENT.test(fieldOf(head, "content-type") ?? "") ? undefined : 415;
@@ -39,7 +39,7 @@ export function routeOf(head: RequestHead, methods: Methods, metrics: RpcMetrics
     return {
       counter,
       method,
-      timeoutMs: timeout === undefined ? undefined : timeoutMs(timeout),
+      timeoutMs: timeout === undefined ? undefined : parseTimeoutMs(timeout),
     };
   } catch (error) {
     if (!(error instanceof RpcStatus)) throw error;

@@ -1,10 +1,13 @@
 /**
- * Descriptors of services, made from the tables of fields that their codecs are made from.
+ * Builds service descriptors from the same field tables as the codecs.
  *
- * Invariants: I1 what is described is what is read and written: numbers, repetition and types come from the codec, a
- * field that has none is not described. I2 a name stands for one message, whichever method or field leads to it. I3 a
- * file depends on exactly the files whose types it names.
- * Source: `google/protobuf/descriptor.proto`. Leaves out: options, extensions, comments.
+ * Invariants:
+ * - I1 Descriptors match the wire format. Field numbers, labels and types come from the codec, and
+ *   fields without a codec are omitted.
+ * - I2 Each full name identifies one message type.
+ * - I3 A file depends on exactly the files whose types it references.
+ *
+ * Source: `google/protobuf/descriptor.proto`. Options, extensions and comments are omitted.
  */
 import { assert, must } from "../../base/assert.ts";
 import type { Field, Message } from "../../wire/protobuf.ts";
@@ -17,7 +20,7 @@ import type {
 } from "./descriptor.ts";
 import { FIELD_TYPE, LABEL } from "./descriptor.ts";
 
-/** A method as a server has it. */
+/** A method to describe. */
 export interface ServedMethod {
   /** `/package.Service/Method`. */
   readonly path: string;
@@ -27,28 +30,31 @@ export interface ServedMethod {
   readonly serverStreaming: boolean;
 }
 
-/** What a field is declared as, beyond what its codec knows. */
-export interface Declared {
+/** The parts of a field's declaration that its codec does not record. */
+export interface FieldDeclaration {
   readonly name: string;
   readonly unsigned: boolean;
   readonly oneof: string | undefined;
-  /** The enumeration that a number is of; a name with a dot is of the package, others of the message. */
+  /**
+   * The field's enum type. A name with a dot is declared in the package, any other name in the
+   * message.
+   */
   readonly enumeration: string | undefined;
-  readonly words: readonly string[];
+  readonly enumValues: readonly string[];
 }
 
-/** What the tables do not say: names. */
+/** Supplies the names that the field tables lack. */
 export interface Naming {
   /** The file of each package. */
   readonly files: Readonly<Record<string, string>>;
-  /** Full names of the request and the response of the method at `path`. */
+  /** Returns the full names of the request and response types of the method at `path`. */
   ofMethod(path: string): readonly [request: string, response: string];
-  /** Full name of a message that fields hold. */
+  /** Returns the full name of a message type that a field uses. */
   ofMessage(message: Message<object>): string;
-  ofField(message: Message<object>, key: string): Declared;
+  ofField(message: Message<object>, key: string): FieldDeclaration;
 }
 
-/** The files that describe `methods`. */
+/** Returns the file descriptors for `methods`. */
 export function describeServices(
   methods: readonly ServedMethod[],
   naming: Naming,
@@ -58,10 +64,13 @@ export function describeServices(
   return drafts.files();
 }
 
-/** The full names that `file` declares: services, methods, messages, fields, oneofs, enumerations and their values. */
+/**
+ * Returns the full names that `file` declares: services, methods, messages, fields, oneofs, enums
+ * and enum values.
+ */
 export function symbolsOf(file: FileDescriptor): readonly string[] {
   const within = (scope: string, name: string): string => `${scope}.${name}`;
-  // The values of an enumeration are its neighbours.
+  // In protobuf, enum values are in the same scope as their enum.
   const enumeration = (scope: string, { name, value }: EnumDescriptor): readonly string[] => [
     within(scope, name),
     ...value.map((each) => within(scope, each.name)),
@@ -86,7 +95,7 @@ export function symbolsOf(file: FileDescriptor): readonly string[] {
 const packageOf = (fullName: string): string => fullName.slice(0, fullName.lastIndexOf("."));
 const lastOf = (fullName: string): string => fullName.slice(fullName.lastIndexOf(".") + 1);
 
-/** A file that is being written. */
+/** A file descriptor under construction. */
 interface Draft {
   readonly dependencies: Set<string>;
   readonly messages: Map<string, MessageDescriptor>;
@@ -96,7 +105,7 @@ interface Draft {
 
 class Drafts {
   readonly #naming: Naming;
-  /** By package. */
+  /** Keyed by package name. */
   readonly #drafts = new Map<string, Draft>();
   readonly #named = new Map<string, Message<object>>();
 
@@ -107,20 +116,20 @@ class Drafts {
   method({ path, request, response, clientStreaming, serverStreaming }: ServedMethod): void {
     const [, service = "", name = ""] = path.split("/");
     assert(service.includes(".") && name !== "", "a path names a package, a service and a method");
-    const home = packageOf(service);
-    const { services } = this.#draft(home);
+    const packageName = packageOf(service);
+    const { services } = this.#draft(packageName);
     const methods = services.get(lastOf(service)) ?? [];
     services.set(lastOf(service), methods);
     const [input, output] = this.#naming.ofMethod(path);
-    const inputType = this.#refer(home, input, request);
-    const outputType = this.#refer(home, output, response);
+    const inputType = this.#refer(packageName, input, request);
+    const outputType = this.#refer(packageName, output, response);
     methods.push({ name, inputType, outputType, clientStreaming, serverStreaming });
   }
 
   files(): readonly FileDescriptor[] {
-    return [...this.#drafts].map(([home, { dependencies, messages, enums, services }]) => ({
-      name: this.#file(home),
-      package: home,
+    return [...this.#drafts].map(([packageName, { dependencies, messages, enums, services }]) => ({
+      name: this.#file(packageName),
+      package: packageName,
       dependency: [...dependencies].sort(),
       messageType: [...messages.values()],
       enumType: [...enums.values()],
@@ -129,12 +138,12 @@ class Drafts {
     }));
   }
 
-  #file(home: string): string {
-    return must(this.#naming.files[home], `the package ${home} has a file`);
+  #file(packageName: string): string {
+    return must(this.#naming.files[packageName], `the package ${packageName} has a file`);
   }
 
-  #draft(home: string): Draft {
-    const known = this.#drafts.get(home);
+  #draft(packageName: string): Draft {
+    const known = this.#drafts.get(packageName);
     if (known !== undefined) return known;
     const draft: Draft = {
       dependencies: new Set(),
@@ -142,36 +151,39 @@ class Drafts {
       enums: new Map(),
       services: new Map(),
     };
-    this.#drafts.set(home, draft);
+    this.#drafts.set(packageName, draft);
     return draft;
   }
 
-  /** The name by which package `from` refers to `message`, which is described if it was not yet. */
+  /**
+   * Returns the type name by which package `from` refers to `message`. Builds the descriptor on
+   * first use.
+   */
   #refer(from: string, fullName: string, message: Message<object>): string {
-    const home = packageOf(fullName);
-    if (home !== from) this.#draft(from).dependencies.add(this.#file(home));
+    const packageName = packageOf(fullName);
+    if (packageName !== from) this.#draft(from).dependencies.add(this.#file(packageName));
     const known = this.#named.get(fullName);
-    assert(known === undefined || known === message, "a name stands for one message");
+    assert(known === undefined || known === message, "each name identifies one message type");
     if (known === undefined) {
       this.#named.set(fullName, message);
-      this.#describe(home, fullName, message);
+      this.#describe(packageName, fullName, message);
     }
     return `.${fullName}`;
   }
 
-  #describe(home: string, fullName: string, message: Message<object>): void {
-    const { messages, enums } = this.#draft(home);
+  #describe(packageName: string, fullName: string, message: Message<object>): void {
+    const { messages, enums } = this.#draft(packageName);
     const own = new Map<string, EnumDescriptor>();
     const oneofs: string[] = [];
     const name = lastOf(fullName);
-    // Its place is taken first: a message may hold itself.
+    // Insert a placeholder first, because a message may be recursive.
     messages.set(name, { name, field: [], enumType: [], oneofDecl: [] });
     const field = message.fields.map(([key, codec]): FieldDescriptor => {
       const declared = this.#naming.ofField(message, key);
-      const { oneof, enumeration, words } = declared;
+      const { oneof, enumeration, enumValues } = declared;
       if (oneof !== undefined && !oneofs.includes(oneof)) oneofs.push(oneof);
       if (enumeration !== undefined) {
-        const value = words.map((word, number) => ({ name: word, number }));
+        const value = enumValues.map((word, number) => ({ name: word, number }));
         const scope = enumeration.includes(".") ? enums : own;
         scope.set(lastOf(enumeration), { name: lastOf(enumeration), value });
       }
@@ -180,7 +192,7 @@ class Drafts {
         number: codec.number,
         label: codec.repeated ? LABEL.repeated : LABEL.optional,
         type: typeOf(codec, declared),
-        typeName: this.#typeName(home, fullName, codec, enumeration),
+        typeName: this.#typeName(packageName, fullName, codec, enumeration),
         oneofIndex: oneof === undefined ? undefined : oneofs.indexOf(oneof),
       };
     });
@@ -188,20 +200,21 @@ class Drafts {
     messages.set(name, { name, field, enumType: [...own.values()], oneofDecl });
   }
 
-  /** Empty for a scalar. */
+  /** Returns the field's type name, or an empty string for a scalar. */
   #typeName(
-    home: string,
+    packageName: string,
     within: string,
     { message }: Field<unknown>,
     enumeration: string | undefined,
   ): string {
-    if (message !== undefined) return this.#refer(home, this.#naming.ofMessage(message), message);
+    if (message !== undefined)
+      return this.#refer(packageName, this.#naming.ofMessage(message), message);
     if (enumeration === undefined) return "";
     return enumeration.includes(".") ? `.${enumeration}` : `.${within}.${enumeration}`;
   }
 }
 
-function typeOf({ type }: Field<unknown>, { unsigned, enumeration }: Declared): number {
+function typeOf({ type }: Field<unknown>, { unsigned, enumeration }: FieldDeclaration): number {
   switch (type) {
     case "int64":
     case "big64":

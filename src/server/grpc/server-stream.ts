@@ -1,8 +1,9 @@
 /**
- * A method that takes one message and answers with many.
+ * Server-streaming methods: one request, many responses.
  *
- * Invariants: I1 `send` resolves when there is room for more, so a client that does not read holds up whoever sends.
- * I2 `signal` aborts when the call is over; a `send` that waits then returns.
+ * Invariants:
+ * - I1 `send` resolves when the buffer has space, so a slow client slows down the sender.
+ * - I2 When the call ends, `signal` aborts and any pending `send` resolves.
  */
 import { statusOf } from "./etcd-statuses.ts";
 import { GRPC, RpcStatus } from "./status.ts";
@@ -20,15 +21,15 @@ export function serverStream<Q extends object, S extends object>(
   shape: MethodShape<Q, S>,
   serve: Serve<Q, S>,
 ): readonly [string, StreamMethod] {
-  return stream(shape, (outgoing) => new Answering(outgoing, serve), "one");
+  return stream(shape, (outgoing) => new ServerStreamCall(outgoing, serve), "one");
 }
 
-class Answering<Q extends object, S extends object> implements Incoming<Q> {
+class ServerStreamCall<Q extends object, S extends object> implements Incoming<Q> {
   readonly #outgoing: Outgoing<S>;
   readonly #serve: Serve<Q, S>;
   readonly #aborting = new AbortController();
-  #asked = false;
-  #room: () => void = () => {};
+  #hasRequest = false;
+  #onDrained: () => void = () => {};
 
   constructor(outgoing: Outgoing<S>, serve: Serve<Q, S>) {
     this.#outgoing = outgoing;
@@ -36,12 +37,12 @@ class Answering<Q extends object, S extends object> implements Incoming<Q> {
   }
 
   received(request: Q): void {
-    if (this.#asked)
+    if (this.#hasRequest)
       throw new RpcStatus(GRPC.internal, "grpc: more than one message where one is expected");
-    this.#asked = true;
+    this.#hasRequest = true;
     const send = async (message: Init<S>): Promise<void> => {
       if (this.#aborting.signal.aborted || this.#outgoing.send(message)) return;
-      await new Promise<void>((resolve) => (this.#room = resolve));
+      await new Promise<void>((resolve) => (this.#onDrained = resolve));
     };
     this.#serve(request, send, this.#aborting.signal).then(
       () => this.#outgoing.end(),
@@ -50,16 +51,16 @@ class Answering<Q extends object, S extends object> implements Incoming<Q> {
   }
 
   finished(): void {
-    if (!this.#asked)
+    if (!this.#hasRequest)
       this.#outgoing.end(new RpcStatus(GRPC.internal, "grpc: the request is missing"));
   }
 
   drained(): void {
-    this.#room();
+    this.#onDrained();
   }
 
   closed(): void {
     this.#aborting.abort();
-    this.#room();
+    this.#onDrained();
   }
 }

@@ -1,5 +1,5 @@
 /**
- * gRPC statuses: the codes, the error that ends a call, and how its text travels in a header.
+ * gRPC status codes, the `RpcStatus` error, and the encoding of status messages.
  *
  * Source: gRPC over HTTP/2, "Status" and "Status-Message" (percent-encoded UTF-8).
  */
@@ -23,7 +23,7 @@ export const GRPC = {
   unauthenticated: 16,
 } as const;
 
-/** How a call ends: thrown by what serves it, or told to the other side. */
+/** The final status of a call. A handler throws it to fail the call. */
 export class RpcStatus extends Error {
   override readonly name = "RpcStatus";
   readonly code: number;
@@ -33,7 +33,7 @@ export class RpcStatus extends Error {
   }
 }
 
-/** `message` as the header `grpc-message` takes it. */
+/** Percent-encodes `message` for the `grpc-message` header. */
 export function encodeStatusMessage(message: string): string {
   let out = "";
   for (const byte of utf8(message)) {
@@ -53,8 +53,8 @@ const UNIT_MS: Readonly<Record<string, number>> = {
   n: 0.000_001,
 };
 
-/** The time that a header `grpc-timeout` gives, ms. Throws `RpcStatus` if it is none. */
-export function timeoutMs(header: string): number {
+/** Parses a `grpc-timeout` header into milliseconds. Throws `RpcStatus` if it is malformed. */
+export function parseTimeoutMs(header: string): number {
   const [, digits, unit] = /^(\d{1,8})([HMSmun])$/.exec(header) ?? [];
   if (digits !== undefined && unit !== undefined) return Number(digits) * (UNIT_MS[unit] as number);
   throw new RpcStatus(GRPC.internal, `malformed grpc-timeout: ${JSON.stringify(header)}`);

@@ -1,9 +1,12 @@
 /**
- * A request and its response as the pages and the gateway use them, and how a stream of HTTP/2 becomes them. Over HTTP/1
- * they are Node's own.
+ * The request and response types for the status pages and the gateway, with an adapter for HTTP/2
+ * streams. HTTP/1 uses Node's own objects.
  *
- * Invariants: I1 a body is read only as fast as it is used. I2 a stream that closes closes its response.
- * Source: RFC 9113, §8.1. Leaves out: trailers, pushed responses.
+ * Invariants:
+ * - I1 A body is read only as fast as the handler consumes it.
+ * - I2 Closing a stream closes its response.
+ *
+ * Source: RFC 9113, §8.1. Trailers and server push are not supported.
  */
 import type { IncomingMessage } from "node:http";
 import { Readable, Writable } from "node:stream";
@@ -12,7 +15,7 @@ import { CODE } from "../http2/errors.ts";
 import { encodeBlock } from "../http2/hpack-encoder.ts";
 import type { RequestHead } from "../http2/request-head.ts";
 import type { Http2Stream, StreamEvents } from "../http2/stream.ts";
-import { hangUp } from "../grpc/call.ts";
+import { stopReceiving } from "../grpc/call.ts";
 
 export type HttpRequest = Readable & Pick<IncomingMessage, "headers" | "method" | "url">;
 
@@ -25,11 +28,14 @@ export type ServeHttp = (request: HttpRequest, response: HttpResponse) => void;
 
 const NO_TRAILERS = new Uint8Array(0);
 
-/** Serves the request on `stream`. `keeps` is told of bytes that are kept, and given back; false: they are too many. */
+/**
+ * Serves the request on `stream`. `trackBuffered` receives each change in buffered bytes, and
+ * returns false above the limit.
+ */
 export function serveStream(
   stream: Http2Stream,
   head: RequestHead,
-  keeps: (bytes: number) => boolean,
+  trackBuffered: (bytes: number) => boolean,
   serve: ServeHttp,
 ): StreamEvents {
   const request = requestOf(stream, head);
@@ -38,16 +44,16 @@ export function serveStream(
   serve(request, response);
   return {
     received(part) {
-      // Whoever reads a body keeps at most this much of it.
+      // A handler buffers at most `JSON_BYTES_MAX` of a body.
       const more = Math.min(part.length, JSON_BYTES_MAX - kept);
       kept += more;
-      if (!keeps(more)) return stream.reset(CODE.enhanceYourCalm);
+      if (!trackBuffered(more)) return stream.reset(CODE.enhanceYourCalm);
       if (!request.push(part)) stream.pause();
     },
     finished: () => void request.push(null),
     drained: () => response.drained(),
     closed() {
-      keeps(-kept);
+      trackBuffered(-kept);
       request.destroy();
       response.destroy();
     },
@@ -58,7 +64,7 @@ function requestOf(stream: Http2Stream, { method, path, fields }: RequestHead): 
   const headers: Record<string, string> = {};
   for (const [name, value] of fields) headers[name === ":authority" ? "host" : name] ??= value;
   const body = new Readable({
-    // Its end does not end the stream.
+    // The end of the request body must not reset the stream.
     autoDestroy: false,
     read: () => stream.resume(),
     destroy(error, done) {
@@ -71,8 +77,8 @@ function requestOf(stream: Http2Stream, { method, path, fields }: RequestHead): 
 
 class StreamResponse extends Writable implements HttpResponse {
   readonly #stream: Http2Stream;
-  /** Called when the client takes more. */
-  #taken: (() => void) | undefined;
+  /** The callback of the pending write, called when the stream drains. */
+  #onDrained: (() => void) | undefined;
 
   constructor(stream: Http2Stream) {
     super();
@@ -91,19 +97,19 @@ class StreamResponse extends Writable implements HttpResponse {
   }
 
   drained(): void {
-    const taken = this.#taken;
-    this.#taken = undefined;
-    taken?.();
+    const callback = this.#onDrained;
+    this.#onDrained = undefined;
+    callback?.();
   }
 
   override _write(chunk: Uint8Array, _encoding: string, done: () => void): void {
     if (this.#stream.write(chunk)) done();
-    else this.#taken = done;
+    else this.#onDrained = done;
   }
 
   override _final(done: () => void): void {
     this.#stream.end(NO_TRAILERS);
-    hangUp(this.#stream);
+    stopReceiving(this.#stream);
     done();
   }
 }

@@ -1,30 +1,33 @@
 /**
- * One call of the JSON gateway: its body, its messages, its deadline, its end.
+ * One call to the JSON gateway: body, messages, deadline and final status.
  *
- * Invariants: I1 a call ends once. I2 what a client sends is read only while it reads what it is sent. I3 when the call
- * is over whoever serves it has been told.
- * Leaves out: what the methods do and where they are (`service/etcd`).
+ * Invariants:
+ * - I1 A call ends once.
+ * - I2 Reading pauses while the client is not reading its responses.
+ * - I3 When a call ends, its handler is notified.
+ *
+ * The methods and routes are in `../etcd`.
  */
 import { STATUS_CODES } from "node:http";
 import { REQUEST_BYTES_MAX } from "../../contract/validate.ts";
 import { errorBody, errorLine, httpStatus, JSON_BYTES_MAX } from "../etcd/gateway.ts";
 import type { Call, Incoming, Outgoing, StreamMethod, UnaryMethod } from "../grpc/method.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
-import { jsonPieces, parseJson, toJson } from "../etcd/json.ts";
+import { jsonChunks, parseJson, toJson } from "../etcd/json.ts";
 import { statusOf } from "../grpc/etcd-statuses.ts";
-import { GRPC, RpcStatus, timeoutMs } from "../grpc/status.ts";
+import { GRPC, RpcStatus, parseTimeoutMs } from "../grpc/status.ts";
 import { JsonValues } from "../etcd/json-values.ts";
-import { longList } from "../grpc/chunks.ts";
+import { findLongList } from "../grpc/chunks.ts";
 import { DELAY_MAX_MS, REQUEST_BYTES_MAX as MESSAGE_BYTES_MAX } from "../grpc/call.ts";
 import type { HttpRequest, HttpResponse } from "./exchange.ts";
 
-/** How long the body of a unary call may take to come. */
+/** Timeout for receiving the body of a unary call. */
 const BODY_MS = 30_000;
 const JSON_TYPE = "application/json";
 
-/** A call as the connection sees it. */
+/** The router's handle on a call. */
 export interface JsonCall {
-  /** The server is going: streams end, what waits is told to stop waiting. */
+  /** Prepares for shutdown. Ends a streaming call, and aborts the signal of a waiting call. */
   drain(reason: RpcStatus): void;
 }
 
@@ -32,19 +35,22 @@ export function serveJson(
   request: HttpRequest,
   response: HttpResponse,
   method: UnaryMethod | StreamMethod,
-  turns: FairScheduler,
+  scheduler: FairScheduler,
 ): JsonCall {
-  if (method.kind === "unary") return new UnaryCall(request, response, method, turns);
+  if (method.kind === "unary") return new UnaryCall(request, response, method, scheduler);
   return new StreamCall(request, response, method);
 }
 
-/** The time that a header `Grpc-Timeout` gives; `late` is called once, unless `cancel` comes first. */
-function deadline(request: HttpRequest, late: (status: RpcStatus) => void): () => void {
+/**
+ * Calls `onExpired` when the request's `Grpc-Timeout` expires. Returns a function that cancels the
+ * timer.
+ */
+function startDeadline(request: HttpRequest, onExpired: (status: RpcStatus) => void): () => void {
   const header = request.headers["grpc-timeout"];
   if (typeof header !== "string") return () => {};
-  const delay = Math.min(DELAY_MAX_MS, timeoutMs(header));
+  const delay = Math.min(DELAY_MAX_MS, parseTimeoutMs(header));
   const status = new RpcStatus(GRPC.deadlineExceeded, "context deadline exceeded");
-  const timer = setTimeout(() => late(status), delay);
+  const timer = setTimeout(() => onExpired(status), delay);
   return () => clearTimeout(timer);
 }
 
@@ -52,10 +58,10 @@ class UnaryCall implements JsonCall, Call {
   readonly #request: HttpRequest;
   readonly #response: HttpResponse;
   readonly #method: UnaryMethod;
-  readonly #turns: FairScheduler;
+  readonly #scheduler: FairScheduler;
   readonly #values = new JsonValues(JSON_BYTES_MAX);
   readonly #aborting = new AbortController();
-  readonly #slow: ReturnType<typeof setTimeout>;
+  readonly #bodyTimer: ReturnType<typeof setTimeout>;
   #cancelDeadline: () => void = () => {};
   #started = false;
   requestBytes = 0;
@@ -64,20 +70,20 @@ class UnaryCall implements JsonCall, Call {
     request: HttpRequest,
     response: HttpResponse,
     method: UnaryMethod,
-    turns: FairScheduler,
+    scheduler: FairScheduler,
   ) {
-    this.#turns = turns;
+    this.#scheduler = scheduler;
     this.#request = request;
     this.#response = response;
     this.#method = method;
-    this.#slow = setTimeout(() => request.destroy(), BODY_MS);
+    this.#bodyTimer = setTimeout(() => request.destroy(), BODY_MS);
     response.once("close", () => this.#close());
     request.on("data", (chunk: Buffer) =>
       this.#attempt(() => this.#values.push(chunk, (text, bytes) => this.#run(text, bytes))),
     );
     request.once("end", () => this.#attempt(() => this.#finished()));
     this.#attempt(() => {
-      this.#cancelDeadline = deadline(request, (status) => this.#fail(status));
+      this.#cancelDeadline = startDeadline(request, (status) => this.#fail(status));
     });
   }
 
@@ -97,28 +103,31 @@ class UnaryCall implements JsonCall, Call {
     }
   }
 
-  /** An empty body is an empty message. */
+  /** Handles the end of the body. An empty body counts as an empty message. */
   #finished(): void {
     this.#values.end((text, bytes) => this.#run(text, bytes));
     if (!this.#started) this.#run("null", 0);
   }
 
-  /** Answers the first value; what follows it is not looked at. */
+  /** Runs the method with the first JSON value. Later values are ignored. */
   #run(text: string, bytes: number): void {
     if (this.#started || this.#response.writableEnded) return;
     this.#started = true;
-    clearTimeout(this.#slow);
+    clearTimeout(this.#bodyTimer);
     const message = parseJson(this.#method.request, text);
     this.requestBytes = this.#measure(message, bytes);
-    const answer = this.#method.run(message, this);
-    if (!(answer instanceof Promise)) return this.#answer(answer);
-    answer.then(
-      (response: object) => this.#attempt(() => this.#answer(response)),
+    const result = this.#method.run(message, this);
+    if (!(result instanceof Promise)) return this.#respond(result);
+    result.then(
+      (response: object) => this.#attempt(() => this.#respond(response)),
       (error: unknown) => this.#fail(statusOf(error)),
     );
   }
 
-  /** The length that the message has on the wire; JSON is never shorter. */
+  /**
+   * Returns the request size to check against limits. JSON is never shorter than protobuf, so only
+   * a large request needs encoding.
+   */
   #measure(message: object, bytes: number): number {
     if (bytes <= REQUEST_BYTES_MAX) return bytes;
     const { length } = this.#method.request.encode(message);
@@ -127,12 +136,12 @@ class UnaryCall implements JsonCall, Call {
     throw new RpcStatus(GRPC.resourceExhausted, `grpc: received message larger than max ${limits}`);
   }
 
-  #answer(message: object): void {
+  #respond(message: object): void {
     const of = this.#method.response;
-    const long = longList(of, message);
+    const long = findLongList(of, message);
     if (long === undefined) return this.#send(200, toJson(of, message));
-    const isUnwanted = (): boolean => this.#response.destroyed;
-    this.#turns.run(jsonPieces(of, message, long), isUnwanted).then(
+    const isCancelled = (): boolean => this.#response.destroyed;
+    this.#scheduler.run(jsonChunks(of, message, long), isCancelled).then(
       (parts) => parts === undefined || this.#sendParts(parts),
       (error: unknown) => this.#fail(statusOf(error)),
     );
@@ -160,10 +169,10 @@ class UnaryCall implements JsonCall, Call {
   }
 
   #close(): void {
-    clearTimeout(this.#slow);
+    clearTimeout(this.#bodyTimer);
     this.#cancelDeadline();
     this.#aborting.abort();
-    // What still comes is read and dropped, so that the connection can be used again.
+    // Read and discard the rest of the body, so that the connection can be reused.
     this.#request.resume();
   }
 }
@@ -175,7 +184,7 @@ class StreamCall implements JsonCall, Outgoing<object> {
   readonly #values = new JsonValues(JSON_BYTES_MAX);
   #incoming: Incoming<object> | undefined;
   #cancelDeadline: () => void = () => {};
-  #over = false;
+  #ended = false;
 
   constructor(request: HttpRequest, response: HttpResponse, method: StreamMethod) {
     this.#request = request;
@@ -189,11 +198,11 @@ class StreamCall implements JsonCall, Outgoing<object> {
     request.once("end", () =>
       this.#attempt(() => {
         this.#values.end((text) => this.#received(text));
-        if (!this.#over) this.#incoming?.finished();
+        if (!this.#ended) this.#incoming?.finished();
       }),
     );
     this.#attempt(() => {
-      this.#cancelDeadline = deadline(request, (status) => this.end(status));
+      this.#cancelDeadline = startDeadline(request, (status) => this.end(status));
       this.#incoming = method.open(this);
     });
   }
@@ -203,7 +212,7 @@ class StreamCall implements JsonCall, Outgoing<object> {
   }
 
   send(message: object): boolean {
-    if (this.#over) return true;
+    if (this.#ended) return true;
     this.#head(200);
     const room = this.#write({ result: toJson(this.#method.response, message) });
     if (!room) this.#request.pause();
@@ -211,7 +220,7 @@ class StreamCall implements JsonCall, Outgoing<object> {
   }
 
   end(status?: RpcStatus): void {
-    if (this.#over) return;
+    if (this.#ended) return;
     this.#finish();
     const failed = status !== undefined && status.code !== GRPC.ok;
     this.#head(failed ? httpStatus(status.code) : 200);
@@ -237,18 +246,18 @@ class StreamCall implements JsonCall, Outgoing<object> {
   }
 
   #received(text: string): void {
-    if (!this.#over) this.#incoming?.received(parseJson(this.#method.request, text));
+    if (!this.#ended) this.#incoming?.received(parseJson(this.#method.request, text));
   }
 
   #drained(): void {
-    if (this.#over) return;
+    if (this.#ended) return;
     this.#request.resume();
     this.#incoming?.drained();
   }
 
   #finish(): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#ended) return;
+    this.#ended = true;
     this.#cancelDeadline();
     this.#incoming?.closed();
     this.#request.resume();

@@ -1,17 +1,21 @@
 /**
- * HTTP/2 on an accepted socket: gRPC calls, other requests for whoever serves HTTP, and the limits of a connection.
+ * Serves HTTP/2 on an accepted socket. Runs gRPC calls, passes other requests to the HTTP handler,
+ * and enforces the connection's limits.
  *
- * Invariants: I1 streams, headers, resets and pings of a connection are bounded; what exceeds them ends it. I2 `drain`
- * takes no new calls, ends streams, and resolves when those that can be answered have been.
- * Sources: gRPC over HTTP/2; grpc-go's rule on pings (two strikes), as etcd enforces it.
+ * Invariants:
+ * - I1 Streams, headers, resets and pings are limited. Exceeding a limit closes the connection.
+ * - I2 `drain` refuses new calls, ends streaming calls, and resolves when the remaining calls have
+ *   completed.
+ *
+ * Sources: gRPC over HTTP/2; grpc-go's ping policy (two strikes), as etcd enforces it.
  */
 import type { Socket } from "node:net";
 import { Slots } from "../../base/slots.ts";
 import type { Methods } from "../grpc/method.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
-import { LATER_MS, OneByOne } from "../../store/service/fair-scheduler.ts";
+import { DEFERRED_COST_MS, SerialQueue } from "../../store/service/fair-scheduler.ts";
 import type { ResetLimiter } from "../http2/reset-limiter.ts";
-import { said } from "../grpc/etcd-statuses.ts";
+import { etcdError } from "../grpc/etcd-statuses.ts";
 import { httpStatus } from "../grpc/response-headers.ts";
 import { CODE } from "../http2/errors.ts";
 import type { RequestHead } from "../http2/request-head.ts";
@@ -20,38 +24,42 @@ import type { Http2Stream, StreamEvents } from "../http2/stream.ts";
 import type { ServeHttp } from "./exchange.ts";
 import { serveStream } from "./exchange.ts";
 import type { RpcMetrics } from "../grpc/metrics.ts";
-import type { CallOwner, LongAnswer } from "../grpc/call.ts";
-import { GrpcCall, hangUp } from "../grpc/call.ts";
+import type { CallOwner, LargeResponse } from "../grpc/call.ts";
+import { GrpcCall, stopReceiving } from "../grpc/call.ts";
 import { Http2Socket } from "./http2-socket.ts";
 import type { Route } from "../grpc/route.ts";
-import { httpRefusal, routeOf, saysGrpc } from "../grpc/route.ts";
+import { httpRefusal, routeOf, isGrpc } from "../grpc/route.ts";
 
-/** Shortest time between two pings of a client with open calls, ms; without calls, two hours. */
+/**
+ * Minimum ping interval for a client with open calls. Without open calls, the minimum is two hours.
+ */
 const PING_MIN_MS = 5_000;
 const PING_IDLE_MIN_MS = 7_200_000;
 const PING_STRIKES_MAX = 2;
-/** What unfinished messages of all calls may take. */
-const KEPT_BYTES_MAX: number = 64 << 20;
-/** What answers a ping and opens a window: no data of ours. */
+/** Maximum bytes buffered for incomplete messages, across all calls. */
+const BUFFERED_BYTES_MAX: number = 64 << 20;
+/**
+ * Covers a ping acknowledgement and a window update. Only output beyond this size counts as data.
+ */
 const ACKNOWLEDGING_BYTES = 40;
 
-/** What the connections of a server share. */
+/** Dependencies shared by all connections of a server. */
 export interface GrpcParts {
   readonly methodsFor: (token: string | undefined) => Methods;
   readonly metrics: RpcMetrics;
-  readonly turns: FairScheduler;
-  readonly wastes: ResetLimiter;
-  /** Serves what does not say that it is gRPC. */
+  readonly scheduler: FairScheduler;
+  readonly resetLimiter: ResetLimiter;
+  /** Serves requests that do not have a gRPC content type. */
   readonly serveHttp: ServeHttp;
 }
 
 export class GrpcConnection implements CallOwner {
-  readonly #turns: FairScheduler;
-  readonly #longAnswers = new OneByOne();
-  /** Calls that have something left to heed. */
-  readonly #resting = new Set<GrpcCall>();
+  readonly #scheduler: FairScheduler;
+  readonly #largeResponses = new SerialQueue();
+  /** Calls that are waiting for a turn to process their input. */
+  readonly #deferred = new Set<GrpcCall>();
   readonly #methodsFor: (token: string | undefined) => Methods;
-  /** Of the last call: most clients show one token. */
+  /** The method table of the last call, cached because most clients use a single token. */
   #methods: { readonly token: string | undefined; readonly of: Methods } | undefined;
   #route: { readonly head: RequestHead; readonly of: Route } | undefined;
   readonly #metrics: RpcMetrics;
@@ -63,27 +71,30 @@ export class GrpcConnection implements CallOwner {
   readonly #socket: Socket;
   readonly #http2: Http2Socket;
   #sentAtPing = 0;
-  #keptBytes = 0;
+  #bufferedBytes = 0;
 
-  /** Takes over `socket`, of which `first` has been read. `methodsFor`: as whoever shows the token may use them. */
+  /**
+   * Takes over `socket`. `first` holds the bytes already read. `methodsFor` returns the methods
+   * bound to a token's user.
+   */
   constructor(
     socket: Socket,
     first: Uint8Array,
-    { methodsFor, metrics, turns, wastes, serveHttp }: GrpcParts,
+    { methodsFor, metrics, scheduler, resetLimiter, serveHttp }: GrpcParts,
   ) {
     const address = socket.remoteAddress ?? "";
-    this.#turns = turns;
+    this.#scheduler = scheduler;
     this.#methodsFor = methodsFor;
     this.#metrics = metrics;
     this.#serveHttp = serveHttp;
     this.#socket = socket;
-    this.#http2 = new Http2Socket(socket, turns, {
+    this.#http2 = new Http2Socket(socket, scheduler, {
       opened: (stream, head) => this.#open(stream, head),
       pinged: () => this.#ping(),
-      goOn: () => this.#goOn(),
-      wasted: (nowMs) => {
-        this.owes(LATER_MS.waste);
-        return wastes.wasted(address, nowMs);
+      resume: () => this.#resume(),
+      countReset: (nowMs) => {
+        this.charge(DEFERRED_COST_MS.reset);
+        return resetLimiter.countReset(address, nowMs);
       },
     });
     this.#http2.received(first);
@@ -94,53 +105,53 @@ export class GrpcConnection implements CallOwner {
     const closed = new Promise<void>((resolve) => this.#socket.once("close", () => resolve()));
     this.#http2.drain();
     const idle = new Promise<void>((resolve) => (this.#onIdle = resolve));
-    for (const call of this.#calls.all()) call.drain(said("stopped"));
+    for (const call of this.#calls.all()) call.drain(etcdError("stopped"));
     if (this.#calls.size === 0) this.#onIdle();
     await Promise.race([idle, closed]);
     this.#http2.flush();
   }
 
-  keeps(bytes: number): boolean {
-    this.#keptBytes += bytes;
-    return this.#keptBytes <= KEPT_BYTES_MAX;
+  trackBuffered(bytes: number): boolean {
+    this.#bufferedBytes += bytes;
+    return this.#bufferedBytes <= BUFFERED_BYTES_MAX;
   }
 
   isTurnOver(): boolean {
     return this.#http2.turn.isOver("large");
   }
 
-  owes(ms: number): void {
-    this.#http2.turn.owes(ms);
+  charge(ms: number): void {
+    this.#http2.turn.charge(ms);
   }
 
-  rests(call: GrpcCall): void {
-    this.#resting.add(call);
+  defer(call: GrpcCall): void {
+    this.#deferred.add(call);
     this.#http2.turn.wait();
   }
 
-  makeLong(pieces: Iterable<Uint8Array>, isUnwanted: () => boolean): LongAnswer {
-    return this.#longAnswers.run(() => this.#turns.run(pieces, isUnwanted));
+  encodeLarge(pieces: Iterable<Uint8Array>, isCancelled: () => boolean): LargeResponse {
+    return this.#largeResponses.run(() => this.#scheduler.run(pieces, isCancelled));
   }
 
-  /** Those that rest go on in the order in which they began to, and before anything more is read. */
-  #goOn(): void {
-    for (const call of this.#resting) {
-      this.#resting.delete(call);
-      call.goOn();
+  /** Resumes the deferred calls in FIFO order, before more input is read. */
+  #resume(): void {
+    for (const call of this.#deferred) {
+      this.#deferred.delete(call);
+      call.resume();
       if (this.isTurnOver()) return;
     }
   }
 
   closed(call: GrpcCall): void {
-    this.#resting.delete(call);
+    this.#deferred.delete(call);
     this.#calls.take(call.slot);
     if (this.#calls.size === 0) this.#onIdle();
   }
 
   #open(stream: Http2Stream, head: RequestHead): StreamEvents {
     if (this.#route === undefined || this.#route.head !== head) {
-      if (!saysGrpc(head))
-        return serveStream(stream, head, (bytes) => this.keeps(bytes), this.#serveHttp);
+      if (!isGrpc(head))
+        return serveStream(stream, head, (bytes) => this.trackBuffered(bytes), this.#serveHttp);
       const refused = httpRefusal(head);
       if (refused !== undefined) return refuse(stream, refused);
       this.#route = { head, of: routeOf(head, this.#methodsOf(head), this.#metrics) };
@@ -158,11 +169,14 @@ export class GrpcConnection implements CallOwner {
     return this.#methods.of;
   }
 
-  /** Pings measure the round trip while data moves; more often than that they only keep the server busy. */
+  /**
+   * Enforces the ping policy. Frequent pings are allowed only while data is flowing, when clients
+   * use them to measure latency.
+   */
   #ping(): void {
     const now = performance.now();
     const least = this.#calls.size > 0 ? PING_MIN_MS : PING_IDLE_MIN_MS;
-    // A long message leaves in many frames, each of which a client may answer by a ping.
+    // A large message spans many frames, and a client may send a ping after each one.
     const sent = this.#socket.bytesWritten - this.#sentAtPing;
     if (sent > ACKNOWLEDGING_BYTES) this.#strikes = 0;
     else if (now - this.#lastPing < least) this.#strikes++;
@@ -172,10 +186,10 @@ export class GrpcConnection implements CallOwner {
   }
 }
 
-/** Answers what is no gRPC call. */
+/** Rejects an invalid gRPC request with an HTTP status. */
 function refuse(stream: Http2Stream, status: number): StreamEvents {
   const ignored = (): void => {};
   stream.respond(httpStatus(status), true);
-  hangUp(stream);
+  stopReceiving(stream);
   return { received: ignored, finished: ignored, drained: ignored, closed: ignored };
 }

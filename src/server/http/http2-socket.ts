@@ -1,10 +1,13 @@
 /**
- * A connection of HTTP/2 on an open socket: carries bytes between the two, times what may not last.
+ * Connects the HTTP/2 state machine to a socket, and enforces timeouts.
  *
- * Invariants: I1 what is written in one turn of the event loop leaves in one write. I2 while the socket is full nothing more
- * is taken from the connection, and when that makes it congested, nothing more is read. I3 what has come is read in
- * turns, shared with all who are served, and no more comes meanwhile. I4 a peer that is told that it is over has a moment
- * to read why.
+ * Invariants:
+ * - I1 The output of one event-loop turn is sent in one write.
+ * - I2 While the socket's buffer is full, output stays in the state machine. If too much
+ *   accumulates, reading pauses.
+ * - I3 Input is processed in the fair scheduler's turns. Reading pauses while the connection waits
+ *   for its turn.
+ * - I4 After GOAWAY, the peer has a short time to read the reason before the socket closes.
  */
 import type { Socket } from "node:net";
 import { closeGracefully } from "../../host/graceful-close.ts";
@@ -12,43 +15,46 @@ import type { Turn, FairScheduler } from "../../store/service/fair-scheduler.ts"
 import type { ConnectionEvents } from "../http2/connection.ts";
 import { Http2Connection } from "../http2/connection.ts";
 
-/** A peer that has not said its settings after this long is disconnected, ms. */
-const SETTLE_MS = 10_000;
-/** Silence after which the system asks the other side for a sign, ms. */
+/** A peer that has not sent SETTINGS within this time is disconnected. */
+const SETTINGS_TIMEOUT_MS = 10_000;
+/** Idle time before the first TCP keepalive probe. */
 const KEEPALIVE_MS = 30_000;
 
 export class Http2Socket {
   readonly #socket: Socket;
   readonly #connection: Http2Connection;
-  /** Of the connection: what its streams are told of is heeded in it too. */
+  /** The connection's scheduler handle, which also covers the work of its streams. */
   readonly turn: Turn;
   #scheduled = false;
   #paused = false;
-  /** The socket takes no more for now. */
+  /** True while the socket's write buffer is full. */
   #full = false;
   #ending = false;
-  readonly #silent: ReturnType<typeof setTimeout>;
+  readonly #settingsTimer: ReturnType<typeof setTimeout>;
 
-  /** Takes over `socket`; `received` is told what has been read of it. `goOn` begins each turn after the first. */
+  /**
+   * Takes over `socket`. Pass any bytes already read to `received`. `events.resume` runs at the
+   * start of each deferred turn.
+   */
   constructor(
     socket: Socket,
-    turns: FairScheduler,
-    events: Pick<ConnectionEvents, "opened" | "pinged" | "wasted"> & { goOn(): void },
+    scheduler: FairScheduler,
+    events: Pick<ConnectionEvents, "opened" | "pinged" | "countReset"> & { resume(): void },
   ) {
     this.#socket = socket;
-    const turn = turns.turn(() => this.#inTurn(() => this.#goOn(events)));
+    const turn = scheduler.turn(() => this.#inTurn(() => this.#resume(events)));
     this.turn = turn;
     this.#connection = new Http2Connection({
       opened: (stream, head) => events.opened(stream, head),
       pinged: () => events.pinged(),
       pending: () => this.#schedule(),
-      tired: () => turn.isOver(),
-      wasted: (nowMs) => events.wasted?.(nowMs) ?? true,
+      shouldYield: () => turn.isOver(),
+      countReset: (nowMs) => events.countReset?.(nowMs) ?? true,
     });
-    this.#silent = setTimeout(() => socket.destroy(), SETTLE_MS);
-    this.#silent.unref();
+    this.#settingsTimer = setTimeout(() => socket.destroy(), SETTINGS_TIMEOUT_MS);
+    this.#settingsTimer.unref();
     socket.setNoDelay(true);
-    // A peer that vanished without a word is noticed in the end.
+    // Detect peers that disappear without closing the connection.
     socket.setKeepAlive(true, KEEPALIVE_MS);
     socket.on("data", (chunk: Buffer) => this.received(chunk));
     socket.on("drain", () => this.#drained());
@@ -57,16 +63,16 @@ export class Http2Socket {
   }
 
   received(chunk: Uint8Array): void {
-    // Parts of a Buffer are made more slowly than parts of an array.
+    // `subarray` is faster on a Uint8Array than on a Buffer.
     const bytes = new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length);
-    // Out of turn it keeps what has come.
+    // If the connection must wait for its turn, it buffers the bytes.
     this.#inTurn(() => this.#connection.received(bytes, performance.now()));
-    if (this.#connection.settled) clearTimeout(this.#silent);
+    if (this.#connection.hasSettings) clearTimeout(this.#settingsTimer);
   }
 
-  #goOn(events: { goOn(): void }): void {
-    events.goOn();
-    this.#connection.goOn(performance.now());
+  #resume(events: { resume(): void }): void {
+    events.resume();
+    this.#connection.resume(performance.now());
   }
 
   #inTurn(work: () => void): void {
@@ -76,13 +82,13 @@ export class Http2Socket {
     } finally {
       if (begun) this.turn.end();
     }
-    this.#flow();
+    this.#updateBackpressure();
   }
 
-  /** Reads on only while there is time for what comes and room for what it brings. */
-  #flow(): void {
+  /** Pauses reading while input is waiting or output is congested, and resumes it otherwise. */
+  #updateBackpressure(): void {
     if (this.#ending) return;
-    const { behind, congested } = this.#connection;
+    const { hasPendingInput: behind, congested } = this.#connection;
     const pause = this.turn.waits || behind || (this.#full && congested);
     if (pause === this.#paused) return;
     this.#paused = pause;
@@ -90,17 +96,17 @@ export class Http2Socket {
     else this.#socket.resume();
   }
 
-  /** Takes no new streams; when the open ones have ended, the socket is closed. */
+  /** Stops accepting streams, and closes the socket once the open streams have ended. */
   drain(): void {
     this.#connection.drain();
   }
 
-  /** Ends everything; the peer is told why. */
+  /** Closes all streams and sends GOAWAY with the reason. */
   fail(code: number, text: string): void {
     this.#connection.fail(code, text);
   }
 
-  /** Writes what there is. */
+  /** Writes pending output to the socket. */
   flush(): void {
     this.#scheduled = false;
     while (!this.#full && !this.#ending && !this.#socket.destroyed) {
@@ -108,7 +114,7 @@ export class Http2Socket {
       if (bytes === undefined) break;
       this.#full = !this.#socket.write(bytes) && this.#socket.writableLength > 0;
     }
-    this.#flow();
+    this.#updateBackpressure();
     if (this.#connection.done && !this.#full) this.#end();
   }
 
@@ -130,7 +136,7 @@ export class Http2Socket {
   }
 
   #closed(): void {
-    clearTimeout(this.#silent);
+    clearTimeout(this.#settingsTimer);
     this.turn.leave();
     this.#connection.lost();
   }

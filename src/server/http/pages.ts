@@ -1,22 +1,23 @@
 /**
- * The plain pages: `/health`, `/livez`, `/readyz` and their single checks, `/metrics`, `/version`; GET or HEAD.
+ * The status pages: `/health`, `/livez`, `/readyz`, their individual checks, `/metrics` and
+ * `/version`. All accept GET and HEAD.
  *
- * Source: etcd `server/etcdserver/api/etcdhttp/health.go` for what the checks are called and how they are shown.
+ * Source of the check names and output format: etcd `server/etcdserver/api/etcdhttp/health.go`.
  */
 import type { AlarmKind, StatusResponse } from "../../contract/requests.ts";
 import { VERSION } from "../../store/driver/driver.ts";
 
-/** What the pages show. */
+/** Supplies the data for the status pages. */
 export interface PageSource {
-  /** The version of etcd whose interface is served. */
+  /** The etcd version to report. */
   readonly etcdVersion: string;
   status(): StatusResponse;
   metrics(): string;
-  /** This member counts for nothing in its cluster. */
+  /** Returns whether this member is a non-voting learner. */
   isLearner(): boolean;
   /** False while the server drains. */
   ready(): boolean;
-  /** Rejects if the newest state cannot be read. */
+  /** Performs a linearizable read, and rejects if it fails. */
   read(): Promise<void>;
 }
 
@@ -29,17 +30,17 @@ export interface Page {
 const TEXT = "text/plain; charset=utf-8";
 const JSON_TYPE = "application/json";
 
-/** Versions of etcd whose `/health` says why: 3.5 and later. */
+/** Matches etcd 3.5 and later, where `/health` includes a reason. */
 const GIVES_REASON = /^(3\.([5-9]|\d\d)|[4-9])\./;
 
-/** What is wrong, or undefined. */
+/** Returns a description of the problem, or undefined if the check passes. */
 type Check = (source: PageSource) => Promise<string | undefined>;
 
-const well: Check = () => Promise.resolve(undefined);
+const alwaysPasses: Check = () => Promise.resolve(undefined);
 const CHECKS: Readonly<Record<string, Check>> = {
   data_corruption: (source) =>
     Promise.resolve(source.status().alarms.includes("CORRUPT") ? "alarm CORRUPT" : undefined),
-  serializable_read: well,
+  serializable_read: alwaysPasses,
   linearizable_read: (source) =>
     source.read().then(
       () => undefined,
@@ -58,7 +59,7 @@ const READY = [
   "serving",
 ];
 
-/** The page at `path`; undefined if there is none. */
+/** Returns the page at `path`, or undefined if there is none. */
 export async function pageAt(
   path: string,
   query: URLSearchParams,
@@ -67,24 +68,24 @@ export async function pageAt(
   const [, root = "", one, ...more] = path.split("/");
   const names = root === "livez" ? LIVE : root === "readyz" ? READY : undefined;
   if (names === undefined) return PAGES[path]?.(source, query);
-  if (one === undefined) return await checked(names, source, query.has("verbose"));
+  if (one === undefined) return await runChecks(names, source, query.has("verbose"));
   return names.includes(one) && more.length === 0
-    ? await checked([one], source, query.has("verbose"))
+    ? await runChecks([one], source, query.has("verbose"))
     : undefined;
 }
 
-async function checked(
+async function runChecks(
   names: readonly string[],
   source: PageSource,
   verbose: boolean,
 ): Promise<Page> {
   const found = await Promise.all(
-    names.map(async (name) => ({ name, wrong: await CHECKS[name]?.(source) })),
+    names.map(async (name) => ({ name, problem: await CHECKS[name]?.(source) })),
   );
-  const lines = found.map(({ name, wrong }) =>
-    wrong === undefined ? `[+]${name} ok\n` : `[-]${name} failed: ${wrong}\n`,
+  const lines = found.map(({ name, problem }) =>
+    problem === undefined ? `[+]${name} ok\n` : `[-]${name} failed: ${problem}\n`,
   );
-  if (found.some(({ wrong }) => wrong !== undefined))
+  if (found.some(({ problem }) => problem !== undefined))
     return { status: 503, type: TEXT, body: `${lines.join("")}not ok\n` };
   return { status: 200, type: TEXT, body: verbose ? `${lines.join("")}ok\n` : "ok\n" };
 }
@@ -95,7 +96,8 @@ const PAGES: Readonly<Record<string, (source: PageSource, query: URLSearchParams
     const harmful = (kind: AlarmKind): boolean => kind !== "CLOCK" && !excluded.includes(kind);
     const status = source.status();
     const alarms = status.alarms.filter((kind) => !excluded.includes(kind));
-    // Serializable reads need no leader: a probe of the process alone must not fail with the quorum.
+    // With `serializable=true`, the probe checks only this process, so it must pass without a
+    // leader.
     const isServing = status.leader !== 0n || query.get("serializable") === "true";
     const healthy = source.ready() && isServing && !alarms.some(harmful);
     const alarm = alarms.length === 0 ? "" : `ALARM ${alarms.join(",")}`;

@@ -1,9 +1,12 @@
 /**
- * The plain pages and the JSON gateway: over HTTP/1 on accepted sockets, and for requests that came over HTTP/2.
+ * Routes HTTP/1 and HTTP/2 requests to the status pages and the JSON gateway.
  *
- * Invariants: I1 a connection that sends no request for a while is closed. I2 a page of another site, to which a
- * browser lends the user's access to this machine, is refused. I3 `drain` takes no new request, ends streams, and
- * resolves when what can be answered has been.
+ * Invariants:
+ * - I1 An idle connection is closed after a timeout.
+ * - I2 Cross-site browser requests are refused, so a web page cannot use its visitor's network
+ *   access.
+ * - I3 `drain` stops accepting requests, ends streaming calls, and resolves when the remaining
+ *   calls have completed.
  */
 import type { Server, ServerResponse } from "node:http";
 import { createServer, STATUS_CODES } from "node:http";
@@ -11,61 +14,61 @@ import type { Socket } from "node:net";
 import { gatewayRoutes, isGateway } from "../etcd/gateway.ts";
 import type { Methods, StreamMethod, UnaryMethod } from "../grpc/method.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
-import { said } from "../grpc/etcd-statuses.ts";
+import { etcdError } from "../grpc/etcd-statuses.ts";
 import type { HttpRequest, HttpResponse } from "./exchange.ts";
 import type { JsonCall } from "./gateway.ts";
 import { serveJson } from "./gateway.ts";
 import type { PageSource } from "./pages.ts";
 import { pageAt } from "./pages.ts";
 
-/** How long a connection may take to send the head of a request, or to think of one. */
-const PATIENCE_MS = 10_000;
+/** Timeout for receiving the headers of the next request, including idle time. */
+const IDLE_TIMEOUT_MS = 10_000;
 const HEAD_BYTES_MAX: number = 16 << 10;
 
-/** Methods by the paths of the gateway. */
+/** Methods keyed by gateway path. */
 type Routes = ReadonlyMap<string, UnaryMethod | StreamMethod>;
 
-/** What a connection is doing: requests begun, or its patience running out. */
+/** A connection's number of requests in flight, and its idle timer. */
 interface Pending {
   requests: number;
-  patience: ReturnType<typeof setTimeout>;
+  idleTimer: ReturnType<typeof setTimeout>;
 }
 
 export class HttpRouter {
   readonly #server: Server;
   readonly #methodsFor: (token: string | undefined) => Methods;
-  /** For the token that was shown last. */
+  /** The routes for the most recently used token. */
   #routes: { readonly token: string | undefined; readonly of: Routes } | undefined;
   readonly #source: PageSource;
-  readonly #turns: FairScheduler;
+  readonly #scheduler: FairScheduler;
   readonly #calls = new Set<JsonCall>();
   readonly #pending = new WeakMap<Socket, Pending>();
   #draining = false;
   #onIdle: () => void = () => {};
 
-  /** `methodsFor`: as whoever shows the token may use them. */
+  /** `methodsFor` returns the methods bound to a token's user. */
   constructor(
     methodsFor: (token: string | undefined) => Methods,
     source: PageSource,
-    turns: FairScheduler,
+    scheduler: FairScheduler,
   ) {
-    this.#turns = turns;
+    this.#scheduler = scheduler;
     this.#methodsFor = methodsFor;
     this.#source = source;
-    const options = { maxHeaderSize: HEAD_BYTES_MAX, keepAliveTimeout: PATIENCE_MS };
+    const options = { maxHeaderSize: HEAD_BYTES_MAX, keepAliveTimeout: IDLE_TIMEOUT_MS };
     this.#server = createServer(options, (request, response) => {
-      this.#begun(request.socket, response);
+      this.#trackRequest(request.socket, response);
       if (this.#draining) response.setHeader("Connection", "close");
       this.serve(request, response);
     });
   }
 
-  /** Takes over `socket`, of which `first` has been read. */
+  /** Takes over `socket`. `first` holds the bytes already read from it. */
   accept(socket: Socket, first: Buffer): void {
-    const patience = setTimeout(() => socket.destroy(), PATIENCE_MS);
-    const pending: Pending = { requests: 0, patience };
+    const idleTimer = setTimeout(() => socket.destroy(), IDLE_TIMEOUT_MS);
+    const pending: Pending = { requests: 0, idleTimer };
     this.#pending.set(socket, pending);
-    socket.once("close", () => clearTimeout(pending.patience));
+    socket.once("close", () => clearTimeout(pending.idleTimer));
     socket.pause();
     socket.unshift(first);
     this.#server.emit("connection", socket);
@@ -75,25 +78,28 @@ export class HttpRouter {
   async drain(): Promise<void> {
     this.#draining = true;
     const idle = new Promise<void>((resolve) => (this.#onIdle = resolve));
-    for (const call of this.#calls) call.drain(said("stopped"));
+    for (const call of this.#calls) call.drain(etcdError("stopped"));
     if (this.#calls.size === 0) this.#onIdle();
     await idle;
   }
 
-  /** Requests may come before the one before has been answered: none of them is what a connection waits for. */
-  #begun(socket: Socket, response: ServerResponse): void {
+  /**
+   * Stops the idle timer until all of the connection's requests have completed. Requests may be
+   * pipelined.
+   */
+  #trackRequest(socket: Socket, response: ServerResponse): void {
     const pending = this.#pending.get(socket);
     if (pending === undefined) return;
     pending.requests++;
-    clearTimeout(pending.patience);
+    clearTimeout(pending.idleTimer);
     response.once("close", () => {
       if (--pending.requests > 0 || socket.destroyed) return;
-      pending.patience = setTimeout(() => socket.destroy(), PATIENCE_MS);
+      pending.idleTimer = setTimeout(() => socket.destroy(), IDLE_TIMEOUT_MS);
     });
   }
 
   serve(request: HttpRequest, response: HttpResponse): void {
-    if (isForeign(request)) return plain(response, 403);
+    if (isCrossSite(request)) return sendStatus(response, 403);
     const [path = "", search = ""] = (request.url ?? "").split("?", 2);
     if (isGateway(path)) return this.#gateway(path, request, response);
     void this.#page(path, search, request, response);
@@ -107,9 +113,9 @@ export class HttpRouter {
 
   #gateway(path: string, request: HttpRequest, response: HttpResponse): void {
     const method = this.#routesOf(request.headers.authorization).get(path);
-    if (method === undefined) return plain(response, 404);
-    if (request.method !== "POST") return plain(response, 405, { Allow: "POST" });
-    const call = serveJson(request, response, method, this.#turns);
+    if (method === undefined) return sendStatus(response, 404);
+    if (request.method !== "POST") return sendStatus(response, 405, { Allow: "POST" });
+    const call = serveJson(request, response, method, this.#scheduler);
     this.#calls.add(call);
     response.once("close", () => {
       this.#calls.delete(call);
@@ -123,9 +129,10 @@ export class HttpRouter {
     { method }: HttpRequest,
     response: HttpResponse,
   ): Promise<void> {
-    if (method !== "GET" && method !== "HEAD") return plain(response, 405, { Allow: "GET, HEAD" });
+    if (method !== "GET" && method !== "HEAD")
+      return sendStatus(response, 405, { Allow: "GET, HEAD" });
     const page = await pageAt(path, new URLSearchParams(search), this.#source);
-    if (page === undefined) return plain(response, 404);
+    if (page === undefined) return sendStatus(response, 404);
     const { status, type, body } = page;
     const length = Buffer.byteLength(body);
     response.writeHead(status, { "Content-Type": type, "Content-Length": length });
@@ -133,7 +140,11 @@ export class HttpRouter {
   }
 }
 
-function plain(response: HttpResponse, status: number, headers: Record<string, string> = {}): void {
+function sendStatus(
+  response: HttpResponse,
+  status: number,
+  headers: Record<string, string> = {},
+): void {
   const body = `${STATUS_CODES[status] ?? ""}\n`;
   response.writeHead(status, {
     "Content-Type": "text/plain; charset=utf-8",
@@ -144,10 +155,11 @@ function plain(response: HttpResponse, status: number, headers: Record<string, s
 }
 
 /**
- * Whether a browser sends this for a page that is not ours: no such page may read or write here. Programs send no
- * origin. A name that leads to this machine may be anybody's, so an origin must be an address or `localhost`.
+ * Returns whether a browser sent the request on behalf of another site. Other clients send no
+ * Origin header. An allowed origin must be an IP address or `localhost`, because an attacker can
+ * point any DNS name at this machine.
  */
-function isForeign({ headers }: HttpRequest): boolean {
+function isCrossSite({ headers }: HttpRequest): boolean {
   const { origin, host } = headers;
   if (origin === undefined) return headers["sec-fetch-site"] === "cross-site";
   const found = /^https?:\/\/((localhost|[\d.]+|\[[\da-f:.]+\])(:\d+)?)$/i.exec(origin);

@@ -1,13 +1,18 @@
 /**
- * The server's side of an HTTP/2 connection as a machine without I/O: bytes that came go in, bytes to be written come out,
- * whoever serves the streams is told what happens to them. The caller says what time it is.
+ * The server side of an HTTP/2 connection, as a state machine without I/O. The caller supplies
+ * input and the current time, takes the output, and receives stream events.
  *
- * Invariants: I1 whatever a peer sends ends in an answer, an error of a stream or GOAWAY with the code that RFC 9113 asks
- * for, never in an exception. I2 what a connection may make us hold is bounded: streams, header blocks, unread and unsent
- * content, frames that nobody reads. I3 streams that are open when the connection ends are told.
- * Source: RFC 9113, §3 to §6. Leaves out: push, priorities (which it deprecates), informational answers.
+ * Invariants:
+ * - I1 No input causes an exception. It results in a response, a stream error, or GOAWAY with the
+ *   code that RFC 9113 requires.
+ * - I2 Memory per connection is bounded: streams, header blocks, unread input, and unsent data and
+ *   frames.
+ * - I3 When the connection ends, the handlers of all open streams are notified.
+ *
+ * Source: RFC 9113, §3 to §6. Not supported: push, priorities (deprecated by the RFC),
+ * informational responses.
  */
-import { CODE, ConnectionError, demand } from "./errors.ts";
+import { CODE, ConnectionError, ensure } from "./errors.ts";
 import type { FrameSink } from "./frames.ts";
 import { FLAG, FRAME, FrameReader, u31 } from "./frames.ts";
 import { Guard } from "./guard.ts";
@@ -17,22 +22,25 @@ import { CONNECTION_WINDOW, OUR_SETTINGS, WINDOW_INITIAL } from "./settings.ts";
 import type { Http2Stream, StreamEvents } from "./stream.ts";
 import { Streams } from "./streams.ts";
 
-/** Who serves a connection. */
+/** Callbacks from a connection to its owner. */
 export interface ConnectionEvents {
-  /** A request has begun; what is returned is told the rest of it. */
+  /** Called when a request starts. Returns the handler for its stream. */
   opened(stream: Http2Stream, head: RequestHead): StreamEvents;
-  /** The peer has sent a PING, which is answered. */
+  /** Called when the peer sends a PING. The connection acknowledges it automatically. */
   pinged(): void;
-  /** There may be something to take. */
+  /** Called when `take` may have output. */
   pending(): void;
-  /** Asked after each frame: whether the rest is for another time, and `goOn` will be called. Absent: never. */
-  tired?(): boolean;
-  /** A stream came to nothing. False: too many have, of whoever this is. Absent: each connection counts for itself. */
-  wasted?(nowMs: number): boolean;
+  /** Called between frames. If it returns true, processing stops until the owner calls `resume`. */
+  shouldYield?(): boolean;
+  /**
+   * Called when a stream is reset or refused. Returns false if the client exceeded a limit shared
+   * across connections.
+   */
+  countReset?(nowMs: number): boolean;
 }
 
 const PREFACE = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/** What may be ready to be taken before the host should read no more. */
+/** The amount of pending output at which the owner should stop reading. */
 const CONGESTED_BYTES: number = 512 << 10;
 
 export class Http2Connection implements FrameSink {
@@ -42,55 +50,65 @@ export class Http2Connection implements FrameSink {
   readonly #guard: Guard;
   readonly #streams: Streams;
   #prefaceRead = 0;
-  /** The peer's SETTINGS have come. */
-  #settled = false;
-  /** What has come and has not been looked at. */
+  /** Whether the peer's first SETTINGS frame has arrived. */
+  #hasSettings = false;
+  /** Input that has not been processed yet. */
   #unread: Uint8Array | undefined;
-  #peerGoing = false;
-  #over = false;
+  #peerGoingAway = false;
+  #ended = false;
 
   constructor(events: ConnectionEvents) {
     this.#events = events;
-    this.#guard = new Guard(() => events.wasted?.(this.#guard.nowMs) === false);
+    this.#guard = new Guard(() => events.countReset?.(this.#guard.nowMs) === false);
     this.#streams = new Streams(events, this.#guard, (error) => this.#fail(error));
     const { output } = this.#streams;
     output.settings(OUR_SETTINGS);
     output.windowUpdate(0, CONNECTION_WINDOW - WINDOW_INITIAL);
   }
 
-  /** It takes and tells nothing more; what there is to take is the last. */
-  get over(): boolean {
-    return this.#over;
+  /**
+   * Whether the connection has ended. It then ignores input, but `take` may still return final
+   * output.
+   */
+  get ended(): boolean {
+    return this.#ended;
   }
-  /** As a sink of frames. */
+  /** Whether the frame reader must stop. Implements `FrameSink`. */
   get full(): boolean {
-    return this.#over || (this.#events.tired?.() ?? false);
+    return this.#ended || (this.#events.shouldYield?.() ?? false);
   }
-  /** Some of what has come is still to be read: no more of it is wanted before `goOn`. */
-  get behind(): boolean {
+  /**
+   * Whether unprocessed input remains. If so, the owner should stop reading until it has called
+   * `resume`.
+   */
+  get hasPendingInput(): boolean {
     return this.#unread !== undefined;
   }
-  /** It is over, or all streams have ended and none will come. */
+  /** Whether the socket can close: the connection has ended, or no streams remain after GOAWAY. */
   get done(): boolean {
-    return this.#over || ((this.#peerGoing || this.#streams.going) && this.#streams.open === 0);
+    return (
+      this.#ended || ((this.#peerGoingAway || this.#streams.goingAway) && this.#streams.open === 0)
+    );
   }
-  /** The peer has said how it wants to be spoken to. */
-  get settled(): boolean {
-    return this.#settled;
+  /** Whether the peer's first SETTINGS frame has arrived. */
+  get hasSettings(): boolean {
+    return this.#hasSettings;
   }
-  /** So much waits to be taken that reading on would only make it more. */
+  /** Whether so much output is pending that the owner should stop reading. */
   get congested(): boolean {
     return this.#streams.output.length >= CONGESTED_BYTES;
   }
 
-  /** Bytes have come, at `nowMs` of a clock that never goes back; they must stay as they are. */
+  /**
+   * Processes input. `nowMs` is a monotonic time. The caller must not modify `chunk` afterwards.
+   */
   received(chunk: Uint8Array, nowMs: number): void {
-    if (this.#over) return;
-    this.#read(this.#unread === undefined ? chunk : joined(this.#unread, chunk), nowMs);
+    if (this.#ended) return;
+    this.#read(this.#unread === undefined ? chunk : concat(this.#unread, chunk), nowMs);
   }
 
-  /** Reads on where it was tired. */
-  goOn(nowMs: number): void {
+  /** Continues processing input after `shouldYield` interrupted it. */
+  resume(nowMs: number): void {
     const unread = this.#unread;
     if (unread !== undefined) this.#read(unread, nowMs);
   }
@@ -101,8 +119,8 @@ export class Http2Connection implements FrameSink {
     try {
       const from = this.#preface(chunk);
       const at = this.#reader.push(chunk, from, this);
-      if (at < chunk.length && !this.#over) this.#unread = chunk.subarray(at);
-      this.#guard.unread(this.#streams.output.length);
+      if (at < chunk.length && !this.#ended) this.#unread = chunk.subarray(at);
+      this.#guard.checkUnread(this.#streams.output.length);
     } catch (error) {
       if (!(error instanceof ConnectionError)) throw error;
       this.#fail(error);
@@ -110,46 +128,46 @@ export class Http2Connection implements FrameSink {
     this.#events.pending();
   }
 
-  /** Bytes to be written; undefined: none for now. */
+  /** Returns the next bytes to write, or undefined if there are none. */
   take(): Uint8Array | undefined {
     return this.#streams.take();
   }
 
-  /** Takes no new streams; those that are open go on. */
+  /** Stops accepting new streams. Open streams continue. */
   drain(): void {
-    if (this.#over || this.#streams.going) return;
+    if (this.#ended || this.#streams.goingAway) return;
     this.#streams.goAway(CODE.noError, "");
     this.#events.pending();
   }
 
-  /** Ends everything; the peer is told why. */
+  /** Closes all streams and sends GOAWAY with the reason. */
   fail(code: number, text: string): void {
     this.#fail(new ConnectionError(code, text));
     this.#events.pending();
   }
 
-  /** The peer is gone. */
+  /** Closes all streams after the peer has disconnected. */
   lost(): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#ended) return;
+    this.#ended = true;
     this.#unread = undefined;
     this.#streams.closeAll();
   }
 
   #fail(error: ConnectionError): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#ended) return;
+    this.#ended = true;
     this.#unread = undefined;
     this.#streams.closeAll();
     this.#streams.goAway(error.code, error.message);
   }
 
-  /** Where the frames begin in `chunk`. */
+  /** Checks the connection preface. Returns the offset in `chunk` at which frames begin. */
   #preface(chunk: Uint8Array): number {
     let at = 0;
     for (; this.#prefaceRead < PREFACE.length && at < chunk.length; at++) {
       const expected = PREFACE.charCodeAt(this.#prefaceRead++);
-      demand(chunk[at] === expected, CODE.protocolError, "no HTTP/2");
+      ensure(chunk[at] === expected, CODE.protocolError, "invalid connection preface");
     }
     return at;
   }
@@ -162,10 +180,10 @@ export class Http2Connection implements FrameSink {
     start: number,
     end: number,
   ): void {
-    const begun = this.#settled || (type === FRAME.settings && (flags & FLAG.ack) === 0);
-    demand(begun, CODE.protocolError, "SETTINGS come first");
+    const begun = this.#hasSettings || (type === FRAME.settings && (flags & FLAG.ack) === 0);
+    ensure(begun, CODE.protocolError, "the first frame must be SETTINGS");
     const inBlock = type === FRAME.continuation && stream === this.#blocks.stream;
-    demand(!this.#blocks.open || inBlock, CODE.protocolError, "a header block is interrupted");
+    ensure(!this.#blocks.open || inBlock, CODE.protocolError, "a header block is interrupted");
     switch (type) {
       case FRAME.data:
         return this.#data(flags, stream, array, start, end);
@@ -180,12 +198,12 @@ export class Http2Connection implements FrameSink {
       case FRAME.windowUpdate:
         return this.#windowUpdate(stream, array, start, end);
       default:
-        return this.#ofConnection(type, flags, stream, array, start, end);
+        return this.#connectionFrame(type, flags, stream, array, start, end);
     }
   }
 
-  /** Frames that concern no stream. */
-  #ofConnection(
+  /** Handles connection-level frames and unknown frame types. */
+  #connectionFrame(
     type: number,
     flags: number,
     stream: number,
@@ -193,37 +211,37 @@ export class Http2Connection implements FrameSink {
     start: number,
     end: number,
   ): void {
-    demand(type !== FRAME.pushPromise, CODE.protocolError, "a client pushes nothing");
+    ensure(type !== FRAME.pushPromise, CODE.protocolError, "a client must not send PUSH_PROMISE");
     const known = type === FRAME.settings || type === FRAME.ping || type === FRAME.goAway;
-    if (!known) return this.#guard.idled();
-    demand(stream === 0, CODE.protocolError, "a frame of the connection on a stream");
+    if (!known) return this.#guard.countNoop();
+    ensure(stream === 0, CODE.protocolError, "a connection-level frame must use stream 0");
     if (type === FRAME.settings) return this.#settings(flags, array, start, end);
     if (type === FRAME.ping) return this.#ping(flags, array, start, end);
-    demand(end - start >= 8, CODE.frameSizeError, "GOAWAY has at least 8 bytes");
-    this.#peerGoing = true;
+    ensure(end - start >= 8, CODE.frameSizeError, "GOAWAY must have at least 8 bytes");
+    this.#peerGoingAway = true;
   }
 
   #settings(flags: number, array: Uint8Array, start: number, end: number): void {
     if ((flags & FLAG.ack) !== 0)
-      return demand(start === end, CODE.frameSizeError, "an acknowledgement has no settings");
-    if (this.#settled) this.#guard.idled();
-    this.#settled = true;
-    this.#streams.settle(array, start, end);
+      return ensure(start === end, CODE.frameSizeError, "a SETTINGS acknowledgement must be empty");
+    if (this.#hasSettings) this.#guard.countNoop();
+    this.#hasSettings = true;
+    this.#streams.applySettings(array, start, end);
   }
 
   #ping(flags: number, array: Uint8Array, start: number, end: number): void {
-    demand(end - start === 8, CODE.frameSizeError, "PING has 8 bytes");
+    ensure(end - start === 8, CODE.frameSizeError, "PING must have 8 bytes");
     if ((flags & FLAG.ack) !== 0) return;
     this.#streams.output.pingAck(array, start, end);
     this.#events.pinged();
   }
 
   #headers(flags: number, stream: number, array: Uint8Array, from: number, to: number): void {
-    demand(stream % 2 === 1, CODE.protocolError, "HEADERS on a stream that is no client's");
+    ensure(stream % 2 === 1, CODE.protocolError, "HEADERS must use an odd stream id");
     let [start, end] = [from, to];
     if ((flags & FLAG.padded) !== 0) end -= paddingBytes(array, start++, end);
     if ((flags & FLAG.priority) !== 0) start += 5;
-    demand(start <= end, CODE.protocolError, "HEADERS with more padding than payload");
+    ensure(start <= end, CODE.protocolError, "HEADERS with more padding than payload");
     const endStream = (flags & FLAG.endStream) !== 0;
     if ((flags & FLAG.endHeaders) !== 0)
       return this.#streams.headers(stream, endStream, array, start, end);
@@ -231,7 +249,7 @@ export class Http2Connection implements FrameSink {
   }
 
   #continuation(flags: number, part: Uint8Array): void {
-    demand(this.#blocks.open, CODE.protocolError, "CONTINUATION of nothing");
+    ensure(this.#blocks.open, CODE.protocolError, "CONTINUATION without HEADERS");
     this.#blocks.add(part);
     if ((flags & FLAG.endHeaders) === 0) return;
     const { stream, endStream } = this.#blocks;
@@ -240,43 +258,43 @@ export class Http2Connection implements FrameSink {
   }
 
   #data(flags: number, stream: number, array: Uint8Array, from: number, to: number): void {
-    demand(stream !== 0, CODE.protocolError, "DATA on no stream");
+    ensure(stream !== 0, CODE.protocolError, "DATA on stream 0");
     let [start, end] = [from, to];
     if ((flags & FLAG.padded) !== 0) end -= paddingBytes(array, start++, end);
-    demand(start <= end, CODE.protocolError, "DATA with more padding than payload");
+    ensure(start <= end, CODE.protocolError, "DATA with more padding than payload");
     const endStream = (flags & FLAG.endStream) !== 0;
-    if (start === end && !endStream) this.#guard.idled();
+    if (start === end && !endStream) this.#guard.countNoop();
     this.#streams.data(stream, endStream, array.subarray(start, end), to - from);
   }
 
   #priority(stream: number, bytes: number): void {
-    demand(stream !== 0, CODE.protocolError, "PRIORITY on no stream");
-    this.#guard.idled();
-    if (bytes !== 5) this.#streams.mistake(stream, CODE.frameSizeError);
+    ensure(stream !== 0, CODE.protocolError, "PRIORITY on stream 0");
+    this.#guard.countNoop();
+    if (bytes !== 5) this.#streams.streamError(stream, CODE.frameSizeError);
   }
 
   #rstStream(stream: number, bytes: number): void {
-    demand(bytes === 4, CODE.frameSizeError, "RST_STREAM has 4 bytes");
-    demand(stream !== 0, CODE.protocolError, "RST_STREAM on no stream");
-    this.#guard.wasted();
+    ensure(bytes === 4, CODE.frameSizeError, "RST_STREAM must have 4 bytes");
+    ensure(stream !== 0, CODE.protocolError, "RST_STREAM on stream 0");
+    this.#guard.countReset();
     this.#streams.resetByPeer(stream);
   }
 
   #windowUpdate(stream: number, array: Uint8Array, start: number, end: number): void {
-    demand(end - start === 4, CODE.frameSizeError, "WINDOW_UPDATE has 4 bytes");
+    ensure(end - start === 4, CODE.frameSizeError, "WINDOW_UPDATE must have 4 bytes");
     this.#streams.windowUpdate(stream, u31(array, start));
   }
 }
 
-function joined(first: Uint8Array, second: Uint8Array): Uint8Array {
+function concat(first: Uint8Array, second: Uint8Array): Uint8Array {
   const both = new Uint8Array(first.length + second.length);
   both.set(first);
   both.set(second, first.length);
   return both;
 }
 
-/** What the padding takes at the end. */
+/** Returns the length of the frame's trailing padding. */
 function paddingBytes(array: Uint8Array, start: number, end: number): number {
-  demand(start < end, CODE.frameSizeError, "a padded frame without the length of its padding");
+  ensure(start < end, CODE.frameSizeError, "a padded frame has no pad length");
   return array[start] as number;
 }

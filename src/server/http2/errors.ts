@@ -13,7 +13,7 @@ export const CODE = {
   enhanceYourCalm: 11,
 } as const;
 
-/** What the peer did that its connection does not survive: `code` and the text go into GOAWAY. */
+/** An error that ends the connection. Its code and message are sent in GOAWAY. */
 export class ConnectionError extends Error {
   override readonly name = "ConnectionError";
   readonly code: number;
@@ -23,7 +23,7 @@ export class ConnectionError extends Error {
   }
 }
 
-/** Throws `ConnectionError` unless `holds`. */
-export function demand(holds: boolean, code: number, message: string): asserts holds {
-  if (!holds) throw new ConnectionError(code, message);
+/** Throws `ConnectionError` if `condition` is false. */
+export function ensure(condition: boolean, code: number, message: string): asserts condition {
+  if (!condition) throw new ConnectionError(code, message);
 }

@@ -1,11 +1,15 @@
 /**
- * The frames of HTTP/2: nine bytes of head (length, type, flags, stream), then the payload.
+ * Reads HTTP/2 frames: a nine-byte header (length, type, flags, stream), then the payload.
  *
- * Invariants: I1 a frame is given on when it is whole; one whose head promises more than the limit ends the connection by
- * that head. I2 a frame that lies whole in one chunk is not copied. Source: RFC 9113, §4.1.
+ * Invariants:
+ * - I1 Only complete frames are delivered. A header that declares an oversized payload ends the
+ *   connection.
+ * - I2 A frame that arrives in a single chunk is not copied.
+ *
+ * Source: RFC 9113, §4.1.
  */
 import { assert } from "../../base/assert.ts";
-import { CODE, demand } from "./errors.ts";
+import { CODE, ensure } from "./errors.ts";
 
 export const FRAME = {
   data: 0,
@@ -30,12 +34,12 @@ export const FLAG = {
 } as const;
 
 export const HEAD_BYTES = 9;
-/** The longest payload, in both directions: what every peer takes, and all that we take. */
+/** Maximum payload size in both directions. Every peer must accept this size. */
 export const PAYLOAD_BYTES_MAX = 16_384;
 
-/** Who is given frames: the payload is `array[start, end)`. */
+/** Receives frames. The payload is `array[start, end)`. */
 export interface FrameSink {
-  /** Takes no more frames, or none for now. */
+  /** True while the sink cannot accept frames. */
   readonly full: boolean;
   frame(
     type: number,
@@ -48,13 +52,13 @@ export interface FrameSink {
 }
 
 export class FrameReader {
-  /** Of a frame of which not all has come: its head, then all of it. */
+  /** Buffers an incomplete frame. It grows to the frame's size once the header has arrived. */
   #part: Uint8Array = new Uint8Array(HEAD_BYTES);
   #filled = 0;
 
   /**
-   * Gives each frame that `chunk` completes to `sink`, until that is full. Where in `chunk` it has come to. Throws
-   * `ConnectionError`.
+   * Passes complete frames to `sink` until it is full. Returns the offset reached in `chunk`.
+   * Throws `ConnectionError`.
    */
   push(chunk: Uint8Array, from: number, sink: FrameSink): number {
     let at = from;
@@ -63,36 +67,37 @@ export class FrameReader {
         at = this.#complete(chunk, at, sink);
         continue;
       }
-      const whole = chunk.length - at >= HEAD_BYTES ? HEAD_BYTES + payloadBytes(chunk, at) : 0;
-      if (whole === 0 || whole > chunk.length - at) at = this.#keep(chunk, at, HEAD_BYTES);
+      const frameBytes = chunk.length - at >= HEAD_BYTES ? HEAD_BYTES + payloadBytes(chunk, at) : 0;
+      if (frameBytes === 0 || frameBytes > chunk.length - at)
+        at = this.#buffer(chunk, at, HEAD_BYTES);
       else {
-        give(sink, chunk, at, at + whole);
-        at += whole;
+        deliver(sink, chunk, at, at + frameBytes);
+        at += frameBytes;
       }
     }
     return at;
   }
 
-  /** Adds to the frame that is not whole. */
+  /** Appends to the incomplete frame, and delivers the frame once it is complete. */
   #complete(chunk: Uint8Array, from: number, sink: FrameSink): number {
-    if (this.#filled < HEAD_BYTES) return this.#keep(chunk, from, HEAD_BYTES);
-    const whole = HEAD_BYTES + payloadBytes(this.#part, 0);
-    if (this.#part.length < whole) {
-      const larger = new Uint8Array(whole);
+    if (this.#filled < HEAD_BYTES) return this.#buffer(chunk, from, HEAD_BYTES);
+    const frameBytes = HEAD_BYTES + payloadBytes(this.#part, 0);
+    if (this.#part.length < frameBytes) {
+      const larger = new Uint8Array(frameBytes);
       larger.set(this.#part);
       this.#part = larger;
     }
-    const at = this.#keep(chunk, from, whole);
-    if (this.#filled < whole) return at;
+    const at = this.#buffer(chunk, from, frameBytes);
+    if (this.#filled < frameBytes) return at;
     const frame = this.#part;
     this.#part = new Uint8Array(HEAD_BYTES);
     this.#filled = 0;
-    give(sink, frame, 0, whole);
+    deliver(sink, frame, 0, frameBytes);
     return at;
   }
 
-  #keep(chunk: Uint8Array, from: number, upTo: number): number {
-    assert(this.#filled <= upTo, "what is kept grows");
+  #buffer(chunk: Uint8Array, from: number, upTo: number): number {
+    assert(this.#filled <= upTo, "the buffered bytes do not exceed the target size");
     const end = Math.min(chunk.length, from + upTo - this.#filled);
     this.#part.set(chunk.subarray(from, end), this.#filled);
     this.#filled += end - from;
@@ -103,17 +108,17 @@ export class FrameReader {
 function payloadBytes(array: Uint8Array, at: number): number {
   const bytes =
     ((array[at] as number) << 16) | ((array[at + 1] as number) << 8) | (array[at + 2] as number);
-  demand(bytes <= PAYLOAD_BYTES_MAX, CODE.frameSizeError, "a frame beyond the largest size");
+  ensure(bytes <= PAYLOAD_BYTES_MAX, CODE.frameSizeError, "frame too large");
   return bytes;
 }
 
-function give(sink: FrameSink, array: Uint8Array, start: number, end: number): void {
+function deliver(sink: FrameSink, array: Uint8Array, start: number, end: number): void {
   const stream = u31(array, start + 5);
   const [type, flags] = [array[start + 3] as number, array[start + 4] as number];
   sink.frame(type, flags, stream, array, start + HEAD_BYTES, end);
 }
 
-/** A number of 31 bits; the highest bit is reserved. */
+/** Reads a 31-bit integer, ignoring the reserved high bit. */
 export function u31(array: Uint8Array, at: number): number {
   return u32(array, at) & 0x7fff_ffff;
 }

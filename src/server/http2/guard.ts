@@ -1,61 +1,70 @@
 /**
- * What a peer may make us do for nothing.
+ * Per-connection limits against denial-of-service attacks.
  *
- * Invariants: I1 streams that come to nothing (reset by the client, or by us for its mistakes, or refused) and frames without
- * use are rare or end the connection. I2 what waits unsent or unread by the peer is bounded.
- * Sources: CVE-2023-44487 (rapid reset), CVE-2025-8671 (made you reset), CVE-2019-9512 to 9518 (floods), CVE-2024-27316
- * (CONTINUATION; see `header-blocks.ts`).
+ * Invariants:
+ * - I1 Resets and no-op frames are rate-limited, and exceeding the rate ends the connection. Resets
+ *   include streams that the client cancels and streams that the server rejects.
+ * - I2 The output that is waiting for the peer is bounded.
+ *
+ * Sources: CVE-2023-44487 (rapid reset), CVE-2025-8671 (made you reset), CVE-2019-9512 to 9518
+ * (floods), CVE-2024-27316 (CONTINUATION; see `header-blocks.ts`).
  */
 import { LeakyBucket } from "../../base/leaky-bucket.ts";
-import { CODE, demand } from "./errors.ts";
+import { CODE, ensure } from "./errors.ts";
 import { STREAMS_MAX } from "./settings.ts";
 
-/** A client that gives up all its calls at once is honest. */
-const RESETS_AT_ONCE: number = STREAMS_MAX;
+/** A legitimate client may cancel all its calls at once. */
+const RESET_BURST: number = STREAMS_MAX;
 const RESETS_PER_SECOND = 1_000;
-/** SETTINGS, PRIORITY, DATA without content, frames of unknown types. */
-const IDLE_AT_ONCE = 1_000;
-const IDLE_PER_SECOND = 100;
-/** Frames that the peer does not take. */
+/** Limits for no-op frames: repeated SETTINGS, PRIORITY, empty DATA and unknown types. */
+const NOOP_BURST = 1_000;
+const NOOPS_PER_SECOND = 100;
+/** Maximum size of the encoded frames that the peer has not read. */
 const OUTPUT_BYTES_MAX: number = 4 << 20;
-/** Content of answers that waits: beyond the first, new calls are refused; beyond the second, all end. */
+/**
+ * Limits for queued response data. Above the first, new calls are refused. Above the second, the
+ * connection ends.
+ */
 const QUEUED_BYTES_FULL: number = 64 << 20;
 const QUEUED_BYTES_MAX: number = 256 << 20;
 
 export class Guard {
-  readonly #resets = new LeakyBucket(RESETS_AT_ONCE, RESETS_PER_SECOND);
-  readonly #idle = new LeakyBucket(IDLE_AT_ONCE, IDLE_PER_SECOND);
-  readonly #isTooMuch: () => boolean;
-  /** Of what is being read. */
+  readonly #resets = new LeakyBucket(RESET_BURST, RESETS_PER_SECOND);
+  readonly #noops = new LeakyBucket(NOOP_BURST, NOOPS_PER_SECOND);
+  readonly #exceedsSharedLimit: () => boolean;
+  /** The time at which the current input is processed. */
   nowMs = 0;
 
-  /** `isTooMuch` is asked whenever a stream came to nothing: whether that was one too many of whoever this is. */
-  constructor(isTooMuch: () => boolean = () => false) {
-    this.#isTooMuch = isTooMuch;
+  /**
+   * `exceedsSharedLimit` is called for each reset. It checks the limit across all of the client's
+   * connections.
+   */
+  constructor(exceedsSharedLimit: () => boolean = () => false) {
+    this.#exceedsSharedLimit = exceedsSharedLimit;
   }
 
-  /** A stream came to nothing. Throws `ConnectionError`. */
-  wasted(): void {
-    const allowed = this.#resets.spend(this.nowMs) && !this.#isTooMuch();
-    demand(allowed, CODE.enhanceYourCalm, "too many streams for nothing");
+  /** Counts a reset or refused stream. Throws `ConnectionError` above the limit. */
+  countReset(): void {
+    const allowed = this.#resets.spend(this.nowMs) && !this.#exceedsSharedLimit();
+    ensure(allowed, CODE.enhanceYourCalm, "too many stream resets");
   }
 
-  /** A frame had no use. Throws `ConnectionError`. */
-  idled(): void {
-    demand(this.#idle.spend(this.nowMs), CODE.enhanceYourCalm, "too many frames for nothing");
+  /** Counts a no-op frame. Throws `ConnectionError` above the limit. */
+  countNoop(): void {
+    ensure(this.#noops.spend(this.nowMs), CODE.enhanceYourCalm, "too many no-op frames");
   }
 
-  /** Throws `ConnectionError`. */
-  unread(bytes: number): void {
-    demand(bytes <= OUTPUT_BYTES_MAX, CODE.enhanceYourCalm, "too much that is not read");
+  /** Throws `ConnectionError` if the peer has left too much output unread. */
+  checkUnread(bytes: number): void {
+    ensure(bytes <= OUTPUT_BYTES_MAX, CODE.enhanceYourCalm, "too many unread frames");
   }
 
-  /** Whether so much waits that new calls are refused. */
+  /** Returns whether so much response data is queued that new calls must be refused. */
   full(queuedBytes: number): boolean {
     return queuedBytes > QUEUED_BYTES_FULL;
   }
 
-  /** Whether so much waits for all other streams that one more cannot wait. */
+  /** Returns whether the other streams have queued so much data that the connection must end. */
   overfull(queuedBytes: number): boolean {
     return queuedBytes > QUEUED_BYTES_MAX;
   }

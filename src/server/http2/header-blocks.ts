@@ -1,50 +1,53 @@
 /**
- * Header blocks that come in more than one frame.
+ * Reassembles header blocks that span several frames.
  *
- * Invariants: I1 between HEADERS and the last CONTINUATION nothing else comes. I2 a block has a bounded number of frames and
- * bytes, whatever its fields would count. Source: RFC 9113, §4.3 and §6.10.
+ * Invariants:
+ * - I1 No other frame comes between HEADERS and the last CONTINUATION.
+ * - I2 A block is limited in frames and bytes, regardless of its decoded size.
+ *
+ * Source: RFC 9113, §4.3 and §6.10.
  */
 import { assert } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/codec.ts";
-import { CODE, demand } from "./errors.ts";
+import { CODE, ensure } from "./errors.ts";
 import { LIST_BYTES_MAX } from "./settings.ts";
 
-/** Huffman code can make a list longer; by more than this only in bad faith. */
+/** Huffman coding can expand a header list, but only a malicious client would exceed this size. */
 const BLOCK_BYTES_MAX: number = 4 * LIST_BYTES_MAX;
 const FRAMES_MAX = 16;
 
-/** A header block of which not all has come. */
+/** Buffers an incomplete header block. */
 export class HeaderBlocks {
-  readonly #gathered = new ByteWriter();
+  readonly #buffer = new ByteWriter();
   #frames = 0;
   stream = 0;
   endStream = false;
 
-  /** A block is not at its end. */
+  /** Whether a block is waiting for more CONTINUATION frames. */
   get open(): boolean {
     return this.#frames > 0;
   }
 
   begin(stream: number, endStream: boolean, part: Uint8Array): void {
-    assert(!this.open, "one block at a time");
+    assert(!this.open, "only one header block is open at a time");
     this.stream = stream;
     this.endStream = endStream;
     this.#frames = 1;
-    this.#gathered.array(part);
+    this.#buffer.array(part);
   }
 
-  /** Throws `ConnectionError`. */
+  /** Appends a fragment. Throws `ConnectionError` if the block exceeds a limit. */
   add(part: Uint8Array): void {
-    assert(this.open, "a block is continued");
+    assert(this.open, "a header block is open");
     this.#frames++;
-    this.#gathered.array(part);
-    const modest = this.#frames <= FRAMES_MAX && this.#gathered.length <= BLOCK_BYTES_MAX;
-    demand(modest, CODE.enhanceYourCalm, "a header block without end");
+    this.#buffer.array(part);
+    const withinLimits = this.#frames <= FRAMES_MAX && this.#buffer.length <= BLOCK_BYTES_MAX;
+    ensure(withinLimits, CODE.enhanceYourCalm, "header block too large");
   }
 
   take(): Uint8Array {
-    const block = this.#gathered.take();
-    this.#gathered.reset();
+    const block = this.#buffer.take();
+    this.#buffer.reset();
     this.#frames = 0;
     return block;
   }

@@ -1,10 +1,16 @@
 /**
- * HPACK, the reading side: header blocks into fields, through a dynamic table that both sides keep.
+ * The HPACK decoder, with its dynamic table.
  *
- * Invariants: I1 the entries of the dynamic table never take more than its size, which is at most what was declared. I2 each
- * block is read to its end, also when its list is too long, because the next one depends on the table that it leaves. I3
- * what is kept of a list is at most its limit. I4 the version changes with each insertion and each change of size, so
- * equal blocks at one version are equal lists. Source: RFC 7541.
+ * Invariants:
+ * - I1 The dynamic table's entries fit within its size, and the size never exceeds the advertised
+ *   limit.
+ * - I2 Every block is decoded completely, even if its list is too long, because later blocks depend
+ *   on its table updates.
+ * - I3 Fields beyond the list size limit are discarded.
+ * - I4 Every insertion or resize changes the version, so equal blocks at the same version decode to
+ *   equal lists.
+ *
+ * Source: RFC 7541.
  */
 import { assert } from "../../base/assert.ts";
 import { fromArray } from "../../base/bytes.ts";
@@ -13,11 +19,11 @@ import type { HeaderField } from "./hpack-static.ts";
 import { STATIC_TABLE } from "./hpack-static.ts";
 import { decodeHuffman } from "./huffman.ts";
 
-/** Of HTTP/2, unless SETTINGS say otherwise; ours do not. */
+/** HTTP/2's default size of the dynamic table. This server does not change it. */
 export const TABLE_BYTES = 4_096;
-/** What an entry or a field of a list counts beside its strings. */
+/** The overhead that counts towards the size of each table entry or header field. */
 const FIELD_BYTES = 32;
-/** Integers have at most four further bytes: 2^28 and more is nothing that a block could mean. */
+/** Limits integers to four continuation bytes. No valid block needs a value of 2^28 or more. */
 const INTEGER_SHIFT_MAX = 21;
 
 export class HpackDecoder {
@@ -34,14 +40,17 @@ export class HpackDecoder {
     return this.#table.version;
   }
 
-  /** The fields of a block; undefined if they count more than `listBytesMax`. Throws `ConnectionError`. */
+  /**
+   * Returns the block's fields, or undefined if their size exceeds `listBytesMax`. Throws
+   * `ConnectionError`.
+   */
   decode(
     array: Uint8Array,
     start: number,
     end: number,
     listBytesMax: number,
   ): readonly HeaderField[] | undefined {
-    assert(start <= end && end <= array.length, "a block lies in its array");
+    assert(start <= end && end <= array.length, "the block is within the array's bounds");
     this.#array = array;
     this.#at = start;
     this.#end = end;
@@ -56,7 +65,10 @@ export class HpackDecoder {
     return bytes <= listBytesMax ? fields : undefined;
   }
 
-  /** Undefined: a change of the table's size, which only the start of a block may have. */
+  /**
+   * Decodes one field. Returns undefined for a table size update, which is allowed only at the
+   * start of a block.
+   */
   #field(first: boolean): HeaderField | undefined {
     const byte = this.#array[this.#at] as number;
     if (byte >= 0x80) return this.#indexed(this.#integer(7));
@@ -66,8 +78,9 @@ export class HpackDecoder {
       return field;
     }
     if (byte < 0x20) return this.#literal(4);
-    if (!first) throw spoilt("a table size inside a block");
-    if (!this.#table.resize(this.#integer(5))) throw spoilt("a table size beyond the limit");
+    if (!first) throw compressionError("a table size update after a field");
+    if (!this.#table.resize(this.#integer(5)))
+      throw compressionError("a table size beyond the limit");
     return undefined;
   }
 
@@ -82,7 +95,7 @@ export class HpackDecoder {
       index <= STATIC_TABLE.length
         ? STATIC_TABLE[index - 1]
         : this.#table.at(index - STATIC_TABLE.length - 1);
-    if (field === undefined) throw spoilt("an index of nothing");
+    if (field === undefined) throw compressionError("an invalid index");
     return field;
   }
 
@@ -96,15 +109,15 @@ export class HpackDecoder {
       value += (byte & 0x7f) << shift;
       if (byte < 0x80) return value;
     }
-    throw spoilt("an integer without end");
+    throw compressionError("an oversized integer");
   }
 
   #string(): string {
-    if (this.#at >= this.#end) throw spoilt("an early end");
+    if (this.#at >= this.#end) throw compressionError("a truncated field");
     const huffman = (this.#array[this.#at] as number) >= 0x80;
     const length = this.#integer(7);
     const start = this.#at;
-    if (length > this.#end - start) throw spoilt("a string beyond its end");
+    if (length > this.#end - start) throw compressionError("a truncated string");
     this.#at = start + length;
     return huffman
       ? decodeHuffman(this.#array, start, this.#at)
@@ -112,7 +125,7 @@ export class HpackDecoder {
   }
 
   #byte(): number {
-    if (this.#at >= this.#end) throw spoilt("an early end");
+    if (this.#at >= this.#end) throw compressionError("a truncated field");
     return this.#array[this.#at++] as number;
   }
 }
@@ -121,7 +134,7 @@ class DynamicTable {
   readonly #bytesLimit: number;
   #bytesMax: number;
   #bytes = 0;
-  /** Oldest first; those before `#first` are gone. */
+  /** Oldest first. Entries before `#first` have been evicted. */
   #entries: HeaderField[] = [];
   #first = 0;
   version = 0;
@@ -131,7 +144,7 @@ class DynamicTable {
     this.#bytesMax = bytesLimit;
   }
 
-  /** Counted from the newest, which is 0. */
+  /** Returns the entry at `index`, where 0 is the newest. */
   at(index: number): HeaderField | undefined {
     const at = this.#entries.length - 1 - index;
     return at >= this.#first ? this.#entries[at] : undefined;
@@ -145,7 +158,7 @@ class DynamicTable {
     this.#evict();
   }
 
-  /** False: more than was declared. */
+  /** Returns false if the size exceeds the advertised limit. */
   resize(bytesMax: number): boolean {
     if (bytesMax > this.#bytesLimit) return false;
     this.version++;
@@ -158,7 +171,7 @@ class DynamicTable {
     while (this.#bytes > this.#bytesMax) {
       this.#bytes -= sizeOf(this.#entries[this.#first++] as HeaderField);
     }
-    assert(this.#bytes >= 0, "the table has what it counts");
+    assert(this.#bytes >= 0, "the table size is not negative");
     if (this.#first * 2 <= this.#entries.length) return;
     this.#entries = this.#entries.slice(this.#first);
     this.#first = 0;
@@ -169,6 +182,6 @@ function sizeOf([name, value]: HeaderField): number {
   return name.length + value.length + FIELD_BYTES;
 }
 
-function spoilt(what: string): ConnectionError {
+function compressionError(what: string): ConnectionError {
   return new ConnectionError(CODE.compressionError, `header block with ${what}`);
 }

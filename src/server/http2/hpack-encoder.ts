@@ -1,6 +1,8 @@
 /**
- * HPACK, the writing side: without a dynamic table, so that a block depends on nothing before it and can be made once.
- * Source: RFC 7541. Leaves out: Huffman, which answers of a few short fields are hardly shorter with.
+ * The HPACK encoder. It uses no dynamic table, so a block can be encoded once and reused. It also
+ * omits Huffman coding, which saves little on a few short fields.
+ *
+ * Source: RFC 7541.
  */
 import type { HeaderField } from "./hpack-static.ts";
 import { STATIC_TABLE } from "./hpack-static.ts";
@@ -8,7 +10,7 @@ import { STATIC_TABLE } from "./hpack-static.ts";
 const INDEXED = 0x80;
 const LITERAL = 0x00;
 
-/** The block of `fields`, whose strings have one character per byte. */
+/** Encodes `fields` as a header block. Each character in the strings represents one byte. */
 export function encodeBlock(fields: readonly HeaderField[]): Uint8Array {
   const out: number[] = [];
   for (const field of fields) addField(out, field);

@@ -1,4 +1,4 @@
-/** The static table of HPACK: the fields that every connection knows. Source: RFC 7541, appendix A. */
+/** The static table of HPACK. Source: RFC 7541, appendix A. */
 import { assert } from "../../base/assert.ts";
 
 /** Name and value, one character per byte. */
@@ -22,7 +22,7 @@ const ROWS: readonly string[] = [
   ..."transfer-encoding user-agent vary via www-authenticate".split(" "),
 ];
 
-/** Index 1 is at 0. */
+/** HPACK indexes start at 1, so HPACK index `i` is at array index `i - 1`. */
 export const STATIC_TABLE: readonly HeaderField[] = ROWS.flatMap((row): HeaderField[] => {
   const space = row.indexOf(" ");
   if (space < 0) return [[row, ""]];

@@ -1,4 +1,4 @@
-/** HPACK against the examples of RFC 7541, appendix C, and against blocks that no encoder may write. */
+/** Tests HPACK with the examples of RFC 7541, appendix C, and with malformed blocks. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ConnectionError } from "./errors.ts";
@@ -59,7 +59,7 @@ const RESPONSES: readonly (readonly HeaderField[])[] = [
   ],
 ];
 
-/** Blocks of one connection, with a table of that size, and what they are. */
+/** Consecutive header blocks of one connection, and the lists that they decode to. */
 interface Example {
   readonly name: string;
   readonly tableBytes: number;
@@ -135,67 +135,67 @@ const EXAMPLES: readonly Example[] = [
 const MALFORMED: readonly (readonly [what: string, block: string])[] = [
   ["index 0", "80"],
   ["an index beyond both tables", "be"],
-  ["an index that does not fit its byte and leads nowhere", "ff 00"],
-  ["a name of an index beyond both tables", "7e 01 61"],
-  ["an integer that ends early", "ff"],
+  ["a multi-byte index beyond both tables", "ff 00"],
+  ["a name index beyond both tables", "7e 01 61"],
+  ["a truncated integer", "ff"],
   ["an integer of six bytes", "ff 80 80 80 80 01"],
   ["an integer beyond 2^28", "ff ff ff ff ff 0f"],
   ["a literal without its value", "00 01 61"],
   ["a literal without its name", "00"],
-  ["a string beyond the end", "00 05 61 62"],
-  ["a string beyond the end, by an integer of several bytes", "00 7f ff ff 7f 61"],
-  ["a table size inside a block", "82 3f e1 1f"],
+  ["a truncated string", "00 05 61 62"],
+  ["a truncated string with a multi-byte length", "00 7f ff ff 7f 61"],
+  ["a table size update after a field", "82 3f e1 1f"],
   ["a table size beyond 4,096", "3f e2 1f"],
   ["Huffman padding of eight bits", "00 81 1f 82 1f ff"],
   ["Huffman padding that is not all ones", "00 81 18 01 61"],
-  ["the end of a string in Huffman code", "00 84 ff ff ff ff 01 61"],
-  ["Huffman code that ends in a long symbol", "00 82 ff ff 01 61"],
+  ["a Huffman string that contains the EOS symbol", "00 84 ff ff ff ff 01 61"],
+  ["a Huffman string that ends in the middle of a symbol", "00 82 ff ff 01 61"],
 ];
 
-const decoded = (decoder: HpackDecoder, block: Uint8Array): readonly HeaderField[] | undefined =>
+const decode = (decoder: HpackDecoder, block: Uint8Array): readonly HeaderField[] | undefined =>
   decoder.decode(block, 0, block.length, 16_384);
 
 describe("HPACK", () => {
   for (const { name, tableBytes, blocks, lists } of EXAMPLES)
-    test(`[H2-1] RFC 7541, ${name}: ${blocks.length} blocks`, () => {
+    test(`[H2-1] decodes example ${name} of RFC 7541 (${blocks.length} blocks)`, () => {
       const decoder = new HpackDecoder(tableBytes);
       assert.deepEqual(
-        blocks.map((block) => decoded(decoder, hex(block.replaceAll(/\s/g, "")))),
+        blocks.map((block) => decode(decoder, hex(block.replaceAll(/\s/g, "")))),
         lists,
       );
     });
 
-  test("[H2-1] RFC 7541, C.1: integers, as table sizes (2 of 3: no integer of HPACK has a prefix of 8 bits)", () => {
+  test("[H2-1] decodes the 5-bit prefix integers of RFC 7541, C.1, as table sizes", () => {
     const kept = hex("40 01 61 01 62");
     for (const [block, keeps] of [
       ["2a", false],
       ["3f 9a 0a", true],
     ] as const) {
       const decoder = new HpackDecoder();
-      assert.deepEqual(decoded(decoder, Uint8Array.of(...hex(block), ...kept)), [["a", "b"]]);
-      // 10 bytes hold no entry, 1,337 do.
-      if (keeps) assert.deepEqual(decoded(decoder, hex("be")), [["a", "b"]]);
-      else assert.throws(() => decoded(decoder, hex("be")), ConnectionError);
+      assert.deepEqual(decode(decoder, Uint8Array.of(...hex(block), ...kept)), [["a", "b"]]);
+      // The entry fits in a table of 1,337 bytes, but not in one of 10 bytes.
+      if (keeps) assert.deepEqual(decode(decoder, hex("be")), [["a", "b"]]);
+      else assert.throws(() => decode(decoder, hex("be")), ConnectionError);
     }
   });
 
-  test("[H2-1] an entry larger than the table empties it, and is no error", () => {
+  test("[H2-1] an entry larger than the table empties the table without an error", () => {
     const decoder = new HpackDecoder(64);
     const long = "x".repeat(40);
-    assert.deepEqual(decoded(decoder, hex("40 01 61 01 62")), [["a", "b"]]);
+    assert.deepEqual(decode(decoder, hex("40 01 61 01 62")), [["a", "b"]]);
     const block = Uint8Array.of(...hex("40 01 61 28"), ...Buffer.from(long));
-    assert.deepEqual(decoded(decoder, block), [["a", long]]);
-    assert.throws(() => decoded(decoder, hex("be")), ConnectionError);
+    assert.deepEqual(decode(decoder, block), [["a", long]]);
+    assert.throws(() => decode(decoder, hex("be")), ConnectionError);
   });
 
-  test("[H2-1] an entry takes 32 bytes beside its strings, and is gone when the table is smaller", () => {
+  test("[H2-1] an entry has 32 bytes of overhead and is evicted when the table shrinks below its size", () => {
     const decoder = new HpackDecoder();
-    assert.deepEqual(decoded(decoder, hex("40 01 61 01 62")), [["a", "b"]]);
-    assert.deepEqual(decoded(decoder, hex("3f 03 be")), [["a", "b"]]);
-    assert.throws(() => decoded(decoder, hex("3f 02 be")), ConnectionError);
+    assert.deepEqual(decode(decoder, hex("40 01 61 01 62")), [["a", "b"]]);
+    assert.deepEqual(decode(decoder, hex("3f 03 be")), [["a", "b"]]);
+    assert.throws(() => decode(decoder, hex("3f 02 be")), ConnectionError);
   });
 
-  test("[H2-2] a block that adds to the table adds again when it comes again", () => {
+  test("[H2-2] a repeated block inserts its entry into the table each time", () => {
     const reader = new HeadReader();
     const request = encodeBlock([
       [":method", "POST"],
@@ -209,14 +209,14 @@ describe("HPACK", () => {
   });
 
   for (const [what, block] of MALFORMED)
-    test(`[H2-1] ${what} is COMPRESSION_ERROR`, () => {
+    test(`[H2-1] ${what} fails with COMPRESSION_ERROR`, () => {
       assert.throws(
-        () => decoded(new HpackDecoder(), hex(block)),
+        () => decode(new HpackDecoder(), hex(block)),
         (error) => error instanceof ConnectionError && error.code === 9,
       );
     });
 
-  test("[H2-1] Huffman code: appendix B's first, shortest, longest and last", () => {
+  test("[H2-1] the first, last, shortest and longest Huffman codes match RFC 7541, appendix B", () => {
     const given = [0, 48, 97, 126, 10, 22, 249, 255, 256].map((symbol) => HUFFMAN[symbol]);
     assert.deepEqual(
       given.map((each) => [each?.code, each?.bits]),
@@ -235,17 +235,17 @@ describe("HPACK", () => {
     assert.equal(decodeHuffman(hex("a8eb10649cbf"), 0, 6), "no-cache");
   });
 
-  test("[H2-2] a list beyond the limit is refused, and the table goes on as the client has it", () => {
+  test("[H2-2] an oversized header list is rejected, but its table updates still apply", () => {
     const decoder = new HpackDecoder();
-    // 40 fields of 400 bytes by reference: 40 bytes say 17,000.
+    // 40 one-byte references to a 400-byte entry expand to about 17,000 bytes.
     const entry = Uint8Array.of(...hex("40 01 61 7f 80 02"), ...Buffer.alloc(383, "x"));
-    assert.equal(decoded(decoder, entry)?.length, 1);
+    assert.equal(decode(decoder, entry)?.length, 1);
     const bomb = Uint8Array.of(...hex("40 01 62 01 63"), ...Buffer.alloc(40, 0xbf));
-    assert.equal(decoded(decoder, bomb), undefined);
-    assert.deepEqual(decoded(decoder, hex("be")), [["b", "c"]]);
+    assert.equal(decode(decoder, bomb), undefined);
+    assert.deepEqual(decode(decoder, hex("be")), [["b", "c"]]);
   });
 
-  test("[H2-1] what is written is read the same (names known and unknown, values of any length)", () => {
+  test("[H2-1] encoded fields survive a round trip, including unknown names and long values", () => {
     const fields: readonly HeaderField[] = [
       [":status", "200"],
       [":status", "431"],

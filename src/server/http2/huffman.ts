@@ -1,9 +1,12 @@
 /**
- * The Huffman code of HPACK.
+ * The Huffman code of HPACK. The code is canonical, so the lengths determine it: codes of equal
+ * length are consecutive, in symbol order.
  *
- * Invariants: I1 a string that is read has one encoding: its padding is less than a byte and all ones, and it does not hold
- * the end-of-string symbol. Source: RFC 7541, §5.2 and appendix B. The code is canonical, so the lengths say all: codes of
- * one length are consecutive, in the order of their symbols.
+ * Invariants:
+ * - I1 The decoder accepts only one encoding of each string. Padding must be all ones and shorter
+ *   than a byte, and the end-of-string symbol must not appear.
+ *
+ * Source: RFC 7541, §5.2 and appendix B.
  */
 import { assert } from "../../base/assert.ts";
 import { fromArray } from "../../base/bytes.ts";
@@ -12,7 +15,7 @@ import { CODE, ConnectionError } from "./errors.ts";
 const END_OF_STRING = 256;
 const BITS_MAX = 30;
 
-/** Bits of the code of each byte, 16 in a row; then of the end of the string. */
+/** The code length in bits for each byte value, then for the end-of-string symbol. */
 const LENGTHS: readonly number[] = [
   ...[13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28],
   ...[28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 28],
@@ -33,17 +36,17 @@ const LENGTHS: readonly number[] = [
   BITS_MAX,
 ];
 
-/** A symbol's code: `bits` low bits of `code`. */
+/** A symbol's code, stored in the lowest `bits` bits of `code`. */
 export interface HuffmanCode {
   readonly code: number;
   readonly bits: number;
 }
 
-/** The code of each byte and of the end of the string. */
-export const HUFFMAN: readonly HuffmanCode[] = canonical();
+/** The codes for each byte value and for the end-of-string symbol. */
+export const HUFFMAN: readonly HuffmanCode[] = buildCodes();
 
-function canonical(): readonly HuffmanCode[] {
-  assert(LENGTHS.length === END_OF_STRING + 1, "a length for each symbol");
+function buildCodes(): readonly HuffmanCode[] {
+  assert(LENGTHS.length === END_OF_STRING + 1, "every symbol has a length");
   const codes: HuffmanCode[] = [];
   let code = 0;
   for (let bits = 1; bits <= BITS_MAX; bits++) {
@@ -56,10 +59,13 @@ function canonical(): readonly HuffmanCode[] {
   return codes;
 }
 
-/** Two children of each node: another node's number, or a symbol as `-1 - symbol`. */
-const TREE: Int16Array = tree();
+/**
+ * The decoding tree, with two slots per node. A slot holds a child's node number, or `-1 - symbol`
+ * for a leaf.
+ */
+const TREE: Int16Array = buildTree();
 
-function tree(): Int16Array {
+function buildTree(): Int16Array {
   const nodes = new Int16Array(2 * END_OF_STRING);
   let used = 1;
   for (const [symbol, { code, bits }] of HUFFMAN.entries()) {
@@ -77,7 +83,7 @@ function tree(): Int16Array {
 
 let scratch = new Uint8Array(256);
 
-/** The string that `array[start, end)` encodes. Throws `ConnectionError`. */
+/** Decodes the string in `array[start, end)`. Throws `ConnectionError`. */
 export function decodeHuffman(array: Uint8Array, start: number, end: number): string {
   // The shortest code has five bits.
   const most = Math.ceil(((end - start) * 8) / 5);
@@ -92,7 +98,7 @@ export function decodeHuffman(array: Uint8Array, start: number, end: number): st
       const one = (byte >>> bit) & 1;
       const next = TREE[2 * node + one] as number;
       if (next < 0) {
-        if (next === -1 - END_OF_STRING) throw spoilt("the end of the string inside it");
+        if (next === -1 - END_OF_STRING) throw compressionError("an EOS symbol");
         scratch[length++] = -1 - next;
         node = 0;
         pending = 0;
@@ -104,10 +110,10 @@ export function decodeHuffman(array: Uint8Array, start: number, end: number): st
       ones &&= one === 1;
     }
   }
-  if (pending > 7 || !ones) throw spoilt("padding that is none");
+  if (pending > 7 || !ones) throw compressionError("invalid padding");
   return fromArray(scratch, 0, length);
 }
 
-function spoilt(what: string): ConnectionError {
+function compressionError(what: string): ConnectionError {
   return new ConnectionError(CODE.compressionError, `Huffman code with ${what}`);
 }

@@ -1,54 +1,61 @@
 /**
- * What is to be written, as frames one after the other in one buffer.
+ * Encodes outgoing frames into one buffer.
  *
- * Invariants: I1 a header block is never interrupted by another frame. I2 no payload is longer than every peer takes.
+ * Invariants:
+ * - I1 A header block is never interrupted by another frame.
+ * - I2 No payload exceeds `PAYLOAD_BYTES_MAX`.
  */
 import { assert } from "../../base/assert.ts";
 import { FLAG, FRAME, HEAD_BYTES, PAYLOAD_BYTES_MAX } from "./frames.ts";
 
-/** An array in which more than this is written is given away instead of copied. */
-const KEPT_BYTES: number = 32 << 10;
-/** What an array begins with: little, or as much as the last one came to if that was large. */
+/** Above this size, `take` returns the buffer itself instead of a copy. */
+const COPY_BYTES_MAX: number = 32 << 10;
+/**
+ * Bounds for a new buffer's size. After a large write, the next buffer starts at that write's size.
+ */
 const BYTES_MIN = 512;
 const LARGE_BYTES: number = 160 << 10;
 const NOTHING = new Uint8Array(0);
-/** A change of the dynamic table's size to nothing. */
+/** The HPACK instruction that sets the dynamic table's size to zero. */
 const NO_TABLE = 0x20;
 
 export class Output {
   #array: Uint8Array = NOTHING;
   #length = 0;
   #bytesMin = BYTES_MIN;
-  /** The next block must say that no dynamic table is used: the peer has made its own smaller. */
-  sayNoTable = false;
+  /**
+   * Set when the peer lowers its table size limit. The next block must then start with a size
+   * update.
+   */
+  needsTableSizeUpdate = false;
 
   get length(): number {
     return this.#length;
   }
 
-  /** What has been written; undefined if nothing was. */
+  /** Removes and returns the buffered output. Returns undefined if it is empty. */
   take(): Uint8Array | undefined {
     if (this.#length === 0) return undefined;
     const [array, length] = [this.#array, this.#length];
-    const gives = length > KEPT_BYTES;
+    const isLarge = length > COPY_BYTES_MAX;
     this.#length = 0;
-    this.#bytesMin = gives ? Math.min(length, LARGE_BYTES) : BYTES_MIN;
-    if (gives || array.length > 2 * KEPT_BYTES) this.#array = NOTHING;
-    return gives ? array.subarray(0, length) : array.slice(0, length);
+    this.#bytesMin = isLarge ? Math.min(length, LARGE_BYTES) : BYTES_MIN;
+    if (isLarge || array.length > 2 * COPY_BYTES_MAX) this.#array = NOTHING;
+    return isLarge ? array.subarray(0, length) : array.slice(0, length);
   }
 
-  /** HEADERS, and CONTINUATION as it needs them. */
+  /** Writes a HEADERS frame, followed by CONTINUATION frames if needed. */
   block(stream: number, block: Uint8Array, endStream: boolean): void {
     const ends = endStream ? FLAG.endStream : FLAG.none;
-    if (this.sayNoTable || block.length > PAYLOAD_BYTES_MAX)
+    if (this.needsTableSizeUpdate || block.length > PAYLOAD_BYTES_MAX)
       return this.#longBlock(stream, block, ends);
     this.#head(block.length, FRAME.headers, FLAG.endHeaders | ends, stream);
     this.#bytes(block, 0, block.length);
   }
 
   #longBlock(stream: number, given: Uint8Array, ends: number): void {
-    const block = this.sayNoTable ? Uint8Array.of(NO_TABLE, ...given) : given;
-    this.sayNoTable = false;
+    const block = this.needsTableSizeUpdate ? Uint8Array.of(NO_TABLE, ...given) : given;
+    this.needsTableSizeUpdate = false;
     for (let at = 0; at < block.length || at === 0; at += PAYLOAD_BYTES_MAX) {
       const end = Math.min(block.length, at + PAYLOAD_BYTES_MAX);
       const last = end === block.length ? FLAG.endHeaders : FLAG.none;
@@ -58,11 +65,11 @@ export class Output {
     }
   }
 
-  /** The head of a DATA frame, whose payload `part` adds. */
+  /** Writes a DATA frame's header. The caller adds the payload with `part`. */
   data(stream: number, length: number): void {
     this.#head(length, FRAME.data, FLAG.none, stream);
   }
-  /** The end of a stream without trailers. */
+  /** Ends a stream without trailers. */
   end(stream: number): void {
     this.#head(0, FRAME.data, FLAG.endStream, stream);
   }
@@ -75,7 +82,7 @@ export class Output {
     this.#u32(code);
   }
 
-  /** Settings by their numbers. */
+  /** Writes a SETTINGS frame. */
   settings(settings: readonly (readonly [id: number, value: number])[]): void {
     this.#head(6 * settings.length, FRAME.settings, FLAG.none, 0);
     for (const [id, value] of settings) {
@@ -92,11 +99,11 @@ export class Output {
     this.#bytes(array, start, end);
   }
   windowUpdate(stream: number, by: number): void {
-    assert(by > 0, "a window grows");
+    assert(by > 0, "the window increment is positive");
     this.#head(4, FRAME.windowUpdate, FLAG.none, stream);
     this.#u32(by);
   }
-  /** `text` is ASCII. */
+  /** Writes a GOAWAY frame. `text` must be ASCII. */
   goAway(last: number, code: number, text: string): void {
     this.#head(8 + text.length, FRAME.goAway, FLAG.none, 0);
     this.#u32(last);
@@ -105,8 +112,8 @@ export class Output {
   }
 
   #head(length: number, type: number, flags: number, stream: number): void {
-    assert(length <= PAYLOAD_BYTES_MAX, "a payload that every peer takes");
-    this.#room(HEAD_BYTES);
+    assert(length <= PAYLOAD_BYTES_MAX, "the payload fits in a frame");
+    this.#reserve(HEAD_BYTES);
     const [array, at] = [this.#array, this.#length];
     array[at] = length >>> 16;
     array[at + 1] = length >>> 8;
@@ -117,17 +124,17 @@ export class Output {
     this.#u32(stream);
   }
   #bytes(from: Uint8Array, start: number, end: number): void {
-    this.#room(end - start);
+    this.#reserve(end - start);
     this.#length = copy(from, start, end, this.#array, this.#length);
   }
   #u32(value: number): void {
     for (let shift = 24; shift >= 0; shift -= 8) this.#u8(value >>> shift);
   }
   #u8(value: number): void {
-    this.#room(1);
+    this.#reserve(1);
     this.#array[this.#length++] = value;
   }
-  #room(more: number): void {
+  #reserve(more: number): void {
     const needed = this.#length + more;
     if (needed <= this.#array.length) return;
     const larger = new Uint8Array(Math.max(needed, this.#bytesMin, this.#array.length * 2));
@@ -136,7 +143,7 @@ export class Output {
   }
 }
 
-/** Up to this length a loop beats the call into the runtime. */
+/** Up to this length, a loop is faster than `set`. */
 const LOOP_MAX = 64;
 
 function copy(from: Uint8Array, start: number, end: number, to: Uint8Array, at: number): number {

@@ -1,8 +1,12 @@
 /**
- * How much a peer may still send, of a stream or of a connection.
+ * The receive window of a stream or connection.
  *
- * Invariants: I1 a peer that sends more than it was allowed is found out. I2 what has been consumed is given back in portions
- * of half the window, so that a peer which is read never waits and hears of it seldom. Source: RFC 9113, §5.2 and §6.9.
+ * Invariants:
+ * - I1 `take` detects a peer that exceeds the window.
+ * - I2 The window reopens once half of it has been consumed. This keeps updates rare without
+ *   stalling the peer.
+ *
+ * Source: RFC 9113, §5.2 and §6.9.
  */
 import { assert } from "../../base/assert.ts";
 
@@ -16,16 +20,19 @@ export class ReceiveWindow {
     this.#left = bytesMax;
   }
 
-  /** False: it sends more than it was allowed. */
+  /** Counts received bytes. Returns false if they exceed the window. */
   take(bytes: number): boolean {
     this.#left -= bytes;
     return this.#left >= 0;
   }
 
-  /** By how much to open the window now that `bytes` more have been consumed; 0: not yet. */
+  /** Counts consumed bytes. Returns the increment for WINDOW_UPDATE, or 0 if no update is due. */
   consume(bytes: number): number {
     this.#consumed += bytes;
-    assert(this.#consumed <= this.#bytesMax - this.#left, "what is consumed has been received");
+    assert(
+      this.#consumed <= this.#bytesMax - this.#left,
+      "consumed bytes do not exceed received bytes",
+    );
     if (this.#consumed * 2 < this.#bytesMax) return 0;
     const by = this.#consumed;
     this.#left += by;

@@ -1,40 +1,48 @@
 /**
- * What arrives as content: windows, and what is held for streams that are paused.
+ * Applies flow control to incoming data, and buffers data for paused streams.
  *
- * Invariants: I1 a stream's window opens as its content is told, so that a stream which is paused stops itself. I2 the
- * connection's window opens as content arrives, so that it stops no other, unless `HELD_BYTES_MAX` is held.
+ * Invariants:
+ * - I1 A stream's window reopens as its handler receives data, so pausing a stream stops its
+ *   sender.
+ * - I2 The connection's window reopens as data arrives. A paused stream therefore blocks no other
+ *   stream until `HELD_BYTES_MAX` bytes are buffered.
  */
 import { assert } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/codec.ts";
-import { CODE, demand } from "./errors.ts";
+import { CODE, ensure } from "./errors.ts";
 import type { Output } from "./output.ts";
 import { ReceiveWindow } from "./receive-window.ts";
 import { CONNECTION_WINDOW } from "./settings.ts";
 import type { Http2Stream } from "./stream.ts";
 
-/** What paused streams may have unread before all of them have to wait. */
+/**
+ * Once paused streams have buffered this much in total, the connection's window stops reopening.
+ */
 const HELD_BYTES_MAX: number = 16 << 20;
 
 export class Receiver {
   readonly #output: Output;
   readonly #window = new ReceiveWindow(CONNECTION_WINDOW);
   #heldBytes = 0;
-  /** Arrived, and not given back because too much is held. */
-  #owed = 0;
+  /** Received bytes that have not been credited to the window, because too much is buffered. */
+  #uncreditedBytes = 0;
 
   constructor(output: Output) {
     this.#output = output;
   }
 
-  /** `bytes` of a DATA frame have come, padding included. Throws `ConnectionError`. */
+  /**
+   * Counts a DATA frame, including its padding, against the connection's window. Throws
+   * `ConnectionError`.
+   */
   arrived(bytes: number): void {
     const allowed = this.#window.take(bytes);
-    demand(allowed, CODE.flowControlError, "more content than the connection's window allows");
-    this.#owed += bytes;
-    this.#repay();
+    ensure(allowed, CODE.flowControlError, "DATA exceeds the connection's window");
+    this.#uncreditedBytes += bytes;
+    this.#creditWindow();
   }
 
-  /** Tells the stream of `part`, or holds it. `paddingBytes` came along. */
+  /** Delivers `part` to the stream's handler, or buffers it if the stream is paused. */
   content(stream: Http2Stream, part: Uint8Array, paddingBytes: number): void {
     this.#consumed(stream, paddingBytes);
     if (part.length === 0) return;
@@ -48,13 +56,13 @@ export class Receiver {
     this.#consumed(stream, part.length);
   }
 
-  /** Tells the stream that its client is done, now or after what is held. */
+  /** Reports the end of the request to the handler, after any buffered data. */
   finished(stream: Http2Stream): void {
     if (stream.paused) stream.endHeld = true;
     else stream.events?.finished();
   }
 
-  /** Tells the stream what was held. */
+  /** Delivers the data that was buffered while the stream was paused. */
   release(stream: Http2Stream): void {
     const { held } = stream;
     if (held !== undefined) {
@@ -68,13 +76,13 @@ export class Receiver {
     stream.events?.finished();
   }
 
-  /** Forgets what is held. */
+  /** Discards the stream's buffered data. */
   drop(stream: Http2Stream): void {
     if (stream.held === undefined) return;
     this.#heldBytes -= stream.held.length;
-    assert(this.#heldBytes >= 0, "what is held is counted");
+    assert(this.#heldBytes >= 0, "the buffered byte count is not negative");
     stream.held = undefined;
-    this.#repay();
+    this.#creditWindow();
   }
 
   #consumed(stream: Http2Stream, bytes: number): void {
@@ -83,10 +91,10 @@ export class Receiver {
     if (by > 0) this.#output.windowUpdate(stream.id, by);
   }
 
-  #repay(): void {
-    if (this.#heldBytes >= HELD_BYTES_MAX || this.#owed === 0) return;
-    const by = this.#window.consume(this.#owed);
-    this.#owed = 0;
+  #creditWindow(): void {
+    if (this.#heldBytes >= HELD_BYTES_MAX || this.#uncreditedBytes === 0) return;
+    const by = this.#window.consume(this.#uncreditedBytes);
+    this.#uncreditedBytes = 0;
     if (by > 0) this.#output.windowUpdate(0, by);
   }
 }

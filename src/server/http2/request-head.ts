@@ -1,38 +1,42 @@
 /**
- * What a request begins with, and the rules by which a list of fields is one.
+ * Parses and validates request headers.
  *
- * Source: RFC 9113, §8.2 and §8.3. Leaves out: what the fields mean to gRPC; extended CONNECT.
+ * Source: RFC 9113, §8.2 and §8.3. Extended CONNECT is not supported, and gRPC headers are
+ * interpreted elsewhere.
  */
 import type { HeaderField } from "./hpack-static.ts";
 
-/** A request without what follows its head. Equal heads of one connection may be the same object. */
+/**
+ * The headers of a request. Requests with identical headers on one connection may share this
+ * object.
+ */
 export interface RequestHead {
   readonly method: string;
   /** Empty for CONNECT. */
   readonly path: string;
-  /** What the body is said to have; undefined if nothing is. */
+  /** The declared body length, if any. */
   readonly contentLength: number | undefined;
   readonly fields: readonly HeaderField[];
 }
 
-/** The value of the first field of that name. */
+/** Returns the value of the first field called `name`. */
 export function fieldOf(head: RequestHead, name: string): string | undefined {
   return head.fields.find((field) => field[0] === name)?.[1];
 }
 
 const PSEUDO: readonly string[] = [":method", ":scheme", ":path", ":authority"];
-const OF_CONNECTIONS: readonly string[] = [
+const CONNECTION_HEADERS: readonly string[] = [
   ...["connection", "proxy-connection", "keep-alive", "transfer-encoding", "upgrade"],
 ];
 const COLON = 0x3a;
 /** RFC 9110's tokens, without upper case. */
 const NAME = /^[!#$%&'*+\-.^_`|~0-9a-z]+$/;
-/** Neither NUL, CR, LF nor white space at an end. */
+/** Forbids NUL, CR and LF anywhere, and whitespace at either end. */
 const VALUE = /^(?![ \t])[^\0\r\n]*(?<![ \t])$/;
 const LENGTH = /^\d{1,15}$/;
 
-/** The head that `fields` are, or undefined if they are malformed. */
-export function requestHead(fields: readonly HeaderField[]): RequestHead | undefined {
+/** Parses `fields` as a request head. Returns undefined if they are malformed. */
+export function parseRequestHead(fields: readonly HeaderField[]): RequestHead | undefined {
   const pseudo: (string | undefined)[] = [];
   let length: string | undefined;
   let regular = false;
@@ -46,22 +50,22 @@ export function requestHead(fields: readonly HeaderField[]): RequestHead | undef
       continue;
     }
     regular = true;
-    if (!fieldHolds(field)) return undefined;
+    if (!isValidField(field)) return undefined;
     if (name !== "content-length") continue;
     if (!LENGTH.test(value) || (length !== undefined && length !== value)) return undefined;
     length = value;
   }
-  if (!pseudoFieldsHold(pseudo)) return undefined;
+  if (!areValidPseudoFields(pseudo)) return undefined;
   const contentLength = length === undefined ? undefined : Number(length);
   return { method: pseudo[0] ?? "", path: pseudo[2] ?? "", contentLength, fields };
 }
 
-/** Whether `fields` may end a request. */
-export function trailersHold(fields: readonly HeaderField[]): boolean {
-  return fields.every(fieldHolds);
+/** Returns whether `fields` are valid trailers. */
+export function areValidTrailers(fields: readonly HeaderField[]): boolean {
+  return fields.every(isValidField);
 }
 
-function pseudoFieldsHold([method = "", scheme, path, authority]: readonly (
+function areValidPseudoFields([method = "", scheme, path, authority]: readonly (
   | string
   | undefined
 )[]): boolean {
@@ -70,7 +74,7 @@ function pseudoFieldsHold([method = "", scheme, path, authority]: readonly (
   return [method, scheme ?? "", path ?? ""].every((value) => value !== "");
 }
 
-function fieldHolds([name, value]: HeaderField): boolean {
-  if (!NAME.test(name) || !VALUE.test(value) || OF_CONNECTIONS.includes(name)) return false;
+function isValidField([name, value]: HeaderField): boolean {
+  if (!NAME.test(name) || !VALUE.test(value) || CONNECTION_HEADERS.includes(name)) return false;
   return name !== "te" || value === "trailers";
 }

@@ -1,46 +1,51 @@
-/** Streams that came to nothing, counted by where they came from. */
+/** Tests the per-address limit on stream resets. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { networkOf, ResetLimiter } from "./reset-limiter.ts";
 
-/** How many of `tries` at one instant were allowed. */
-function allowed(wastes: ResetLimiter, address: string, nowMs: number, tries: number): number {
+/** Records `tries` resets at one instant, and returns how many were allowed. */
+function allowed(
+  resetLimiter: ResetLimiter,
+  address: string,
+  nowMs: number,
+  tries: number,
+): number {
   let count = 0;
-  for (let at = 0; at < tries; at++) if (wastes.wasted(address, nowMs)) count++;
+  for (let at = 0; at < tries; at++) if (resetLimiter.countReset(address, nowMs)) count++;
   return count;
 }
 
-test("[H2-11] what an address wastes counts over all its connections, and who comes back waits a second", () => {
-  const wastes = new ResetLimiter();
-  assert.equal(wastes.penaltyMs("10.0.0.1", 0), 0);
-  assert.equal(allowed(wastes, "10.0.0.1", 0, 12_000), 12_000);
-  assert.equal(allowed(wastes, "10.0.0.1", 0, 12_000), 8_000);
-  assert.equal(wastes.penaltyMs("10.0.0.1", 0), 1_000);
-  assert.equal(wastes.penaltyMs("::ffff:10.0.0.1", 400), 600);
-  assert.equal(wastes.penaltyMs("10.0.0.2", 0), 0, "another has its own");
-  assert.equal(allowed(wastes, "10.0.0.2", 0, 20_000), 20_000);
-  assert.equal(wastes.penaltyMs("10.0.0.1", 1_000), 0);
-  // What was refused counts too: it is regained at 2,000/s.
-  assert.equal(allowed(wastes, "10.0.0.1", 1_000, 1), 0);
-  assert.equal(allowed(wastes, "10.0.0.1", 12_000, 30_000), 19_999);
+test("[H2-11] an address that exceeds the reset limit gets a one-second penalty", () => {
+  const resetLimiter = new ResetLimiter();
+  assert.equal(resetLimiter.penaltyMs("10.0.0.1", 0), 0);
+  assert.equal(allowed(resetLimiter, "10.0.0.1", 0, 12_000), 12_000);
+  assert.equal(allowed(resetLimiter, "10.0.0.1", 0, 12_000), 8_000);
+  assert.equal(resetLimiter.penaltyMs("10.0.0.1", 0), 1_000);
+  assert.equal(resetLimiter.penaltyMs("::ffff:10.0.0.1", 400), 600);
+  assert.equal(resetLimiter.penaltyMs("10.0.0.2", 0), 0, "another address is not affected");
+  assert.equal(allowed(resetLimiter, "10.0.0.2", 0, 20_000), 20_000);
+  assert.equal(resetLimiter.penaltyMs("10.0.0.1", 1_000), 0);
+  // Resets over the limit count too. The allowance refills at 2,000/s.
+  assert.equal(allowed(resetLimiter, "10.0.0.1", 1_000, 1), 0);
+  assert.equal(allowed(resetLimiter, "10.0.0.1", 12_000, 30_000), 19_999);
 });
 
-test("[H2-11] what is kept of addresses is bounded, and those beyond it are counted together (10,000 addresses)", () => {
-  const wastes = new ResetLimiter();
+test("[H2-11] at most 4,096 addresses are tracked, and further addresses share one limit", () => {
+  const resetLimiter = new ResetLimiter();
   const address = (at: number): string => `10.1.${at >> 8}.${at & 255}`;
-  for (let at = 0; at < 4_096; at++) assert.equal(allowed(wastes, address(at), 0, 5), 5);
-  // All those that follow share one allowance.
+  for (let at = 0; at < 4_096; at++) assert.equal(allowed(resetLimiter, address(at), 0, 5), 5);
+  // All further addresses share one allowance.
   let shared = 0;
-  for (let at = 4_096; at < 10_000; at++) shared += allowed(wastes, address(at), 0, 5);
+  for (let at = 4_096; at < 10_000; at++) shared += allowed(resetLimiter, address(at), 0, 5);
   assert.equal(shared, 20_000);
-  assert.equal(wastes.penaltyMs(address(9_999), 0), 1_000);
-  assert.equal(wastes.penaltyMs(address(0), 0), 0);
-  // When they have regained what they spent they make room.
-  assert.equal(allowed(wastes, address(9_999), 60_000, 20_000), 20_000);
-  assert.equal(wastes.penaltyMs(address(9_999), 60_000), 0);
+  assert.equal(resetLimiter.penaltyMs(address(9_999), 0), 1_000);
+  assert.equal(resetLimiter.penaltyMs(address(0), 0), 0);
+  // Addresses whose allowance has refilled are evicted to make space.
+  assert.equal(allowed(resetLimiter, address(9_999), 60_000, 20_000), 20_000);
+  assert.equal(resetLimiter.penaltyMs(address(9_999), 60_000), 0);
 });
 
-test("[H2-11] an address of IPv6 counts by its network", () => {
+test("[H2-11] IPv6 addresses are grouped by their /64 prefix", () => {
   for (const [address, network] of [
     ["127.0.0.1", "127.0.0.1"],
     ["::ffff:127.0.0.1", "127.0.0.1"],

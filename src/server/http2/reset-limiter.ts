@@ -1,61 +1,63 @@
 /**
- * Streams that came to nothing, by where they came from: a client whose connection was ended for them and who comes anew
- * finds them counted.
+ * Limits stream resets per client address, so that a client cannot evade the limit by reconnecting.
+ * IPv6 addresses are grouped by /64 prefix, the usual allocation for one subscriber.
  *
- * Invariants: I1 what is kept is of addresses that lately wasted, and bounded: beyond `ADDRESSES_MAX` the others are
- * counted as one. I2 who has wasted too much is not read for `PENALTY_MS` on a new connection, and no longer: another client
- * may share the address. An address of IPv6 counts by the network that one subscriber has (64 bits).
+ * Invariants:
+ * - I1 At most `ADDRESSES_MAX` addresses with recent resets are tracked. Further addresses share
+ *   one limit.
+ * - I2 After an address exceeds the limit, its new connections are not read for `PENALTY_MS`. The
+ *   penalty is short because other clients may share the address.
  */
 import { LeakyBucket } from "../../base/leaky-bucket.ts";
 
-/** As much as two clients waste that give up all their calls (`wire/http2/guard.ts`). */
-const AT_ONCE = 20_000;
+/** Allows two clients to cancel all their calls at once (see `guard.ts`). */
+const BURST = 20_000;
 const PER_SECOND = 2_000;
 const PENALTY_MS = 1_000;
 const ADDRESSES_MAX = 4_096;
 const OTHERS = "others";
 
-class Waste {
-  readonly allowance: LeakyBucket = new LeakyBucket(AT_ONCE, PER_SECOND);
+class AddressState {
+  readonly allowance: LeakyBucket = new LeakyBucket(BURST, PER_SECOND);
   penaltyUntilMs = -Infinity;
 }
 
 export class ResetLimiter {
-  readonly #byNetwork = new Map<string, Waste>();
+  readonly #byNetwork = new Map<string, AddressState>();
 
-  /** Somebody at `address` has wasted a stream. False: too many. */
-  wasted(address: string, nowMs: number): boolean {
-    const waste = this.#of(address, nowMs);
-    if (waste.allowance.spend(nowMs)) return true;
-    waste.penaltyUntilMs = nowMs + PENALTY_MS;
+  /** Counts a reset from `address`. Returns false if the address is over its limit. */
+  countReset(address: string, nowMs: number): boolean {
+    const state = this.#stateOf(address, nowMs);
+    if (state.allowance.spend(nowMs)) return true;
+    state.penaltyUntilMs = nowMs + PENALTY_MS;
     return false;
   }
 
-  /** How long nothing is to be read from a new connection. */
+  /** Returns how long to wait before reading a new connection from `address`. */
   penaltyMs(address: string, nowMs: number): number {
-    const waste = this.#byNetwork.get(networkOf(address)) ?? this.#byNetwork.get(OTHERS);
-    return Math.max(0, (waste?.penaltyUntilMs ?? -Infinity) - nowMs);
+    const state = this.#byNetwork.get(networkOf(address)) ?? this.#byNetwork.get(OTHERS);
+    return Math.max(0, (state?.penaltyUntilMs ?? -Infinity) - nowMs);
   }
 
-  #of(address: string, nowMs: number): Waste {
+  #stateOf(address: string, nowMs: number): AddressState {
     const network = networkOf(address);
     const known = this.#byNetwork.get(network);
     if (known !== undefined) return known;
-    if (this.#byNetwork.size >= ADDRESSES_MAX) this.#forget(nowMs);
+    if (this.#byNetwork.size >= ADDRESSES_MAX) this.#evictIdle(nowMs);
     const name = this.#byNetwork.size >= ADDRESSES_MAX ? OTHERS : network;
-    const waste = this.#byNetwork.get(name) ?? new Waste();
-    this.#byNetwork.set(name, waste);
-    return waste;
+    const state = this.#byNetwork.get(name) ?? new AddressState();
+    this.#byNetwork.set(name, state);
+    return state;
   }
 
-  /** Those who have regained all that they may waste. */
-  #forget(nowMs: number): void {
+  /** Evicts the addresses that have a full allowance and no penalty. */
+  #evictIdle(nowMs: number): void {
     for (const [network, { allowance, penaltyUntilMs }] of this.#byNetwork)
-      if (penaltyUntilMs <= nowMs && allowance.isWhole(nowMs)) this.#byNetwork.delete(network);
+      if (penaltyUntilMs <= nowMs && allowance.isEmpty(nowMs)) this.#byNetwork.delete(network);
   }
 }
 
-/** What one subscriber has: the address of IPv4, the first half of one of IPv6. */
+/** Returns an IPv4 address in full, or the /64 prefix of an IPv6 address. */
 export function networkOf(address: string): string {
   const mapped = /^::ffff:([\d.]+)$/i.exec(address)?.[1];
   if (mapped !== undefined) return mapped;

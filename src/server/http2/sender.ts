@@ -1,26 +1,31 @@
 /**
- * What leaves a connection: control frames at once, content as the windows and the reader of the output allow.
+ * Schedules a connection's output. Control frames are written immediately. Data is subject to flow
+ * control and backpressure.
  *
- * Invariants: I1 no more content is sent than the stream's and the connection's window allow. I2 streams that can send take
- * turns of one frame. I3 content waits in its stream until output is taken, so that what is gathered is bounded by
- * `GATHERED_BYTES` and the control frames. Source: RFC 9113, §5.2.
+ * Invariants:
+ * - I1 Sent data never exceeds the stream's or the connection's window.
+ * - I2 Streams send round-robin, one frame at a time.
+ * - I3 Data stays queued on its stream until the output has space. The output is therefore bounded
+ *   by `BUFFERED_BYTES` plus control frames.
+ *
+ * Source: RFC 9113, §5.2.
  */
 import { assert } from "../../base/assert.ts";
-import { CODE, demand } from "./errors.ts";
+import { CODE, ensure } from "./errors.ts";
 import { PAYLOAD_BYTES_MAX } from "./frames.ts";
 import { Output } from "./output.ts";
 import { WINDOW_INITIAL, WINDOW_MAX } from "./settings.ts";
 import type { Http2Stream } from "./stream.ts";
 import { NONE } from "./stream.ts";
 
-/** Content that is made into frames before what there is has been taken. */
-const GATHERED_BYTES: number = 128 << 10;
-/** What a stream may have waiting before it is told to wait. */
+/** No more DATA frames are encoded while the output holds this much. */
+const BUFFERED_BYTES: number = 128 << 10;
+/** The queue size at which a stream's `write` returns false. */
 const STREAM_BYTES: number = 64 << 10;
-/** Turns that are over before their list is cut. */
-const TURNS_KEPT = 64;
+/** Minimum number of consumed entries before the ready queue is compacted. */
+const COMPACT_AFTER = 64;
 
-/** Who is told that a stream's last frame has been written. */
+/** Notified when a stream's last frame has been written. */
 export interface SenderHost {
   ended(stream: Http2Stream): void;
 }
@@ -29,10 +34,10 @@ export class Sender {
   readonly output: Output = new Output();
   readonly #host: SenderHost;
   #window = WINDOW_INITIAL;
-  /** Streams with something to send and a window that allows it, in the order of their turns. */
+  /** The queue of streams that have data to send and an open window. */
   #ready: Http2Stream[] = [];
   #turn = 0;
-  /** Content of all streams that waits. */
+  /** Total data queued on all streams. */
   queuedBytes = 0;
 
   constructor(host: SenderHost) {
@@ -45,11 +50,11 @@ export class Sender {
     if (endStream) this.#ended(stream);
   }
 
-  /** False: the stream has enough waiting. */
+  /** Sends or queues `part`. Returns false if the stream's queue is full. */
   content(stream: Http2Stream, part: Uint8Array): boolean {
     if (part.length === 0) return true;
     if (this.#fits(stream, part.length)) {
-      assert(stream.queuedBytes === 0, "who waits with an open window has its turn");
+      assert(stream.queuedBytes === 0, "new data does not overtake queued data");
       this.#frame(stream, part.length);
       this.output.part(part, 0, part.length);
       return true;
@@ -68,7 +73,7 @@ export class Sender {
     if (stream.queuedBytes === 0) this.#finish(stream, block);
   }
 
-  /** Forgets what the stream would have sent. */
+  /** Discards the stream's unsent data and trailers. */
   drop(stream: Http2Stream): void {
     this.queuedBytes -= stream.queuedBytes;
     stream.queuedBytes = 0;
@@ -76,18 +81,14 @@ export class Sender {
     stream.trailers = undefined;
   }
 
-  /** The peer takes `by` more on the connection. Throws `ConnectionError`. */
+  /** Increases the connection's send window. Throws `ConnectionError` on overflow. */
   open(by: number): void {
     const window = this.#window + by;
-    demand(
-      window <= WINDOW_MAX,
-      CODE.flowControlError,
-      "the window of the connection beyond 2^31 - 1",
-    );
+    ensure(window <= WINDOW_MAX, CODE.flowControlError, "the connection's window exceeds 2^31 - 1");
     this.#window = window;
   }
 
-  /** The stream's window has changed by `by`; false: it is beyond the limit. */
+  /** Adjusts the stream's send window. Returns false on overflow. */
   openStream(stream: Http2Stream, by: number): boolean {
     stream.sendWindow += by;
     if (stream.sendWindow > WINDOW_MAX) return false;
@@ -95,30 +96,33 @@ export class Sender {
     return true;
   }
 
-  /** What can be written now; undefined: nothing. */
+  /** Returns the next bytes to write, or undefined if there are none. */
   take(): Uint8Array | undefined {
     while (this.#turn < this.#ready.length && this.#window > 0) {
-      if (this.output.length >= GATHERED_BYTES) break;
+      if (this.output.length >= BUFFERED_BYTES) break;
       const stream = this.#ready[this.#turn++] as Http2Stream;
       stream.ready = false;
       if (!stream.closed) this.#advance(stream);
-      this.#tidy();
+      this.#compactQueue();
     }
     return this.output.take();
   }
 
-  /** At once, because nobody waits and the windows allow it. */
+  /**
+   * Returns whether `bytes` can be sent immediately as one frame, without overtaking another
+   * stream.
+   */
   #fits(stream: Http2Stream, bytes: number): boolean {
     return (
       this.#turn === this.#ready.length &&
       bytes <= PAYLOAD_BYTES_MAX &&
       bytes <= this.#window &&
       bytes <= stream.sendWindow &&
-      this.output.length < GATHERED_BYTES
+      this.output.length < BUFFERED_BYTES
     );
   }
 
-  /** One frame of the stream. */
+  /** Sends one frame from the stream's queue. */
   #advance(stream: Http2Stream): void {
     const allowed = Math.min(this.#window, stream.sendWindow, PAYLOAD_BYTES_MAX);
     const bytes = Math.min(stream.queuedBytes, allowed);
@@ -136,12 +140,12 @@ export class Sender {
   #frame(stream: Http2Stream, bytes: number): void {
     this.#window -= bytes;
     stream.sendWindow -= bytes;
-    assert(this.#window >= 0, "the connection's window allows what is sent");
-    assert(stream.sendWindow >= 0, "the stream's window allows what is sent");
+    assert(this.#window >= 0, "sent data fits the connection's window");
+    assert(stream.sendWindow >= 0, "sent data fits the stream's window");
     this.output.data(stream.id, bytes);
   }
 
-  /** Moves the first `bytes` of what waits. */
+  /** Moves `bytes` from the stream's queue to the output. */
   #move(stream: Http2Stream, bytes: number): void {
     stream.queuedBytes -= bytes;
     this.queuedBytes -= bytes;
@@ -175,9 +179,9 @@ export class Sender {
     this.#ready.push(stream);
   }
 
-  #tidy(): void {
+  #compactQueue(): void {
     if (this.#turn === this.#ready.length) this.#ready.length = 0;
-    else if (this.#turn < TURNS_KEPT || this.#turn * 2 < this.#ready.length) return;
+    else if (this.#turn < COMPACT_AFTER || this.#turn * 2 < this.#ready.length) return;
     else this.#ready = this.#ready.slice(this.#turn);
     this.#turn = 0;
   }

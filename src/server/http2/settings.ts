@@ -1,5 +1,5 @@
-/** SETTINGS: what the peer may say, what of it matters here, and what a server of gRPC says. Source: RFC 9113, §6.5. */
-import { CODE, demand } from "./errors.ts";
+/** Defines the server's SETTINGS and parses the peer's. Source: RFC 9113, §6.5. */
+import { CODE, ensure } from "./errors.ts";
 import { PAYLOAD_BYTES_MAX, u32 } from "./frames.ts";
 import { TABLE_BYTES } from "./hpack-decoder.ts";
 
@@ -13,14 +13,14 @@ const MAX_HEADER_LIST_SIZE = 6;
 const SETTING_BYTES = 6;
 const FRAME_SIZE_MAX = 0xff_ffff;
 export const WINDOW_MAX = 0x7fff_ffff;
-/** Before SETTINGS say otherwise, and of a connection until it is opened further. */
+/** The default window size for streams and connections. */
 export const WINDOW_INITIAL = 65_535;
 
-/** Streams that a client may have open at once. */
+/** Maximum concurrent streams per connection. */
 export const STREAMS_MAX = 10_000;
-/** The longest list of fields, counted as RFC 9113 counts it. */
+/** Maximum size of a header list, as RFC 9113 measures it. */
 export const LIST_BYTES_MAX: number = 16 << 10;
-/** What a client may send unread, on a stream and on all of them. */
+/** The receive windows per stream and per connection. */
 export const STREAM_WINDOW: number = 1 << 20;
 export const CONNECTION_WINDOW: number = 4 << 20;
 
@@ -30,10 +30,10 @@ export const OUR_SETTINGS: readonly (readonly [id: number, value: number])[] = [
   [MAX_HEADER_LIST_SIZE, LIST_BYTES_MAX],
 ];
 
-/** What of the peer's settings changes how we send. */
+/** The peer's settings that affect the server's output. */
 export interface PeerSettings {
   readonly initialWindow: number;
-  /** Of our dynamic table, of which none is kept. */
+  /** The size limit for the encoder's dynamic table, which this server does not use. */
   readonly tableBytes: number;
 }
 
@@ -42,14 +42,17 @@ export const INITIAL_SETTINGS: PeerSettings = {
   tableBytes: TABLE_BYTES,
 };
 
-/** The settings after those in `array[start, end)`, and the least table that they said. Throws `ConnectionError`. */
+/**
+ * Applies the SETTINGS payload in `array[start, end)` to `before`. Also returns the smallest table
+ * size seen. Throws `ConnectionError`.
+ */
 export function readSettings(
   before: PeerSettings,
   array: Uint8Array,
   start: number,
   end: number,
 ): PeerSettings & { readonly leastTableBytes: number } {
-  demand((end - start) % SETTING_BYTES === 0, CODE.frameSizeError, "half a setting");
+  ensure((end - start) % SETTING_BYTES === 0, CODE.frameSizeError, "truncated setting");
   let { initialWindow, tableBytes } = before;
   let leastTableBytes = tableBytes;
   for (let at = start; at < end; at += SETTING_BYTES) {
@@ -65,11 +68,11 @@ export function readSettings(
 }
 
 function checkSetting(id: number, value: number): void {
-  if (id === ENABLE_PUSH) demand(value <= 1, CODE.protocolError, "ENABLE_PUSH is 0 or 1");
+  if (id === ENABLE_PUSH) ensure(value <= 1, CODE.protocolError, "ENABLE_PUSH must be 0 or 1");
   if (id === INITIAL_WINDOW_SIZE)
-    demand(value <= WINDOW_MAX, CODE.flowControlError, "INITIAL_WINDOW_SIZE beyond 2^31 - 1");
+    ensure(value <= WINDOW_MAX, CODE.flowControlError, "INITIAL_WINDOW_SIZE beyond 2^31 - 1");
   if (id === MAX_FRAME_SIZE) {
     const allowed = value >= PAYLOAD_BYTES_MAX && value <= FRAME_SIZE_MAX;
-    demand(allowed, CODE.protocolError, "MAX_FRAME_SIZE outside 2^14 to 2^24 - 1");
+    ensure(allowed, CODE.protocolError, "MAX_FRAME_SIZE outside 2^14 to 2^24 - 1");
   }
 }

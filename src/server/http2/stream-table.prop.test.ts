@@ -1,4 +1,4 @@
-/** The table of streams beside a map: ids that share places, in any order of opening and closing. */
+/** Compares the stream table with a Map, using colliding ids and random opens and closes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
@@ -8,31 +8,31 @@ import type { StreamHost } from "./stream.ts";
 import { Http2Stream } from "./stream.ts";
 import { StreamTable } from "./stream-table.ts";
 
-test("[H2-8] streams are found by their ids while they are open (random openings and closings)", () => {
+test("[H2-8] the table finds exactly the open streams after random opens and closes", () => {
   fc.assert(
     fc.property(fc.integer({ min: 0, max: 0x7fff_ffff }), (seed) => {
       const random = prng(seed);
       const table = new StreamTable();
-      const twin = new Map<number, Http2Stream>();
+      const model = new Map<number, Http2Stream>();
       let id = -1;
       for (let step = 0; step < 300; step++) {
-        if (random.chance(3, 5) || twin.size === 0) {
-          // Many of them fall on one place.
+        if (random.chance(3, 5) || model.size === 0) {
+          // These steps make many ids collide in one bucket.
           id += random.pick([2, 128, 256]);
           const stream = new Http2Stream(id, {} as StreamHost, 0, new ReceiveWindow(1));
           table.add(stream);
-          twin.set(id, stream);
+          model.set(id, stream);
         } else {
-          const stream = random.pick([...twin.values()]);
+          const stream = random.pick([...model.values()]);
           table.remove(stream, "ended");
-          twin.delete(stream.id);
+          model.delete(stream.id);
           assert.equal(table.closing(stream.id), "ended");
           assert.equal(table.get(stream.id), undefined);
         }
-        assert.equal(table.size, twin.size);
-        for (const [each, stream] of twin) assert.equal(table.get(each), stream);
+        assert.equal(table.size, model.size);
+        for (const [each, stream] of model) assert.equal(table.get(each), stream);
       }
-      assert.deepEqual(new Set(table.all()), new Set(twin.values()));
+      assert.deepEqual(new Set(table.all()), new Set(model.values()));
     }),
     { numRuns: 60 },
   );

@@ -1,9 +1,13 @@
 /**
- * The streams of a connection by their ids: those that are open, and what is remembered of those that were.
+ * A hash table of a connection's open streams, plus the ids of recently closed streams.
  *
- * Why no Map: see `sliding-window.ts` in `base`. Ids grow by two, so that streams at consecutive places of an array rarely
- * share one. Invariants: I1 a stream is in the table from its opening to its closing. I2 of closed streams the last
- * few are remembered, which is what frames that cross with the closing need.
+ * `sliding-window.ts` in `base` explains why this is not a Map. Ids increase by two, so consecutive
+ * streams use consecutive buckets and rarely collide.
+ *
+ * Invariants:
+ * - I1 A stream is in the table exactly while it is open.
+ * - I2 Recently closed ids are kept, in order to handle frames that were in flight when the stream
+ *   closed.
  */
 import { assert } from "../../base/assert.ts";
 import type { Http2Stream } from "./stream.ts";
@@ -11,11 +15,14 @@ import type { Http2Stream } from "./stream.ts";
 const RESET_REMEMBERED = 1_024;
 const ENDED_REMEMBERED = 64;
 
-/** How a stream closed: both sides ended it, or we reset it while its client may still send. */
+/**
+ * How a stream closed. After `ended`, the client must not send. After `reset` by the server, it may
+ * still be sending.
+ */
 export type Closing = "ended" | "reset";
 
 export class StreamTable {
-  #places: (Http2Stream | undefined)[] = Array.from({ length: 64 }, () => undefined);
+  #buckets: (Http2Stream | undefined)[] = Array.from({ length: 64 }, () => undefined);
   #size = 0;
   readonly #reset = new LastIds(RESET_REMEMBERED);
   readonly #ended = new LastIds(ENDED_REMEMBERED);
@@ -25,25 +32,25 @@ export class StreamTable {
   }
 
   get(id: number): Http2Stream | undefined {
-    let stream = this.#places[this.#place(id)];
+    let stream = this.#buckets[this.#bucketOf(id)];
     while (stream !== undefined && stream.id !== id) stream = stream.next;
     return stream;
   }
 
   add(stream: Http2Stream): void {
     assert(stream.next === undefined && this.get(stream.id) === undefined, "an id is used once");
-    if (this.#size >= this.#places.length) this.#grow();
+    if (this.#size >= this.#buckets.length) this.#grow();
     this.#put(stream);
     this.#size++;
   }
 
   remove(stream: Http2Stream, how: Closing): void {
     this.remember(stream.id, how);
-    const place = this.#place(stream.id);
+    const bucket = this.#bucketOf(stream.id);
     const { next } = stream;
     stream.next = undefined;
-    let before = this.#places[place];
-    if (before === stream) this.#places[place] = next;
+    let before = this.#buckets[bucket];
+    if (before === stream) this.#buckets[bucket] = next;
     else {
       while (before !== undefined && before.next !== stream) before = before.next;
       assert(before !== undefined, "a stream that is removed is in the table");
@@ -52,13 +59,13 @@ export class StreamTable {
     this.#size--;
   }
 
-  /** As if a stream of that id had closed. */
+  /** Records `id` as closed. */
   remember(id: number, how: Closing): void {
     if (how === "reset") this.#reset.add(id);
     else this.#ended.add(id);
   }
 
-  /** How the stream closed; undefined: that is not remembered. */
+  /** Returns how the stream closed, or undefined if it is not among the recently closed streams. */
   closing(id: number): Closing | undefined {
     if (this.#reset.has(id)) return "reset";
     return this.#ended.has(id) ? "ended" : undefined;
@@ -66,25 +73,25 @@ export class StreamTable {
 
   all(): readonly Http2Stream[] {
     const all: Http2Stream[] = [];
-    for (const first of this.#places)
+    for (const first of this.#buckets)
       for (let stream = first; stream !== undefined; stream = stream.next) all.push(stream);
-    assert(all.length === this.#size, "the table has what it counts");
+    assert(all.length === this.#size, "the size matches the number of streams");
     return all;
   }
 
-  #place(id: number): number {
-    return (id >>> 1) & (this.#places.length - 1);
+  #bucketOf(id: number): number {
+    return (id >>> 1) & (this.#buckets.length - 1);
   }
 
   #put(stream: Http2Stream): void {
-    const place = this.#place(stream.id);
-    stream.next = this.#places[place];
-    this.#places[place] = stream;
+    const bucket = this.#bucketOf(stream.id);
+    stream.next = this.#buckets[bucket];
+    this.#buckets[bucket] = stream;
   }
 
   #grow(): void {
     const all = this.all();
-    this.#places = Array.from({ length: this.#places.length * 2 }, () => undefined);
+    this.#buckets = Array.from({ length: this.#buckets.length * 2 }, () => undefined);
     for (const stream of all) this.#put(stream);
   }
 }

@@ -1,34 +1,36 @@
 /**
- * One stream of a connection, as whoever serves it sees it, and its state.
+ * One HTTP/2 stream: its state, and the API for its handler.
  *
- * Invariants: I1 a stream closes once: when both sides have ended it, or one has reset it; whoever serves it is then told, and
- * not again. I2 while it is paused nothing is told of what arrives, and at most its receive window is held. I3 what
- * is sent goes in order: head, content, trailers.
+ * Invariants:
+ * - I1 A stream closes when both sides have ended it or either side resets it. Its handler is
+ *   notified exactly once.
+ * - I2 A paused stream delivers no input, and buffers at most its receive window.
+ * - I3 Output is sent in order: headers, data, trailers.
  */
 import { assert } from "../../base/assert.ts";
 import type { ByteWriter } from "../../base/codec.ts";
 import type { ReceiveWindow } from "./receive-window.ts";
 
-/** What whoever serves a stream is told. */
+/** The callbacks of a stream's handler. */
 export interface StreamEvents {
-  /** A part of the content, whose bytes stay as they are. */
+  /** Called with a chunk of the request body. The bytes remain valid after the call. */
   received(part: Uint8Array): void;
-  /** The client sends no more. */
+  /** Called when the client has finished sending. */
   finished(): void;
-  /** After `write` said false: what was given to it has left. */
+  /** Called when the send queue has emptied after `write` returned false. */
   drained(): void;
-  /** The stream is over, also if nothing of the kind was to be expected. */
+  /** Called when the stream closes, whether normally or not. */
   closed(): void;
 }
 
-/** What a stream needs of its connection. */
+/** The connection operations that a stream uses. */
 export interface StreamHost {
   sendHead(stream: Http2Stream, block: Uint8Array, endStream: boolean): void;
-  /** False: wait for `drained`. */
+  /** Returns false if the caller should wait for `drained`. */
   send(stream: Http2Stream, part: Uint8Array): boolean;
   sendTrailers(stream: Http2Stream, block: Uint8Array): void;
   reset(stream: Http2Stream, code: number): void;
-  /** What was held back may be told. */
+  /** Delivers the input that was buffered while the stream was paused. */
   release(stream: Http2Stream): void;
 }
 
@@ -36,31 +38,31 @@ export class Http2Stream {
   readonly id: number;
   readonly #host: StreamHost;
   events: StreamEvents | undefined;
-  /** Next of the streams that the table finds at one place. */
+  /** The next stream in the same bucket of the stream table. */
   next: Http2Stream | undefined;
 
   closed = false;
-  /** END_STREAM has been received; been written. */
+  /** Whether END_STREAM has been received (`remoteEnded`) or sent (`localEnded`). */
   remoteEnded = false;
   localEnded = false;
 
   readonly receiveWindow: ReceiveWindow;
-  /** Content that is still to come, if the head said how much. */
+  /** Body bytes still expected, if the request has a content-length. */
   contentLeft: number | undefined;
   paused = false;
-  /** What arrived while paused. */
+  /** Data received while the stream was paused. */
   held: ByteWriter | undefined;
-  /** The end is still to be told. */
+  /** Whether END_STREAM arrived during a pause and has not been delivered yet. */
   endHeld = false;
 
   sendWindow: number;
   headSent = false;
-  /** What is still to be sent, from `partAt` of the first part on. */
+  /** Unsent data, starting at offset `partAt` of the first part. */
   parts: Uint8Array[] = NONE;
   partAt = 0;
   queuedBytes = 0;
   trailers: Uint8Array | undefined;
-  /** It is in the queue of those that can send. */
+  /** Whether the stream is in the sender's ready queue. */
   ready = false;
   wantsDrain = false;
 
@@ -71,40 +73,46 @@ export class Http2Stream {
     this.receiveWindow = receiveWindow;
   }
 
-  /** Sends the head of the answer. */
+  /** Sends the response headers. */
   respond(block: Uint8Array, endStream: boolean): void {
     if (this.closed) return;
-    assert(!this.headSent, "an answer has one head");
+    assert(!this.headSent, "response headers are sent once");
     this.#host.sendHead(this, block, endStream);
   }
 
-  /** Sends a part of the content, whose bytes stay as they are. False: wait for `drained` with the next. */
+  /**
+   * Sends body data. The caller must not modify `part` afterwards. Returns false if the caller
+   * should wait for `drained`.
+   */
   write(part: Uint8Array): boolean {
     if (this.closed) return true;
-    assert(this.headSent && this.trailers === undefined, "content is between head and trailers");
+    assert(
+      this.headSent && this.trailers === undefined,
+      "data is sent after the headers and before the trailers",
+    );
     return this.#host.send(this, part);
   }
 
-  /** Ends the answer with trailers, which may be empty. */
+  /** Ends the response with trailers, which may be empty. */
   end(trailers: Uint8Array): void {
     if (this.closed) return;
-    assert(this.headSent && this.trailers === undefined, "an answer ends once, after its head");
+    assert(this.headSent && this.trailers === undefined, "a response ends once, after its headers");
     this.#host.sendTrailers(this, trailers);
   }
 
-  /** Ends the stream on both sides, without what has not been sent. */
+  /** Resets the stream and discards unsent data. */
   reset(code: number): void {
     if (!this.closed) this.#host.reset(this, code);
   }
 
-  /** Whether `bytes` more, and perhaps the end, agree with the length that the head gave. */
-  counts(bytes: number, atEnd: boolean): boolean {
+  /** Counts received body bytes. Returns false if they contradict the content-length header. */
+  countContent(bytes: number, atEnd: boolean): boolean {
     if (this.contentLeft === undefined) return true;
     this.contentLeft -= bytes;
     return this.contentLeft >= 0 && !(atEnd && this.contentLeft > 0);
   }
 
-  /** Tells nothing of what arrives until `resume`. */
+  /** Stops delivering input until `resume` is called. */
   pause(): void {
     this.paused = true;
   }
@@ -116,5 +124,5 @@ export class Http2Stream {
   }
 }
 
-/** Shared by all streams that have no such list of their own yet. Never added to. */
+/** An immutable empty list, shared by all streams that have no queued data. */
 export const NONE: Uint8Array[] = Object.freeze([]) as unknown as Uint8Array[];

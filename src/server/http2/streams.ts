@@ -1,13 +1,17 @@
 /**
- * The streams of a connection: how they open, what arrives on them, how they end.
+ * Manages the lifecycle of a connection's streams.
  *
- * Invariants: I1 ids of streams grow; a client has at most `STREAMS_MAX` open. I2 a mistake that concerns one stream resets
- * that stream, in any state, and is counted. I3 every header block is read, also of a stream that is refused, because the
- * next one depends on it. Source: RFC 9113, §5.1, §8.1.
+ * Invariants:
+ * - I1 Stream ids increase. A client has at most `STREAMS_MAX` open streams.
+ * - I2 A stream error resets only that stream, in any state, and counts towards the reset limit.
+ * - I3 Every header block is decoded, even for a refused stream, because later blocks depend on its
+ *   table updates.
+ *
+ * Source: RFC 9113, §5.1, §8.1.
  */
 import { assert } from "../../base/assert.ts";
 import type { ConnectionEvents } from "./connection.ts";
-import { CODE, ConnectionError, demand } from "./errors.ts";
+import { CODE, ConnectionError, ensure } from "./errors.ts";
 import type { Guard } from "./guard.ts";
 import { HeadReader } from "./head-reader.ts";
 import type { Output } from "./output.ts";
@@ -27,14 +31,16 @@ export class Streams implements StreamHost {
   readonly #fail: (error: ConnectionError) => void;
   readonly #table = new StreamTable();
   readonly #heads = new HeadReader();
-  readonly #sender = new Sender({ ended: (stream) => this.#endedHere(stream) });
+  readonly #sender = new Sender({ ended: (stream) => this.#onLocalEnd(stream) });
   readonly #receiver = new Receiver(this.#sender.output);
   #peer = INITIAL_SETTINGS;
-  /** Highest id that a client has used, and that was taken. */
+  /**
+   * The highest stream id that the client has used, and the highest that the server has accepted.
+   */
   #lastId = 0;
-  #lastTaken = 0;
-  /** GOAWAY has been said: no new streams. */
-  going = false;
+  #lastAcceptedId = 0;
+  /** Set once GOAWAY has been sent. New streams are then ignored. */
+  goingAway = false;
 
   constructor(events: ConnectionEvents, guard: Guard, fail: (error: ConnectionError) => void) {
     this.#events = events;
@@ -45,7 +51,7 @@ export class Streams implements StreamHost {
   get output(): Output {
     return this.#sender.output;
   }
-  /** Streams that are open. */
+  /** Number of open streams. */
   get open(): number {
     return this.#table.size;
   }
@@ -55,33 +61,33 @@ export class Streams implements StreamHost {
   }
 
   goAway(code: number, text: string): void {
-    this.going = true;
-    this.output.goAway(this.#lastTaken, code, text);
+    this.goingAway = true;
+    this.output.goAway(this.#lastAcceptedId, code, text);
   }
 
-  /** The peer's settings. */
-  settle(array: Uint8Array, start: number, end: number): void {
+  /** Applies and acknowledges the peer's SETTINGS. */
+  applySettings(array: Uint8Array, start: number, end: number): void {
     const settings = readSettings(this.#peer, array, start, end);
     const by = settings.initialWindow - this.#peer.initialWindow;
-    if (settings.leastTableBytes < this.#peer.tableBytes) this.output.sayNoTable = true;
+    if (settings.leastTableBytes < this.#peer.tableBytes) this.output.needsTableSizeUpdate = true;
     this.#peer = settings;
     if (by !== 0)
       for (const stream of this.#table.all()) {
         const allowed = this.#sender.openStream(stream, by);
-        demand(allowed, CODE.flowControlError, "a window beyond 2^31 - 1 by SETTINGS");
+        ensure(allowed, CODE.flowControlError, "SETTINGS raised a window above 2^31 - 1");
       }
     this.output.settingsAck();
   }
 
-  /** A header block is complete. */
+  /** Handles a complete header block. */
   headers(id: number, endStream: boolean, array: Uint8Array, start: number, end: number): void {
     const stream = this.#table.get(id);
     if (stream !== undefined) return this.#trailers(stream, endStream, array, start, end);
-    if (id <= this.#lastId) return this.#late(id, array, start, end);
+    if (id <= this.#lastId) return this.#lateHeaders(id, array, start, end);
     this.#lastId = id;
     const head = this.#heads.head(array, start, end);
-    // What comes after GOAWAY is for another connection.
-    if (this.going) return this.#table.remember(id, "reset");
+    // Ignore streams opened after GOAWAY. The client retries them on another connection.
+    if (this.goingAway) return this.#table.remember(id, "reset");
     if (head === "too long") return this.#refuse(id, CODE.enhanceYourCalm);
     if (head === "malformed") return this.#refuse(id, CODE.protocolError);
     if (endStream && (head.contentLength ?? 0) > 0) return this.#refuse(id, CODE.protocolError);
@@ -90,41 +96,43 @@ export class Streams implements StreamHost {
     this.#open(id, head, endStream);
   }
 
-  /** A DATA frame, which takes `bytes` of the windows. */
+  /** Handles a DATA frame. `bytes` is its size for flow control, including padding. */
   data(id: number, endStream: boolean, part: Uint8Array, bytes: number): void {
     this.#receiver.arrived(bytes);
     const stream = this.#table.get(id);
     if (stream === undefined) return this.#lateData(id);
-    if (stream.remoteEnded) return this.#mistake(stream, CODE.streamClosed);
-    if (!stream.receiveWindow.take(bytes)) return this.#mistake(stream, CODE.flowControlError);
-    if (!stream.counts(part.length, endStream)) return this.#mistake(stream, CODE.protocolError);
+    if (stream.remoteEnded) return this.#streamError(stream, CODE.streamClosed);
+    if (!stream.receiveWindow.take(bytes)) return this.#streamError(stream, CODE.flowControlError);
+    if (!stream.countContent(part.length, endStream))
+      return this.#streamError(stream, CODE.protocolError);
     stream.remoteEnded = endStream;
     this.#receiver.content(stream, part, bytes - part.length);
-    if (endStream) this.#endedThere(stream);
+    if (endStream) this.#onRemoteEnd(stream);
   }
 
   windowUpdate(id: number, by: number): void {
     if (id === 0) {
-      demand(by > 0, CODE.protocolError, "WINDOW_UPDATE by nothing");
+      ensure(by > 0, CODE.protocolError, "WINDOW_UPDATE with an increment of 0");
       return this.#sender.open(by);
     }
     const stream = this.#table.get(id);
-    if (stream === undefined) return this.#notIdle(id, "WINDOW_UPDATE");
-    if (by === 0) return this.#mistake(stream, CODE.protocolError);
-    if (!this.#sender.openStream(stream, by)) this.#mistake(stream, CODE.flowControlError);
+    if (stream === undefined) return this.#ensureNotIdle(id, "WINDOW_UPDATE");
+    if (by === 0) return this.#streamError(stream, CODE.protocolError);
+    if (!this.#sender.openStream(stream, by)) this.#streamError(stream, CODE.flowControlError);
   }
 
   resetByPeer(id: number): void {
-    this.#notIdle(id, "RST_STREAM");
+    this.#ensureNotIdle(id, "RST_STREAM");
     const stream = this.#table.get(id);
     if (stream !== undefined) this.#close(stream, "ended");
   }
 
-  /** What was said about a stream is not as it must be. */
-  mistake(id: number, code: number): void {
+  /** Resets a stream after an invalid frame. Throws `ConnectionError` if the stream is not open. */
+  streamError(id: number, code: number): void {
     const stream = this.#table.get(id);
-    if (stream === undefined) throw new ConnectionError(code, "of a stream that is not open");
-    this.#mistake(stream, code);
+    if (stream === undefined)
+      throw new ConnectionError(code, "invalid frame on a stream that is not open");
+    this.#streamError(stream, code);
   }
 
   closeAll(): void {
@@ -140,7 +148,7 @@ export class Streams implements StreamHost {
   send(stream: Http2Stream, part: Uint8Array): boolean {
     const room = this.#sender.content(stream, part);
     if (this.#guard.overfull(this.#sender.queuedBytes - stream.queuedBytes))
-      this.#fail(new ConnectionError(CODE.enhanceYourCalm, "too many answers that are not read"));
+      this.#fail(new ConnectionError(CODE.enhanceYourCalm, "too many unread responses"));
     this.#events.pending();
     return room;
   }
@@ -165,14 +173,14 @@ export class Streams implements StreamHost {
     const window = new ReceiveWindow(STREAM_WINDOW);
     const stream = new Http2Stream(id, this, this.#peer.initialWindow, window);
     stream.contentLeft = head.contentLength;
-    this.#lastTaken = id;
+    this.#lastAcceptedId = id;
     this.#table.add(stream);
     const events = this.#events.opened(stream, head);
     stream.events = events;
     if (stream.closed) return events.closed();
     if (!endStream) return;
     stream.remoteEnded = true;
-    this.#endedThere(stream);
+    this.#onRemoteEnd(stream);
   }
 
   #trailers(
@@ -182,57 +190,57 @@ export class Streams implements StreamHost {
     start: number,
     end: number,
   ): void {
-    const hold = this.#heads.trailers(array, start, end);
-    if (stream.remoteEnded) return this.#mistake(stream, CODE.streamClosed);
-    if (!hold || !endStream || !stream.counts(0, true))
-      return this.#mistake(stream, CODE.protocolError);
+    const isValid = this.#heads.trailers(array, start, end);
+    if (stream.remoteEnded) return this.#streamError(stream, CODE.streamClosed);
+    if (!isValid || !endStream || !stream.countContent(0, true))
+      return this.#streamError(stream, CODE.protocolError);
     stream.remoteEnded = true;
-    this.#endedThere(stream);
+    this.#onRemoteEnd(stream);
   }
 
-  /** HEADERS of a stream that is not open any more, or was passed over. */
-  #late(id: number, array: Uint8Array, start: number, end: number): void {
+  /** Handles HEADERS for a closed stream or a skipped id. */
+  #lateHeaders(id: number, array: Uint8Array, start: number, end: number): void {
     const closing = this.#table.closing(id);
-    demand(closing !== "ended", CODE.streamClosed, "HEADERS of a stream that has ended");
-    demand(closing !== undefined, CODE.protocolError, "the id of a stream does not grow");
+    ensure(closing !== "ended", CODE.streamClosed, "HEADERS on a closed stream");
+    ensure(closing !== undefined, CODE.protocolError, "stream ids must increase");
     this.#heads.trailers(array, start, end);
   }
 
   #lateData(id: number): void {
-    this.#notIdle(id, "DATA");
+    this.#ensureNotIdle(id, "DATA");
     const closing = this.#table.closing(id);
-    demand(closing !== "ended", CODE.streamClosed, "DATA of a stream that has ended");
+    ensure(closing !== "ended", CODE.streamClosed, "DATA on a closed stream");
     if (closing === "reset") return;
     this.#refuse(id, CODE.streamClosed);
   }
 
-  #notIdle(id: number, what: string): void {
+  #ensureNotIdle(id: number, what: string): void {
     const idle = id > this.#lastId || id % 2 === 0;
-    demand(!idle, CODE.protocolError, `${what} of a stream that was never open`);
+    ensure(!idle, CODE.protocolError, `${what} on a stream that was never opened`);
   }
 
-  /** Resets what is not even open. */
+  /** Sends RST_STREAM for a stream that is not open. */
   #refuse(id: number, code: number): void {
     this.#table.remember(id, "reset");
     this.output.reset(id, code);
-    this.#guard.wasted();
+    this.#guard.countReset();
   }
 
-  #mistake(stream: Http2Stream, code: number): void {
+  #streamError(stream: Http2Stream, code: number): void {
     this.output.reset(stream.id, code);
     this.#close(stream, "reset");
-    this.#guard.wasted();
+    this.#guard.countReset();
   }
 
-  /** The client has ended the stream. */
-  #endedThere(stream: Http2Stream): void {
+  /** Handles END_STREAM from the client. */
+  #onRemoteEnd(stream: Http2Stream): void {
     if (stream.closed) return;
     if (stream.localEnded) return this.#close(stream, "ended");
     this.#receiver.finished(stream);
   }
 
-  /** The last frame of the answer has been written. */
-  #endedHere(stream: Http2Stream): void {
+  /** Called after the last frame of the response has been written. */
+  #onLocalEnd(stream: Http2Stream): void {
     if (stream.remoteEnded) this.#close(stream, "ended");
   }
 

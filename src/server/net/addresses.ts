@@ -1,4 +1,4 @@
-/** Where the server listens. */
+/** Parses, checks and binds the server's listen addresses. */
 import type { Server } from "node:net";
 import { createServer } from "node:net";
 import type { QuorateError } from "../../base/errors.ts";
@@ -10,14 +10,14 @@ export interface Address {
   readonly port: number;
 }
 
-/** A listener and the address that it got. */
+/** A listener and its bound address. */
 export interface Bound {
   readonly listener: Server;
-  /** `HOST:PORT`, as it stands in a url. */
+  /** `HOST:PORT`, formatted for use in a URL. */
   readonly authority: string;
 }
 
-/** Reads `HOST:PORT`. Throws CONFIG (definite). */
+/** Parses `HOST:PORT`. Throws CONFIG (definite). */
 export function parseListen(listen: string): Address {
   const cut = listen.lastIndexOf(":");
   const host = listen.slice(0, cut).replace(/^\[(.*)\]$/, "$1");
@@ -26,23 +26,23 @@ export function parseListen(listen: string): Address {
   throw fail("CONFIG", {
     object: `listen ${listen}`,
     what: "is not HOST:PORT",
-    remedy: "Give for example 127.0.0.1:2379 or [::1]:2379.",
+    remedy: "Use an address such as 127.0.0.1:2379 or [::1]:2379.",
   });
 }
 
-/** What TLS does for the addresses; undefined: there is none. */
-export interface Guarded {
-  /** Clients must show a certificate. */
+/** The TLS policy of the listen addresses. */
+export interface TlsPolicy {
+  /** Whether clients must present a certificate. */
   readonly mutual: boolean;
 }
 
 /**
- * The first address that other machines can reach and where only users, if they are enabled, tell who somebody is; none
- * if the network is `trusted`. Throws CONFIG (definite) for such an address without TLS.
+ * Returns the first non-loopback address, unless client certificates protect it or the network is
+ * `trusted`. That address needs user authentication. Throws CONFIG (definite) if it has no TLS.
  */
-export function usersNeeded(
+export function addressNeedingAuth(
   addresses: readonly Address[],
-  tls: Guarded | undefined,
+  tls: TlsPolicy | undefined,
   trusted: boolean,
 ): Address | undefined {
   const reachable = addresses.find(({ host }) => !isLoopback(host));
@@ -50,23 +50,23 @@ export function usersNeeded(
   if (tls !== undefined) return tls.mutual ? undefined : reachable;
   throw fail("CONFIG", {
     object: `listen ${reachable.host}:${reachable.port}`,
-    what: "is an address that other machines can reach, and nothing is encrypted or authenticated there",
+    what: "is an address that other machines can reach, but has no encryption or authentication",
     remedy:
-      "Give --cert-file and --key-file, listen on 127.0.0.1, or say --insecure-bind if the network is trusted.",
+      "Set --cert-file and --key-file, listen on 127.0.0.1, or pass --insecure-bind if the network is trusted.",
   });
 }
 
-/** `address` is encrypted, and yet everybody who reaches it may do anything. */
-export function unguarded({ host, port }: Address): QuorateError {
+/** Returns the error for an address that has TLS but does not authenticate clients. */
+export function authRequiredError({ host, port }: Address): QuorateError {
   return fail("CONFIG", {
     object: `listen ${host}:${port}`,
-    what: "is an address that other machines can reach, and nobody says there who they are: users are not enabled in the data, and no certificate of clients is asked for",
+    what: "is an address that other machines can reach, but clients are not authenticated: users are not enabled, and client certificates are not required",
     remedy:
-      "Enable users first, over a server on 127.0.0.1 (quorate auth enable), or ask clients for certificates with --trusted-ca-file, or say --insecure-bind if the network is trusted.",
+      "Start the server on 127.0.0.1 and run quorate auth enable, require client certificates with --trusted-ca-file, or pass --insecure-bind if the network is trusted.",
   });
 }
 
-/** Listens on all of them, or on none. Throws ADDRESS_IN_USE, CONFIG (definite). */
+/** Binds all addresses or none. Throws ADDRESS_IN_USE or CONFIG (definite). */
 export async function bindAll(addresses: readonly Address[]): Promise<readonly Bound[]> {
   const bound: Bound[] = [];
   try {
@@ -88,40 +88,40 @@ function bind(host: string, port: number): Promise<Server> {
     const server = createServer({ noDelay: true });
     server.once("error", (error: NodeJS.ErrnoException) => {
       if (error.code !== "EADDRINUSE") return reject(notBindable(host, port, error));
-      void whoListens(host, port).then((holder) =>
+      void describePortOwner(host, port).then((holder) =>
         reject(
           fail("ADDRESS_IN_USE", {
             object: `listen ${host}:${port}`,
             what: "is taken by another process",
             holder,
-            remedy: "Stop it, or give --listen another port.",
+            remedy: "Stop that process, or set --listen to another port.",
           }),
         ),
       );
     });
-    // In a worker of node:cluster, too, the address is this process's alone: so is the data.
+    // Workers of node:cluster must not share the port, because they do not share the data.
     server.listen({ host, port, exclusive: true }, () => resolve(server));
   });
 }
 
 function notBindable(host: string, port: number, error: NodeJS.ErrnoException): Error {
-  const what = `cannot be listened on: ${error.message}`;
+  const what = `cannot be bound: ${error.message}`;
   return fail(
     "CONFIG",
-    { object: `listen ${host}:${port}`, what, remedy: "Give an address of this machine." },
+    { object: `listen ${host}:${port}`, what, remedy: "Use an address of this machine." },
     error,
   );
 }
 
-/** Asks whoever has the port what it is. */
-async function whoListens(host: string, port: number): Promise<string> {
+/** Describes the process that is using the port, by requesting its `/version` page. */
+async function describePortOwner(host: string, port: number): Promise<string> {
   try {
-    const answer = await fetch(`http://${hostText(host)}:${port}/version`, {
+    const response = await fetch(`http://${hostText(host)}:${port}/version`, {
       signal: AbortSignal.timeout(500),
     });
-    return `a server that answers ${(await answer.text()).slice(0, 120).trim()}`;
+    return `a server that answers ${(await response.text()).slice(0, 120).trim()}`;
   } catch {
-    return "a process that does not say what it is";
+    return "an unknown process";
   }
 }
 

@@ -1,30 +1,37 @@
 /**
- * The first message of a TLS handshake: until all of it has come, a connection costs its bytes and nothing of TLS.
- * Source: RFC 8446, §5.1 (records). Leaves out: what the message says, and a message in several records.
+ * Buffers a connection's ClientHello, so that no TLS state is allocated until it has arrived. Only
+ * the first record is awaited, and its content is not parsed.
+ *
+ * Source: RFC 8446, §5.1 (records).
  */
 import type { Socket } from "node:net";
 
 const HANDSHAKE = 22;
 const HEAD_BYTES = 5;
-/** The longest record. */
+/** Maximum size of a TLS record. */
 const RECORD_BYTES_MAX: number = HEAD_BYTES + (1 << 14);
 
-/** Calls `whole` when the first record of `socket` has come, which is then still to be read from it. */
-export function greeted(socket: Socket, whole: () => void): void {
+/**
+ * Calls `onComplete` when the first record has arrived. The record remains readable from `socket`.
+ */
+export function waitForClientHello(socket: Socket, onComplete: () => void): void {
   let read: Buffer = Buffer.alloc(0);
-  const look = (chunk: Buffer): void => {
+  const onData = (chunk: Buffer): void => {
     read = read.length === 0 ? chunk : Buffer.concat([read, chunk]);
-    if (!isWhole(read)) return;
-    socket.off("data", look);
+    if (!isComplete(read)) return;
+    socket.off("data", onData);
     socket.pause();
     socket.unshift(read);
-    whole();
+    onComplete();
   };
-  socket.on("data", look);
+  socket.on("data", onData);
 }
 
-/** What is no handshake, or none that is allowed, is whole too: the library refuses it. */
-function isWhole(read: Buffer): boolean {
+/**
+ * Returns whether the first record has arrived. Invalid input also counts, so that the TLS library
+ * can reject it.
+ */
+function isComplete(read: Buffer): boolean {
   if (read[0] !== HANDSHAKE) return true;
   if (read.length < HEAD_BYTES) return false;
   return read.length >= Math.min(RECORD_BYTES_MAX, HEAD_BYTES + read.readUInt16BE(3));

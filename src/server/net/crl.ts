@@ -1,8 +1,10 @@
 /**
  * Certificate revocation lists (CRLs), in PEM or DER.
  *
- * As in etcd, a certificate is revoked if a list names its serial number. The file is the operator's: signatures of lists
- * are not checked, and an old list still counts. OpenSSL would refuse every client once the list is out of date.
+ * As in etcd, a certificate is revoked if a list contains its serial number. The operator supplies
+ * the file, so its signatures are not checked. An expired list still applies, whereas OpenSSL would
+ * reject every client.
+ *
  * Source: RFC 5280, §5.1.
  */
 import type { PeerCertificate, TLSSocket } from "node:tls";
@@ -10,7 +12,7 @@ import type { PeerCertificate, TLSSocket } from "node:tls";
 export interface Revocations {
   /** Serial numbers in hexadecimal digits, without leading zeros. */
   readonly serials: ReadonlySet<string>;
-  /** When a newer list should have been issued, ms since 1970. */
+  /** When the next list is due, in ms since the Unix epoch. */
   readonly nextUpdateMs: number;
 }
 
@@ -21,7 +23,7 @@ interface Value {
 
 const TAG = { integer: 0x02, sequence: 0x30, utcTime: 0x17, generalizedTime: 0x18 } as const;
 
-/** Reads all lists of a file. Throws `Error` if it holds none, or a damaged one. */
+/** Parses all lists in a file. Throws `Error` if there is none or if a list is malformed. */
 export function readRevocations(file: Buffer): Revocations {
   const blocks = file.toString("latin1").matchAll(/-BEGIN X509 CRL-+([^-]+)-+END/g);
   const lists = [...blocks].map(([, base64 = ""]) => Buffer.from(base64, "base64"));
@@ -32,15 +34,15 @@ export function readRevocations(file: Buffer): Revocations {
   };
 }
 
-/** Whether the client of `socket` has shown a revoked certificate, or a revoked issuer of it. */
+/** Returns whether any certificate in the client's chain is revoked. */
 export function isRevoked(socket: TLSSocket, { serials }: Revocations): boolean {
   let certificate = socket.getPeerCertificate(true) as PeerCertificate | undefined;
   const seen = new Set<PeerCertificate>();
   while (certificate !== undefined && !seen.has(certificate)) {
     seen.add(certificate);
-    // Without a serial number nothing says that it is not revoked.
+    // A certificate without a serial number cannot be checked, so treat it as revoked.
     if (certificate.serialNumber === undefined) return true;
-    if (serials.has(plain(certificate.serialNumber))) return true;
+    if (serials.has(normalizeSerial(certificate.serialNumber))) return true;
     certificate = (certificate as { issuerCertificate?: PeerCertificate }).issuerCertificate;
   }
   return false;
@@ -50,28 +52,29 @@ function readList(der: Buffer): {
   readonly serials: readonly string[];
   readonly nextUpdateMs: number;
 } {
-  const [list] = valuesOf(der);
-  const [signed] = valuesOf(sequence(list));
-  const fields = valuesOf(sequence(signed));
-  // Version (optional), algorithm, issuer, this update, next update (optional), revoked certificates (optional).
+  const [list] = parseValues(der);
+  const [signed] = parseValues(sequence(list));
+  const fields = parseValues(sequence(signed));
+  // The fields are: version (optional), algorithm, issuer, this update, next update (optional),
+  // revoked certificates (optional).
   const updated = fields.findIndex(isTime);
   if (updated < 0) throw notAList();
   const next = fields[updated + 1];
   const hasNext = next !== undefined && isTime(next);
   const revoked = fields[updated + (hasNext ? 2 : 1)];
-  const entries = revoked?.tag === TAG.sequence ? valuesOf(revoked.content) : [];
+  const entries = revoked?.tag === TAG.sequence ? parseValues(revoked.content) : [];
   return {
     serials: entries.map((entry) => {
-      const [serial] = valuesOf(sequence(entry));
+      const [serial] = parseValues(sequence(entry));
       if (serial?.tag !== TAG.integer) throw notAList();
-      return plain(serial.content.toString("hex"));
+      return normalizeSerial(serial.content.toString("hex"));
     }),
-    nextUpdateMs: hasNext ? timeOf(next) : Infinity,
+    nextUpdateMs: hasNext ? parseTime(next) : Infinity,
   };
 }
 
-/** The values that stand one after the other in `der`. */
-function valuesOf(der: Buffer): readonly Value[] {
+/** Parses consecutive DER values. */
+function parseValues(der: Buffer): readonly Value[] {
   const values: Value[] = [];
   for (let at = 0; at < der.length;) {
     const tag = der[at] as number;
@@ -99,8 +102,8 @@ function isTime({ tag }: Value): boolean {
   return tag === TAG.utcTime || tag === TAG.generalizedTime;
 }
 
-/** `YYMMDDHHMMSSZ`, of 1950 to 2049, or with four digits of the year. */
-function timeOf({ tag, content }: Value): number {
+/** Parses `YYMMDDHHMMSSZ` (years 1950 to 2049) or `YYYYMMDDHHMMSSZ`. */
+function parseTime({ tag, content }: Value): number {
   const text = content.toString("latin1");
   const century = Number(text.slice(0, 2)) < 50 ? "20" : "19";
   const digits = tag === TAG.utcTime ? century + text : text;
@@ -109,10 +112,10 @@ function timeOf({ tag, content }: Value): number {
   );
 }
 
-function plain(serial: string): string {
+function normalizeSerial(serial: string): string {
   return serial.toUpperCase().replace(/^0+/, "");
 }
 
 function notAList(): Error {
-  return new Error("the revocation list is no CRL in PEM or DER");
+  return new Error("the revocation list is not a CRL in PEM or DER format");
 }

@@ -1,40 +1,40 @@
 /**
- * Which protocol a connection speaks, by its first bytes: zero is native or, by the sixth byte, between members; `PRI` is
- * HTTP/2, the rest is HTTP/1.
+ * Detects a connection's protocol from its first bytes. A zero byte starts the native or the peer
+ * protocol, and the sixth byte distinguishes them. `PRI` starts HTTP/2. Anything else is HTTP/1.
  */
 import type { Socket } from "node:net";
 import { PEER_MAGIC } from "../../store/service/peers/peer-handshake.ts";
 
 export type Protocol = "native" | "peer" | "http2" | "http1";
 
-/** A connection that has not said what it speaks after this long is closed. */
-const GREETING_MS = 10_000;
+/** A connection is closed if its protocol is still unknown after this time. */
+const DETECT_TIMEOUT_MS = 10_000;
 const PREFACE = "PRI";
 const TLS_HANDSHAKE = 22;
 
-/** Waits until the protocol is known; `first` is all that was read for it. */
+/** Calls `onDetected` with the protocol and all bytes read so far. */
 export function detectProtocol(
   socket: Socket,
-  known: (protocol: Protocol, first: Buffer) => void,
+  onDetected: (protocol: Protocol, first: Buffer) => void,
 ): void {
-  const silent = setTimeout(() => socket.destroy(), GREETING_MS);
-  silent.unref();
-  socket.once("close", () => clearTimeout(silent));
+  const timer = setTimeout(() => socket.destroy(), DETECT_TIMEOUT_MS);
+  timer.unref();
+  socket.once("close", () => clearTimeout(timer));
   let read: Buffer = Buffer.alloc(0);
-  const look = (chunk: Buffer): void => {
+  const onData = (chunk: Buffer): void => {
     read = read.length === 0 ? chunk : Buffer.concat([read, chunk]);
-    // A handshake where TLS is not spoken, or twice: nothing that is said here would be understood.
+    // This is TLS on a plaintext port, or TLS inside TLS. The client could not read an error reply.
     if (read[0] === TLS_HANDSHAKE) return void socket.destroy();
     const protocol = protocolOf(read);
     if (protocol === undefined) return;
-    clearTimeout(silent);
-    socket.off("data", look);
-    known(protocol, read);
+    clearTimeout(timer);
+    socket.off("data", onData);
+    onDetected(protocol, read);
   };
-  socket.on("data", look);
+  socket.on("data", onData);
 }
 
-/** undefined: more bytes are needed to tell. */
+/** Returns the protocol, or undefined if more bytes are needed. */
 function protocolOf(read: Buffer): Protocol | undefined {
   if (read[0] === 0) return nativeOf(read);
   const start = read.toString("latin1", 0, PREFACE.length);
@@ -42,7 +42,7 @@ function protocolOf(read: Buffer): Protocol | undefined {
   return PREFACE.startsWith(start) ? undefined : "http1";
 }
 
-/** Both begin alike, up to the letter that tells them apart. */
+/** Distinguishes the native and peer protocols, whose magic bytes share a prefix. */
 function nativeOf(read: Buffer): Protocol | undefined {
   const apart = PEER_MAGIC.indexOf("P") + 1;
   const start = read.toString("latin1", 0, apart);

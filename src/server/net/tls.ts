@@ -1,11 +1,13 @@
 /**
- * TLS in front of every protocol of the port: a raw connection goes in, one whose peer has been heard comes out.
+ * Terminates TLS for all protocols on a port. As in etcd, setting a CA makes client certificates
+ * mandatory.
  *
- * Invariants: I1 a connection that is in its handshake costs a bounded time and is one of a bounded number; beyond it the
- * oldest goes, so that a flood of unfinished ones keeps nobody out. One whose first message has come begins in the turns
- * that all who are served share. I2 the files are looked at for each handshake and
- * read again when they changed; what cannot be used leaves the last good ones in force and is reported once.
- * Options mean what etcd's mean: with a CA, clients must show a certificate of it.
+ * Invariants:
+ * - I1 Pending handshakes are limited in duration and number. At the limit, the oldest is dropped,
+ *   so a flood cannot lock out new clients. The fair scheduler starts each handshake after its
+ *   ClientHello arrives.
+ * - I2 The files are checked before each handshake and reloaded if they changed. If they are
+ *   invalid, the previous files stay in use and one warning is logged.
  */
 import { X509Certificate } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
@@ -14,47 +16,49 @@ import type { SecureContextOptions, Server } from "node:tls";
 import { createServer, TLSSocket } from "node:tls";
 import { fail } from "../../base/errors.ts";
 import type { Turn, FairScheduler } from "../../store/service/fair-scheduler.ts";
-import { LATER_MS } from "../../store/service/fair-scheduler.ts";
-import { greeted } from "./client-hello.ts";
+import { DEFERRED_COST_MS } from "../../store/service/fair-scheduler.ts";
+import { waitForClientHello } from "./client-hello.ts";
 import type { Revocations } from "./crl.ts";
 import { isRevoked, readRevocations } from "./crl.ts";
 
-/** Where a server's certificate is, and whose clients it takes. Files in PEM. */
+/** TLS options for client connections. Files are in PEM format. */
 export interface TlsOptions {
-  /** The server's certificate, with those between it and the root. Needs `keyFile`. */
+  /** The server's certificate, followed by any intermediate certificates. Needs `keyFile`. */
   readonly certFile?: string | undefined;
   readonly keyFile?: string | undefined;
-  /** Clients must show a certificate that this authority signed. */
+  /** Clients must present a certificate signed by this CA. */
   readonly trustedCaFile?: string | undefined;
-  /** Says the same by itself; needs `trustedCaFile`. */
+  /** Requires client certificates. Needs `trustedCaFile`, which already implies this option. */
   readonly clientCertAuth?: boolean | undefined;
-  /** Certificates of that authority that are revoked, in PEM or DER. Needs `trustedCaFile`. */
+  /** The CA's certificate revocation list, in PEM or DER. Needs `trustedCaFile`. */
   readonly clientCrlFile?: string | undefined;
 }
 
-/** How long a handshake may take, ms. */
-const PATIENCE_MS = 10_000;
-/** Handshakes at once. */
+const HANDSHAKE_TIMEOUT_MS = 10_000;
+/** Maximum concurrent handshakes. */
 const HANDSHAKES_MAX = 1_024;
-/** What clients may ask for: gRPC, HTTP, the native protocol. The first bytes decide all the same. */
+/** The ALPN protocols on offer. The first bytes still determine which protocol is served. */
 const PROTOCOLS = ["h2", "http/1.1", "quorate"];
 
-/** The gate, or undefined if nothing asks for TLS. Throws CONFIG (definite) if its options or files cannot be used. */
+/**
+ * Returns a `TlsGate`, or undefined if TLS is not configured. Throws CONFIG (definite) for invalid
+ * options or files.
+ */
 export function tlsGate(
   options: TlsOptions,
-  turns: FairScheduler,
+  scheduler: FairScheduler,
   warn: (message: string) => void,
 ): TlsGate | undefined {
   const { certFile, keyFile, trustedCaFile, clientCertAuth, clientCrlFile } = options;
-  const ofClients = clientCertAuth === true ? "--client-cert-auth" : "--client-crl-file";
-  const asksClients = clientCertAuth === true || clientCrlFile !== undefined;
-  if (asksClients && trustedCaFile === undefined)
-    throw unusable(`${ofClients} needs --trusted-ca-file, which says whose certificates count`);
+  const flag = clientCertAuth === true ? "--client-cert-auth" : "--client-crl-file";
+  const checksClients = clientCertAuth === true || clientCrlFile !== undefined;
+  if (checksClients && trustedCaFile === undefined)
+    throw configError(`${flag} needs --trusted-ca-file to verify client certificates`);
   if (certFile !== undefined && keyFile !== undefined)
-    return new TlsGate({ certFile, keyFile, trustedCaFile, clientCrlFile }, turns, warn);
+    return new TlsGate({ certFile, keyFile, trustedCaFile, clientCrlFile }, scheduler, warn);
   if (certFile === undefined && keyFile === undefined && trustedCaFile === undefined)
     return undefined;
-  throw unusable("the server's own certificate needs both --cert-file and --key-file");
+  throw configError("the server's own certificate needs both --cert-file and --key-file");
 }
 
 interface Files {
@@ -68,27 +72,30 @@ export class TlsGate {
   readonly #files: Files;
   readonly #warn: (message: string) => void;
   readonly #server: Server;
-  /** Connections in their handshake, oldest first. */
+  /** Connections that have not completed their handshake, oldest first. */
   readonly #unfinished = new Set<Socket>();
-  /** Those of them whose handshake has begun, by their two ends: the library does not say which one it has finished. */
+  /**
+   * Raw sockets with a handshake in progress, keyed by address pair. Node does not expose the raw
+   * socket of a completed handshake.
+   */
   readonly #begun = new Map<string, Socket>();
-  /** Connections whose first message has come. */
-  readonly #greeted = new Set<Socket>();
+  /** Connections whose ClientHello has arrived, waiting for their handshake to start. */
+  readonly #ready = new Set<Socket>();
   readonly #turn: Turn;
-  /** Of the files as they were last looked at, usable or not. */
-  #looked: string;
+  /** The fingerprint of the files at the last check, even if they were invalid. */
+  #fingerprint: string;
   #revocations: Revocations | undefined;
-  /** It has been said that this list is out of date. */
+  /** The expired list for which a warning has already been logged. */
   #warnedOf: Revocations | undefined;
   onSecure: (socket: TLSSocket) => void = (socket) => socket.destroy();
 
-  constructor(files: Files, turns: FairScheduler, warn: (message: string) => void) {
+  constructor(files: Files, scheduler: FairScheduler, warn: (message: string) => void) {
     this.#files = files;
-    this.#turn = turns.turn(() => this.#begin());
+    this.#turn = scheduler.turn(() => this.#begin());
     this.#warn = warn;
     const mutual = files.trustedCaFile !== undefined;
     try {
-      this.#looked = lookOf(files);
+      this.#fingerprint = fingerprintOf(files);
       this.#revocations = revocationsOf(files);
       this.#server = createServer({
         ...read(files),
@@ -97,10 +104,10 @@ export class TlsGate {
         ALPNProtocols: PROTOCOLS,
       });
     } catch (error) {
-      throw unusable(reasonOf(error), error);
+      throw configError(reasonOf(error), error);
     }
     this.#server.on("secureConnection", (socket) => {
-      const ends = endsOf(socket);
+      const ends = addressPairOf(socket);
       const raw = this.#begun.get(ends);
       this.#begun.delete(ends);
       if (raw !== undefined) this.#unfinished.delete(raw);
@@ -110,17 +117,17 @@ export class TlsGate {
     this.#server.on("tlsClientError", (_error, socket) => socket.destroy());
   }
 
-  /** Whether clients must show a certificate. */
+  /** Whether clients must present a certificate. */
   get mutual(): boolean {
     return this.#files.trustedCaFile !== undefined;
   }
 
-  /** Connections that are in their handshake. */
+  /** Number of connections that have not completed their handshake. */
   get unfinished(): number {
     return this.#unfinished.size;
   }
 
-  /** Leads `socket` through the handshake; then `onSecure` has it, or it is gone. */
+  /** Runs the handshake. Calls `onSecure` on success, and destroys the socket on failure. */
   admit(socket: Socket): void {
     const [oldest] = this.#unfinished;
     if (oldest !== undefined && this.#unfinished.size >= HANDSHAKES_MAX) {
@@ -128,41 +135,41 @@ export class TlsGate {
       this.#unfinished.delete(oldest);
     }
     this.#unfinished.add(socket);
-    // The library's own limit is of silence: a byte now and then would do.
-    const late = setTimeout(() => {
+    // Node's own timeout measures inactivity, so a client could evade it by sending bytes slowly.
+    const timer = setTimeout(() => {
       if (this.#unfinished.has(socket)) socket.destroy();
-    }, PATIENCE_MS);
-    late.unref();
+    }, HANDSHAKE_TIMEOUT_MS);
+    timer.unref();
     socket.on("error", () => socket.destroy());
     socket.once("close", () => {
-      clearTimeout(late);
+      clearTimeout(timer);
       this.#unfinished.delete(socket);
     });
-    greeted(socket, () => {
-      this.#greeted.add(socket);
+    waitForClientHello(socket, () => {
+      this.#ready.add(socket);
       this.#begin();
     });
   }
 
   #begin(): void {
     if (!this.#turn.begin()) return;
-    const [socket] = this.#greeted;
-    if (socket !== undefined) this.#greeted.delete(socket);
+    const [socket] = this.#ready;
+    if (socket !== undefined) this.#ready.delete(socket);
     if (socket?.destroyed === false) {
       this.#refresh();
-      const ends = endsOf(socket);
+      const ends = addressPairOf(socket);
       this.#begun.set(ends, socket);
       socket.once("close", () => {
         if (this.#begun.get(ends) === socket) this.#begun.delete(ends);
       });
       this.#server.emit("connection", socket);
     }
-    this.#turn.owes(LATER_MS.handshake);
+    this.#turn.charge(DEFERRED_COST_MS.handshake);
     this.#turn.end();
-    if (this.#greeted.size > 0) this.#turn.wait();
+    if (this.#ready.size > 0) this.#turn.wait();
   }
 
-  /** Ends what is still in its handshake. */
+  /** Closes the connections that have not completed their handshake. */
   close(): void {
     for (const socket of this.#unfinished) socket.destroy();
   }
@@ -173,34 +180,36 @@ export class TlsGate {
     if (revocations.nextUpdateMs < Date.now() && this.#warnedOf !== revocations) {
       this.#warnedOf = revocations;
       const since = new Date(revocations.nextUpdateMs).toISOString();
-      this.#warn(`the revocation list of clients is out of date since ${since}; it still counts`);
+      this.#warn(
+        `the client revocation list has been out of date since ${since}; it still applies`,
+      );
     }
     return isRevoked(socket, revocations);
   }
 
   #refresh(): void {
-    let look = "";
+    let fingerprint = "";
     try {
-      look = lookOf(this.#files);
-      if (look === this.#looked) return;
+      fingerprint = fingerprintOf(this.#files);
+      if (fingerprint === this.#fingerprint) return;
       const revocations = revocationsOf(this.#files);
       this.#server.setSecureContext(read(this.#files));
       this.#revocations = revocations;
     } catch (error) {
-      if (look !== this.#looked)
-        this.#warn(`certificates not renewed, the last ones stay in force: ${reasonOf(error)}`);
+      if (fingerprint !== this.#fingerprint)
+        this.#warn(`certificates not renewed, still using the previous ones: ${reasonOf(error)}`);
     }
-    this.#looked = look;
+    this.#fingerprint = fingerprint;
   }
 }
 
-function endsOf(socket: Socket): string {
+function addressPairOf(socket: Socket): string {
   const { remoteAddress, remotePort, localAddress, localPort } = socket;
   return `${remoteAddress}|${remotePort}|${localAddress}|${localPort}`;
 }
 
-/** Changes when a file is written or replaced. */
-function lookOf(files: Files): string {
+/** Returns a string that changes whenever one of the files is modified or replaced. */
+function fingerprintOf(files: Files): string {
   return paths(files)
     .map((path) => {
       const { mtimeMs, size, ino } = statSync(path);
@@ -218,7 +227,8 @@ function revocationsOf({ clientCrlFile }: Files): Revocations | undefined {
 }
 
 function read({ certFile, keyFile, trustedCaFile }: Files): SecureContextOptions {
-  // The library takes a file without any certificate in silence, and then trusts nobody.
+  // Validate the CA file. Node silently accepts a file without certificates, and then rejects every
+  // client.
   if (trustedCaFile !== undefined) new X509Certificate(readFileSync(trustedCaFile));
   return {
     cert: readFileSync(certFile),
@@ -231,19 +241,20 @@ function reasonOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-function unusable(what: string, cause?: unknown): Error {
+function configError(what: string, cause?: unknown): Error {
   return fail(
     "CONFIG",
     {
-      object: "TLS of the server",
+      object: "server TLS configuration",
       what: `cannot be used: ${what}`,
-      remedy: "Give --cert-file and --key-file in PEM, and --trusted-ca-file to check clients.",
+      remedy:
+        "Set --cert-file and --key-file to PEM files. Add --trusted-ca-file to verify clients.",
     },
     cause,
   );
 }
 
-/** The common name of the certificate that whoever is at the other end has shown and that was accepted. */
+/** Returns the common name in the peer's verified certificate, if there is one. */
 export function peerNameOf(socket: Socket): string | undefined {
   if (!(socket instanceof TLSSocket) || !socket.authorized) return undefined;
   const { CN } = socket.getPeerCertificate().subject ?? {};

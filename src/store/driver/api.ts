@@ -1,13 +1,13 @@
 /**
- * What the modules above see of a running replica: submit and watch. The embedded backend calls it in process, the
- * service on behalf of connections; a member of a cluster has the same face.
+ * The API of a running replica, mainly `submit` and `watch`. The embedded backend calls it in
+ * process, and the service calls it on behalf of connections. A cluster member has the same API.
  */
 import type { Failure } from "../../base/errors.ts";
 import type { Identity } from "../../contract/auth.ts";
 import type { CallerStamp, Reply, Request, StatusResponse } from "../../contract/requests.ts";
 import type { WatchRequest } from "../../contract/keyspace.ts";
 import type { Operation } from "../keyspace/auth/authority.ts";
-import type { GivenView } from "../keyspace/auth/users.ts";
+import type { TokenView } from "../keyspace/auth/users.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
 import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
@@ -16,62 +16,83 @@ import type { MemberId } from "../raft/messages.ts";
 import type { MemberCommand } from "../replica/members.ts";
 import type { PeerAddress } from "./peers.ts";
 
-/** Where a member stands. */
-export interface MemberStanding {
+/** A member's identity and Raft state. */
+export interface MemberState {
   readonly id: MemberId;
-  /** Of its directory, decimal; empty in memory. */
+  /** The identity of the data directory, in decimal. Empty for an in-memory store. */
   readonly identity: string;
   readonly role: Role;
   readonly term: number;
-  /** Who leads; 0: nobody that it knows of. */
+  /** The current leader, or 0 if none is known. */
   readonly leader: MemberId;
-  /** Part of what it held was damaged and is coming from the others. */
+  /** Set while the member replaces corrupt data with copies from other members. */
   readonly isRepairing: boolean;
-  /** Of what its cluster writes; 0: not known yet. */
+  /** The data format that the cluster writes, or 0 if it is not known yet. */
   readonly format: number;
 }
 
-/** A replica that runs. */
+/** A running replica. */
 export interface Driver {
   readonly label: string;
   /**
-   * Evaluates `request`; `done` is called once, when the answer may be released by the reply rule. With `caller`, a
-   * repeated sequence gets the stored reply. Cost: one flush for what changes something, shared by all in flight.
+   * Evaluates `request` and calls `done` once, when the reply rule (REP-1) allows the reply. With
+   * `caller`, a repeated sequence number gets the stored reply. A write costs one flush, which
+   * concurrent writes share.
    */
   submit(
     request: Request,
     caller: CallerStamp | undefined,
     done: (reply: Reply) => void,
-    /** Who asks; by default nobody, who may do nothing once users are enabled. */
+    /**
+     * The client's identity. The default is anonymous, which is denied everything while
+     * authentication is enabled.
+     */
     identity?: Identity,
   ): void;
-  /** Ends with PERMISSION_DENIED as soon as `identity` may no longer see the range. */
+  /** Opens a watch. It ends with PERMISSION_DENIED once `identity` may no longer read the range. */
   watch(request: WatchRequest, sink: WatchSink, identity?: Identity): HubHandle;
-  /** Why `identity` may not do what only a server does, if it may not; for requests, `submit` asks. */
-  refuses(operation: Operation, identity?: Identity): Failure | undefined;
-  /** Users and roles, committed, and tokens that were given. */
-  readonly users: GivenView;
-  /** The present state without a round through the log; for health and metrics. */
+  /**
+   * Returns an error if `identity` may not perform a server-only operation. `submit` authorizes
+   * requests itself.
+   */
+  authorize(operation: Operation, identity?: Identity): Failure | undefined;
+  /** The committed users, roles and issued tokens. */
+  readonly users: TokenView;
+  /** Returns the local status without going through the log. Used for health checks and metrics. */
   status(): StatusResponse;
-  /** Who is a member and where it is found, as committed. */
+  /** Returns the committed members and their addresses. */
   members(): readonly PeerAddress[];
   /**
-   * Changes who is a member, or who leads; answered like a request. Errors: NOT_LEADER, CONTENTION while another change is
-   * under way or a learner has not caught up, INVALID, PERMISSION_DENIED; LEADER_CHANGED (indefinite).
+   * Changes the membership or transfers leadership, and replies through `done`.
+   *
+   * Errors: NOT_LEADER, INVALID, PERMISSION_DENIED, LEADER_CHANGED (indefinite) and CONTENTION.
+   * CONTENTION means that another change is in progress or a learner has not caught up.
    */
-  order(order: MemberCommand, done: (reply: Reply) => void, identity?: Identity): void;
-  /** Who this member is, and who leads as far as it knows. */
-  standing(): MemberStanding;
-  /** Calls `listener` whenever who leads changes, and when a repair is over. */
-  onStanding(listener: (standing: MemberStanding) => void): void;
-  /** Calls `listener` if the replica stops by itself (a failed flush, a bug): nothing more will be answered. */
+  submitMemberCommand(
+    command: MemberCommand,
+    done: (reply: Reply) => void,
+    identity?: Identity,
+  ): void;
+  /** Returns this member's identity, role and last known leader. */
+  memberState(): MemberState;
+  /** Calls `listener` when the leader changes and when a repair finishes. */
+  onMemberState(listener: (state: MemberState) => void): void;
+  /**
+   * Calls `listener` if a failed flush or a bug stops the replica. A stopped replica serves no more
+   * requests.
+   */
   onStopped(listener: (failure: Failure) => void): void;
-  /** The present state as framed records of a snapshot; `each` is awaited. */
+  /** Streams the current state as framed snapshot records. Awaits `each` for every frame. */
   snapshot(each: (frame: Uint8Array) => Promise<void>): Promise<void>;
-  /** Tells other processes where this one can be reached. */
+  /** Publishes this process's address to other processes that open the data directory. */
   announce(url: string): Promise<void>;
-  /** Gives `attach` the streams of other processes of this machine that open the same data directory. */
+  /**
+   * Calls `attach` with a stream for each other local process that opens the same data directory.
+   */
   accept(attach: (stream: ByteStream) => StreamHandler): void;
-  /** Stops admitting, answers what is in flight, writes a snapshot, releases the directory. Idempotent. */
+  /**
+   * Refuses new requests, finishes those in flight, writes a snapshot and releases the directory.
+   * Idempotent.
+   */
   close(): Promise<void>;
 }

@@ -1,7 +1,9 @@
 /**
- * Removes what was compacted from memory, in slices, and tells whoever waits for it to be gone.
+ * Removes compacted versions from memory in time slices, and replies to requests that wait for the
+ * removal.
  *
- * Invariant: one removal runs at a time; one that a pin held back is tried again when a pin is released, whoever had it.
+ * Invariant: only one removal runs at a time. A removal that a pin blocked is retried when any pin
+ * is released.
  */
 import type { Failure } from "../../base/errors.ts";
 import type { Reply } from "../../contract/requests.ts";
@@ -12,80 +14,86 @@ import { runInSlices } from "./slices.ts";
 export class Compaction {
   readonly #clock: Clock;
   readonly #failed: (error: unknown) => void;
-  /** Called when something that waited has been answered. */
-  readonly #answered: () => void;
+  /** Called after waiting requests have received their replies. */
+  readonly #onReplied: () => void;
   #base: Base;
   #running = false;
   #compactedTo = 0;
-  /** Answers that wait until what they compacted is gone. */
-  #waiting: { readonly revision: number; readonly answer: (last?: Failure) => void }[] = [];
+  /** Replies that are delayed until their compaction is physically complete. */
+  #waiting: { readonly revision: number; readonly finish: (error?: Failure) => void }[] = [];
 
-  constructor(base: Base, clock: Clock, answered: () => void, failed: (error: unknown) => void) {
+  constructor(base: Base, clock: Clock, onReplied: () => void, failed: (error: unknown) => void) {
     this.#base = base;
     this.#clock = clock;
-    this.#answered = answered;
+    this.#onReplied = onReplied;
     this.#failed = failed;
-    this.#follow(base);
+    this.#watchPins(base);
   }
 
   get waiting(): number {
     return this.#waiting.length;
   }
 
-  replaced(base: Base): void {
+  replaceBase(base: Base): void {
     this.#base.onReleased = (): void => {};
     this.#base = base;
     this.#compactedTo = 0;
-    this.#follow(base);
-    this.#answer();
+    this.#watchPins(base);
+    this.#releaseReplies();
   }
 
-  /** Whoever releases a pin may be in the middle of something. */
-  #follow(base: Base): void {
+  /**
+   * Resumes removal when a pin is released. The work is deferred, because the code that releases
+   * the pin may still be using the base.
+   */
+  #watchPins(base: Base): void {
     base.onReleased = (): void => this.#clock.soon(() => this.#work());
   }
 
-  /** Something was applied. */
+  /** Call after entries were applied. */
   applied(): void {
     if (this.#base.compactRevision > this.#compactedTo) this.#work();
   }
 
-  /** `done`, once what was compacted up to `revision` is gone from memory. */
-  whenGone(revision: number, done: (reply: Reply) => void): (reply: Reply) => void {
+  /**
+   * Wraps `done` so that a successful reply waits until the history before `revision` is removed
+   * from memory.
+   */
+  afterRemoval(revision: number, done: (reply: Reply) => void): (reply: Reply) => void {
     return (reply) => {
       if (!reply.ok) return done(reply);
-      const answer = (last?: Failure): void =>
-        done(last === undefined ? reply : { ok: false, failure: last });
-      this.#waiting.push({ revision, answer });
-      this.#answer();
+      const finish = (error?: Failure): void =>
+        done(error === undefined ? reply : { ok: false, failure: error });
+      this.#waiting.push({ revision, finish });
+      this.#releaseReplies();
     };
   }
 
-  #answer(): void {
+  #releaseReplies(): void {
     if (this.#running) return;
     const gone = this.#base.versions.watchableFrom;
     const ready = this.#waiting.filter(({ revision }) => revision <= gone);
     if (ready.length === 0) return;
     this.#waiting = this.#waiting.filter(({ revision }) => revision > gone);
-    for (const { answer } of ready) answer();
-    this.#answered();
+    for (const { finish } of ready) finish();
+    this.#onReplied();
   }
 
-  /** Removes what no pin holds back. */
+  /** Removes the compacted versions that are not pinned. */
   #work(): void {
     const base = this.#base;
-    if (this.#running || base.settled) return;
+    if (this.#running || base.isCompactionDone) return;
     this.#running = true;
     this.#compactedTo = base.compactRevision;
     runInSlices(this.#clock, base.compactWork()).then(() => {
       this.#running = false;
-      this.#answer();
+      this.#releaseReplies();
       this.applied();
     }, this.#failed);
   }
 
-  /** Nothing more will be removed. */
+  /** Fails all waiting requests with `reason`. */
   stop(reason: Failure): void {
-    for (const { answer } of this.#waiting.splice(0)) answer(reason);
+    for (const { finish } of this.#waiting.splice(0)) finish(reason);
   }
 }

@@ -1,9 +1,14 @@
 /**
- * Opens a data directory: takes it exclusively, reads its identity, the newest snapshot and the log after it.
+ * Opens a data directory. Locks it, then reads its identity, its newest snapshot and the log after
+ * that snapshot.
  *
- * Invariants: I1 one process at a time. I2 recovery applies what was committed after the snapshot once, in order, with
- * the code that applied it first. I3 a gap between snapshot and log is damage, not an empty history. I4 damage is refused,
- * but for a member of several, which gets back from the others what it lost (`repair.ts`).
+ * Invariants:
+ * - I1 Only one process has the directory open.
+ * - I2 Recovery applies each committed entry after the snapshot once and in order, with the normal
+ *   apply code.
+ * - I3 A gap between the snapshot and the log is corruption.
+ * - I4 A corrupt directory is refused, unless other members can restore the lost data
+ *   (`repair.ts`).
  */
 import { Malformed } from "../../base/codec.ts";
 import { fail } from "../../base/errors.ts";
@@ -18,35 +23,39 @@ import type { Durable } from "../raft/core.ts";
 import { decodeRecord } from "../replica/log-record.ts";
 import type { Recovered } from "../replica/recovery.ts";
 import { Contradiction, Recovery } from "../replica/recovery.ts";
-import { RESTORE, unusable } from "./errors.ts";
-import type { Belonging, DirectoryIdentity } from "./identity.ts";
-import { raisedIdentity, readIdentity } from "./identity.ts";
+import { RESTORE, directoryUnusable } from "./errors.ts";
+import type { MemberIds, DirectoryIdentity } from "./identity.ts";
+import { raiseIdentityFormat, readIdentity } from "./identity.ts";
 import type { LogReport } from "./log.ts";
 import { Log } from "./log.ts";
 import type { RepairMark } from "./repair.ts";
-import { beginRepair, laterOf, settledMark } from "./repair.ts";
-import { giveWay } from "./slices.ts";
+import { beginRepair, laterOf, resumeRepair } from "./repair.ts";
+import { yieldToEventLoop } from "./slices.ts";
 import { readSnapshot, snapshotIndex, snapshotNames, writeSnapshot } from "./snapshot-files.ts";
 
-/** The index at which a cluster begins, so that whoever joins it with nothing gets a snapshot of its members. */
-const FOUNDED = 1;
+/**
+ * The initial log index of a cluster. It is above 0, so that an empty new member gets a snapshot
+ * that lists the members.
+ */
+const BOOTSTRAP_INDEX = 1;
 
 /**
- * A member that cannot even tell how far its log went and how it voted does not start: it may have acknowledged what it can
- * no longer read. Under another id it begins with what the others have.
+ * The remedy for a member that lost its vote or the end of its log. It must not start, because it
+ * may have acknowledged entries that it can no longer read. Under a new id it can safely copy the
+ * data from the other members.
  */
 const REPLACE =
   "Remove this member from the cluster and add one with another id and an empty directory; nothing here was changed.";
 
 export interface DirectoryOptions {
   readonly segmentBytes: number;
-  /** As which member of which cluster; absent: whoever the directory is. */
-  readonly belonging?: Belonging | undefined;
-  /** The voters that a new cluster begins with. */
+  /** The expected member id and cluster id. If absent, the directory's own ids are used. */
+  readonly belonging?: MemberIds | undefined;
+  /** The initial voters of a new cluster. */
   readonly initial?: readonly MemberRecord[] | undefined;
-  /** Bytes of applied entries that stay for members that catch up; default 0. */
+  /** Bytes of applied entries to keep for lagging members. Default 0. */
   readonly tailBytes?: number | undefined;
-  /** What is read and written; default that of this version. */
+  /** The supported data formats. Defaults to those of this version. */
   readonly formats?: Formats | undefined;
 }
 
@@ -55,16 +64,21 @@ export interface OpenedDirectory extends Recovered {
   readonly identity: DirectoryIdentity;
   readonly base: Base;
   readonly log: Log;
-  /** Of the newest snapshot; 0: none. */
+  /** The index of the newest snapshot, or 0 if there is none. */
   readonly snapshotIndex: number;
-  /** What was lost of it is to come from the other members. */
+  /** Set if lost data must be restored from the other members. */
   readonly repair: RepairMark | undefined;
   readonly report: LogReport & { readonly snapshot: string | undefined };
 }
 
-/** Takes the directory, or throws DATA_DIR_IN_USE with who has it, DISK if it cannot be used. */
-export async function takeDirectory(disk: Disk): Promise<DirectoryLock> {
-  const lock = await disk.lock().catch((error: unknown) => Promise.reject(unusable(disk, error)));
+/**
+ * Locks the directory. Throws DATA_DIR_IN_USE, which names the holder, or DISK if the directory is
+ * unusable.
+ */
+export async function lockDirectory(disk: Disk): Promise<DirectoryLock> {
+  const lock = await disk
+    .lock()
+    .catch((error: unknown) => Promise.reject(directoryUnusable(disk, error)));
   if ("release" in lock) return lock;
   throw fail("DATA_DIR_IN_USE", {
     object: `data directory ${disk.label}`,
@@ -84,30 +98,33 @@ export async function openDirectory(
   entropy: Entropy,
   options: DirectoryOptions,
 ): Promise<OpenedDirectory> {
-  const lock = await takeDirectory(disk);
+  const lock = await lockDirectory(disk);
   try {
     const { segmentBytes, belonging, formats } = options;
-    // A process that was killed may have left names that are not yet on stable storage.
+    // A killed process may have left directory entries that are not yet on stable storage.
     await disk.syncDirectory();
     const identity = await readIdentity(disk, entropy, segmentBytes, belonging, formats);
-    return { ...(await repaired(disk, clock, identity, options)), lock };
+    return { ...(await loadOrRepair(disk, clock, identity, options)), lock };
   } catch (error) {
     await lock.release();
-    throw unusable(disk, error);
+    throw directoryUnusable(disk, error);
   }
 }
 
-/** What is read from the directory of a member, after what is damaged was set aside if others have what it held. */
-async function repaired(
+/**
+ * Loads the directory. If other members can restore a corrupt file, quarantines that file and
+ * retries.
+ */
+async function loadOrRepair(
   disk: Disk,
   clock: Clock,
   identity: DirectoryIdentity,
   options: DirectoryOptions,
 ): Promise<Omit<OpenedDirectory, "lock">> {
   for (;;) {
-    const mark = await settledMark(disk);
+    const mark = await resumeRepair(disk);
     try {
-      return await readBack(disk, clock, { identity, mark, options });
+      return await load(disk, clock, { identity, mark, options });
     } catch (error) {
       const isMember = options.belonging !== undefined;
       if (!isMember || !(await beginRepair(disk, identity, mark, error))) throw error;
@@ -115,7 +132,7 @@ async function repaired(
   }
 }
 
-async function readBack(
+async function load(
   disk: Disk,
   clock: Clock,
   from: {
@@ -133,27 +150,28 @@ async function readBack(
   const remedy = identity.made === "alone" ? RESTORE : REPLACE;
   const base = snapshot === undefined ? new Base() : await readSnapshot(disk, snapshot, remedy);
   const self = Number(identity.memberId);
-  // One that is being repaired is told by the others who they are.
+  // A member under repair gets the configuration from the other members.
   if (base.members.membership.voters.length === 0 && mark === undefined) {
-    if (identity.made === "alone") foundAlone(base, self, identity.begun ?? identity.format);
+    if (identity.made === "alone")
+      bootstrapStandalone(base, self, identity.begun ?? identity.format);
     else if (initial !== undefined && base.appliedIndex === 0) {
-      identity = await raisedIdentity(disk, identity, formats.newest);
-      found(base, initial, formats.newest);
+      identity = await raiseIdentityFormat(disk, identity, formats.newest);
+      bootstrapCluster(base, initial, formats.newest);
       await writeSnapshot(disk, clock, base);
     }
   }
   const recovery = new Recovery(base, self, tailBytes);
   const { logId, segmentBytes } = identity;
-  const logOptions = { disk, logId, segmentBytes, giveWay: () => giveWay(clock), remedy };
+  const logOptions = { disk, logId, segmentBytes, giveWay: () => yieldToEventLoop(clock), remedy };
   const { log, report } = await Log.open(logOptions, (bytes) =>
     replay(disk, recovery, bytes, remedy),
   );
   const { durable, install } = recovery.end();
   return {
     install,
-    durable: mark === undefined ? durable : owing(durable, mark),
+    durable: mark === undefined ? durable : withRepairMark(durable, mark),
     repair: mark,
-    identity: await raisedIdentity(disk, identity, base.members.format),
+    identity: await raiseIdentityFormat(disk, identity, base.members.format),
     base,
     log,
     snapshotIndex: snapshot === undefined ? 0 : snapshotIndex(snapshot),
@@ -161,25 +179,25 @@ async function readBack(
   };
 }
 
-/** What a member starts from that is to get back what it lost. */
-function owing(durable: Durable, { hardState, end }: RepairMark): Durable {
+/** Adds the repair mark's term, vote and former log end to the recovered Raft state. */
+function withRepairMark(durable: Durable, { hardState, end }: RepairMark): Durable {
   return { ...durable, hardState: laterOf(durable.hardState, hardState), lost: end };
 }
 
-/** A cluster of one has decided alone from its first entry on. */
-export function foundAlone(base: Base, self: number, format: number): void {
-  base.members.raise(format);
+/** Initializes `base` as a cluster whose only voter is `self`. */
+export function bootstrapStandalone(base: Base, self: number, format: number): void {
+  base.members.raiseFormat(format);
   base.members.configure({ voters: [self], outgoing: [], learners: [] });
 }
 
-/** The state with which a cluster begins, the same at each of its members. */
-function found(base: Base, initial: readonly MemberRecord[], format: number): void {
-  base.members.raise(format);
+/** Initializes `base` for a new cluster. Every initial member computes the same state. */
+function bootstrapCluster(base: Base, initial: readonly MemberRecord[], format: number): void {
+  base.members.raiseFormat(format);
   const voters = initial.map(({ id }) => id).sort((a, b) => a - b);
   const meta = initial.map((member) => ({ kind: "memberSet" as const, member }));
   const transactions = [{ revision: 0, changes: [], meta }];
   const membership = { voters, outgoing: [], learners: [] };
-  base.apply({ index: FOUNDED, term: 0, time: 0, transactions, membership }, 0);
+  base.apply({ index: BOOTSTRAP_INDEX, term: 0, time: 0, transactions, membership }, 0);
 }
 
 function replay(disk: Disk, recovery: Recovery, bytes: Uint8Array, remedy: string): number {
@@ -191,7 +209,7 @@ function replay(disk: Disk, recovery: Recovery, bytes: Uint8Array, remedy: strin
       throw fail("DAMAGED", { object, what: error.message, remedy }, error);
     }
     if (!(error instanceof Malformed)) throw error;
-    const what = `holds an entry that verifies but cannot be read: ${error.message}`;
+    const what = `holds an entry that has a valid checksum but cannot be read: ${error.message}`;
     const newer = "Run the version that wrote it, or a newer one.";
     throw fail("DAMAGED", { object, what, remedy: newer }, error);
   }

@@ -1,16 +1,20 @@
 /**
- * Wakes a leader when a due record is to be fired, and gives it the thread in slices.
+ * Wakes the leader when a record in the due index is due, and fires records in time slices.
  *
  * Invariants:
- * I1 a slice ends after a few milliseconds, and time passes before the next one: requests and ticks are served in between.
- * I2 the timer is set only for what is due before the next maintenance, and does not keep the process alive.
+ * - I1 A slice lasts at most a few milliseconds. Requests and ticks are served between slices.
+ * - I2 The timer is set only for records that are due before the next maintenance. It does not keep
+ *   the process alive.
  */
 import type { Cancel, Clock } from "../../base/ports/clock.ts";
 import type { Replica } from "../replica/replica.ts";
 import { SLICE_MS } from "./slices.ts";
 import { MAINTAIN_MS } from "./ticker.ts";
 
-/** Ends a slice under a virtual clock, which does not advance during work. */
+/**
+ * Maximum records per slice. A virtual clock needs this limit, because it does not advance during
+ * work.
+ */
 const SLICE_RECORDS_MAX = 256;
 
 export class Deadlines {
@@ -22,15 +26,18 @@ export class Deadlines {
   #cancel: Cancel = () => {};
   #isStopped = false;
 
-  /** `fireNext` gives the replica the input `fire`. */
+  /** `fireNext` sends the `fire` input to the replica. */
   constructor(clock: Clock, replica: Replica, fireNext: () => void) {
     this.#clock = clock;
     this.#replica = replica;
     this.#fireNext = fireNext;
   }
 
-  /** Sets the timer for the front of the due index. Called at each maintenance, and when entries were applied. */
-  plan(): void {
+  /**
+   * Sets the timer for the earliest due record. Called at each maintenance and after entries were
+   * applied.
+   */
+  schedule(): void {
     const delayMs = Math.max(1, Math.ceil(this.#replica.dueInMs()));
     if (delayMs > MAINTAIN_MS || this.#isStopped) return;
     const wakeMs = this.#clock.monotonicMs() + delayMs;
@@ -51,6 +58,6 @@ export class Deadlines {
     let left = SLICE_RECORDS_MAX;
     do this.#fireNext();
     while (this.#replica.isFiring && --left > 0 && this.#clock.monotonicMs() < untilMs);
-    this.plan();
+    this.schedule();
   }
 }

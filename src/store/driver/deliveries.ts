@@ -1,27 +1,27 @@
 /**
- * The watches of a replica, over whatever its base is, and when they are delivered to: soon after something was applied,
- * in turns, behind what others wait for.
+ * Schedules watch deliveries for a replica. Delivery starts soon after entries are applied. It runs
+ * in steps, at a lower priority than writes and replies.
  */
 import type { Failure } from "../../base/errors.ts";
 import type { Identity } from "../../contract/auth.ts";
 import type { WatchRequest } from "../../contract/keyspace.ts";
-import { openPermitted } from "../keyspace/auth/permitted-watch.ts";
+import { openAuthorizedWatch } from "../keyspace/auth/permitted-watch.ts";
 import type { Base } from "../keyspace/base.ts";
 import { WatchHub } from "../keyspace/watch-hub.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 
-/** How often watches that want progress get it while the store changes, ms. */
+/** Interval between progress notifications while the store is changing. */
 const PROGRESS_MS = 60_000;
-/** The same where the history that they would resume from has been compacted. */
+/** The shorter interval that applies once the last reported revision has been compacted. */
 const PROGRESS_AFTER_COMPACTION_MS = 1_000;
 
 export class Deliveries {
   readonly #clock: Clock;
   readonly #hub: WatchHub;
   #isScheduled = false;
-  /** When progress was sent last, and the revision of that time. */
+  /** The time and revision of the last progress notification. */
   #progressMs: number;
   #progressRevision: number;
 
@@ -32,13 +32,13 @@ export class Deliveries {
     this.#hub = new WatchHub(base, () => this.schedule());
   }
 
-  /** Watches that are open. */
+  /** Number of open watches. */
   get count(): number {
     return this.#hub.count;
   }
 
   open(request: WatchRequest, identity: Identity, sink: WatchSink): HubHandle {
-    return openPermitted(this.#hub, { request, identity }, sink);
+    return openAuthorizedWatch(this.#hub, { request, identity }, sink);
   }
 
   schedule(): void {
@@ -46,12 +46,12 @@ export class Deliveries {
     this.#isScheduled = true;
     this.#clock.soon(() => {
       this.#isScheduled = false;
-      // What is left comes after what others are waiting for: a write, an answer.
+      // Yield an extra turn, so that pending writes and replies run first.
       if (this.#hub.deliver()) this.#clock.soon(() => this.schedule());
     });
   }
 
-  /** Sends progress if it is time: a watch that reads on can be resumed, however quiet its range is. */
+  /** Sends progress when it is due, so that a watch on a quiet range stays resumable. */
   tick(nowMs: number): void {
     const { revision, compactRevision } = this.#hub.base;
     if (revision === this.#progressRevision) return;
@@ -63,9 +63,9 @@ export class Deliveries {
     this.#hub.progressAll();
   }
 
-  /** The state was replaced by a newer one: watches go on from where they are. */
-  replaced(base: Base): void {
-    this.#hub.replaced(base);
+  /** Switches to a newer state. Watches continue from their positions. */
+  replaceBase(base: Base): void {
+    this.#hub.replaceBase(base);
   }
 
   /** Ends all watches with `reason`. */

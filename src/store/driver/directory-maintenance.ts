@@ -1,10 +1,11 @@
 /**
- * What is done on an open directory beside its log and its snapshots: its format follows the cluster's, and a mark of repair
- * goes when the repair is over. One thing at a time; what fails stops the driver.
+ * Updates the metadata files of an open data directory. It raises the format to match the cluster,
+ * and removes the repair mark after a repair. Updates run one at a time, and a failed update stops
+ * the driver.
  */
 import type { Disk } from "../../base/ports/disk.ts";
 import type { OpenedDirectory } from "./data-directory.ts";
-import { raisedIdentity } from "./identity.ts";
+import { raiseIdentityFormat } from "./identity.ts";
 import { endRepair } from "./repair.ts";
 
 export class DirectoryMaintenance {
@@ -13,7 +14,7 @@ export class DirectoryMaintenance {
   readonly #failed: (error: unknown) => void;
   #format: number;
   #isMarked: boolean;
-  #doing: Promise<unknown> = Promise.resolve();
+  #pending: Promise<unknown> = Promise.resolve();
 
   constructor(disk: Disk, opened: OpenedDirectory, failed: (error: unknown) => void) {
     this.#disk = disk;
@@ -23,27 +24,30 @@ export class DirectoryMaintenance {
     this.#isMarked = opened.repair !== undefined;
   }
 
-  /** What is written from now on is of `format`. */
-  raise(format: number): void {
+  /** Records that the directory now contains data in `format`. */
+  raiseFormat(format: number): void {
     if (format <= this.#format) return;
     this.#format = format;
-    this.#do(() => raisedIdentity(this.#disk, this.#opened.identity, format));
+    this.#enqueue(() => raiseIdentityFormat(this.#disk, this.#opened.identity, format));
   }
 
-  /** Nothing is missing any more, and a record says term and vote; true if that is news. */
-  whole(): boolean {
+  /**
+   * Removes the repair mark, and returns true if there was one. Call once the log is complete and a
+   * record holds the term and vote.
+   */
+  finishRepair(): boolean {
     if (!this.#isMarked) return false;
     this.#isMarked = false;
-    this.#do(() => endRepair(this.#disk));
+    this.#enqueue(() => endRepair(this.#disk));
     return true;
   }
 
-  /** Resolves when nothing is being done. */
+  /** Waits for pending updates. */
   async close(): Promise<void> {
-    await this.#doing;
+    await this.#pending;
   }
 
-  #do(work: () => Promise<unknown>): void {
-    this.#doing = this.#doing.then(work).catch(this.#failed);
+  #enqueue(work: () => Promise<unknown>): void {
+    this.#pending = this.#pending.then(work).catch(this.#failed);
   }
 }

@@ -1,7 +1,8 @@
 /**
- * Opens a replica: its data directory if it has one, its Raft machine, its pump.
+ * Opens a replica, with its data directory (if any), its Raft state machine and its pump.
  *
- * A replica of one is a cluster of one: without `cluster` it decides alone, needs no ticks and leads at once.
+ * Without the `cluster` option, the replica is the only voter. It needs no Raft ticks and becomes
+ * leader at once.
  */
 import { fail } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
@@ -20,7 +21,7 @@ import type { Meter } from "../../base/ports/meter.ts";
 import { NOBODY } from "../raft/messages.ts";
 import type { ReplicaParts } from "../replica/inputs.ts";
 import type { OpenedDirectory } from "./data-directory.ts";
-import { foundAlone, openDirectory } from "./data-directory.ts";
+import { bootstrapStandalone, openDirectory } from "./data-directory.ts";
 import type { Driver } from "./api.ts";
 import { freshMemberId } from "./identity.ts";
 import type { Factories } from "./factories.ts";
@@ -31,12 +32,15 @@ import { Pump } from "./pump.ts";
 export { VERSION } from "./version.ts";
 const SEGMENT_BYTES: number = 16 << 20;
 const QUOTA_BYTES: number = 1 << 30;
-/** Applied entries that a member keeps for others that are a little behind. */
+/** Bytes of applied entries that a member keeps for slightly lagging members. */
 const TAIL_BYTES: number = 16 << 20;
 
-/** How a driver is opened. Every field has a default but the ports and the procedures. */
+/** Options for `openDriver`. */
 export interface DriverOptions {
-  /** Where it is durable; absent: in memory only, lost with the process. */
+  /**
+   * The data directory. Without one, the state is kept in memory and is lost when the process
+   * exits.
+   */
   readonly disk?: Disk | undefined;
   readonly clock: Clock;
   readonly entropy: Entropy;
@@ -44,44 +48,66 @@ export interface DriverOptions {
   readonly label: string;
   /** Bytes that keys, values and history may occupy; default 1 GiB. */
   readonly quotaBytes?: number | undefined;
-  /** Shortest time to live that is granted, ms; default 1,000. */
+  /** Minimum lease TTL. Default 1,000. */
   readonly minLeaseTtlMs?: number | undefined;
-  /** How long history can be read and watched, ms of keyspace time; default ten minutes. */
+  /** How long history stays readable and watchable, in keyspace time. Default ten minutes. */
   readonly historyMs?: number | undefined;
   /** Bytes that history may occupy; default a quarter of the quota. Unbounded if `historyMs` is Infinity. */
   readonly historyBytes?: number | undefined;
-  /** How many revisions can be read and watched; default all, within the other bounds. */
+  /**
+   * Number of revisions that stay readable and watchable. By default, only the other history limits
+   * apply.
+   */
   readonly historyRevisions?: number | undefined;
-  /** How long an unused caller is remembered, ms; default five minutes. */
+  /** How long an idle caller is kept. Default five minutes. */
   readonly callerIdleMs?: number | undefined;
-  /** Length of a log segment, bytes; a multiple of 512; default 16 MiB. Fixed when the directory is made. */
+  /**
+   * Size of a log segment, a multiple of 512. It is fixed when the directory is created. Default 16
+   * MiB.
+   */
   readonly segmentBytes?: number | undefined;
-  /** Log bytes after which a snapshot is written; default 256 MiB. More means slower recovery, less more writing. */
+  /**
+   * Log growth that triggers a snapshot. A larger value means fewer snapshots but slower recovery.
+   * Default 256 MiB.
+   */
   readonly snapshotLogBytes?: number | undefined;
   /**
-   * How much longer the log may be for a large state: this share of the last snapshot's bytes, if that is more than
-   * `snapshotLogBytes`; default 0. With 1/2, snapshots cost no more than three bytes for one of the log, two once
-   * the state grows no more; without, that grows with the state.
+   * Delays a snapshot until the log also exceeds this fraction of the last snapshot's size. Default
+   * 0.
+   *
+   * With 1/2, snapshots write at most three bytes per log byte, or two once the state stops
+   * growing. With 0, that ratio grows with the state.
    */
   readonly snapshotLogShare?: number | undefined;
-  /** Re-executes procedures at random to catch those that break the rules. */
+  /**
+   * Enables strict mode, which suspends and re-runs procedures at random to detect nondeterminism.
+   */
   readonly strict?: Prng | undefined;
   readonly meter?: Meter | undefined;
-  /** Called at the leader when a lease with keys is about to end because nobody renewed it; at most 100 of its keys. */
+  /** Called on the leader when a lease with keys expires. `held` lists at most 100 of the keys. */
   readonly onExpired?: ((held: readonly KeyValue[], ttlMs: number) => void) | undefined;
-  /** Absent: a cluster of one. Needs `disk`. */
+  /**
+   * Makes the replica a cluster member, which requires `disk`. If absent, the replica is
+   * standalone.
+   */
   readonly cluster?: ClusterOptions | undefined;
-  /** What it reads and writes; for tests that run it as the version before. */
+  /** The supported data formats. Tests set this to imitate the previous version. */
   readonly formats?: Formats | undefined;
 }
 
-/** Errors: those of the data directory; CONFIG if the directory belongs to another member, or needs the others. */
+/**
+ * Opens a driver. Throws the errors of `openDirectory`, or CONFIG if the directory belongs to
+ * another member or cannot run standalone.
+ */
 export function openDriver(options: DriverOptions): Promise<Driver> {
-  return openDriverMadeBy(FACTORIES, options);
+  return openDriverWith(FACTORIES, options);
 }
 
-/** The same with machines of `makers`: for simulations. */
-export async function openDriverMadeBy(makers: Factories, options: DriverOptions): Promise<Driver> {
+/** Like `openDriver`, but creates the state machines with `factories`. Used by simulations. */
+export async function openDriverWith(
+  factories: Factories,
+  options: DriverOptions,
+): Promise<Driver> {
   const { disk, clock, entropy, cluster } = options;
   if (cluster !== undefined && disk === undefined) throw memberWithoutDisk(options.label);
   const opened =
@@ -95,7 +121,7 @@ export async function openDriverMadeBy(makers: Factories, options: DriverOptions
           formats: options.formats,
         });
   try {
-    return await start(makers, options, opened);
+    return await start(factories, options, opened);
   } catch (error) {
     await opened?.log.close();
     await opened?.lock.release();
@@ -104,18 +130,18 @@ export async function openDriverMadeBy(makers: Factories, options: DriverOptions
 }
 
 async function start(
-  makers: Factories,
+  factories: Factories,
   options: DriverOptions,
   opened: OpenedDirectory | undefined,
 ): Promise<Driver> {
   const { entropy, cluster } = options;
   const base = opened?.base ?? new Base();
   const id = opened === undefined ? freshMemberId(entropy) : Number(opened.identity.memberId);
-  if (opened === undefined) foundAlone(base, id, (options.formats ?? FORMATS).newest);
+  if (opened === undefined) bootstrapStandalone(base, id, (options.formats ?? FORMATS).newest);
   const { membership } = base.members;
   const time = startTime(options, base);
   const timing = timingOf(cluster);
-  const raft = makers.raft(
+  const raft = factories.raft(
     { id, random: (bound) => entropy.u32() % bound, ...timing },
     opened?.durable ?? {
       hardState: { term: 0, vote: NOBODY },
@@ -127,12 +153,12 @@ async function start(
   const isAlone =
     config.voters.length === 1 && config.voters[0] === id && config.outgoing.length === 0;
   if (cluster === undefined && !isAlone)
-    throw needsOthers(options.label, opened, config.voters.length);
+    throw notStandalone(options.label, opened, config.voters.length);
   const clusterId = BigInt(opened?.identity.clusterId ?? id63(entropy));
   const { tickMs } = timing;
   const quotaBytes = options.quotaBytes ?? QUOTA_BYTES;
   const bounds = { ...boundsOf(options, quotaBytes), logged: opened !== undefined };
-  const replica = makers.replica({ raft, base, time, ...bounds });
+  const replica = factories.replica({ raft, base, time, ...bounds });
   const pump = new Pump(options, { replica, time, quotaBytes, opened, clusterId, tickMs });
   await pump.start(isAlone);
   return pump;
@@ -142,7 +168,7 @@ const DUE_BYTES_MAX: number = 1 << 20;
 
 type Bounds = Pick<ReplicaParts, "head" | "retention" | "tailBytes" | "dueBytesMax" | "newest">;
 
-/** What a replica takes, and how much of it it keeps. */
+/** Returns the replica's size limits and retention settings. */
 function boundsOf(options: DriverOptions, quotaBytes: number): Bounds {
   const { procedures, entropy, strict, cluster, historyMs = 600_000 } = options;
   return {
@@ -155,7 +181,7 @@ function boundsOf(options: DriverOptions, quotaBytes: number): Bounds {
     },
     retention: {
       historyMs,
-      // Who asked for all of it gets all of it, until the quota says stop.
+      // With unlimited retention, only the quota bounds the history.
       historyBytes:
         historyMs === Infinity
           ? Infinity
@@ -164,7 +190,7 @@ function boundsOf(options: DriverOptions, quotaBytes: number): Bounds {
       callerIdleMs: options.callerIdleMs ?? 300_000,
     },
     tailBytes: cluster?.tailBytes ?? TAIL_BYTES,
-    // What one flush writes must fit a segment.
+    // The data of one flush must fit in a segment.
     dueBytesMax: Math.min(DUE_BYTES_MAX, (options.segmentBytes ?? SEGMENT_BYTES) / 4),
     newest: (options.formats ?? FORMATS).newest,
   };
@@ -172,7 +198,7 @@ function boundsOf(options: DriverOptions, quotaBytes: number): Bounds {
 
 function startTime({ clock, cluster }: DriverOptions, { time }: Base): KeyspaceTime {
   const [monotonicMs, wallMs] = [clock.monotonicMs(), clock.wallMs()];
-  // A member goes on from what was committed: its wall clock is one of several.
+  // A cluster member resumes from the committed time, because its wall clock alone is not trusted.
   if (cluster !== undefined) return KeyspaceTime.resume(time, monotonicMs, wallMs);
   return KeyspaceTime.start(time, monotonicMs, wallMs);
 }
@@ -183,7 +209,10 @@ interface Timing {
   readonly heartbeatTicks?: number;
 }
 
-/** Two ticks to a heartbeat: finer ones spread the members' time-outs better, coarser ones wake up less often. */
+/**
+ * Uses two ticks per heartbeat. Shorter ticks would spread election timeouts better, but wake the
+ * process more often.
+ */
 function timingOf(cluster: ClusterOptions | undefined): Timing {
   if (cluster === undefined) return { tickMs: undefined };
   const heartbeatMs = cluster.heartbeatMs ?? 50;
@@ -199,15 +228,15 @@ function recordOf({ id, name, peerUrls, clientUrls, identity }: PeerAddress): Me
 function memberWithoutDisk(label: string): Error {
   return fail("CONFIG", {
     object: label,
-    what: "is to be a member of a cluster without a data directory, and would forget how it voted",
+    what: "cannot be a cluster member without a data directory, because it would forget its votes",
     remedy: "Give it a data directory.",
   });
 }
 
-function needsOthers(label: string, opened: OpenedDirectory | undefined, voters: number): Error {
+function notStandalone(label: string, opened: OpenedDirectory | undefined, voters: number): Error {
   return fail("CONFIG", {
     object: label,
-    what: `is member ${opened?.identity.memberId} of a cluster that ${voters} members decide, and was opened by itself`,
+    what: `is member ${opened?.identity.memberId} of a cluster with ${voters} voters, but was opened standalone`,
     remedy:
       "Start it as a member of that cluster, or restore a snapshot of it into an empty directory.",
   });

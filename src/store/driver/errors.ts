@@ -1,18 +1,18 @@
-/** What a driver says when it cannot go on. */
+/** Errors of a driver that cannot start or continue. */
 import { AssertionFailure } from "../../base/assert.ts";
 import type { Failure } from "../../base/errors.ts";
 import { fail, failure, QuorateError } from "../../base/errors.ts";
 import type { Disk } from "../../base/ports/disk.ts";
 
-/** What to do about a damaged directory of which nobody else has what it held. */
+/** The remedy for a corrupt directory when no other member has a copy of the data. */
 export const RESTORE: string =
-  "Restore a snapshot that verifies into an empty directory; nothing here was changed.";
+  "Restore a valid snapshot into an empty directory; nothing here was changed.";
 
-export function closing(label: string): Failure {
+export function closingError(label: string): Failure {
   return failure("SHUTDOWN", {
     object: label,
     what: "is closing and takes no more requests",
-    remedy: "Connect to another one, or wait until it is back.",
+    remedy: "Connect to another server, or wait for this one to restart.",
   });
 }
 
@@ -21,8 +21,9 @@ export function diskFailed(label: string, error: unknown): Failure {
   if (QuorateError.is(error)) return error.failure;
   return failure("DISK", {
     object: label,
-    what: `a write failed (${error instanceof Error ? error.message : String(error)}), and a failed flush must not be tried again`,
-    remedy: "Look at the data directory: is it there, its space, quota, disk; then start again.",
+    what: `a write failed (${error instanceof Error ? error.message : String(error)}), and a failed flush cannot be retried safely`,
+    remedy:
+      "Check that the data directory exists, and check its free space, quota and disk. Then restart.",
   });
 }
 
@@ -30,7 +31,7 @@ export function directoryLost(label: string): Failure {
   return failure("DISK", {
     object: label,
     what: "the data directory was deleted or replaced while it was in use",
-    remedy: "Put it back, or connect again to use what is there now.",
+    remedy: "Restore the directory, or connect again to use its current contents.",
   });
 }
 
@@ -38,30 +39,33 @@ export function bug(label: string, error: unknown): Failure {
   return failure("BUG", {
     object: label,
     what: `stopped on a broken invariant: ${error instanceof Error ? (error.stack ?? error.message) : String(error)}`,
-    remedy: "Keep the data directory and report this; starting again replays the log.",
+    remedy: "Keep the data directory and report this bug. A restart replays the log.",
   });
 }
 
-/** The other members write what this version does not read. */
-export function outgrown(label: string, format: number, newest: number): Failure {
+/** Returns the error for a member that cannot read the cluster's format. */
+export function formatTooNew(label: string, format: number, newest: number): Failure {
   return failure("LAYOUT", {
     object: label,
-    what: `reads formats up to ${newest}, and its cluster writes format ${format} by now`,
+    what: `reads formats up to ${newest}, but its cluster now writes format ${format}`,
     remedy: "Run the version that the other members run.",
     outcome: "definite",
     details: { found: format, newest },
   });
 }
 
-/** What the operating system says of a directory while it is opened; nothing has been promised by then. */
-export function unusable(disk: Disk, error: unknown): unknown {
+/**
+ * Wraps an operating system error from opening a directory. The outcome is definite, because no
+ * request has been accepted yet.
+ */
+export function directoryUnusable(disk: Disk, error: unknown): unknown {
   if (QuorateError.is(error) || error instanceof AssertionFailure) return error;
   return fail(
     "DISK",
     {
       object: `data directory ${disk.label}`,
       what: `cannot be used: ${error instanceof Error ? error.message : String(error)}`,
-      remedy: "Look at its permissions, space and limits; quorate doctor checks them.",
+      remedy: "Check its permissions, free space and limits with quorate doctor.",
       outcome: "definite",
     },
     error,

@@ -1,6 +1,6 @@
 /**
- * What a driver makes its machines with: the one place where a simulation can put in a machine that makes a known mistake, to
- * show that it would be found. Nothing else passes any but `MAKERS`, or names this file.
+ * Factories for a driver's state machines. This is the only place where a simulation can inject a
+ * bug to prove that the tests find it. All other code uses `FACTORIES` through `openDriver`.
  */
 import type { Durable } from "../raft/core.ts";
 import type { RaftOptions } from "../raft/options.ts";

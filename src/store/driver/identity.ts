@@ -1,10 +1,12 @@
 /**
- * Who a data directory is: the identity file, written before anything depends on it and never changed but to say that the
- * directory holds a later format now.
+ * The identity file of a data directory. It is written before any other data, and changes only when
+ * the format is raised.
  *
- * Rules: FMT-1 a directory of a later format is refused, as is one of an earlier format that is not read any more; all of
- * them are named. A directory has an identity of its own, beside the id of the member that writes to it: a member that
- * comes back under its id with another directory is known by it.
+ * The directory has its own id in addition to the member id. This detects a member that returns
+ * with a different directory.
+ *
+ * Rule FMT-1: a directory whose format is too new or too old is refused. The error names that
+ * format and the supported ones.
  */
 import { fromArray, text, toArray, utf8 } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
@@ -14,63 +16,65 @@ import type { Disk } from "../../base/ports/disk.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { id63 } from "../../base/ports/entropy.ts";
 import type { MemberId } from "../raft/messages.ts";
-import { unusable } from "./errors.ts";
+import { directoryUnusable } from "./errors.ts";
 import { segmentNumbers } from "./log.ts";
 import { snapshotNames } from "./snapshot-files.ts";
 
 const IDENTITY = "identity.json";
 
-/** Who a data directory is. */
+/** The contents of the identity file. */
 export interface DirectoryIdentity {
-  /** Whoever reads less can no longer open it. Grows with that of the cluster. */
+  /**
+   * The format that a version must support to open the directory. It follows the cluster's format.
+   */
   readonly format: number;
-  /** The format in which the log began, if it was another one. */
+  /** The log's initial format, if it differs from `format`. */
   readonly begun?: number | undefined;
   readonly clusterId: string;
   readonly memberId: string;
-  /** Of the directory itself. */
+  /** Identifies this directory, independently of the member id. */
   readonly directoryId: string;
-  /** `alone`: a cluster of one from its making; `cluster`: one of several, or to become one. */
+  /** Whether the directory was created for a standalone replica or for a cluster member. */
   readonly made: "alone" | "cluster";
   readonly logId: number;
   readonly segmentBytes: number;
 }
 
-/** As whom a directory is opened. */
-export interface Belonging {
+/** The member and cluster that a directory is opened for. */
+export interface MemberIds {
   readonly id: MemberId;
   readonly clusterId: bigint;
 }
 
-/** A member's id that nobody else has. */
+/** Returns a random nonzero member id. */
 export function freshMemberId(entropy: Entropy): MemberId {
   return (entropy.u32() & 0xf_ffff) * 2 ** 32 + entropy.u32() || 1;
 }
 
 /**
- * Whose directory that exists is, before it is opened; undefined if it is nobody's. Throws as opening it would: DAMAGED, LAYOUT, DISK
- * (all definite).
+ * Reads the identity of an existing directory without opening it. Returns undefined if there is no
+ * identity file. Throws DAMAGED, LAYOUT or DISK, all definite.
  */
-export async function identityIn(disk: Disk): Promise<DirectoryIdentity | undefined> {
+export async function peekIdentity(disk: Disk): Promise<DirectoryIdentity | undefined> {
   try {
-    return (await disk.list()).includes(IDENTITY) ? await kept(disk) : undefined;
+    return (await disk.list()).includes(IDENTITY) ? await readIdentityFile(disk) : undefined;
   } catch (error) {
-    throw unusable(disk, error);
+    throw directoryUnusable(disk, error);
   }
 }
 
-/** The identity file; on a fresh directory a new one, on stable storage before anything depends on it. */
+/** Reads the identity file. In a new directory, creates the file and flushes it first. */
 export async function readIdentity(
   disk: Disk,
   entropy: Entropy,
   segmentBytes: number,
-  belonging?: Belonging,
+  belonging?: MemberIds,
   formats: Formats = FORMATS,
 ): Promise<DirectoryIdentity> {
   const names = await disk.list();
   if (names.includes(IDENTITY)) {
-    const found = await kept(disk, formats);
-    return belonging === undefined ? found : joined(disk, found, belonging);
+    const found = await readIdentityFile(disk, formats);
+    return belonging === undefined ? found : checkMemberIds(disk, found, belonging);
   }
   if (segmentNumbers(names).length > 0 || snapshotNames(names).length > 0) {
     throw fail("DAMAGED", {
@@ -81,7 +85,7 @@ export async function readIdentity(
     });
   }
   const fresh: DirectoryIdentity = {
-    // What a member writes follows its cluster, and is known when it has heard of it.
+    // A member starts with the oldest format, until it learns the cluster's format.
     format: belonging === undefined ? formats.newest : formats.oldest,
     clusterId: String(belonging?.clusterId ?? id63(entropy)),
     memberId: String(belonging?.id ?? freshMemberId(entropy)),
@@ -94,8 +98,8 @@ export async function readIdentity(
   return fresh;
 }
 
-/** The identity as that of a member: another member's is refused. */
-function joined(disk: Disk, found: DirectoryIdentity, as: Belonging): DirectoryIdentity {
+/** Returns `found`, or throws CONFIG if it belongs to another member or cluster. */
+function checkMemberIds(disk: Disk, found: DirectoryIdentity, as: MemberIds): DirectoryIdentity {
   const isOurs = found.clusterId === String(as.clusterId) && found.memberId === String(as.id);
   if (isOurs) return found;
   throw fail("CONFIG", {
@@ -105,8 +109,8 @@ function joined(disk: Disk, found: DirectoryIdentity, as: Belonging): DirectoryI
   });
 }
 
-/** The identity that says that the directory holds what only readers of `format` can read. */
-export async function raisedIdentity(
+/** Raises the format in the identity file to `format`, and returns the updated identity. */
+export async function raiseIdentityFormat(
   disk: Disk,
   identity: DirectoryIdentity,
   format: number,
@@ -128,7 +132,10 @@ async function writeIdentity(disk: Disk, identity: DirectoryIdentity): Promise<v
   await disk.syncDirectory();
 }
 
-async function kept(disk: Disk, formats: Formats = FORMATS): Promise<DirectoryIdentity> {
+async function readIdentityFile(
+  disk: Disk,
+  formats: Formats = FORMATS,
+): Promise<DirectoryIdentity> {
   const file = await disk.open(IDENTITY, { mode: "read" });
   const bytes = await file.read(0, await file.size());
   await file.close();
@@ -140,12 +147,13 @@ function parseIdentity(disk: Disk, content: string, formats: Formats): Directory
   try {
     read = JSON.parse(content) as Partial<DirectoryIdentity>;
   } catch {
-    // Reported below, with the place.
+    // Reported below as DAMAGED, with the file name.
   }
   const format: unknown = read.format;
-  const isRead = Number(format) >= formats.oldest && Number(format) <= formats.newest;
-  if (Number.isSafeInteger(format) && !isRead) throw otherFormat(disk, Number(format), formats);
-  const sound =
+  const isSupported = Number(format) >= formats.oldest && Number(format) <= formats.newest;
+  if (Number.isSafeInteger(format) && !isSupported)
+    throw unsupportedFormat(disk, Number(format), formats);
+  const isValid =
     Number.isSafeInteger(format) &&
     typeof read.clusterId === "string" &&
     typeof read.directoryId === "string" &&
@@ -153,7 +161,7 @@ function parseIdentity(disk: Disk, content: string, formats: Formats): Directory
     (read.made === "alone" || read.made === "cluster") &&
     Number.isSafeInteger(read.logId) &&
     Number.isSafeInteger(read.segmentBytes);
-  if (sound) return read as DirectoryIdentity;
+  if (isValid) return read as DirectoryIdentity;
   throw fail("DAMAGED", {
     object: `${IDENTITY} of ${disk.label}`,
     what: "cannot be read",
@@ -161,10 +169,10 @@ function parseIdentity(disk: Disk, content: string, formats: Formats): Directory
   });
 }
 
-function otherFormat(disk: Disk, format: number, { oldest, newest }: Formats): Error {
+function unsupportedFormat(disk: Disk, format: number, { oldest, newest }: Formats): Error {
   return fail("LAYOUT", {
     object: `${IDENTITY} of ${disk.label}`,
-    what: `is of format ${format}, and this version reads formats ${oldest} to ${newest}`,
+    what: `has format ${format}, but this version reads formats ${oldest} to ${newest}`,
     remedy:
       format > newest
         ? "Run the version that wrote it, or a newer one; nothing here was changed."

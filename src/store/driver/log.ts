@@ -1,42 +1,49 @@
 /**
- * The log on a disk: appends batches to pre-zeroed segments, one write in flight, and reads them back at start.
+ * The on-disk log. It appends batches to pre-zeroed segments, one write at a time, and reads them
+ * back at startup. Entries are opaque bytes here.
  *
- * Invariants: I1 a batch whose `append` resolved is on stable storage. I2 after a failed write nothing more is written;
- * a failed flush is never tried again. I3 the next segment exists before it is needed.
- * Cost: one write of whole sectors to a file opened durable per batch. Leaves out: what an entry means.
+ * Invariants:
+ * - I1 A batch is on stable storage once its `append` resolves.
+ * - I2 Nothing is written after a failed write. A failed flush is never retried.
+ * - I3 The next segment exists before it is needed.
+ *
+ * Cost: each batch is one write of whole sectors to a file opened in durable mode.
  */
 import { assert, must } from "../../base/assert.ts";
 import { fail } from "../../base/errors.ts";
 import type { Disk, DiskFile } from "../../base/ports/disk.ts";
-import type { Place, Position } from "../replica/log-format.ts";
+import type { SegmentId, Position } from "../replica/log-format.ts";
 import { encodeBatch, isZero, readBatch, SECTOR_BYTES, sectorsFor } from "../replica/log-format.ts";
 import { RESTORE } from "./errors.ts";
 
 const SEGMENT_NAME = /^log-(\d{10})\.seg$/;
-/** How much is read at once. */
+/** Size of one read. */
 const CHUNK_BYTES: number = 4 << 20;
-/** Bytes of log read back between two turns of everything else in the process. */
+/** Recovery yields to the event loop after replaying this many bytes. */
 const READ_BACK_BYTES: number = 64 << 10;
 /**
- * How much of a coming segment is zeroed at once. More would stand in the way of the writes that answers wait for: with
- * all of a segment flushed in one, 256 writers got a third less through. Less costs more flushes.
+ * Size of each write that zeroes a new segment. Smaller writes need more flushes, and larger ones
+ * delay appends. Zeroing a whole segment in one flush cut throughput by a third with 256 writers.
  */
 const ZEROES_BYTES: number = 512 << 10;
-/** The first segment is short: a fresh directory is ready after that much, and the next one is made meanwhile. */
+/** The first segment is small, so that a new directory is ready quickly. */
 const FIRST_SEGMENT_BYTES: number = 1 << 20;
-/** The next segment is made when so much of this one is full: short programs never need it. */
+/**
+ * The next segment is created when this fraction of the current one is full. Short programs never
+ * need it.
+ */
 const PREPARED_AT = 1 / 8;
 
 export function segmentName(number: number): string {
   return `log-${String(number).padStart(10, "0")}.seg`;
 }
 
-/** The length of a segment, bytes, in a directory whose segments have `segmentBytes`. */
+/** Returns the size of segment `number` in bytes. */
 export function segmentLength(number: number, segmentBytes: number): number {
   return number === 1 ? Math.min(FIRST_SEGMENT_BYTES, segmentBytes) : segmentBytes;
 }
 
-/** The segments that a directory holds, in order. */
+/** Returns the sorted segment numbers in a directory listing. */
 export function segmentNumbers(names: readonly string[]): readonly number[] {
   return names
     .flatMap((name) => (SEGMENT_NAME.test(name) ? [Number(name.slice(4, 14))] : []))
@@ -52,28 +59,28 @@ export interface LogOptions {
   readonly disk: Disk;
   readonly logId: number;
   readonly segmentBytes: number;
-  /** Lets everything else have a turn while a long log is read back. */
+  /** Yields to the event loop during a long recovery. */
   readonly giveWay: () => Promise<void>;
-  /** What to do about damage; by default to restore a snapshot. */
+  /** The remedy in corruption errors. The default is to restore a snapshot. */
   readonly remedy?: string | undefined;
 }
 
-/** What reading the log found beside the entries. */
+/** Statistics from reading the log at startup. */
 export interface LogReport {
   readonly segments: number;
   readonly batches: number;
-  /** Sectors of a torn last batch that were cut. */
+  /** Number of sectors discarded from a torn last batch. */
   readonly cutSectors: number;
 }
 
 export class Log {
   readonly #options: LogOptions;
   #current: Segment | undefined;
-  /** While the log is read: the segment at hand. */
+  /** The segment file that recovery is reading. */
   #reading: DiskFile | undefined;
   #spare: Promise<Segment> | undefined;
-  /** Segments kept, with the greatest index of an entry in each, and whether there is a batch in it at all. */
-  #kept: { readonly number: number; lastIndex: number; holdsBatch: boolean }[] = [];
+  /** The retained segments, each with its highest entry index and whether it contains a batch. */
+  #segments: { readonly number: number; lastIndex: number; holdsBatch: boolean }[] = [];
   #sector = 0;
   #nextNumber = 1;
   #checksum = 0;
@@ -93,7 +100,10 @@ export class Log {
     return this.#bytes;
   }
 
-  /** Reads every batch in order, cuts a torn last one, and stands ready to append. */
+  /**
+   * Opens the log for appending. Passes every batch to `each` in order, and discards a torn last
+   * batch.
+   */
   static async open(
     options: LogOptions,
     each: (entry: Uint8Array) => number,
@@ -126,10 +136,10 @@ export class Log {
       const file = await disk.open(segmentName(number), { mode: "write", durable: true });
       this.#reading = file;
       const segment = await this.#read(file, number);
-      const place: Place = { logId: this.#options.logId, segment: number };
+      const place: SegmentId = { logId: this.#options.logId, segment: number };
       let sector = 0;
       if (ended) {
-        // Only a segment prepared ahead may follow the end of the log.
+        // Only a preallocated, empty segment may follow the end of the log.
         if (!isZero(segment, 0, segment.length))
           throw this.#damaged(number, 0, "data after the end of the log");
         this.#spare = Promise.resolve({ number, file });
@@ -137,7 +147,7 @@ export class Log {
         continue;
       }
       const kept = { number, lastIndex: 0, holdsBatch: false };
-      this.#kept.push(kept);
+      this.#segments.push(kept);
       for (;;) {
         const found = readBatch(segment, sector, place, position);
         if (found.kind === "damage") throw this.#damaged(number, found.sector, found.what);
@@ -145,7 +155,8 @@ export class Log {
         if (found.kind === "torn") {
           cutSectors = found.to - found.from;
           const zeros = new Uint8Array(cutSectors * SECTOR_BYTES);
-          // Only after everything behind it has been checked: a damaged log is left as it is.
+          // Truncate only after the remaining segments are checked. A corrupt log must stay
+          // unchanged.
           cut = () => file.write(found.from * SECTOR_BYTES, zeros);
           ended = true;
           break;
@@ -155,7 +166,7 @@ export class Log {
         position = { nextNumber: found.batch.number + 1, checksum: found.batch.checksum };
         const bytes = found.batch.sectors * SECTOR_BYTES;
         const at = sector * SECTOR_BYTES;
-        last = () => this.#write(number, at, segment.subarray(at, at + bytes));
+        last = () => this.#rewrite(number, at, segment.subarray(at, at + bytes));
         sector += found.batch.sectors;
         batches++;
         this.#bytes += bytes;
@@ -175,15 +186,15 @@ export class Log {
     this.#nextNumber = position.nextNumber ?? 1;
     this.#checksum = position.checksum ?? 0;
     this.#current ??= await this.#create(1);
-    if (this.#kept.length === 0) this.#keep(this.#current.number);
+    if (this.#segments.length === 0) this.#keep(this.#current.number);
     return { segments: numbers.length, batches, cutSectors };
   }
 
   /**
-   * Writes again what was read. A process that was killed, or whose flush failed, may have left its last batch in the
-   * page cache alone, where it reads like any other; a flush that failed is not made good by another one.
+   * Rewrites a recovered batch to make it durable. After a kill or a failed flush, the last batch
+   * may exist only in the page cache. Flushing again is not enough after a failed flush.
    */
-  async #write(number: number, at: number, bytes: Uint8Array): Promise<void> {
+  async #rewrite(number: number, at: number, bytes: Uint8Array): Promise<void> {
     const { disk } = this.#options;
     const file = await disk.open(segmentName(number), { mode: "write", durable: true });
     try {
@@ -193,15 +204,18 @@ export class Log {
     }
   }
 
-  /** Appends one batch, whose entries end at `index` (0: it has none); resolves when it is on stable storage. */
+  /**
+   * Appends one batch and resolves when it is on stable storage. `index` is the batch's last entry
+   * index, or 0 if it has no entries.
+   */
   async append(entry: Uint8Array, index: number): Promise<void> {
-    assert(!this.#writing, "one append is in flight");
+    assert(!this.#writing, "only one append may be in flight");
     this.#writing = true;
     const sectors = sectorsFor(entry.length);
     assert(sectors * SECTOR_BYTES <= this.#options.segmentBytes, "a batch fits a segment");
     if (this.#sector + sectors > this.#sectors) await this.#roll();
     const segment = this.#current as Segment;
-    const place: Place = { logId: this.#options.logId, segment: segment.number };
+    const place: SegmentId = { logId: this.#options.logId, segment: segment.number };
     const batch = encodeBatch(entry, this.#nextNumber, this.#checksum, place, this.#sector);
     await segment.file.write(this.#sector * SECTOR_BYTES, batch.sectors);
     this.#sector += sectors;
@@ -209,30 +223,33 @@ export class Log {
     this.#nextNumber++;
     this.#checksum = batch.checksum;
     this.#bytes += batch.sectors.length;
-    const kept = must(this.#kept.at(-1), "the segment that is written to is kept");
+    const kept = must(this.#segments.at(-1), "the current segment is retained");
     kept.lastIndex = Math.max(kept.lastIndex, index);
     kept.holdsBatch = true;
     this.#writing = false;
   }
 
-  /** Of the segment that is written to. */
+  /** Number of sectors in the current segment. */
   get #sectors(): number {
     const { number } = this.#current as Segment;
     return segmentLength(number, this.#options.segmentBytes) / SECTOR_BYTES;
   }
 
   #keep(number: number): void {
-    this.#kept.push({ number, lastIndex: 0, holdsBatch: false });
+    this.#segments.push({ number, lastIndex: 0, holdsBatch: false });
   }
 
-  /** Removes the segments that hold nothing after `index`: a snapshot covers them. The last batch stays: it says the term. */
+  /**
+   * Removes the segments that a snapshot at `index` covers. Always keeps the last batch, which
+   * holds the term and vote.
+   */
   async trim(index: number): Promise<void> {
     let removed = false;
     for (;;) {
-      const [first, ...later] = this.#kept;
+      const [first, ...later] = this.#segments;
       if (first === undefined || first.lastIndex > index) break;
       if (!later.some(({ holdsBatch }) => holdsBatch)) break;
-      this.#kept.shift();
+      this.#segments.shift();
       const { number } = first;
       await this.#options.disk.remove(segmentName(number));
       removed = true;
@@ -242,7 +259,7 @@ export class Log {
   }
 
   async close(): Promise<void> {
-    // One that could not be made has nothing to close.
+    // If creating the spare segment failed, there is nothing to close.
     const spare = await this.#spare?.catch(() => undefined);
     await spare?.file.close();
     await this.#current?.file.close();
@@ -259,16 +276,16 @@ export class Log {
     await before.file.close();
   }
 
-  /** Makes the next segment ahead of need, off the path of writes. */
+  /** Creates the next segment in the background, so that appends do not wait for it. */
   #prepare(): void {
     if (this.#spare !== undefined) return;
     const spare = this.#create((this.#current as Segment).number + 1);
-    // A failure surfaces when the segment is needed; until then nothing depends on it.
+    // An error is reported later, when `#roll` awaits the segment.
     spare.catch(() => {});
     this.#spare = spare;
   }
 
-  /** A segment of zeros under its name, all of it on stable storage. */
+  /** Creates a zero-filled segment and flushes both its contents and its directory entry. */
   async #create(number: number): Promise<Segment> {
     const { disk } = this.#options;
     const length = segmentLength(number, this.#options.segmentBytes);

@@ -1,9 +1,12 @@
-/** Queries of more than one step: worked on in slices, a few at a time, since each may gather a large answer. */
+/**
+ * Runs multi-step queries in time slices. Concurrency is limited, because each query may build a
+ * large response.
+ */
 import type { Response } from "../../contract/requests.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { runInSlices } from "./slices.ts";
 
-/** Long queries that are worked on at once. */
+/** Maximum number of concurrent long queries. */
 const LONG_MAX = 16;
 
 type Work = Generator<undefined, Response>;

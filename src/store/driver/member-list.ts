@@ -1,4 +1,4 @@
-/** The members of a cluster as those who connect them want them: everybody whom the configuration names. */
+/** Lists the addresses of all members in the configuration, for the peer network. */
 import type { Members } from "../keyspace/members.ts";
 import type { PeerAddress } from "./peers.ts";
 

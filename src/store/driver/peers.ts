@@ -1,86 +1,104 @@
 /**
- * How a member of a cluster reaches the others: the face of the network between them.
+ * The interface to the network between cluster members.
  *
- * Best effort: messages may be lost, repeated, delayed, and reordered over reconnects; the Raft machine is made for it.
- * Leaves out: who is let in. Whoever connects members refuses one whose directory identity is not the one that is known
- * under its id.
+ * Delivery is best effort. Raft tolerates messages that are lost, duplicated, delayed or reordered
+ * across reconnects.
+ *
+ * The implementation decides which peers may connect. It must refuse a member whose directory
+ * identity differs from the recorded one.
  */
 import type { MemberId, Message } from "../raft/messages.ts";
 
-/** Where a member is found, and under which name. */
+/** A member's name and addresses. */
 export interface PeerAddress {
   readonly id: MemberId;
   readonly name: string;
-  /** Where the other members reach it. */
+  /** Addresses for other members. */
   readonly peerUrls: readonly string[];
-  /** Where clients reach it. */
+  /** Addresses for clients. */
   readonly clientUrls: readonly string[];
-  /** It gets the log and counts for nothing. */
+  /** A learner receives the log but does not count toward a quorum. */
   readonly learner: boolean;
-  /** Of the directory that it writes to, decimal; empty while no member has seen it. */
+  /** The identity of the member's data directory, in decimal. Empty until it has been recorded. */
   readonly identity: string;
 }
 
-/** What a network tells the member that uses it. */
+/** Receives events from the peer network. */
 export interface PeerHandler {
   received(message: Message): void;
-  /** The connection with that member is gone. */
+  /** Called when the connection to `member` is lost. */
   lost(member: MemberId): void;
-  /** What that member says of itself: the leader records it, the identity only if none is known under its id. */
-  identified(member: MemberId, shown: PeerShown): void;
+  /**
+   * Called with the details from a member's handshake. The leader records them, but never
+   * overwrites a known identity.
+   */
+  identified(member: MemberId, info: PeerInfo): void;
 }
 
-/** What a member shows when it connects to another. */
-export interface PeerShown {
+/** The details that a member sends in its handshake. */
+export interface PeerInfo {
   readonly identity: string;
   readonly name: string;
   readonly clientUrls: readonly string[];
-  /** The newest format that it reads. */
+  /** The newest format that the member can read. */
   readonly newest: number;
 }
 
-/** What the members know together beside who they are. */
-export interface Remembered {
-  /** Of what is written: whoever does not read it is no use. */
+/** The replicated state that the peer network needs to accept or refuse a member. */
+export interface AdmissionState {
+  /** The format that the cluster writes. A member that cannot read it is refused. */
   readonly format: number;
   readonly removed: readonly MemberId[];
 }
 
-/** How a member reaches the others: best effort, unordered across reconnects; messages may be lost. */
+/**
+ * A best-effort transport to the other members. Messages may be lost, or reordered across
+ * reconnects.
+ */
 export interface Peers {
-  /** Queues messages for their `to`; drops what cannot be sent. */
+  /** Queues each message for its recipient. Drops messages that cannot be sent. */
   send(messages: readonly Message[]): void;
   /** Called once, before anything else. */
   attach(handler: PeerHandler): void;
-  /** Whom the configuration names, with their addresses; called at start and whenever it changes. */
-  members(members: readonly PeerAddress[], remembered: Remembered): void;
-  /** Who may be members, before there is a configuration: that the first one does not name them says nothing of them. */
-  suppose(members: readonly PeerAddress[]): void;
+  /** Sets the configured members and their addresses. Called at startup and after every change. */
+  members(members: readonly PeerAddress[], admission: AdmissionState): void;
+  /**
+   * Sets the peers to use until a configuration arrives. A peer that is missing from the first
+   * configuration does not count as removed.
+   */
+  setSeedPeers(members: readonly PeerAddress[]): void;
   close(): Promise<void>;
 }
 
-/** What makes a replica a member of a cluster. Absent: a cluster of one, which leads at once. */
+/**
+ * Options that make a replica a cluster member. Without them, it is standalone and becomes leader
+ * at once.
+ */
 export interface ClusterOptions {
-  /** This member's. A safe integer above 0, never used for another. */
+  /** This member's id. It must be a positive safe integer that no other member has ever used. */
   readonly id: MemberId;
   readonly name: string;
   /** Where clients reach this member. */
   readonly clientUrls: readonly string[];
-  /** Of the cluster, the same at each member: what another cluster says is not heard. */
+  /** The same on all members. Messages from another cluster are rejected. */
   readonly clusterId: bigint;
   readonly peers: Peers;
   /**
-   * The voters that a new cluster begins with, the same list at each of them, this one included. Absent: joins one that
-   * is there, whose leader has added it as a learner. Read only while the directory is empty.
+   * The initial voters of a new cluster, including this member. All of them must use the same list.
+   * Omit it to join an existing cluster that has added this member as a learner. It is used only
+   * while the directory is empty.
    */
   readonly initial?: readonly PeerAddress[] | undefined;
-  /** Whom a member that joins knows at first: given to `peers` until the log says who the members are. */
+  /** The peers that a joining member contacts until it receives the configuration. */
   readonly known?: readonly PeerAddress[] | undefined;
-  /** Time without a leader after which an election begins, ms: drawn from [n, 2n); default 500. */
+  /** Election timeout n. Each actual timeout is chosen at random from [n, 2n). Default 500. */
   readonly electionMs?: number | undefined;
-  /** Time between a leader's heartbeats, ms; default 50. */
+  /** Interval between the leader's heartbeats. Default 50. */
   readonly heartbeatMs?: number | undefined;
-  /** Bytes of applied entries kept in memory for members that are a little behind; default 16 MiB. Less: more snapshots. */
+  /**
+   * Bytes of applied entries kept in memory for lagging members. A smaller value causes more
+   * snapshot transfers. Default 16 MiB.
+   */
   readonly tailBytes?: number | undefined;
   /** Bytes of a snapshot in one message; default 256 KiB. */
   readonly chunkBytes?: number | undefined;

@@ -1,10 +1,13 @@
 /**
- * The pump of a replica: gives it requests, messages, ticks and writes that ended, carries out what it says.
+ * The pump drives a replica. It feeds in requests, messages, ticks and write completions, and
+ * executes the replica's outputs. The same code runs on Node and in the simulator. Its timers are
+ * the tick and the due record timer.
  *
- * Invariants: I1 one write is in flight; what arrives meanwhile shares the next one. I2 after a failed write nothing is
- * answered but SHUTDOWN, and nothing that waited for it is acknowledged. I3 no slice of long work runs longer than a
- * few milliseconds. I4 ticks that are due come before anything else. The same pump runs in a Node process and in the
- * simulator; it has no timers but its tick and that of due records.
+ * Invariants:
+ * - I1 At most one write is in flight. Commands that arrive meanwhile share the next write.
+ * - I2 After a failed write, all pending and new requests fail with SHUTDOWN.
+ * - I3 A slice of long-running work lasts at most a few milliseconds.
+ * - I4 Due ticks are processed before any other input.
  */
 import type { Failure } from "../../base/errors.ts";
 import { QuorateError } from "../../base/errors.ts";
@@ -22,7 +25,7 @@ import type {
   StatusResponse,
 } from "../../contract/requests.ts";
 import type { Operation } from "../keyspace/auth/authority.ts";
-import type { GivenView } from "../keyspace/auth/users.ts";
+import type { TokenView } from "../keyspace/auth/users.ts";
 import type { KeyspaceTime } from "../keyspace/keyspace-time.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
@@ -32,7 +35,7 @@ import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
 import type { Now, ReplicaInput, ReplicaOutput } from "../replica/inputs.ts";
 import type { LogRecord } from "../replica/log-record.ts";
 import type { MemberCommand } from "../replica/members.ts";
-import { answer, stopped } from "../replica/queries.ts";
+import { runQuery, stoppedError } from "../replica/queries.ts";
 import type { Replica } from "../replica/replica.ts";
 import { SnapshotTransfer } from "./snapshot-transfer.ts";
 import { Compaction } from "./compaction.ts";
@@ -40,22 +43,21 @@ import type { OpenedDirectory } from "./data-directory.ts";
 import { Deadlines } from "./deadlines.ts";
 import { Deliveries } from "./deliveries.ts";
 import type { DriverOptions } from "./driver.ts";
-import type { Driver, MemberStanding } from "./api.ts";
-import { bug, closing, directoryLost, diskFailed, outgrown } from "./errors.ts";
+import type { Driver, MemberState } from "./api.ts";
+import { bug, closingError, directoryLost, diskFailed, formatTooNew } from "./errors.ts";
 import { LongQueries } from "./long-queries.ts";
 import { addressesOf } from "./member-list.ts";
 import type { ClusterOptions, PeerAddress } from "./peers.ts";
 import { snapshotFrames } from "./snapshot-files.ts";
-import { standingOf, statusOf } from "./status.ts";
+import { memberStateOf, statusOf } from "./status.ts";
 import { Storage } from "./storage.ts";
 import { Ticker } from "./ticker.ts";
 import { DirectoryMaintenance } from "./directory-maintenance.ts";
 
-/** How long a member that closes waits for what is in flight. */
+/** How long a closing member waits for requests in flight. */
 const CLOSE_MS = 2_000;
 const SNAPSHOT_LOG_BYTES: number = 256 << 20;
 
-/** What a pump is made of. */
 export interface PumpParts {
   readonly replica: Replica;
   readonly time: KeyspaceTime;
@@ -72,8 +74,8 @@ export class Pump implements Driver {
   readonly #deliveries: Deliveries;
   readonly #opened: OpenedDirectory | undefined;
   readonly #storage: Storage | undefined;
-  readonly #catchUp: SnapshotTransfer | undefined;
-  readonly #upkeep: DirectoryMaintenance | undefined;
+  readonly #snapshotTransfer: SnapshotTransfer | undefined;
+  readonly #directoryMaintenance: DirectoryMaintenance | undefined;
   readonly #cluster: ClusterOptions | undefined;
   readonly #clock: Clock;
   readonly #time: KeyspaceTime;
@@ -84,7 +86,7 @@ export class Pump implements Driver {
   readonly #compaction: Compaction;
   #done = new Slots<(reply: Reply) => void>();
   readonly #stopListeners: ((failure: Failure) => void)[] = [];
-  readonly #standingListeners: ((standing: MemberStanding) => void)[] = [];
+  readonly #stateListeners: ((state: MemberState) => void)[] = [];
   readonly #ids: { readonly clusterId: bigint; readonly memberId: bigint };
   readonly #quotaBytes: number;
   readonly #flushMs: { record(value: number): void };
@@ -93,7 +95,7 @@ export class Pump implements Driver {
   #writing = false;
   #stopped: Failure | undefined;
   #closing: Promise<void> | undefined;
-  /** It takes no part in the cluster any more. */
+  /** Set once this member has stopped taking part in the cluster during shutdown. */
   #left = false;
   #onIdle: (() => void) | undefined;
   #onReady: () => void = () => {};
@@ -134,8 +136,8 @@ export class Pump implements Driver {
     this.#storage = storage;
     const failed = (error: unknown): void => this.#stop(diskFailed(this.label, error));
     opened.lock.onLost(() => this.#stop(directoryLost(this.label)));
-    this.#upkeep = new DirectoryMaintenance(disk, opened, failed);
-    this.#catchUp = new SnapshotTransfer({
+    this.#directoryMaintenance = new DirectoryMaintenance(disk, opened, failed);
+    this.#snapshotTransfer = new SnapshotTransfer({
       disk,
       storage,
       base: () => this.#replica.base,
@@ -145,7 +147,7 @@ export class Pump implements Driver {
     });
   }
 
-  /** Resolves when requests are taken: who decides alone leads by then. */
+  /** Resolves when the pump accepts requests. A sole voter is the leader by then. */
   start(isAlone: boolean): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#onReady = resolve;
@@ -172,34 +174,38 @@ export class Pump implements Driver {
     const { newest } = this.#formats;
     const shown = { identity, name, clientUrls, peerUrls: own?.peerUrls, newest };
     this.#step({ kind: "shown", member: id, shown });
-    this.#tellMembers();
+    this.#updatePeers();
   }
 
-  #tellMembers(): void {
+  #updatePeers(): void {
     const members = this.members();
-    if (members.length === 0) this.#cluster?.peers.suppose(this.#cluster.known ?? []);
-    else this.#cluster?.peers.members(members, this.#replica.base.members.kept);
+    if (members.length === 0) this.#cluster?.peers.setSeedPeers(this.#cluster.known ?? []);
+    else this.#cluster?.peers.members(members, this.#replica.base.members.metadata);
   }
 
-  /** The directory says of which format it is now; whoever does not read that one goes no further. */
-  #raise(): void {
+  /**
+   * Records the cluster's format in the directory. Stops the driver if this version cannot read
+   * that format.
+   */
+  #raiseFormat(): void {
     const { format } = this.#replica.base.members;
     const { newest } = this.#formats;
-    if (format > newest) this.#stop(outgrown(this.label, format, newest));
-    else this.#upkeep?.raise(format);
+    if (format > newest) this.#stop(formatTooNew(this.label, format, newest));
+    else this.#directoryMaintenance?.raiseFormat(format);
   }
 
-  #repaired(): void {
-    if (this.#replica.raft.isRepairing || this.#upkeep?.whole() !== true) return;
-    for (const listener of this.#standingListeners) listener(this.standing());
+  #checkRepairDone(): void {
+    if (this.#replica.raft.isRepairing || this.#directoryMaintenance?.finishRepair() !== true)
+      return;
+    for (const listener of this.#stateListeners) listener(this.memberState());
   }
 
-  get users(): GivenView {
+  get users(): TokenView {
     return this.#replica.base.users;
   }
 
-  refuses(operation: Operation, identity: Identity = NOBODY): Failure | undefined {
-    return this.#replica.base.authority.refuses(identity, operation);
+  authorize(operation: Operation, identity: Identity = NOBODY): Failure | undefined {
+    return this.#replica.base.authority.authorize(identity, operation);
   }
 
   submit(
@@ -211,20 +217,26 @@ export class Pump implements Driver {
     const refused = this.#refusal();
     if (refused !== undefined) return done({ ok: false, failure: refused });
     const physical = request.kind === "compact" && request.physical === true;
-    const id = this.#done.add(physical ? this.#compaction.whenGone(request.revision, done) : done);
+    const id = this.#done.add(
+      physical ? this.#compaction.afterRemoval(request.revision, done) : done,
+    );
     this.#step({ kind: "request", id, request, caller, identity });
   }
 
-  order(order: MemberCommand, done: (reply: Reply) => void, identity: Identity = NOBODY): void {
-    const refused = this.#refusal() ?? this.refuses({ kind: "maintain" }, identity);
+  submitMemberCommand(
+    command: MemberCommand,
+    done: (reply: Reply) => void,
+    identity: Identity = NOBODY,
+  ): void {
+    const refused = this.#refusal() ?? this.authorize({ kind: "maintain" }, identity);
     if (refused !== undefined) return done({ ok: false, failure: refused });
-    this.#step({ kind: "order", id: this.#done.add(done), order });
+    this.#step({ kind: "order", id: this.#done.add(done), order: command });
   }
 
-  /** Why nothing is taken any more. */
+  /** Returns an error if the driver is stopped or closing. */
   #refusal(): Failure | undefined {
-    if (this.#stopped !== undefined) return stopped(this.#stopped);
-    return this.#closing === undefined ? undefined : closing(this.label);
+    if (this.#stopped !== undefined) return stoppedError(this.#stopped);
+    return this.#closing === undefined ? undefined : closingError(this.label);
   }
 
   watch(request: WatchRequest, sink: WatchSink, identity: Identity = NOBODY): HubHandle {
@@ -241,12 +253,12 @@ export class Pump implements Driver {
     return addressesOf(this.#replica.base.members);
   }
 
-  standing(): MemberStanding {
-    return standingOf(this.#replica, this.#opened?.identity.directoryId ?? "");
+  memberState(): MemberState {
+    return memberStateOf(this.#replica, this.#opened?.identity.directoryId ?? "");
   }
 
-  onStanding(listener: (standing: MemberStanding) => void): void {
-    this.#standingListeners.push(listener);
+  onMemberState(listener: (state: MemberState) => void): void {
+    this.#stateListeners.push(listener);
   }
 
   onStopped(listener: (failure: Failure) => void): void {
@@ -277,12 +289,12 @@ export class Pump implements Driver {
       await this.#idle();
     } else await this.#leave(this.#cluster);
     const before = this.#stopped;
-    this.#deliveries.endAll(closing(this.label));
+    this.#deliveries.endAll(closingError(this.label));
     const storage = this.#storage;
     if (storage === undefined) return;
     try {
-      await this.#catchUp?.close();
-      await this.#upkeep?.close();
+      await this.#snapshotTransfer?.close();
+      await this.#directoryMaintenance?.close();
       if (before === undefined) {
         if (storage.isSnapshotting) await storage.snapshot(this.#replica.base);
         await storage.snapshot(this.#replica.base);
@@ -290,19 +302,22 @@ export class Pump implements Driver {
       await storage.close();
     } catch (error) {
       this.#stop(diskFailed(this.label, error));
-      // The process goes on: it must not keep files open.
+      // Close the files anyway, because the process keeps running.
       await storage.close().catch(() => {});
     } finally {
       await storage.release();
     }
-    // Why it stopped before that has been said.
+    // Throw only for an error during this close. An earlier error was already reported.
     if (this.#stopped !== before) throw new QuorateError(this.#stopped as Failure);
   }
 
-  /** A member hands leadership over and ends what is in flight, as far as the others are there for it. */
+  /**
+   * Transfers leadership, waits up to `CLOSE_MS` for requests in flight, and disconnects from the
+   * peers.
+   */
   async #leave(cluster: ClusterOptions): Promise<void> {
     let cancel = (): void => {};
-    const patience = new Promise<void>((resolve) => {
+    const timeout = new Promise<void>((resolve) => {
       cancel = this.#clock.after(CLOSE_MS, resolve);
     });
     const to = this.#replica.successor;
@@ -310,16 +325,16 @@ export class Pump implements Driver {
       const id = this.#done.add(() => {});
       this.#step({ kind: "order", id, order: { kind: "transfer", to } });
     }
-    await Promise.race([this.#idle(), patience]);
+    await Promise.race([this.#idle(), timeout]);
     cancel();
     this.#ticker.stop();
     this.#left = true;
-    this.#giveUp(closing(this.label));
+    this.#failPending(closingError(this.label));
     await cluster.peers.close();
     await this.#until(() => !this.#writing);
   }
 
-  /** Resolves when nothing is being answered or written. */
+  /** Resolves when no request or write is pending. */
   #idle(): Promise<void> {
     return this.#until(
       () =>
@@ -328,12 +343,12 @@ export class Pump implements Driver {
     );
   }
 
-  /** Resolves when `isSo`, which only an answer or the end of a write can bring about. */
-  #until(isSo: () => boolean): Promise<void> {
-    if (isSo()) return Promise.resolve();
+  /** Resolves when `condition` is true. It is checked after each reply and each completed write. */
+  #until(condition: () => boolean): Promise<void> {
+    if (condition()) return Promise.resolve();
     return new Promise((resolve) => {
       this.#onIdle = (): void => {
-        if (isSo()) resolve();
+        if (condition()) resolve();
       };
     });
   }
@@ -344,9 +359,9 @@ export class Pump implements Driver {
     const count = this.#ticker.due(now.monotonicMs);
     if (count > 0) this.#run({ kind: "tick", count }, now);
     if (this.#stopped !== undefined || this.#left) return;
-    // Whoever heard of what the ticks brought may have asked for something meanwhile.
+    // Read the clock again, because callbacks from the ticks may have run steps at a later time.
     this.#run(input, count > 0 ? this.#now() : now);
-    while (this.#replica.behind && this.#stopped === undefined)
+    while (this.#replica.hasUnapplied && this.#stopped === undefined)
       this.#run({ kind: "apply" }, this.#now());
     if (this.#replica.open) this.#schedulePump();
   }
@@ -360,14 +375,15 @@ export class Pump implements Driver {
     try {
       outputs = this.#replica.step(input, now);
     } catch (error) {
-      // A broken invariant: whatever is in memory can no longer be trusted, and nothing more may be acknowledged.
+      // An invariant is broken. The in-memory state cannot be trusted, so nothing more may be
+      // acknowledged.
       this.#stop(bug(this.label, error));
       return;
     }
-    for (const output of outputs) this.#carryOut(output);
+    for (const output of outputs) this.#execute(output);
   }
 
-  #carryOut(output: ReplicaOutput): void {
+  #execute(output: ReplicaOutput): void {
     switch (output.kind) {
       case "write":
         return this.#write(output.ticket, output.record);
@@ -380,22 +396,22 @@ export class Pump implements Driver {
       case "applied":
         return this.#applied();
       case "replaced":
-        this.#compaction.replaced(output.base);
-        return this.#deliveries.replaced(output.base);
+        this.#compaction.replaceBase(output.base);
+        return this.#deliveries.replaceBase(output.base);
       case "ready":
         return this.#onReady();
       case "standing":
-        for (const listener of this.#standingListeners) listener(this.standing());
+        for (const listener of this.#stateListeners) listener(this.memberState());
         return;
       case "expired":
         return this.#options.onExpired?.(output.held, output.ttlMs);
       case "members":
-        this.#raise();
-        return this.#tellMembers();
+        this.#raiseFormat();
+        return this.#updatePeers();
       case "chunkRead":
-        return this.#catchUp?.read(output);
+        return this.#snapshotTransfer?.read(output);
       case "chunkWrite":
-        return this.#catchUp?.write(output);
+        return this.#snapshotTransfer?.write(output);
     }
   }
 
@@ -406,10 +422,10 @@ export class Pump implements Driver {
 
   #query(id: number, query: Query, identity: Identity): void {
     const { base } = this.#replica;
-    const refused = base.authority.refuses(identity, query);
+    const refused = base.authority.authorize(identity, query);
     if (refused !== undefined) return this.#reply(id, { ok: false, failure: refused });
     if (query.kind === "status") return this.#reply(id, { ok: true, response: this.status() });
-    const found = answer(base, query, this.#clock.monotonicMs());
+    const found = runQuery(base, query, this.#clock.monotonicMs());
     if ("failure" in found) return this.#reply(id, { ok: false, failure: found.failure });
     if ("response" in found) return this.#reply(id, { ok: true, response: found.response });
     this.#long.add(id, found.work);
@@ -443,21 +459,22 @@ export class Pump implements Driver {
 
   #written(ticket: number): void {
     this.#writing = false;
-    // The disk is given the next write before this one's answers are made: they cost as much time as a flush.
+    // This step starts the next write before it builds the replies, which can take as long as a
+    // flush.
     this.#step({ kind: "written", ticket });
-    this.#repaired();
+    this.#checkRepairDone();
     this.#onIdle?.();
   }
 
   #applied(): void {
     this.#deliveries.schedule();
     this.#compaction.applied();
-    this.#deadlines.plan();
+    this.#deadlines.schedule();
     const storage = this.#storage;
     if (storage === undefined || storage.isSnapshotting || this.#closing !== undefined) return;
     const { snapshotLogBytes = SNAPSHOT_LOG_BYTES, snapshotLogShare = 0 } = this.#options;
-    if (!storage.outgrew(snapshotLogBytes, snapshotLogShare)) return;
-    if (!this.#replica.isFeeding) storage.pinned = undefined;
+    if (!storage.needsSnapshot(snapshotLogBytes, snapshotLogShare)) return;
+    if (!this.#replica.isSendingSnapshot) storage.pinned = undefined;
     storage
       .snapshot(this.#replica.base)
       .catch((error: unknown) => this.#stop(diskFailed(this.label, error)));
@@ -469,7 +486,7 @@ export class Pump implements Driver {
     this.#deliveries.tick(nowMs);
     if (!this.#ticker.isMaintenanceDue(nowMs)) return this.#step({ kind: "tick", count: 0 });
     this.#step({ kind: "maintain" });
-    this.#deadlines.plan();
+    this.#deadlines.schedule();
   }
 
   #stop(reason: Failure): void {
@@ -478,19 +495,19 @@ export class Pump implements Driver {
     this.#writing = false;
     this.#ticker.stop();
     this.#deadlines.stop();
-    this.#giveUp(stopped(reason));
-    this.#deliveries.endAll(stopped(reason));
+    this.#failPending(stoppedError(reason));
+    this.#deliveries.endAll(stoppedError(reason));
     for (const listener of this.#stopListeners) listener(reason);
     this.#onIdle?.();
   }
 
-  /** Nothing that waits will be answered any more. */
-  #giveUp(reason: Failure): void {
-    const answerless = this.#done.all();
+  /** Fails all pending requests. */
+  #failPending(reason: Failure): void {
+    const pending = this.#done.all();
     this.#done = new Slots();
-    // What was in flight may be on the disk: only "perhaps" is honest.
-    const perhaps: Failure = { ...reason, outcome: "indefinite" };
-    for (const done of answerless) done({ ok: false, failure: perhaps });
-    this.#compaction.stop(perhaps);
+    // Pending writes may have reached the disk, so the outcome is indefinite.
+    const indefinite: Failure = { ...reason, outcome: "indefinite" };
+    for (const done of pending) done({ ok: false, failure: indefinite });
+    this.#compaction.stop(indefinite);
   }
 }

@@ -1,11 +1,15 @@
 /**
- * A member's directory whose log or snapshot is damaged: what is damaged is set aside, and what it held comes from the
- * other members.
+ * Repairs a member whose log or snapshot is corrupt. The corrupt files are quarantined, and the
+ * other members resend the data.
  *
- * Invariants: I1 before anything is set aside, a mark says on stable storage the term, the vote and the end of the log that
- * was: by these the member votes until it holds as much again. I2 the mark goes when a record of the new log, which has term
- * and vote, is on stable storage and the log is as far as it was. I3 whoever decides alone is not repaired, nor one whose
- * last record is damaged: they could not know what they promised. I4 what is set aside is kept under another name.
+ * Invariants:
+ * - I1 Before any file is quarantined, a durable repair mark records the term, the vote and the end
+ *   of the log. The member votes based on the mark until it has caught up.
+ * - I2 The mark is removed once the new log reaches the old end and durably records the term and
+ *   vote.
+ * - I3 A sole voter is not repaired, and neither is a member whose last record is corrupt. Neither
+ *   can recover its votes and acknowledgements.
+ * - I4 Quarantined files are renamed, never deleted.
  */
 import { fromArray, text, toArray, utf8 } from "../../base/bytes.ts";
 import { Malformed } from "../../base/codec.ts";
@@ -15,41 +19,42 @@ import type { Disk } from "../../base/ports/disk.ts";
 import type { Configuration, HardState, MemberId } from "../raft/messages.ts";
 import { NOBODY } from "../raft/messages.ts";
 import { RULES } from "../raft/rules.ts";
-import type { Place } from "../replica/log-record.ts";
-import type { Surveyed } from "../replica/log-salvage.ts";
+import type { LogPosition } from "../replica/log-record.ts";
+import type { SalvagedState } from "../replica/log-salvage.ts";
 import { LogSalvage } from "../replica/log-salvage.ts";
 import type { DirectoryIdentity } from "./identity.ts";
 import { segmentLength, segmentName, segmentNumbers } from "./log.ts";
 import { readMembership, snapshotNames } from "./snapshot-files.ts";
 
 const MARK = "repair.json";
-/** What a file that is set aside has at the end of its name. */
-const ASIDE = ".damaged";
+const QUARANTINE_SUFFIX = ".damaged";
 
-/** What a member that is being repaired knows of the log that it had. */
+/** The Raft state that a member under repair saved from its corrupt log. */
 export interface RepairMark {
   readonly hardState: HardState;
-  /** Where that log ended. */
-  readonly end: Place;
-  /** Files that are still to be set aside. */
+  /** The last position of the corrupt log. */
+  readonly end: LogPosition;
+  /** Files that still have to be quarantined. */
   readonly aside: readonly string[];
 }
 
-/** The mark of a directory, after what it says is set aside has been. */
-export async function settledMark(disk: Disk): Promise<RepairMark | undefined> {
+/** Returns the directory's repair mark, if any, after quarantining the files that it lists. */
+export async function resumeRepair(disk: Disk): Promise<RepairMark | undefined> {
   const names = await disk.list();
   if (!names.includes(MARK)) return undefined;
   const mark = await readMark(disk);
   if (mark.aside.length === 0) return mark;
   for (const name of mark.aside)
-    if (names.includes(name)) await disk.rename(name, `${name}${ASIDE}`);
+    if (names.includes(name)) await disk.rename(name, `${name}${QUARANTINE_SUFFIX}`);
   await disk.syncDirectory();
   const settled = { ...mark, aside: [] };
   await writeMark(disk, settled);
   return settled;
 }
 
-/** Marks the directory for repair after `damage`; false if it cannot be repaired. */
+/**
+ * Writes a repair mark for the error `damage`. Returns false if the directory cannot be repaired.
+ */
 export async function beginRepair(
   disk: Disk,
   identity: DirectoryIdentity,
@@ -59,33 +64,36 @@ export async function beginRepair(
   if (!QuorateError.is(damage, "DAMAGED")) return false;
   const { segment, snapshot } = damage.failure.details ?? {};
   if (segment === undefined && snapshot === undefined) return false;
-  const surveyed = await survey(disk, identity);
-  if (surveyed === undefined) return false;
+  const salvaged = await salvageLog(disk, identity);
+  if (salvaged === undefined) return false;
   const snapshots = snapshotNames(await disk.list());
-  const config = surveyed.config ?? (await membershipIn(disk, snapshots));
+  const config = salvaged.config ?? (await membershipIn(disk, snapshots));
   if (config === undefined || !hasOthers(config, Number(identity.memberId))) return false;
   const kept = snapshots.filter((name) => name !== snapshot);
-  // A log stands on its snapshot.
+  // A log is unusable without its snapshot, so in that case quarantine all segments.
   const from = kept.length === 0 || snapshot !== undefined ? 0 : Number(segment);
   const segments = segmentNumbers(await disk.list()).filter((number) => number >= from);
   const aside = [
     ...(snapshot === undefined ? [] : [String(snapshot)]),
     ...segments.map(segmentName),
   ];
-  await writeMark(disk, { ...joined(before, surveyed), aside });
+  await writeMark(disk, { ...mergeMarks(before, salvaged), aside });
   return true;
 }
 
-/** The repair is over. */
+/** Removes the repair mark. */
 export async function endRepair(disk: Disk): Promise<void> {
   await disk.remove(MARK);
   await disk.syncDirectory();
 }
 
-/** What was promised before this damage, and before an earlier one that is not repaired yet. */
-function joined(
+/**
+ * Merges the salvaged state with the mark of an unfinished earlier repair, keeping the later
+ * values.
+ */
+function mergeMarks(
   before: RepairMark | undefined,
-  { hardState, end }: Surveyed,
+  { hardState, end }: SalvagedState,
 ): Pick<RepairMark, "hardState" | "end"> {
   if (before === undefined) return { hardState, end };
   return {
@@ -103,10 +111,10 @@ function hasOthers({ voters, outgoing }: Configuration, self: MemberId): boolean
   return [...voters, ...outgoing].some((id) => id !== self);
 }
 
-async function survey(
+async function salvageLog(
   disk: Disk,
   { logId, segmentBytes }: DirectoryIdentity,
-): Promise<Surveyed | undefined> {
+): Promise<SalvagedState | undefined> {
   const found = new LogSalvage();
   try {
     for (const number of segmentNumbers(await disk.list())) {
@@ -116,10 +124,10 @@ async function survey(
       const size = await file.size();
       bytes.set(await file.read(0, Math.min(size, length)));
       await file.close();
-      found.segment(bytes, { logId, segment: number }, size === length);
+      found.addSegment(bytes, { logId, segment: number }, size === length);
     }
   } catch (error) {
-    // A record that verifies and cannot be read is of another version.
+    // A record that has a valid checksum but cannot be decoded was written by another version.
     if (error instanceof Malformed) return undefined;
     throw error;
   }
@@ -143,13 +151,13 @@ async function readMark(disk: Disk): Promise<RepairMark> {
       readonly checksum: number;
       readonly mark: RepairMark;
     };
-    if (checksum === sumOf(mark)) return mark;
+    if (checksum === checksumOf(mark)) return mark;
   } catch {
-    // Reported below, with the place.
+    // Reported below as DAMAGED, with the file name.
   }
   throw fail("DAMAGED", {
     object: `${MARK} of ${disk.label}`,
-    what: "cannot be read, and without it the member does not know what it promised",
+    what: "cannot be read, so the member does not know how it voted or which entries it acknowledged",
     remedy:
       "Remove this member from the cluster and add one with another id and an empty directory; nothing here was changed.",
   });
@@ -158,14 +166,14 @@ async function readMark(disk: Disk): Promise<RepairMark> {
 async function writeMark(disk: Disk, mark: RepairMark): Promise<void> {
   if ((await disk.list()).includes(`${MARK}.new`)) await disk.remove(`${MARK}.new`);
   const file = await disk.open(`${MARK}.new`, { mode: "create" });
-  await file.write(0, toArray(utf8(JSON.stringify({ checksum: sumOf(mark), mark }))));
+  await file.write(0, toArray(utf8(JSON.stringify({ checksum: checksumOf(mark), mark }))));
   await file.sync();
   await file.close();
   await disk.rename(`${MARK}.new`, MARK);
   await disk.syncDirectory();
 }
 
-function sumOf(mark: RepairMark): number {
+function checksumOf(mark: RepairMark): number {
   const bytes = toArray(utf8(JSON.stringify(mark)));
   return crc32cOf(bytes, 0, bytes.length);
 }

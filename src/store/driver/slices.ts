@@ -1,17 +1,20 @@
 /**
- * Long work on one thread: a generator is run in slices of a few milliseconds, between which everything else goes on.
+ * Runs a generator in slices of a few milliseconds, so that long work does not block the event
+ * loop.
  */
 import type { Clock } from "../../base/ports/clock.ts";
 
-/** The longest that a slice runs before it gives way. */
+/** How long a slice runs before it yields. */
 export const SLICE_MS = 4;
 
-/** Lets everything else have a turn. */
-export function giveWay(clock: Clock): Promise<void> {
+export function yieldToEventLoop(clock: Clock): Promise<void> {
   return new Promise((resolve) => clock.soon(resolve));
 }
 
-/** Runs `work` to its end, giving way every few milliseconds; `each` gets what it yields. */
+/**
+ * Runs `work` to completion, yielding to the event loop between slices. Passes every yielded value
+ * to `each`.
+ */
 export function runInSlices<Y, T>(
   clock: Clock,
   work: Generator<Y, T>,

@@ -1,10 +1,13 @@
 /**
- * Snapshots as files: records framed with length and checksum, written beside, synced, renamed, the directory synced.
+ * Snapshot files. Each record is framed with its length and checksum. A snapshot is written to a
+ * temporary file, flushed and renamed. Then the directory is flushed.
  *
- * Invariant: a file under a snapshot's name is whole; what is half written has another name and is removed at start.
+ * Invariant: a file with a snapshot name is complete. Partial files have another name and are
+ * removed at startup.
  *
- * A snapshot that was streamed to a client of etcd ends with a seal: zeros up to a page, then a SHA-256 of all before it,
- * which that client looks for. Here every record has been verified by then, so only the form of the seal is looked at.
+ * A snapshot streamed to an etcd client ends with the trailer that the client expects: zero padding
+ * to a page boundary, then a SHA-256 of all earlier bytes. This module checks only the trailer's
+ * shape, because each record has its own checksum.
  */
 import { ByteReader, ByteWriter, Malformed } from "../../base/codec.ts";
 import { crc32cOf } from "../../base/crc32c.ts";
@@ -16,27 +19,27 @@ import type { Membership } from "../keyspace/members.ts";
 import { exportWork } from "../keyspace/snapshot/export.ts";
 import { Importer } from "../keyspace/snapshot/import.ts";
 import { RESTORE } from "./errors.ts";
-import { giveWay, SLICE_MS } from "./slices.ts";
+import { yieldToEventLoop, SLICE_MS } from "./slices.ts";
 
 const NAME = /^snapshot-(\d{16})\.snap$/;
 const FRAME_BYTES = 8;
-/** A record longer than this is damage, not data. */
+/** A longer record is treated as corrupt. */
 const RECORD_BYTES_MAX: number = 64 << 20;
-/** Little, so that opening gives way to everything else in the process between two reads. */
+/** Reads are small, so that loading a snapshot often yields to the event loop. */
 const READ_BYTES: number = 256 << 10;
 
 const PAGE_BYTES = 512;
-/** Of SHA-256. */
+/** Size of a SHA-256 digest. */
 const HASH_BYTES = 32;
 
-/** The zeros between the last frame of a snapshot of `length` bytes and its hash. */
-export function sealPadding(length: number): Uint8Array {
+/** Returns the zero padding between a snapshot of `length` bytes and its hash. */
+export function trailerPadding(length: number): Uint8Array {
   const least = (PAGE_BYTES - (length % PAGE_BYTES)) % PAGE_BYTES;
   return new Uint8Array(least < FRAME_BYTES ? least + PAGE_BYTES : least);
 }
 
 /** Whether `rest` may follow the last record of a file of `size` bytes. */
-function isSeal(rest: Uint8Array, size: number): boolean {
+function isTrailer(rest: Uint8Array, size: number): boolean {
   const zeros = rest.length - HASH_BYTES;
   if (size % PAGE_BYTES !== HASH_BYTES) return false;
   if (zeros < FRAME_BYTES || zeros >= PAGE_BYTES + FRAME_BYTES) return false;
@@ -47,12 +50,12 @@ export function snapshotName(index: number): string {
   return `snapshot-${String(index).padStart(16, "0")}.snap`;
 }
 
-/** The index of the state that a snapshot of this name holds. */
+/** Returns the log index in a snapshot's file name. */
 export function snapshotIndex(name: string): number {
   return Number(NAME.exec(name)?.[1] ?? 0);
 }
 
-/** Removes the snapshots older than that at `index`, but for the one at `pinned`. */
+/** Removes the snapshots older than `index`, except the one at `pinned`. */
 export async function removeSnapshots(
   disk: Disk,
   index: number,
@@ -64,7 +67,7 @@ export async function removeSnapshots(
   }
 }
 
-/** The snapshots of a directory, newest first. */
+/** Returns the snapshot names in a directory listing, newest first. */
 export function snapshotNames(names: readonly string[]): readonly string[] {
   return names
     .filter((name) => NAME.test(name))
@@ -72,7 +75,7 @@ export function snapshotNames(names: readonly string[]): readonly string[] {
     .reverse();
 }
 
-/** Frames the records of the present state one by one; the caller writes them where it likes. */
+/** Yields the current state as framed records. */
 export function* snapshotFrames(base: Base): Generator<Uint8Array, undefined> {
   const writer = new ByteWriter();
   for (const record of exportWork(base)) {
@@ -85,13 +88,16 @@ export function* snapshotFrames(base: Base): Generator<Uint8Array, undefined> {
   return undefined;
 }
 
-/** What a snapshot covers, and its length; 0 bytes: it was there already. */
+/** The log index and size of a written snapshot. `bytes` is 0 if the file already existed. */
 export interface WrittenSnapshot {
   readonly index: number;
   readonly bytes: number;
 }
 
-/** Writes the present state. The base may be applied to meanwhile; older files stay. */
+/**
+ * Writes a snapshot of the current state and keeps older snapshots. Entries may be applied
+ * meanwhile.
+ */
 export async function writeSnapshot(
   disk: Disk,
   clock: Clock,
@@ -99,7 +105,7 @@ export async function writeSnapshot(
 ): Promise<WrittenSnapshot> {
   const index = base.appliedIndex;
   const frames = snapshotFrames(base);
-  // The first step pins the state: it must be taken before anything else is applied, so before any await.
+  // The first step pins the state. Run it before any await, so that no entry is applied in between.
   const first = frames.next();
   try {
     return { index, bytes: await writeFrames(disk, clock, snapshotName(index), first, frames) };
@@ -126,7 +132,7 @@ async function writeFrames(
       at += step.value.length;
       const started = clock.monotonicMs();
       step = frames.next();
-      if (clock.monotonicMs() - started > SLICE_MS) await giveWay(clock);
+      if (clock.monotonicMs() - started > SLICE_MS) await yieldToEventLoop(clock);
     }
     await file.sync();
   } finally {
@@ -137,7 +143,7 @@ async function writeFrames(
   return at;
 }
 
-/** Reads a snapshot file back into a base. A file that does not verify is refused with DAMAGED and `remedy`. */
+/** Loads a snapshot file into a new base. Throws DAMAGED with `remedy` if the file is corrupt. */
 export async function readSnapshot(
   disk: Disk,
   name: string,
@@ -163,7 +169,10 @@ export async function readSnapshot(
   }
 }
 
-/** Who decided in the state of a snapshot of which the first record can be read. */
+/**
+ * Returns the configuration in a snapshot's first record, or undefined if that record is
+ * unreadable.
+ */
 export async function readMembership(disk: Disk, name: string): Promise<Membership | undefined> {
   const file = await disk.open(name, { mode: "read" });
   try {
@@ -188,25 +197,27 @@ async function readFrames(file: DiskFile): Promise<Base> {
     const read = await file.read(at, Math.min(READ_BYTES, size - at));
     if (read.length === 0) break;
     at += read.length;
-    pending = joined(pending, read);
+    pending = concat(pending, read);
     pending = pending.subarray(addFrames(importer, pending));
     if (importer.ended && pending.length > PAGE_BYTES * 2)
-      throw new Malformed("something follows its end");
+      throw new Malformed("data after the end record");
   }
   if (pending.length > 0 && !importer.ended) throw new Malformed("it ends inside a record");
-  if (pending.length > 0 && !isSeal(pending, size))
-    throw new Malformed("something follows its end");
+  if (pending.length > 0 && !isTrailer(pending, size))
+    throw new Malformed("data after the end record");
   return importer.take();
 }
 
-function joined(left: Uint8Array, right: Uint8Array): Uint8Array<ArrayBuffer> {
+function concat(left: Uint8Array, right: Uint8Array): Uint8Array<ArrayBuffer> {
   const both = new Uint8Array(left.length + right.length);
   both.set(left);
   both.set(right, left.length);
   return both;
 }
 
-/** Takes the whole frames at the front of `array`; returns how many bytes they were. */
+/**
+ * Imports the complete frames at the start of `array`, and returns the number of bytes consumed.
+ */
 export function addFrames(importer: Importer, array: Uint8Array): number {
   let at = 0;
   while (!importer.ended && array.length - at >= FRAME_BYTES) {

@@ -1,9 +1,11 @@
 /**
- * Snapshots in chunks between members: reads them from files for others, keeps those that come in.
+ * Transfers snapshots between members. Reads outgoing chunks from snapshot files and writes
+ * incoming chunks to disk.
  *
- * Invariants: I1 whoever asks for a chunk of a snapshot that is not there is told so, after a newer one was written if
- * there was none: the transfer begins again with that. I2 what comes in is a file of another name until the whole of it
- * has been read back and is on stable storage.
+ * Invariants:
+ * - I1 If a requested snapshot does not exist, the transfer restarts with a newer one, which is
+ *   written if necessary.
+ * - I2 An incoming snapshot keeps a temporary name until it is complete, flushed and verified.
  */
 import { QuorateError } from "../../base/errors.ts";
 import type { Base } from "../keyspace/base.ts";
@@ -14,7 +16,7 @@ import { readSnapshot, snapshotIndex, snapshotName, snapshotNames } from "./snap
 import type { Storage } from "./storage.ts";
 
 const INCOMING = "incoming.new";
-/** Bytes in one chunk: a message that delays no other by much. */
+/** Chunk size. It is small enough that a chunk barely delays other messages. */
 export const CHUNK_BYTES: number = 256 << 10;
 
 export interface SnapshotTransferOptions {
@@ -29,7 +31,7 @@ export interface SnapshotTransferOptions {
 export class SnapshotTransfer {
   readonly #options: SnapshotTransferOptions;
   #incoming: { readonly file: DiskFile; readonly index: number } | undefined;
-  readonly #doing = new Set<Promise<void>>();
+  readonly #pending = new Set<Promise<void>>();
   #writing: Promise<void> = Promise.resolve();
   #isClosed = false;
 
@@ -39,12 +41,12 @@ export class SnapshotTransfer {
 
   /** Reads a chunk for a member. */
   read(chunk: ChunkRead): void {
-    void this.#do(() => this.#read(chunk));
+    void this.#track(() => this.#read(chunk));
   }
 
   async #read({ to, index, offset }: ChunkRead): Promise<void> {
     const { storage, step, chunkBytes = CHUNK_BYTES } = this.#options;
-    const file = await this.#opened(index);
+    const file = await this.#openPinned(index);
     if (file === undefined) {
       const made = await this.#newerThan(index);
       storage.pinned = made;
@@ -60,8 +62,8 @@ export class SnapshotTransfer {
     }
   }
 
-  /** The snapshot at `index`, which stays from now on; undefined: it is not there. */
-  async #opened(index: number): Promise<DiskFile | undefined> {
+  /** Opens and pins the snapshot at `index`. Returns undefined if it does not exist. */
+  async #openPinned(index: number): Promise<DiskFile | undefined> {
     const { disk, storage } = this.#options;
     const name = snapshotName(index);
     if (!(await disk.list()).includes(name)) return undefined;
@@ -69,25 +71,26 @@ export class SnapshotTransfer {
     try {
       return await disk.open(name, { mode: "read" });
     } catch (error) {
-      // Whoever was removing it did not know yet that it is read.
+      // A cleanup that began before the pin may have removed the file.
       if ((await disk.list()).includes(name)) throw error;
       return undefined;
     }
   }
 
-  /** The index of a snapshot after `index`, written if there is none. */
+  /** Returns the index of a snapshot newer than `index`. Writes one if necessary. */
   async #newerThan(index: number): Promise<number> {
     const { disk, storage, base } = this.#options;
     const newest = snapshotNames(await disk.list())[0];
-    const there = newest === undefined ? 0 : snapshotIndex(newest);
-    return there > index ? there : await storage.snapshot(base());
+    const newestIndex = newest === undefined ? 0 : snapshotIndex(newest);
+    return newestIndex > index ? newestIndex : await storage.snapshot(base());
   }
 
-  /** Keeps a chunk. */
+  /** Writes an incoming chunk to disk. */
   write(chunk: ChunkWrite): void {
-    // One after the other: a snapshot may take the place of one whose part is still being written.
+    // Serialize the writes, because a new snapshot may start while a chunk of the previous one is
+    // being written.
     const before = this.#writing;
-    this.#writing = this.#do(async () => {
+    this.#writing = this.#track(async () => {
       await before;
       if (!this.#isClosed) await this.#write(chunk);
     });
@@ -103,7 +106,7 @@ export class SnapshotTransfer {
     await file.sync();
     await file.close();
     this.#incoming = undefined;
-    const base = await this.#take(index);
+    const base = await this.#finishIncoming(index);
     step({ kind: "chunkWritten", index, next, valid: base !== undefined, base });
   }
 
@@ -117,8 +120,10 @@ export class SnapshotTransfer {
     return file;
   }
 
-  /** Reads back what has come; undefined if it is not whole. */
-  async #take(index: number): Promise<Base | undefined> {
+  /**
+   * Loads the received snapshot and gives it its final name. Returns undefined if it is invalid.
+   */
+  async #finishIncoming(index: number): Promise<Base | undefined> {
     const { disk, storage } = this.#options;
     let base: Base;
     try {
@@ -128,7 +133,7 @@ export class SnapshotTransfer {
       throw error;
     }
     if (base.appliedIndex !== index || this.#isClosed) return undefined;
-    // A snapshot of one's own that is newer says that the log has come by itself.
+    // A local snapshot is at least as new, so this member has already caught up through the log.
     if (index <= storage.snapshotIndex) return base;
     await disk.rename(INCOMING, snapshotName(index));
     await disk.syncDirectory();
@@ -136,19 +141,19 @@ export class SnapshotTransfer {
     return base;
   }
 
-  #do(work: () => Promise<void>): Promise<void> {
+  #track(work: () => Promise<void>): Promise<void> {
     if (this.#isClosed) return Promise.resolve();
-    const doing = work()
+    const task = work()
       .catch(this.#options.failed)
-      .finally(() => this.#doing.delete(doing));
-    this.#doing.add(doing);
-    return doing;
+      .finally(() => this.#pending.delete(task));
+    this.#pending.add(task);
+    return task;
   }
 
-  /** Resolves when nothing is read or written any more. */
+  /** Waits for pending reads and writes, then closes the incoming file. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    await Promise.all(this.#doing);
+    await Promise.all(this.#pending);
     await this.#incoming?.file.close();
   }
 }

@@ -1,10 +1,10 @@
-/** What a driver says of itself: to clients, and to whoever connects members. */
+/** Builds a driver's status for clients and for the peer network. */
 import type { AlarmKind, StatusResponse } from "../../contract/requests.ts";
 import type { Replica } from "../replica/replica.ts";
-import type { MemberStanding } from "./api.ts";
+import type { MemberState } from "./api.ts";
 import { VERSION } from "./version.ts";
 
-/** `nowMs`: keyspace time as this member would tell it. */
+/** Returns the status response. `nowMs` is this member's keyspace time. */
 export function statusOf(
   replica: Replica,
   of: {
@@ -35,13 +35,13 @@ export function statusOf(
   };
 }
 
-/** Those of the cluster, and this member's own: what it holds is not whole. */
+/** Returns the cluster's alarms, plus CORRUPT while this member is under repair. */
 function alarmsOf({ base, raft }: Replica): readonly AlarmKind[] {
   return [...new Set([...base.alarms, ...(raft.isRepairing ? (["CORRUPT"] as const) : [])])];
 }
 
-/** `identity`: of its data directory. */
-export function standingOf({ base, raft }: Replica, identity: string): MemberStanding {
+/** Returns the member's state. `identity` identifies its data directory. */
+export function memberStateOf({ base, raft }: Replica, identity: string): MemberState {
   const { id, role, term, leader, isRepairing } = raft;
   return { id, role, term, leader, identity, isRepairing, format: base.members.format };
 }

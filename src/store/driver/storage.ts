@@ -1,9 +1,11 @@
 /**
- * What a replica keeps on its disk: records in the log, snapshots beside it.
+ * A replica's durable storage, which consists of the log and the snapshots.
  *
- * Invariants: I1 a record whose `write` resolved is on stable storage, whole; of one that was interrupted a prefix is
- * there, with term and vote before any entry. I2 the log is trimmed to a snapshot that is there. I3 the newest snapshot
- * and the one that is being read by another member stay.
+ * Invariants:
+ * - I1 A record is completely on stable storage once its `write` resolves. An interrupted write
+ *   leaves a prefix, with the term and vote before any entry.
+ * - I2 The log is trimmed only up to an existing snapshot.
+ * - I3 The newest snapshot is kept, and so is a snapshot that is being sent to another member.
  */
 import { assert } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/codec.ts";
@@ -12,7 +14,7 @@ import type { Clock } from "../../base/ports/clock.ts";
 import type { Disk } from "../../base/ports/disk.ts";
 import type { Entry } from "../raft/messages.ts";
 import { PAYLOAD_BYTES, SECTOR_BYTES } from "../replica/log-format.ts";
-import type { LogRecord, Place } from "../replica/log-record.ts";
+import type { LogRecord, LogPosition } from "../replica/log-record.ts";
 import { encodeRecord, RECORD_BYTES, recordedBytes } from "../replica/log-record.ts";
 import type { OpenedDirectory } from "./data-directory.ts";
 import { removeSnapshots, writeSnapshot } from "./snapshot-files.ts";
@@ -23,13 +25,13 @@ export class Storage {
   readonly #opened: OpenedDirectory;
   readonly #writer = new ByteWriter(64 << 10);
   readonly #batchBytesMax: number;
-  /** The next record says that the log goes on from here. */
-  #install: Place | undefined;
+  /** If set, the next record declares that the log restarts from the snapshot at this position. */
+  #install: LogPosition | undefined;
   #snapshotIndex: number;
-  /** Of the last one that was written here since the directory was opened; 0: none. */
+  /** Size of the last snapshot written since the directory was opened, or 0 if there was none. */
   #snapshotBytes = 0;
   #snapshotting: Promise<number> | undefined;
-  /** The snapshot that another member reads. */
+  /** The index of the snapshot that is being sent to another member. */
   pinned: number | undefined;
 
   constructor(disk: Disk, clock: Clock, opened: OpenedDirectory) {
@@ -44,24 +46,27 @@ export class Storage {
   get logBytes(): number {
     return this.#opened.log.bytes;
   }
-  /** Of the newest snapshot; 0: none. */
+  /** The index of the newest snapshot, or 0 if there is none. */
   get snapshotIndex(): number {
     return this.#snapshotIndex;
   }
 
-  /** Whether the log has more than `leastBytes`, and than that share of the last snapshot. */
-  outgrew(leastBytes: number, share: number): boolean {
+  /**
+   * Reports whether the log exceeds both `leastBytes` and `share` times the size of the last
+   * snapshot.
+   */
+  needsSnapshot(leastBytes: number, share: number): boolean {
     return this.logBytes > Math.max(leastBytes, this.#snapshotBytes * share);
   }
 
-  /** Writes a record; in as many batches as it needs, most often one. */
+  /** Writes a record, splitting it into several batches if it is too large for one. */
   async write(record: LogRecord): Promise<void> {
     const install = record.install ?? this.#install;
     this.#install = undefined;
     if (record.install !== undefined) this.#snapshotIndex = record.install.index;
     let from = 0;
     do {
-      const to = this.#fitting(record.entries, from);
+      const to = this.#batchEnd(record.entries, from);
       const entries =
         from === 0 && to === record.entries.length
           ? record.entries
@@ -78,11 +83,11 @@ export class Storage {
       await this.#opened.log.append(this.#writer.view(), entries.at(-1)?.index ?? 0);
       from = to;
     } while (from < record.entries.length);
-    if (record.install !== undefined) await this.#covered(record.install.index);
+    if (record.install !== undefined) await this.#trimTo(record.install.index);
   }
 
-  /** How many entries from `from` on fit one batch: the index after the last of them. */
-  #fitting(entries: readonly Entry[], from: number): number {
+  /** Returns the exclusive end of the entries from `from` that fit in one batch. */
+  #batchEnd(entries: readonly Entry[], from: number): number {
     let bytes = RECORD_BYTES;
     for (let at = from; at < entries.length; at++) {
       bytes += recordedBytes(entries[at] as Entry);
@@ -91,7 +96,7 @@ export class Storage {
     return entries.length;
   }
 
-  /** Writes the present state, unless that is being done; returns the index that it covers. */
+  /** Writes a snapshot, or waits for the one in progress. Returns its index. */
   snapshot(base: Base): Promise<number> {
     this.#snapshotting ??= this.#snapshot(base).finally(() => {
       this.#snapshotting = undefined;
@@ -106,20 +111,20 @@ export class Storage {
   async #snapshot(base: Base): Promise<number> {
     const { index, bytes } = await writeSnapshot(this.#disk, this.#clock, base);
     if (bytes > 0) this.#snapshotBytes = bytes;
-    // One that came from elsewhere meanwhile is newer.
+    // A newer snapshot may have arrived from the leader meanwhile.
     this.#snapshotIndex = Math.max(this.#snapshotIndex, index);
-    await this.#covered(this.#snapshotIndex);
+    await this.#trimTo(this.#snapshotIndex);
     return index;
   }
 
-  async #covered(index: number): Promise<void> {
+  async #trimTo(index: number): Promise<void> {
     await removeSnapshots(this.#disk, index, this.pinned);
     await this.#opened.log.trim(index);
   }
 
-  /** A snapshot from elsewhere stands under its name. */
+  /** Call after a snapshot from another member has been stored under its final name. */
   received(index: number): void {
-    assert(index > this.#snapshotIndex, "a snapshot that is taken is newer");
+    assert(index > this.#snapshotIndex, "a received snapshot is newer than the local one");
     this.#snapshotIndex = index;
   }
 

@@ -1,17 +1,17 @@
 /**
- * The periodic timer of a driver, and how many of a member's ticks are due.
+ * The driver's periodic timer. It also counts the Raft ticks that are due.
  *
- * Invariant: ticks follow the monotonic clock. After a stall all that were missed are due at once, before anything else
- * is looked at: a leader that was paused must not believe that no time has passed.
+ * Invariant: ticks follow the monotonic clock. After a pause, all missed ticks are processed before
+ * any other input, so a paused leader notices that time has passed.
  */
 import type { Cancel, Clock } from "../../base/ports/clock.ts";
 
-/** How often what a leader does by itself is looked at, ms. */
+/** Interval between the leader's maintenance runs. */
 export const MAINTAIN_MS = 100;
 
 export class Ticker {
   readonly #clock: Clock;
-  /** Of the Raft machine's ticks, ms; undefined: time is nothing to it. */
+  /** Raft tick interval. Undefined for a standalone replica, which needs no ticks. */
   readonly #tickMs: number | undefined;
   readonly #fire: () => void;
   #lastMs: number;
@@ -40,7 +40,7 @@ export class Ticker {
     this.#cancel();
   }
 
-  /** Ticks since this was last asked. */
+  /** Returns the number of ticks since the last call. */
   due(nowMs: number): number {
     if (this.#tickMs === undefined) return 0;
     const count = Math.floor((nowMs - this.#lastMs) / this.#tickMs);

@@ -1,2 +1,2 @@
-/** The version of this implementation, as it tells others. */
+/** The version that this implementation reports. */
 export const VERSION = "0.1.0";

@@ -1,8 +1,11 @@
-/** A driver that does some things in another way than the one behind it. */
+/** Wraps a driver to override some of its methods. */
 import type { Driver } from "./api.ts";
 
-/** `driver`, but for what `own` does; what is read of it is read each time. */
-export function wrapDriver(driver: Driver, own: Partial<Driver>): Driver {
+/**
+ * Returns a driver that delegates to `driver`, except for the members in `overrides`. The `users`
+ * getter stays live.
+ */
+export function wrapDriver(driver: Driver, overrides: Partial<Driver>): Driver {
   return {
     label: driver.label,
     get users() {
@@ -10,17 +13,18 @@ export function wrapDriver(driver: Driver, own: Partial<Driver>): Driver {
     },
     submit: (request, caller, done, identity) => driver.submit(request, caller, done, identity),
     watch: (request, sink, identity) => driver.watch(request, sink, identity),
-    refuses: (operation, identity) => driver.refuses(operation, identity),
+    authorize: (operation, identity) => driver.authorize(operation, identity),
     status: () => driver.status(),
     members: () => driver.members(),
-    order: (order, done, identity) => driver.order(order, done, identity),
-    standing: () => driver.standing(),
-    onStanding: (listener) => driver.onStanding(listener),
+    submitMemberCommand: (command, done, identity) =>
+      driver.submitMemberCommand(command, done, identity),
+    memberState: () => driver.memberState(),
+    onMemberState: (listener) => driver.onMemberState(listener),
     onStopped: (listener) => driver.onStopped(listener),
     snapshot: (each) => driver.snapshot(each),
     announce: (url) => driver.announce(url),
     accept: (attach) => driver.accept(attach),
     close: () => driver.close(),
-    ...own,
+    ...overrides,
   };
 }

@@ -1,10 +1,15 @@
 /**
- * The base: committed state, changed only by applying a committed entry, with the same code on every replica.
+ * The base is the committed state. It changes only by applying a committed entry, with the same
+ * code on every replica.
  *
- * Invariants: I1 revisions and indexes grow by one, time never decreases. I2 what is read here has been committed:
- * ranges, watches, hashes and snapshots read the base and cannot show what a failed leader only evaluated. I3 a key's
- * lease attachment follows its newest version. I4 pinned revisions stay readable until released.
- * Leaves out: evaluation (`head.ts`), who proposes compaction and expiry (the replica).
+ * Invariants:
+ * - I1 Revisions and indexes increase by one, and time never decreases.
+ * - I2 Ranges, watches, hashes and snapshots read the base, so they never expose uncommitted
+ *   changes.
+ * - I3 A key is attached to the lease of its newest version.
+ * - I4 A pinned revision stays readable until it is released.
+ *
+ * Commands are evaluated in `head.ts`. The replica proposes compaction and lease expiry.
  */
 import { assert } from "../../base/assert.ts";
 import type { Bytes } from "../../base/bytes.ts";
@@ -34,10 +39,10 @@ import { Timeline } from "./timeline.ts";
 import type { Version } from "./versions.ts";
 import { Versions, visibleAt, visibleWork } from "./versions.ts";
 
-/** Bytes that a lease and a caller cost, for accounting against the quota. */
+/** Bytes that each lease and each caller count against the quota. */
 const LEASE_BYTES = 128;
 const CALLER_BYTES = 256;
-/** Hashing 256 bytes counts as much as looking at one more key. */
+/** Hashing 256 bytes counts as the same work as visiting one key. */
 const HASHED_BITS = 8;
 
 export class Base {
@@ -45,7 +50,7 @@ export class Base {
   readonly leases: Leases = new Leases();
   readonly callers: Callers = new Callers();
   readonly users: Users = new Users();
-  /** Who may do what in committed state. */
+  /** Checks permissions against the committed state. */
   readonly authority: Authority = new Authority(
     this.users,
     (id) => this.leases.get(id)?.keys ?? [],
@@ -54,13 +59,16 @@ export class Base {
   readonly alarms: Set<AlarmKind> = new Set();
   readonly timeline: Timeline = new Timeline();
   readonly #pins = new Map<number, number>();
-  /** Called when a revision is pinned no longer: what that held back can be removed. */
+  /** Called when the last pin on a revision is released, so that compaction can continue. */
   onReleased: () => void = () => {};
   appliedIndex = 0;
   term = 0;
   /** Keyspace time of the last applied entry, ms since 1970. */
   time = 0;
-  /** What a fencing token is above its revision. 0: of a store that began without; its tokens are its revisions. */
+  /**
+   * A fencing token is its revision plus this offset. It is 0 for a store that was created without
+   * an offset.
+   */
   tokenBase = 0;
 
   get revision(): number {
@@ -82,12 +90,12 @@ export class Base {
     return this.versions.get(key);
   }
 
-  /** Visits the live keys of [from, end) in order; `end` undefined: no bound. */
+  /** Visits the live keys of [from, end) in order. An undefined `end` means no upper bound. */
   scan(from: Bytes, end: Bytes | undefined, visit: (kv: KeyValue) => boolean): boolean {
-    return this.versions.scanLiving(from, end, (entry) => visit(entry.newest));
+    return this.versions.scanLive(from, end, (entry) => visit(entry.newest));
   }
 
-  /** Applies a committed entry. `nowMs`: this process's monotonic clock, for leases. */
+  /** Applies a committed entry. `nowMs` is this process's monotonic clock, used for leases. */
   apply(entry: Entry, nowMs: number): void {
     assert(entry.index === this.appliedIndex + 1, "apply: indexes grow by one");
     assert(entry.term >= this.term, "apply: terms never decrease");
@@ -97,8 +105,8 @@ export class Base {
     this.appliedIndex = entry.index;
     this.term = entry.term;
     this.time = entry.time;
-    // A cluster begins before anybody has said what time it is.
-    if (this.time > 0) this.timeline.note(this.time, this.revision);
+    // In a new cluster, the time is 0 until the first leader sets it.
+    if (this.time > 0) this.timeline.record(this.time, this.revision);
   }
 
   #applyEffects(effects: Effects, time: number, nowMs: number): void {
@@ -107,7 +115,7 @@ export class Base {
       this.versions.revision = effects.revision;
       for (const change of effects.changes) this.#applyChange(change, effects.revision);
     } else {
-      assert(effects.revision === 0, "apply: no changes, no revision");
+      assert(effects.revision === 0, "apply: a transaction without changes has revision 0");
     }
     for (const meta of effects.meta) this.#applyMeta(meta, time, nowMs);
   }
@@ -171,29 +179,32 @@ export class Base {
       case "memberSet":
         return this.members.set(meta.member);
       case "formatRaised":
-        return this.members.raise(meta.format);
+        return this.members.raiseFormat(meta.format);
       case "tokensBegun":
         this.tokenBase = meta.base;
         return;
       case "voteDue":
-        return this.members.promise(meta.id);
+        return this.members.markForPromotion(meta.id);
       case "tokenGiven": {
         const { name, revision } = meta;
-        return this.users.giveToken(meta.digest, { name, revision, time, atMs: nowMs });
+        return this.users.addToken(meta.digest, { name, revision, time, atMs: nowMs });
       }
     }
   }
 
-  /** A range as a piece of long work over one pinned revision, or why it cannot be read. */
+  /**
+   * Returns a generator that reads the range in steps at a pinned revision, or an error if the
+   * revision is unreadable.
+   */
   range(request: RangeRequest): Generator<undefined, RangeResponse> | Failure {
     const refused = unreadable(request.key, request.revision, this);
     if (refused !== undefined) return refused;
     const at =
       request.revision !== undefined && request.revision > 0 ? request.revision : this.revision;
-    return this.#pinned(at, rangeWork(this.at(at), request, this.revision));
+    return this.#withPin(at, rangeWork(this.at(at), request, this.revision));
   }
 
-  /** The state at a readable revision. */
+  /** Returns a view of the state at a readable revision. */
   at(revision: number): RangeSource {
     const versions = this.versions;
     return {
@@ -213,7 +224,7 @@ export class Base {
     };
   }
 
-  *#pinned<T>(revision: number, work: Generator<undefined, T>): Generator<undefined, T> {
+  *#withPin<T>(revision: number, work: Generator<undefined, T>): Generator<undefined, T> {
     const release = this.pin(revision);
     try {
       return yield* work;
@@ -233,8 +244,8 @@ export class Base {
     };
   }
 
-  /** Whether nothing is left of what was compacted: a pin may hold some of it back. */
-  get settled(): boolean {
+  /** Whether all compacted versions have been physically removed. A pin can delay the removal. */
+  get isCompactionDone(): boolean {
     return this.versions.watchableFrom >= this.compactRevision;
   }
 
@@ -243,7 +254,10 @@ export class Base {
     return this.versions.compactWork(Math.min(this.compactRevision, ...this.#pins.keys()));
   }
 
-  /** A checksum of what can be read at `revision`: equal on replicas that applied the same entries. */
+  /**
+   * Computes a checksum of the state at `revision`. Replicas that applied the same entries get the
+   * same checksum.
+   */
   hash(
     revision: number | undefined,
     withAuth = false,
@@ -251,7 +265,7 @@ export class Base {
     const refused = unreadable("" as Bytes, revision, this);
     if (refused !== undefined) return refused;
     const at = revision !== undefined && revision > 0 ? revision : this.revision;
-    return this.#pinned(at, this.#hashWork(at, withAuth ? userHash(this.users) : 0));
+    return this.#withPin(at, this.#hashWork(at, withAuth ? userHash(this.users) : 0));
   }
 
   *#hashWork(at: number, begin: number): Generator<undefined, HashResponse> {
@@ -265,7 +279,10 @@ export class Base {
     return { revision: this.revision, hash, compactRevision };
   }
 
-  /** What is left of a lease, with its keys in order if they are asked for: long work, as it may have many. */
+  /**
+   * Returns a lease's remaining time and, if requested, its sorted keys. Runs in steps, because
+   * there may be many keys.
+   */
   *leaseTimeToLive(
     id: bigint,
     withKeys: boolean,
@@ -281,21 +298,23 @@ export class Base {
     return { ...found, keys: yield* sortWork(keys, ascending) };
   }
 
-  /** The ids of all leases, by when they end, as in etcd. */
+  /** Returns the ids of all leases, sorted by expiry time as in etcd. */
   *leaseIds(): Generator<undefined, LeasesResponse> {
     const revision = this.revision;
-    const leases = yield* sortWork([...this.leases.all()], soonest);
+    const leases = yield* sortWork([...this.leases.all()], byExpiry);
     return { revision, ids: leases.map(({ id }) => id) };
   }
 
   /**
-   * The revision to compact to so that history is no older than `keepMs` and, if it holds more than `keepBytes`, is
-   * halved; undefined if there is nothing to trim.
+   * Returns the revision to compact to, or undefined if there is nothing to trim. The target
+   * removes history older than `keepMs`. If the history exceeds `keepBytes`, it removes at least
+   * half of the changes.
    */
   trimTarget(keepMs: number, keepBytes: number): number | undefined {
-    let target = this.timeline.passed(this.time - keepMs) ?? 0;
-    // While a pin holds back what is already compacted, its bytes say nothing about the rest.
-    if (this.settled && this.versions.historyBytes > keepBytes) {
+    let target = this.timeline.dropBefore(this.time - keepMs) ?? 0;
+    // Skip the size check until compacted versions are removed, because `historyBytes` still
+    // includes them.
+    if (this.isCompactionDone && this.versions.historyBytes > keepBytes) {
       const first = this.versions.seek(this.compactRevision + 1);
       const middle = first + ((this.versions.seek(this.revision + 1) - first) >> 1);
       target = Math.max(target, this.versions.change(middle)?.modRevision ?? 0);
@@ -303,14 +322,14 @@ export class Base {
     return target > this.compactRevision ? target : undefined;
   }
 
-  /** The changes of [revision, …) for watches. */
+  /** Returns the history position of the first change at or after `revision`. */
   changesFrom(revision: number): number {
     return this.versions.seek(revision);
   }
   change(position: number): Version | undefined {
     return this.versions.change(position);
   }
-  /** The exclusive bound of a scan for etcd's range end. */
+  /** Converts an etcd range end to the exclusive bound of a scan. */
   static scanEnd(end: Bytes): Bytes | undefined {
     return scanEnd(end);
   }
@@ -320,7 +339,7 @@ function describe(kv: KeyValue): Bytes {
   return `${kv.key.length},${kv.value.length},${kv.createRevision},${kv.modRevision},${kv.version},${kv.lease};` as Bytes;
 }
 
-function soonest(a: Lease, b: Lease): number {
+function byExpiry(a: Lease, b: Lease): number {
   return a.endsAt - b.endsAt || ascending(a.id, b.id);
 }
 

@@ -1,28 +1,36 @@
 /**
- * Callers: deduplication identities with the replies that may still be asked for again.
+ * A caller is a client identity used to deduplicate commands. It stores the replies that a retry
+ * may still need.
  *
- * Invariants: I1 a caller exists from its logged opening to its logged closing, never by being used. I2 a reply is
- * recorded in the entry of the writes it vouches for. I3 replies below `firstUnacked` are dropped and never asked for.
+ * Invariants:
+ * - I1 A caller exists from its logged open to its logged close. Using an id never creates a
+ *   caller.
+ * - I2 A reply is logged in the same entry as the writes of its command.
+ * - I3 Replies below `firstUnacked` are dropped, because the client never requests them again.
+ *
  * Source: Lee et al., RIFL (SOSP 2015) §3–4; Ongaro's dissertation §6.3.
  */
 import { SlidingWindow } from "../../base/sliding-window.ts";
 import type { Reply, Request } from "../../contract/requests.ts";
 
-/** A reply and what it answers. */
-export interface KeptReply {
+/** A stored reply and the kind of its request. */
+export interface StoredReply {
   readonly request: Request["kind"];
   readonly reply: Reply;
 }
 
 export interface Caller {
   readonly id: bigint;
-  /** The user who opened it and alone may use it while users are enabled; empty: opened without one. */
+  /**
+   * The user that opened the caller, or empty if there was none. While authentication is enabled,
+   * no other user may use the caller.
+   */
   readonly owner: string;
   firstUnacked: number;
-  /** The highest sequence with a record. */
+  /** The highest recorded sequence number. */
   newest: number;
-  readonly replies: SlidingWindow<KeptReply>;
-  /** Keyspace time of its last recorded command. */
+  readonly replies: SlidingWindow<StoredReply>;
+  /** Keyspace time of the caller's last recorded command. */
   lastTime: number;
 }
 
@@ -52,7 +60,13 @@ export class Callers {
     this.#byId.delete(id);
   }
 
-  record(id: bigint, sequence: number, firstUnacked: number, kept: KeptReply, time: number): void {
+  record(
+    id: bigint,
+    sequence: number,
+    firstUnacked: number,
+    kept: StoredReply,
+    time: number,
+  ): void {
     const caller = this.#byId.get(id);
     if (caller === undefined) return;
     if (sequence >= caller.firstUnacked) caller.replies.set(sequence, kept);
@@ -63,7 +77,9 @@ export class Callers {
     caller.replies.forgetBelow(firstUnacked);
   }
 
-  /** Callers idle since before `since`: keyspace time, so that every replica would say the same. */
+  /**
+   * Returns the callers last active before `since`. Uses keyspace time, so that all replicas agree.
+   */
   idle(since: number): readonly bigint[] {
     const found: bigint[] = [];
     for (const caller of this.#byId.values()) if (caller.lastTime < since) found.push(caller.id);

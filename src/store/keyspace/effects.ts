@@ -1,9 +1,12 @@
 /**
- * What a transaction did, as plain data: made once by evaluation at the leader's head, written to the log, applied to
- * the base by the same code on every replica. Followers execute no procedure.
+ * The effects of a transaction, as plain data. The leader computes them once and writes them to the
+ * log. Every replica applies them to its base with the same code. Followers never run procedures.
  *
- * Invariants: I1 revisions grow by one over transactions with changes; a transaction without changes has revision 0.
- * I2 a caller record is in the entry of the writes that it vouches for. I3 an entry is applied whole or not at all.
+ * Invariants:
+ * - I1 Each transaction with changes gets the next revision. A transaction without changes has
+ *   revision 0.
+ * - I2 A caller's reply is logged in the same entry as the writes of its command.
+ * - I3 An entry is applied atomically.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { AlarmKind, Reply, Request, Response } from "../../contract/requests.ts";
@@ -17,7 +20,10 @@ export type Change =
 export type MetaChange =
   | { readonly kind: "leaseGranted"; readonly id: bigint; readonly ttlMs: number }
   | { readonly kind: "leaseRevoked"; readonly id: bigint }
-  /** A lease with more keys than one transaction may delete: no key can join it, its keys go in pages. */
+  /**
+   * The lease has too many keys to delete in one transaction. It accepts no new keys while they are
+   * deleted in pages.
+   */
   | { readonly kind: "leaseFenced"; readonly id: bigint }
   | { readonly kind: "callerOpened"; readonly id: bigint }
   | { readonly kind: "callerClosed"; readonly id: bigint }
@@ -30,25 +36,28 @@ export type MetaChange =
       readonly reply: Reply;
     }
   | { readonly kind: "compacted"; readonly revision: number }
-  /** A restore: revisions and tokens go on far above whatever was handed out after the snapshot was taken. */
+  /**
+   * The store was restored. Revisions and fencing tokens jump far above any that were issued after
+   * the snapshot.
+   */
   | { readonly kind: "restored"; readonly revision: number }
   | { readonly kind: "alarmed"; readonly alarm: AlarmKind; readonly on: boolean }
-  /** A caller that only one user may use. */
+  /** Opens a caller that only `owner` may use. */
   | { readonly kind: "callerOwned"; readonly id: bigint; readonly owner: string }
   | { readonly kind: "authSet"; readonly enabled: boolean; readonly revision: number }
   | { readonly kind: "userSet"; readonly user: User }
   | { readonly kind: "userGone"; readonly name: string }
   | { readonly kind: "roleSet"; readonly role: Role }
   | { readonly kind: "roleGone"; readonly name: string }
-  /** Where a member is found. */
+  /** Sets a member's name, addresses and directory identity. */
   | { readonly kind: "memberSet"; readonly member: MemberRecord }
-  /** What is written from here on is of this format: every member can read it. */
+  /** Later writes use this format, which every member can read. */
   | { readonly kind: "formatRaised"; readonly format: number }
-  /** A new store: its fencing tokens are its revisions and `base`. */
+  /** Initializes a new store. Its fencing tokens are the revision plus `base`. */
   | { readonly kind: "tokensBegun"; readonly base: number }
-  /** A learner votes as soon as it has caught up, whoever leads then. */
+  /** Marks a learner for promotion. Any leader promotes it once it has caught up. */
   | { readonly kind: "voteDue"; readonly id: number }
-  /** A user shows a token with this SHA-256, given at that auth revision. */
+  /** A token with the SHA-256 `digest` was issued to the user at auth revision `revision`. */
   | {
       readonly kind: "tokenGiven";
       readonly name: string;
@@ -63,23 +72,23 @@ export interface Effects {
   readonly meta: readonly MetaChange[];
 }
 
-/** What one command came to, before it is added. */
+/** The response and metadata changes of a command, before they are added to the open entry. */
 export interface Outcome {
   readonly response: Response;
   readonly meta?: readonly MetaChange[];
 }
 
-/** What is logged of an entry: its index and term are the log's. */
-export interface Logged {
+/** The payload of a log entry. The log stores the index and term separately. */
+export interface EntryPayload {
   /** Keyspace time at the end of the entry, ms since 1970. */
   readonly time: number;
   readonly transactions: readonly Effects[];
 }
 
-/** One log entry: many transactions, one flush. */
-export interface Entry extends Logged {
+/** A log entry. Its transactions share one flush. */
+export interface Entry extends EntryPayload {
   readonly index: number;
   readonly term: number;
-  /** Who decides from here on, if the entry says. */
+  /** The new cluster configuration, if this entry changes it. */
   readonly membership?: Membership | undefined;
 }

@@ -1,4 +1,4 @@
-/** Log entries: read back as written, and damaged ones refused. */
+/** Tests that log entries round-trip and that corrupt entries are rejected. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
@@ -9,7 +9,7 @@ import type { Reply } from "../../contract/requests.ts";
 import type { Change, Entry, MetaChange } from "./effects.ts";
 import { decodeEntry, encodeEntry, loggedTime } from "./entry-codec.ts";
 
-const plainly = { noNullPrototype: true };
+const plainObjects = { noNullPrototype: true };
 const bytes = fc.uint8Array({ maxLength: 60 }).map((array) => fromArray(array));
 const id = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n });
 const count = fc.maxSafeNat();
@@ -18,9 +18,9 @@ const only = <T extends string>(kind: T): fc.Arbitrary<T> => fc.constant(kind);
 const change: fc.Arbitrary<Change> = fc.oneof(
   fc.record(
     { kind: only("put"), key: bytes, value: bytes, lease: fc.oneof(fc.constant(0n), id) },
-    plainly,
+    plainObjects,
   ),
-  fc.record({ kind: only("delete"), key: bytes }, plainly),
+  fc.record({ kind: only("delete"), key: bytes }, plainObjects),
 );
 const kv = fc.record(
   {
@@ -31,7 +31,7 @@ const kv = fc.record(
     version: count,
     lease: id,
   },
-  plainly,
+  plainObjects,
 );
 const refused = failure("INVALID", {
   object: "lease 1",
@@ -41,79 +41,79 @@ const refused = failure("INVALID", {
 });
 const replied = fc.oneof(
   fc.record(
-    { request: only("put"), response: fc.record({ revision: count, prevKv: kv }, plainly) },
-    plainly,
+    { request: only("put"), response: fc.record({ revision: count, prevKv: kv }, plainObjects) },
+    plainObjects,
   ),
   fc.record(
     {
       request: only("run"),
-      response: fc.record({ revision: count, result: fc.json().map(utf8) }, plainly),
+      response: fc.record({ revision: count, result: fc.json().map(utf8) }, plainObjects),
     },
-    plainly,
+    plainObjects,
   ),
   fc.record(
     {
       request: only("leaseGrant"),
-      response: fc.record({ revision: count, id, ttlMs: count }, plainly),
+      response: fc.record({ revision: count, id, ttlMs: count }, plainObjects),
     },
-    plainly,
+    plainObjects,
   ),
   fc.constant({ request: "leaseRevoke" as const, failure: refused }),
 );
 const name = fc.string({ unit: "grapheme" });
 const permission = fc.oneof(
-  fc.record({ access: fc.constantFrom("read", "write", "readwrite"), key: bytes }, plainly),
-  fc.record({ access: only("read"), key: bytes, end: bytes }, plainly),
+  fc.record({ access: fc.constantFrom("read", "write", "readwrite"), key: bytes }, plainObjects),
+  fc.record({ access: only("read"), key: bytes, end: bytes }, plainObjects),
 );
 const meta: fc.Arbitrary<MetaChange> = fc.oneof(
-  fc.record({ kind: only("callerOwned"), id, owner: name }, plainly),
-  fc.record({ kind: only("tokensBegun"), base: count }, plainly),
-  fc.record({ kind: only("authSet"), enabled: fc.boolean(), revision: count }, plainly),
-  fc.record({ kind: fc.constantFrom("userGone", "roleGone"), name }, plainly),
+  fc.record({ kind: only("callerOwned"), id, owner: name }, plainObjects),
+  fc.record({ kind: only("tokensBegun"), base: count }, plainObjects),
+  fc.record({ kind: only("authSet"), enabled: fc.boolean(), revision: count }, plainObjects),
+  fc.record({ kind: fc.constantFrom("userGone", "roleGone"), name }, plainObjects),
   fc.record(
     {
       kind: only("userSet"),
       user: fc.oneof(
-        fc.record({ name, roles: fc.array(name), since: count }, plainly),
-        fc.record({ name, password: name, roles: fc.array(name), since: count }, plainly),
+        fc.record({ name, roles: fc.array(name), since: count }, plainObjects),
+        fc.record({ name, password: name, roles: fc.array(name), since: count }, plainObjects),
       ),
     },
-    plainly,
+    plainObjects,
   ),
   fc.record(
     {
       kind: only("roleSet"),
-      role: fc.record({ name, permissions: fc.array(permission) }, plainly),
+      role: fc.record({ name, permissions: fc.array(permission) }, plainObjects),
     },
-    plainly,
+    plainObjects,
   ),
-  fc.record({ kind: only("leaseGranted"), id, ttlMs: count }, plainly),
+  fc.record({ kind: only("leaseGranted"), id, ttlMs: count }, plainObjects),
   fc.record(
     { kind: fc.constantFrom("leaseRevoked", "leaseFenced", "callerOpened", "callerClosed"), id },
-    plainly,
+    plainObjects,
   ),
-  fc.record({ kind: fc.constantFrom("compacted", "restored"), revision: count }, plainly),
+  fc.record({ kind: fc.constantFrom("compacted", "restored"), revision: count }, plainObjects),
   fc.record(
     {
       kind: only("alarmed"),
       alarm: fc.constantFrom("NOSPACE", "CORRUPT", "CLOCK"),
       on: fc.boolean(),
     },
-    plainly,
+    plainObjects,
   ),
   fc
     .tuple(id, count, count, replied)
-    .map(([caller, sequence, firstUnacked, answer]): MetaChange => {
+    .map(([caller, sequence, firstUnacked, outcome]): MetaChange => {
       const reply: Reply =
-        "failure" in answer
-          ? { ok: false, failure: answer.failure }
-          : { ok: true, response: answer.response };
+        "failure" in outcome
+          ? { ok: false, failure: outcome.failure }
+          : { ok: true, response: outcome.response };
       return {
         kind: "replied",
         id: caller,
         sequence,
         firstUnacked,
-        request: answer.request,
+        request: outcome.request,
         reply,
       };
     }),
@@ -124,45 +124,45 @@ const entry: fc.Arbitrary<Entry> = fc.record(
     term: count,
     time: fc.double({ min: 0, max: 2e12, noNaN: true }).map(loggedTime),
     transactions: fc.array(
-      fc.record({ revision: count, changes: fc.array(change), meta: fc.array(meta) }, plainly),
+      fc.record({ revision: count, changes: fc.array(change), meta: fc.array(meta) }, plainObjects),
     ),
   },
-  plainly,
+  plainObjects,
 );
 
-function encoded(value: Entry): Uint8Array {
+function encode(value: Entry): Uint8Array {
   const writer = new ByteWriter();
   encodeEntry(writer, value);
   return writer.take();
 }
 
-test("[ENTRY-1] an entry is read back as it was written, its time to the last digit", () => {
+test("[ENTRY-1] an entry round-trips, including its exact time", () => {
   fc.assert(
     fc.property(entry, (value) => {
       const { time, transactions } = value;
-      assert.deepEqual(decodeEntry(encoded(value)), { time, transactions });
+      assert.deepEqual(decodeEntry(encode(value)), { time, transactions });
     }),
     { numRuns: 400 },
   );
 });
 
-test("[ENTRY-2] every prefix of an entry, and an entry with bytes after it, is malformed", () => {
+test("[ENTRY-2] a truncated entry and an entry with trailing bytes are malformed", () => {
   fc.assert(
     fc.property(entry, fc.nat(), (value, cut) => {
-      const array = encoded(value);
+      const array = encode(value);
       assert.throws(() => decodeEntry(array, 0, cut % array.length), Malformed);
       assert.throws(() => decodeEntry(Uint8Array.of(...array, 0)), Malformed);
     }),
   );
 });
 
-test("[ENTRY-3] flipped bytes give an entry or Malformed, never another error", () => {
+test("[ENTRY-3] decoding corrupt bytes returns an entry or throws only Malformed", () => {
   fc.assert(
     fc.property(
       entry,
       fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 }),
       (value, flips) => {
-        const array = encoded(value);
+        const array = encode(value);
         for (const [at, byte] of flips) array[at % array.length] = byte;
         try {
           decodeEntry(array);
@@ -175,7 +175,7 @@ test("[ENTRY-3] flipped bytes give an entry or Malformed, never another error", 
   );
 });
 
-test("[ENTRY-4] logged times keep their order and never run ahead of the time they log", () => {
+test("[ENTRY-4] loggedTime preserves order and never rounds up", () => {
   fc.assert(
     fc.property(
       fc.double({ min: 0, max: 2e12, noNaN: true }),

@@ -1,5 +1,5 @@
 /**
- * The binary form of what the log keeps of an entry. Bytes that are no entry throw `Malformed`, whatever they are.
+ * The binary encoding of a log entry's payload. Decoding invalid bytes always throws `Malformed`.
  */
 import { must } from "../../base/assert.ts";
 import type { Bytes } from "../../base/bytes.ts";
@@ -8,7 +8,7 @@ import { ByteReader, Malformed, oneOf, textCodec } from "../../base/codec.ts";
 import { decodeReply, encodeReply, requestKindCodec } from "../../contract/request-codec.ts";
 import { ALARM_KINDS } from "../../contract/requests.ts";
 import { roleCodec, userCodec } from "./auth/users.ts";
-import type { Change, Effects, Logged, MetaChange } from "./effects.ts";
+import type { Change, Effects, EntryPayload, MetaChange } from "./effects.ts";
 import { memberCodec } from "./members.ts";
 
 const PUT = 1;
@@ -31,7 +31,7 @@ const META: readonly MetaChange["kind"][] = [
   "roleSet",
   "roleGone",
   "memberSet",
-  // From format 3 on.
+  // These kinds require format 3 or later.
   "formatRaised",
   "voteDue",
   "tokenGiven",
@@ -42,14 +42,17 @@ const META_CODES: ReadonlyMap<MetaChange["kind"], number> = new Map(
 );
 const alarms = oneOf(ALARM_KINDS);
 
-export function encodeEntry(writer: ByteWriter, entry: Logged): void {
-  // Time is kept to a thousandth of a millisecond. Rounding, because k / 1000 * 1000 may fall short of k.
+export function encodeEntry(writer: ByteWriter, entry: EntryPayload): void {
+  // Time is stored in microseconds. Round, because k / 1000 * 1000 can be slightly less than k.
   writer.uint(Math.round(entry.time * 1_000));
   writer.uint(entry.transactions.length);
   for (const effects of entry.transactions) encodeEffects(writer, effects);
 }
 
-/** Keyspace time as the log keeps it: applying what was decoded gives the state that applying the original gives. */
+/**
+ * Rounds keyspace time down to the log's precision, so that a decoded entry produces the same state
+ * as the original.
+ */
 export function loggedTime(time: number): number {
   return Math.floor(time * 1_000) / 1_000;
 }
@@ -127,7 +130,11 @@ function encodeMeta(writer: ByteWriter, meta: MetaChange): void {
 }
 
 /** Reads one entry that fills `array[start, end)`. */
-export function decodeEntry(array: Uint8Array, start = 0, end: number = array.length): Logged {
+export function decodeEntry(
+  array: Uint8Array,
+  start = 0,
+  end: number = array.length,
+): EntryPayload {
   const reader = new ByteReader(array, start, end);
   const time = reader.uint() / 1_000;
   const count = reader.uint();

@@ -1,8 +1,12 @@
 /**
- * Callers at the head: whether a stamped command is new, and the reply that it had if it is not.
+ * Deduplicates stamped commands at the head. A repeated command gets its earlier reply.
  *
- * Invariants: I1 a sequence that was answered is not evaluated again: it gets that answer, or an error that says why not.
- * I2 an unknown caller is refused, never created by being used. I3 a caller's answers are for the user alone who opened it.
+ * Invariants:
+ * - I1 A sequence number is evaluated at most once. A retry gets the first reply, or an error if
+ *   that reply is gone.
+ * - I2 An unknown caller is refused. Using an id never creates a caller.
+ * - I3 Only the user that opened a caller can get its replies.
+ *
  * Source: Lee et al., RIFL (SOSP 2015) §3–4.
  */
 import type { Failure } from "../../base/errors.ts";
@@ -16,16 +20,19 @@ import type { Base } from "./base.ts";
 import type { MetaChange } from "./effects.ts";
 import type { Overlay } from "./overlay.ts";
 
-/** Commands of one caller whose replies are kept. */
+/** Maximum number of unacknowledged commands per caller. */
 const CALLER_WINDOW_MAX = 4_096;
-/** Keyspace time after which an answer is logged though nothing was changed. */
-const SIGN_OF_LIFE_MS = 30_000;
+/**
+ * Once a caller's last log record is this old in keyspace time, its next reply is logged even if
+ * nothing changed.
+ */
+const ACTIVITY_RECORD_MS = 30_000;
 
 export class HeadCallers {
   readonly #base: Base;
   readonly #overlay: Overlay;
   readonly #authority: Authority;
-  readonly #answered = new ReplyCache();
+  readonly #replyCache = new ReplyCache();
 
   constructor(base: Base, overlay: Overlay, authority: Authority) {
     this.#base = base;
@@ -33,56 +40,62 @@ export class HeadCallers {
     this.#authority = authority;
   }
 
-  /** What a command with this stamp is answered without being evaluated; undefined: it is new. */
+  /**
+   * Returns the stored reply or an error for this stamp. Returns undefined if the command is new
+   * and must be evaluated.
+   */
   recall(stamp: CallerStamp, identity: Identity): Reply | undefined {
-    if (!this.#owned(stamp.id, identity)) return { ok: false, failure: callerUnknown(stamp) };
-    const lowest = this.#answered.acknowledge(stamp, this.#base.callers.get(stamp.id));
-    if (this.#answered.isNew(stamp)) return beyondWindow(stamp);
-    const known = this.#overlay.reply(stamp.id, stamp.sequence) ?? this.#answered.get(stamp);
+    if (!this.#isOwner(stamp.id, identity)) return { ok: false, failure: callerUnknown(stamp) };
+    const lowest = this.#replyCache.acknowledge(stamp, this.#base.callers.get(stamp.id));
+    if (this.#replyCache.isNew(stamp)) return checkWindow(stamp);
+    const known = this.#overlay.reply(stamp.id, stamp.sequence) ?? this.#replyCache.get(stamp);
     if (known !== undefined) return known;
-    if (stamp.sequence < lowest) return { ok: false, failure: forgotten(stamp) };
-    return beyondWindow(stamp);
+    if (stamp.sequence < lowest) return { ok: false, failure: alreadyAcknowledged(stamp) };
+    return checkWindow(stamp);
   }
 
-  /** Keeps an answer of which the log has no record. */
+  /** Caches a reply that is not written to the log. */
   keep(stamp: CallerStamp, reply: Reply): void {
-    this.#answered.keep(stamp, reply);
+    this.#replyCache.keep(stamp, reply);
   }
 
-  /** Whether the log must hear of the caller, lest one that only asks and never changes anything pass for idle. */
-  isSignDue(stamp: CallerStamp, time: number): boolean {
+  /**
+   * Reports whether the caller needs a log record. Without one, a caller that never writes would
+   * appear idle.
+   */
+  needsActivityRecord(stamp: CallerStamp, time: number): boolean {
     const known = this.#base.callers.get(stamp.id);
-    return known !== undefined && time - known.lastTime > SIGN_OF_LIFE_MS;
+    return known !== undefined && time - known.lastTime > ACTIVITY_RECORD_MS;
   }
 
-  /** Opening again must not forget the replies: an opening can be sent twice like anything else. */
+  /** Opens a caller. Reopening keeps its replies, because the open request can be retried too. */
   open(id: bigint, identity: Identity): readonly MetaChange[] {
     if (this.#overlay.caller(id) === undefined) {
       const owner = ownerOf(identity);
       return [owner === "" ? { kind: "callerOpened", id } : { kind: "callerOwned", id, owner }];
     }
-    this.#demandOwned(id, identity);
+    this.#requireOwner(id, identity);
     return [];
   }
 
   close(id: bigint, identity: Identity): readonly MetaChange[] {
-    if (this.#overlay.caller(id) !== undefined) this.#demandOwned(id, identity);
+    if (this.#overlay.caller(id) !== undefined) this.#requireOwner(id, identity);
     this.forget(id);
     return [{ kind: "callerClosed", id }];
   }
 
-  /** The caller is being closed. */
+  /** Drops the cached replies of a caller that is being closed. */
   forget(id: bigint): void {
-    this.#answered.forget(id);
+    this.#replyCache.forget(id);
   }
 
-  #owned(id: bigint, identity: Identity): boolean {
+  #isOwner(id: bigint, identity: Identity): boolean {
     const owner = this.#overlay.caller(id);
     return owner !== undefined && this.#authority.owns(identity, owner);
   }
 
-  #demandOwned(id: bigint, identity: Identity): void {
-    if (this.#owned(id, identity)) return;
+  #requireOwner(id: bigint, identity: Identity): void {
+    if (this.#isOwner(id, identity)) return;
     throw fail("PERMISSION_DENIED", {
       object: `caller ${id.toString(16)}`,
       what: "was opened by another user",
@@ -91,7 +104,7 @@ export class HeadCallers {
   }
 }
 
-function beyondWindow(stamp: CallerStamp): Reply | undefined {
+function checkWindow(stamp: CallerStamp): Reply | undefined {
   if (stamp.sequence - stamp.firstUnacked < CALLER_WINDOW_MAX) return undefined;
   return { ok: false, failure: windowFull(stamp) };
 }
@@ -99,15 +112,15 @@ function beyondWindow(stamp: CallerStamp): Reply | undefined {
 function callerUnknown(stamp: CallerStamp): Failure {
   return failure("CALLER_UNKNOWN", {
     object: `caller ${stamp.id.toString(16)}`,
-    what: `is not known, so whether command ${stamp.sequence} has happened cannot be told`,
-    remedy: "Read the state, then decide; connect again to get a new caller.",
+    what: `is unknown, so command ${stamp.sequence} may or may not have taken effect`,
+    remedy: "Read the state before you retry. Connect again to get a new caller.",
   });
 }
 
-function forgotten(stamp: CallerStamp): Failure {
+function alreadyAcknowledged(stamp: CallerStamp): Failure {
   return failure("PROTOCOL", {
     object: `caller ${stamp.id.toString(16)}`,
-    what: `command ${stamp.sequence} was acknowledged before and is sent again`,
+    what: `command ${stamp.sequence} was sent again after it was acknowledged`,
     remedy: "Give each command a new sequence number.",
   });
 }
@@ -115,7 +128,7 @@ function forgotten(stamp: CallerStamp): Failure {
 function windowFull(stamp: CallerStamp): Failure {
   return failure("OVERLOADED", {
     object: `caller ${stamp.id.toString(16)}`,
-    what: `has ${CALLER_WINDOW_MAX} commands without an acknowledged answer`,
-    remedy: "Await answers before sending more.",
+    what: `has ${CALLER_WINDOW_MAX} commands with unacknowledged replies`,
+    remedy: "Wait for replies before sending more.",
   });
 }

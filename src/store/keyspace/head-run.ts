@@ -1,6 +1,9 @@
 /**
- * Runs a procedure at the head. In strict mode it is first run with a suspension at a random read, whose outcome is
- * thrown away, and then twice, whose outcomes must agree: what a foreign backend does by necessity.
+ * Runs a procedure at the head.
+ *
+ * Strict mode imitates external backends, which have to re-run procedures. It first suspends one
+ * attempt at a random read and discards it. Then it runs the procedure twice and requires the same
+ * outcome.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -17,7 +20,7 @@ import type { ReadSource, Write } from "../../contract/procedure-tx.ts";
 import { ProcedureTx } from "../../contract/procedure-tx.ts";
 import type { RangeSource } from "../../contract/range.ts";
 
-/** Reads of the head as a procedure asks for them. */
+/** Serves a procedure's reads from the head. */
 export class HeadReads implements ReadSource {
   readonly #source: RangeSource;
   readonly tokenBase: number;
@@ -47,44 +50,45 @@ export class HeadReads implements ReadSource {
 }
 
 /**
- * Reads of the head on behalf of somebody: each is refused unless it is allowed, and once one was refused the run has
- * failed, whatever the procedure made of it.
+ * Checks permission for each read of a procedure. One denied read fails the run, even if the
+ * procedure catches the error.
  */
 export class GuardedReads implements ReadSource {
   readonly #reads: ReadSource;
-  readonly #refuses: (operation: Operation) => Failure | undefined;
+  readonly #authorize: (operation: Operation) => Failure | undefined;
   refused: Failure | undefined;
 
-  constructor(reads: ReadSource, refuses: (operation: Operation) => Failure | undefined) {
+  constructor(reads: ReadSource, authorize: (operation: Operation) => Failure | undefined) {
     this.#reads = reads;
-    this.#refuses = refuses;
+    this.#authorize = authorize;
   }
   get tokenBase(): number {
     return this.#reads.tokenBase;
   }
   get(key: Bytes): KeyValue | undefined {
-    this.#ask({ kind: "range", key });
+    this.#check({ kind: "range", key });
     return this.#reads.get(key);
   }
   range(key: Bytes, end: Bytes, options: TxRangeOptions): readonly KeyValue[] {
-    this.#ask({ kind: "range", key, end });
+    this.#check({ kind: "range", key, end });
     return this.#reads.range(key, end, options);
   }
   byAge(key: Bytes, end: Bytes, limit: number | undefined): readonly KeyValue[] {
-    this.#ask({ kind: "range", key, end });
+    this.#check({ kind: "range", key, end });
     return this.#reads.byAge(key, end, limit);
   }
-  #ask(operation: Operation): void {
-    this.refused ??= this.#refuses(operation);
+  #check(operation: Operation): void {
+    this.refused ??= this.#authorize(operation);
     if (this.refused !== undefined) throw new QuorateError(this.refused);
   }
 
-  /** Throws unless all of `run` is allowed: its reads were, its writes are looked at here. */
+  /** Checks permission for the run's writes. Throws if any read or write was denied. */
   approve({ writes, deadlines }: Run): void {
     for (const { key, ...write } of writes) {
-      // The code of the procedure sets a deadline for what it writes; a key of the index is another matter.
+      // Deadlines that the procedure set need no permission. Direct writes to the due index are
+      // still checked.
       if (deadlines.has(key)) continue;
-      this.refused ??= this.#refuses(
+      this.refused ??= this.#authorize(
         write.kind === "delete"
           ? { kind: "deleteRange", key }
           : { kind: "put", key, value: "" as Bytes, lease: write.lease },
@@ -94,8 +98,11 @@ export class GuardedReads implements ReadSource {
   }
 }
 
-/** What `run` came to, if all of it is allowed; whatever it throws after a refusal is not told. */
-export function guarded(reads: GuardedReads, run: () => Run): Run {
+/**
+ * Calls `run` and checks its permissions. A permission error replaces any error that `run` throws
+ * afterwards.
+ */
+export function runGuarded(reads: GuardedReads, run: () => Run): Run {
   try {
     const done = run();
     reads.approve(done);
@@ -108,7 +115,7 @@ export function guarded(reads: GuardedReads, run: () => Run): Run {
 export interface Run {
   readonly result: unknown;
   readonly writes: readonly Write[];
-  /** Keys of deadlines among the writes. */
+  /** The keys in `writes` that are deadline records. */
   readonly deadlines: ReadonlySet<Bytes>;
 }
 
@@ -126,7 +133,7 @@ export function runProcedure(
   if (trace(first) === trace(second)) return first;
   throw fail("INVALID", {
     object: `procedure ${procedure.name}`,
-    what: "gave two outcomes for one state: it depends on something that its transaction does not give",
+    what: "gave two outcomes for the same state, so it depends on something outside its transaction",
     remedy: "Take time from tx.now and everything else from arguments and reads.",
   });
 }
@@ -144,7 +151,7 @@ function attempt(
   return { result, writes: tx.writes, deadlines: tx.deadlines };
 }
 
-/** Runs with a suspension at one of the first reads; whatever comes of it is discarded. */
+/** Runs the procedure, suspends it at one of its first four reads, and discards the outcome. */
 function interruptOnce(
   procedure: Procedure<never, unknown>,
   request: RunRequest,
@@ -166,7 +173,7 @@ function interruptOnce(
   try {
     attempt(procedure, request, source, time);
   } catch {
-    // Discarded by design: the attempt only exists to be interrupted.
+    // The error is expected, because this attempt exists only to be interrupted.
   }
 }
 

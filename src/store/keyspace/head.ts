@@ -1,11 +1,15 @@
 /**
- * The head: evaluates commands against base and overlay, adds their effects to the open entry.
+ * The head is the committed state (the base) plus the leader's uncommitted changes (the overlay).
+ * It evaluates commands and adds their effects to the open log entry.
  *
- * Invariants: I1 a command's effects are added whole or not at all; a throw drops only its own. I2 a stamped command
- * that changed something carries its reply in the same effects; the same stamp again gets that reply. I3 base, overlay
- * and request together stay within the quota. I4 nothing is evaluated for whoever may not ask for it in the state that it
- * would be evaluated on.
- * Leaves out: when to seal, commit and answer (the replica); who may ask again (`head-callers.ts`).
+ * Invariants:
+ * - I1 A command's effects are added atomically. A command that throws loses only its own effects.
+ * - I2 A stamped command that changes something logs its reply with its effects. A retry gets that
+ *   reply.
+ * - I3 The base, the overlay and the request together stay within the quota.
+ * - I4 A command is authorized against the same state that it is evaluated on.
+ *
+ * The replica decides when to seal, commit and reply. Deduplication is in `head-callers.ts`.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -25,11 +29,11 @@ import type {
   RunRequest,
 } from "../../contract/requests.ts";
 import { Authority } from "./auth/authority.ts";
-import { carriedOut } from "./auth/commands.ts";
+import { evaluateAuthCommand } from "./auth/commands.ts";
 import type { Base } from "./base.ts";
 import type { Effects, MetaChange, Outcome } from "./effects.ts";
 import { HeadCallers } from "./head-callers.ts";
-import { guarded, GuardedReads, HeadReads, runProcedure } from "./head-run.ts";
+import { runGuarded, GuardedReads, HeadReads, runProcedure } from "./head-run.ts";
 import type { GrantOptions } from "./meta-commands.ts";
 import { compact, grantLease, revokeLease, switchAlarm } from "./meta-commands.ts";
 import { metaBytes, Overlay, TRANSACTION_BYTES } from "./overlay.ts";
@@ -40,15 +44,17 @@ import type { TransactionScope } from "./transaction.ts";
 import { evaluateDelete, evaluatePut, evaluateTxn } from "./transaction.ts";
 import { leaseNotFound, invalid } from "../../contract/validate.ts";
 
-/** Most of the quota that is kept for callers: some 250 of them. */
+/** Maximum part of the quota that is reserved for new callers. It fits about 250. */
 const CALLER_RESERVE_BYTES: number = 64 << 10;
-/** Uncommitted bytes beyond which commands wait, or are refused if too many do. */
+/** Limit on uncommitted bytes. Further commands wait, or are refused if too many are waiting. */
 const OVERLAY_BYTES_MAX: number = 6 << 20;
 
 export interface HeadOptions extends GrantOptions {
   readonly procedures: ProcedureSet;
   readonly quotaBytes: number;
-  /** Re-executes procedures with suspensions at random, to catch those that break the rules. */
+  /**
+   * Enables strict mode, which suspends and re-runs procedures at random to detect nondeterminism.
+   */
   readonly strict?: Prng | undefined;
 }
 
@@ -56,12 +62,12 @@ export interface Evaluation {
   readonly reply: Reply;
   /** Whether effects were added to the open entry. */
   readonly wrote: boolean;
-  /** The reply is that of the same command, sent before. */
+  /** Set if the reply came from deduplication and the command was not evaluated. */
   readonly recalled?: boolean | undefined;
 }
 
-/** A command and who asks for it. */
-interface Asked {
+/** A command with its caller, time and identity. */
+interface CommandContext {
   readonly command: Command;
   readonly caller: CallerStamp | undefined;
   readonly time: number;
@@ -73,7 +79,7 @@ export class Head {
   readonly #options: HeadOptions;
   readonly #procedures: ProcedureSet;
   #overlay: Overlay;
-  /** Who may do what at the head. */
+  /** Checks permissions against the head. */
   #authority: Authority;
   #callers: HeadCallers;
   readonly procedureNames: readonly string[];
@@ -84,7 +90,7 @@ export class Head {
     const fire = fireDue(options.procedures, prefixed) as Procedure<never, unknown>;
     this.#procedures = new Map([...options.procedures, [fire.name, fire]]);
     this.procedureNames = [...this.#procedures.keys()].sort();
-    [this.#overlay, this.#authority, this.#callers] = headOf(base);
+    [this.#overlay, this.#authority, this.#callers] = createHeadState(base);
   }
 
   get openCount(): number {
@@ -97,25 +103,25 @@ export class Head {
     return this.#overlay.revision;
   }
 
-  /** Visits the keys from `from` up to `end`, with what is not committed yet, until `visit` returns false. */
+  /** Visits the keys of [from, end), including uncommitted changes, until `visit` returns false. */
   scan(from: Bytes, end: Bytes, visit: (kv: KeyValue) => boolean): boolean {
     return this.#overlay.layer.scan(from, end, visit);
   }
 
-  /** Closes the open entry; its transactions go to the log under `index`. */
+  /** Closes the open entry and returns its transactions, to be logged at `index`. */
   seal(index: number): readonly Effects[] {
     return this.#overlay.seal(index);
   }
-  /** The entries up to `index` are applied to the base. */
+  /** Call after the entries up to `index` have been applied to the base. */
   committed(index: number): void {
     this.#overlay.committed(index);
   }
-  /** Leadership is lost: whatever is not committed was never evaluated. */
+  /** Discards all uncommitted effects. Called when leadership is lost. */
   rollback(): void {
-    [this.#overlay, this.#authority, this.#callers] = headOf(this.#base);
+    [this.#overlay, this.#authority, this.#callers] = createHeadState(this.#base);
   }
 
-  /** Evaluates `command` at keyspace time `time`, if `identity` may ask for it. */
+  /** Authorizes `command` for `identity` and evaluates it at keyspace time `time`. */
   evaluate(
     command: Command,
     caller: CallerStamp | undefined,
@@ -124,34 +130,35 @@ export class Head {
   ): Evaluation {
     const known = caller === undefined ? undefined : this.#callers.recall(caller, identity);
     if (known !== undefined) return { reply: known, wrote: false, recalled: true };
-    const overloaded = this.#overloaded();
+    const overloaded = this.#checkOverload();
     if (overloaded !== undefined) {
       const reply: Reply = { ok: false, failure: overloaded };
       if (caller !== undefined) this.#callers.keep(caller, reply);
       return { reply, wrote: false };
     }
     const evaluation = this.#evaluateOnce({ command, caller, time, identity });
-    // Whatever left no record in the log must not take effect when a delayed copy of the command arrives.
+    // Cache replies that are not logged, so that a delayed duplicate of the command cannot take
+    // effect.
     const recorded = evaluation.wrote && evaluation.reply.ok;
     if (caller === undefined || recorded) return evaluation;
     this.#callers.keep(caller, evaluation.reply);
-    return command.kind !== "callerClose" && this.#callers.isSignDue(caller, time)
+    return command.kind !== "callerClose" && this.#callers.needsActivityRecord(caller, time)
       ? this.#record(command, caller, evaluation)
       : evaluation;
   }
 
   #record(command: Command, caller: CallerStamp, { reply }: Evaluation): Evaluation {
-    this.propose([replied(caller, command.kind, reply)]);
+    this.propose([replyRecord(caller, command.kind, reply)]);
     return { reply, wrote: true };
   }
 
-  #evaluateOnce(asked: Asked): Evaluation {
-    const { command, caller, identity } = asked;
-    const refused = invalid(command) ?? this.#authority.refuses(identity, command);
+  #evaluateOnce(context: CommandContext): Evaluation {
+    const { command, caller, identity } = context;
+    const refused = invalid(command) ?? this.#authority.authorize(identity, command);
     if (refused !== undefined) return { reply: { ok: false, failure: refused }, wrote: false };
     const scratch = new Scratch(this.#overlay.layer, this.#overlay.revision + 1);
     try {
-      const outcome = this.#dispatch(asked, scratch);
+      const outcome = this.#dispatch(context, scratch);
       return this.#finish(command, caller, scratch, outcome);
     } catch (error) {
       const object = command.kind === "run" ? `procedure ${command.procedure}` : command.kind;
@@ -161,7 +168,7 @@ export class Head {
     }
   }
 
-  /** Adds effects that the replica itself decides on, such as closing idle callers. */
+  /** Adds effects that the replica initiates, such as closing idle callers. */
   propose(meta: readonly MetaChange[]): void {
     for (const change of meta) if (change.kind === "callerClosed") this.#callers.forget(change.id);
     this.#add({ revision: 0, changes: [], meta }, [], 0);
@@ -173,7 +180,10 @@ export class Head {
     this.#overlay.add(effects, states, bytes);
   }
 
-  /** One step of the end of a lease whose time is over; false when there is nothing left to do. */
+  /**
+   * Revokes an expired lease, one page of keys per call. Returns false if the lease no longer
+   * exists.
+   */
   expire(id: bigint): boolean {
     const lease = this.#overlay.lease(id);
     if (lease === undefined) return false;
@@ -181,21 +191,24 @@ export class Head {
     return true;
   }
 
-  /** Whether a lease is there and its end has not begun. */
+  /** Reports whether the lease exists and is not being revoked. */
   isLive(id: bigint): boolean {
     return this.#overlay.lease(id)?.fenced === false;
   }
 
-  /** Whether as much is uncommitted as may be: one command or expiry more would still fit a log entry, two may not. */
+  /**
+   * Whether uncommitted bytes have reached the limit. The limit leaves room in a log entry for one
+   * more command or expiry.
+   */
   get full(): boolean {
     return this.#overlay.bytes >= OVERLAY_BYTES_MAX;
   }
 
-  #overloaded(): Failure | undefined {
+  #checkOverload(): Failure | undefined {
     if (!this.full) return undefined;
     return failure("OVERLOADED", {
       object: "log",
-      what: `${this.#overlay.bytes} bytes of changes wait for the disk`,
+      what: `${this.#overlay.bytes} bytes of changes are waiting for the disk`,
       remedy: "Send less at a time, or give the data directory a faster disk.",
     });
   }
@@ -213,26 +226,26 @@ export class Head {
     let bytes = TRANSACTION_BYTES + scratch.bytes;
     for (const change of meta) bytes += metaBytes(change);
     if (caller !== undefined) {
-      const record = replied(caller, command.kind, reply);
+      const record = replyRecord(caller, command.kind, reply);
       const recordBytes = metaBytes(record);
       if (recordBytes > REPLY_BYTES_MAX) throw replyTooLarge(command);
       bytes += recordBytes;
       meta.push(record);
     }
     const effects = { revision: changes.length > 0 ? scratch.revision : 0, changes, meta };
-    const full = this.#quota(command, effects, bytes);
+    const full = this.#checkQuota(command, effects, bytes);
     if (full !== undefined) return full;
     this.#overlay.add(effects, scratch.states(), bytes);
     return { reply, wrote: true };
   }
 
-  /** Refuses what would grow the store beyond its quota, and raises the alarm. */
-  #quota(command: Command, effects: Effects, bytes: number): Evaluation | undefined {
+  /** Refuses a command that would exceed the quota, and raises the NOSPACE alarm. */
+  #checkQuota(command: Command, effects: Effects, bytes: number): Evaluation | undefined {
     if (!grows(command, effects)) return undefined;
     const { quotaBytes } = this.#options;
     const alarmed = this.#overlay.alarm("NOSPACE");
     const total = this.#base.bytes + this.#overlay.bytes + bytes;
-    // Whoever comes to empty a full store needs a caller: the last of the quota is theirs.
+    // A client needs a caller to free space in a full store, so new callers may use the reserve.
     if (command.kind === "callerOpen" && total <= quotaBytes) return undefined;
     if (!alarmed && total <= quotaBytes - callerReserve(quotaBytes)) return undefined;
     if (!alarmed) this.propose([{ kind: "alarmed", alarm: "NOSPACE", on: true }]);
@@ -259,12 +272,12 @@ export class Head {
     };
   }
 
-  /** The state at a past revision, which may be one that is evaluated but not committed. */
+  /** Returns the state at a past revision, which may still be uncommitted. */
   #at(revision: number): RangeSource {
     return revision > this.#base.revision ? this.#overlay.at(revision) : this.#base.at(revision);
   }
 
-  #dispatch({ command, identity, time }: Asked, scratch: Scratch): Outcome {
+  #dispatch({ command, identity, time }: CommandContext, scratch: Scratch): Outcome {
     switch (command.kind) {
       case "put":
         return { response: evaluatePut(this.#scope(scratch), command) };
@@ -289,18 +302,18 @@ export class Head {
       case "auth":
         return this.#auth(command.order);
       default:
-        // Plain JavaScript can ask for anything; the replica must not stop for it.
+        // Untyped JavaScript can send any kind. That must not stop the replica.
         throw fail("INVALID", {
           object: "request",
-          what: `is of the unknown kind ${String((command as { readonly kind: unknown }).kind)}`,
-          remedy: "Use one of the kinds of the Keyspace contract.",
+          what: `has the unknown kind ${String((command as { readonly kind: unknown }).kind)}`,
+          remedy: "Use a kind that the Keyspace contract defines.",
         });
     }
   }
 
-  #auth(order: AuthOrder): Outcome {
+  #auth(command: AuthOrder): Outcome {
     const { users, revision } = this.#overlay;
-    const meta = carriedOut(users, order);
+    const meta = evaluateAuthCommand(users, command);
     const last = meta.at(-1);
     const authRevision = last?.kind === "authSet" ? last.revision : users.state.revision;
     return { response: { revision, authRevision }, meta };
@@ -323,10 +336,10 @@ export class Head {
     }
     const source = new HeadReads(scratch, this.#overlay.tokenBase);
     const reads = new GuardedReads(source, (operation) =>
-      this.#authority.refuses(identity, operation),
+      this.#authority.authorize(identity, operation),
     );
     const { strict } = this.#options;
-    const run = guarded(reads, () => runProcedure(procedure, command, reads, time, strict));
+    const run = runGuarded(reads, () => runProcedure(procedure, command, reads, time, strict));
     for (const write of run.writes) {
       if (write.kind === "delete") scratch.delete(write.key);
       else this.#putFor(scratch, write.key, write.value, write.lease);
@@ -349,19 +362,22 @@ export class Head {
   }
 }
 
-/** A head at which nothing is uncommitted. */
-function headOf(base: Base): [Overlay, Authority, HeadCallers] {
+/** Creates the state of a head with no uncommitted changes. */
+function createHeadState(base: Base): [Overlay, Authority, HeadCallers] {
   const overlay = new Overlay(base);
   const authority = new Authority(overlay.users, (id) => overlay.leaseKeys(id));
   return [overlay, authority, new HeadCallers(base, overlay, authority)];
 }
 
-/** What of the quota only new callers may use. */
+/** Returns the bytes of the quota that only new callers may use. */
 function callerReserve(quotaBytes: number): number {
   return Math.min(CALLER_RESERVE_BYTES, quotaBytes / 16);
 }
 
-/** Deletes, compaction and alarms must work on a full store; they are what empties it. */
+/**
+ * Reports whether the quota applies to the command. Deletes, compaction and alarms are exempt,
+ * because they are needed to recover a full store.
+ */
 function grows(command: Command, effects: Effects): boolean {
   switch (command.kind) {
     case "put":
@@ -378,7 +394,7 @@ function grows(command: Command, effects: Effects): boolean {
   }
 }
 
-function replied(caller: CallerStamp, request: Command["kind"], reply: Reply): MetaChange {
+function replyRecord(caller: CallerStamp, request: Command["kind"], reply: Reply): MetaChange {
   const { id, sequence, firstUnacked } = caller;
   return { kind: "replied", id, sequence, firstUnacked, request, reply };
 }
@@ -386,8 +402,8 @@ function replied(caller: CallerStamp, request: Command["kind"], reply: Reply): M
 function replyTooLarge(command: Command): QuorateError {
   return fail("TOO_LARGE", {
     object: command.kind === "run" ? `procedure ${command.procedure}` : command.kind,
-    what: `would have an answer of more than ${REPLY_BYTES_MAX} bytes, which cannot be kept for a repetition; it wrote nothing`,
-    remedy: "Change less at a time, or leave out the previous values and what else it reads.",
+    what: `would have a reply of more than ${REPLY_BYTES_MAX} bytes, which is too large to store for a retry; it wrote nothing`,
+    remedy: "Change less at a time, or omit previous values and other reads.",
   });
 }
 
@@ -396,6 +412,6 @@ function thrownBy(object: string, error: unknown): Failure {
   return failure("INVALID", {
     object,
     what: `threw ${error instanceof Error ? error.message : seen.what}; it wrote nothing`,
-    remedy: "Mend the function, or its arguments.",
+    remedy: "Fix the function or its arguments.",
   });
 }

@@ -6,7 +6,7 @@ import { KeyspaceTime } from "./keyspace-time.ts";
 const DAY = 86_400_000;
 const START = 1_700_000_000_000;
 
-function started(last: number, wall: number): KeyspaceTime {
+function startClock(last: number, wall: number): KeyspaceTime {
   return KeyspaceTime.start(last, 0, wall);
 }
 
@@ -14,30 +14,30 @@ for (const [name, jump] of [
   ["ahead", DAY],
   ["back", -DAY],
 ] as const) {
-  test(`[TIME-SLEW] a wall clock that jumps a day ${name} changes time by a tenth of what passes (one replica)`, () => {
-    const time = started(START, START);
+  test(`[TIME-SLEW] when the wall clock jumps a day ${name}, the speed of keyspace time changes by at most 10%`, () => {
+    const time = startClock(START, START);
     for (let at = 100; at <= 60_000; at += 100) {
       const now = time.advance(at, START + jump + at);
       assert.ok(Math.abs(now - START - at) <= at * 0.1 + 0.001, `${now - START} ms after ${at} ms`);
-      assert.equal(time.isDoubtful, true);
+      assert.equal(time.needsAlarm, true);
     }
   });
 }
 
-test("[TIME-SLEW] time meets the wall clock again and the disagreement ends (one replica)", () => {
-  const time = started(START, START);
+test("[TIME-SLEW] keyspace time catches up with the wall clock, and the alarm clears", () => {
+  const time = startClock(START, START);
   time.advance(1_000, START + 6_000);
-  assert.equal(time.isDoubtful, true);
+  assert.equal(time.needsAlarm, true);
   let at = 1_000;
-  while (time.isDoubtful && at < 100_000) time.advance((at += 100), START + 5_000 + at);
+  while (time.needsAlarm && at < 100_000) time.advance((at += 100), START + 5_000 + at);
   assert.ok(at < 51_000, `agreed after ${at} ms`);
   assert.equal(time.advance(at + 60_000, START + 65_000 + at), START + 65_000 + at);
 });
 
-test("[TIME-FORWARD] time never decreases and never stops, whatever both clocks do (one replica)", () => {
+test("[TIME-FORWARD] keyspace time never decreases or stops when both clocks jump at random", () => {
   for (let seed = 1; seed <= 200; seed++) {
     const random = prng(seed);
-    const time = started(START, START);
+    const time = startClock(START, START);
     let monotonic = 0;
     let before = START;
     for (let step = 0; step < 200; step++) {
@@ -52,42 +52,42 @@ test("[TIME-FORWARD] time never decreases and never stops, whatever both clocks 
   }
 });
 
-test("[TIME-STEP] a start steps forward to the wall clock, however long the store rested (one replica)", () => {
-  for (const rested of [1, DAY, 400 * DAY]) {
-    const time = started(START, START + rested);
-    assert.equal(time.advance(0, START + rested), START + rested);
+test("[TIME-STEP] at startup, time steps forward to the wall clock after any length of downtime", () => {
+  for (const downtime of [1, DAY, 400 * DAY]) {
+    const time = startClock(START, START + downtime);
+    assert.equal(time.advance(0, START + downtime), START + downtime);
   }
 });
 
-test("[TIME-STEP] a step of more than a day is shown for an hour, a shorter one is not (one replica)", () => {
-  const usual = started(START, START + DAY);
-  assert.equal(usual.isDoubtful, false);
+test("[TIME-STEP] only a step of more than a day raises the alarm, which lasts an hour", () => {
+  const usual = startClock(START, START + DAY);
+  assert.equal(usual.needsAlarm, false);
   const later = START + DAY + 1;
-  const long = started(START, later);
-  for (const [atMs, isShown] of [
+  const long = startClock(START, later);
+  for (const [atMs, isRaised] of [
     [0, true],
     [3_599_999, true],
     [3_600_000, false],
   ] as const) {
     long.advance(atMs, later + atMs);
-    assert.equal(long.isDoubtful, isShown, `after ${atMs} ms`);
+    assert.equal(long.needsAlarm, isRaised, `after ${atMs} ms`);
   }
 });
 
-test("[TIME-STEP] after a start with a clock that was far ahead and is right again, time goes on at nine tenths (one replica)", () => {
-  const wrong = started(START, START + 1_000 * DAY).advance(0, START + 1_000 * DAY);
-  const time = started(wrong, START);
+test("[TIME-STEP] time runs at 90% speed after a wall clock that was far ahead is corrected", () => {
+  const wrong = startClock(START, START + 1_000 * DAY).advance(0, START + 1_000 * DAY);
+  const time = startClock(wrong, START);
   assert.equal(time.advance(10_000, START + 10_000), wrong + 9_000);
-  assert.equal(time.isDoubtful, true);
+  assert.equal(time.needsAlarm, true);
 });
 
-test("[TIME-STEP] a start with a wall clock behind goes on from the last committed time (one replica)", () => {
-  const time = started(START, START - 30 * DAY);
+test("[TIME-STEP] if the wall clock is behind at startup, time continues from the last committed time", () => {
+  const time = startClock(START, START - 30 * DAY);
   assert.equal(time.advance(0, START - 30 * DAY), START);
   const later = time.advance(1_000, START - 30 * DAY + 1_000);
   assert.ok(later >= START + 900 && later <= START + 1_000);
 });
 
-test("[TIME-STEP] a fresh store takes the wall clock whatever it says (one replica)", () => {
-  assert.equal(started(0, START).advance(0, START), START);
+test("[TIME-STEP] a new store starts at the wall clock's time", () => {
+  assert.equal(startClock(0, START).advance(0, START), START);
 });

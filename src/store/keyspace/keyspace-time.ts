@@ -1,27 +1,31 @@
 /**
- * Keyspace time: what `tx.now` says.
+ * Keyspace time is the clock that `tx.now` reads.
  *
- * Invariants: I1 it never decreases and never stops. I2 while running it follows the monotonic clock, at most a tenth
- * faster or slower to approach the wall clock, in a cluster the median of the voters', so that a wall clock that jumps
- * expires nothing. I3 it steps only when a replica of one starts, a cluster is new, or a cluster leads again of which no
- * member counted the time: then to what a majority of the wall clocks says, and forward only. I4 a member goes on from the
- * last time that was committed, by its own monotonic clock, so that a new leader's wall clock expires nothing. I5 a step of
- * more than a day is shown for an hour: the store rested for so long, or the clock is wrong.
+ * Invariants:
+ * - I1 Time never decreases and never stops.
+ * - I2 Time follows the monotonic clock and slews by at most 10% toward the wall clock, so a wall
+ *   clock jump expires nothing. A cluster uses the median of the voters' wall clocks.
+ * - I3 Time steps only when a single replica starts, when a cluster is new, or after all members
+ *   were down. It steps only forward, to the time that a majority of the wall clocks agree on.
+ * - I4 A member continues from the last committed time using its monotonic clock, so a new leader's
+ *   wall clock expires nothing.
+ * - I5 A step of more than a day raises an alarm for an hour. Either the store was down that long
+ *   or the clock is wrong.
  */
 
-/** Disagreement with the wall clock beyond which the alarm CLOCK is raised. */
+/** A larger difference from the wall clock raises the CLOCK alarm. */
 export const DISAGREEMENT_MS = 1_000;
 const SLEW = 0.1;
-/** A longer step raises the alarm CLOCK. */
+/** A step longer than this raises the CLOCK alarm. */
 const LONG_STEP_MS = 24 * 3_600_000;
-/** How long that alarm stays. */
-const LONG_STEP_SHOWN_MS = 3_600_000;
+/** How long the alarm stays raised after a long step. */
+const LONG_STEP_ALARM_MS = 3_600_000;
 
 export class KeyspaceTime {
   #time: number;
   #monotonicMs: number;
   #wallMs: number;
-  /** Of the wall clock that it approaches over this member's. */
+  /** How far the target wall clock is ahead of this member's wall clock. */
   #aheadMs = 0;
   /** Monotonic time of the last long step. */
   #longStepMs = -Infinity;
@@ -32,30 +36,33 @@ export class KeyspaceTime {
     this.#wallMs = wallMs;
   }
 
-  /** Begins where only this process counts the time: `lastMs` is the last committed time, 0 on a new store. */
+  /**
+   * Starts the clock of a single replica. `lastMs` is the last committed time, or 0 for a new
+   * store.
+   */
   static start(lastMs: number, monotonicMs: number, wallMs: number): KeyspaceTime {
     const time = new KeyspaceTime(lastMs, monotonicMs, wallMs);
     time.step(wallMs);
     return time;
   }
 
-  /** Goes on from the last committed time, at a member that need not be who said it. */
+  /** Starts a cluster member's clock from the last committed time, without stepping. */
   static resume(lastMs: number, monotonicMs: number, wallMs: number): KeyspaceTime {
     return new KeyspaceTime(lastMs, monotonicMs, wallMs);
   }
 
-  /** Another member's time has been committed: goes on from there. */
+  /** Continues from a time that another member committed. */
   follow(time: number, monotonicMs: number): void {
     this.#time = time;
     this.#monotonicMs = Math.max(this.#monotonicMs, monotonicMs);
   }
 
-  /** The first time of a new cluster is its first leader's, whatever was counted before. */
+  /** Sets a new cluster's initial time from its first leader's wall clock. */
   begin(wallMs: number): void {
     this.#time = Math.max(this.#time, wallMs);
   }
 
-  /** Nobody counted the time since it was last committed; this is what a majority's clocks say. */
+  /** Steps forward after downtime to `wallMs`, the time that a majority agrees on. */
   step(wallMs: number): void {
     const by = wallMs - this.#time;
     if (by <= 0) return;
@@ -63,12 +70,12 @@ export class KeyspaceTime {
     this.#time = wallMs;
   }
 
-  /** The wall clock that it approaches is that much ahead of this member's. */
-  lean(aheadMs: number): void {
+  /** Sets how far the target wall clock is ahead of this member's wall clock. */
+  setWallOffset(aheadMs: number): void {
     this.#aheadMs = aheadMs;
   }
 
-  /** Moves on to the given instants and returns the time there. */
+  /** Advances to the given clock readings and returns the new keyspace time. */
   advance(monotonicMs: number, ownWallMs: number): number {
     const wallMs = ownWallMs + this.#aheadMs;
     const elapsed = Math.max(0, monotonicMs - this.#monotonicMs);
@@ -80,9 +87,12 @@ export class KeyspaceTime {
     return this.#time;
   }
 
-  /** Whether somebody should look at the clocks: they disagree, or the last start made a long step. */
-  get isDoubtful(): boolean {
-    const steppedLately = this.#monotonicMs - this.#longStepMs < LONG_STEP_SHOWN_MS;
+  /**
+   * Whether to raise the CLOCK alarm, because time differs from the wall clock or recently made a
+   * long step.
+   */
+  get needsAlarm(): boolean {
+    const steppedLately = this.#monotonicMs - this.#longStepMs < LONG_STEP_ALARM_MS;
     return steppedLately || Math.abs(this.#wallMs - this.#time) > DISAGREEMENT_MS;
   }
 }

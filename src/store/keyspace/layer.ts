@@ -1,15 +1,18 @@
 /**
- * A layer of uncommitted versions over what is below it: the overlay over the base, one transaction over the overlay.
+ * A layer of uncommitted versions on top of another source. The overlay is a layer over the base,
+ * and a transaction is a layer over the overlay.
  *
- * Invariant: a read through the layer sees each key once, the layer's version if it has one; a version 0 hides the key.
- * Most transactions change one key: until there is a second, no map is made for it.
+ * Invariant: a read sees each key once and prefers this layer's version. A tombstone (version 0)
+ * hides the key.
+ *
+ * Most transactions change one key, so the map is allocated lazily.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { OrderedMap } from "../../base/ordered-map.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { RangeSource } from "../../contract/range.ts";
 
-/** The key's state as a deletion leaves it. */
+/** Returns the version that marks `key` as deleted. */
 export function tombstone(key: Bytes, revision: number): KeyValue {
   return {
     key,
@@ -37,7 +40,7 @@ export class Layer implements RangeSource {
     if (this.#map !== undefined) return this.#map.get(key);
     return this.#only?.key === key ? this.#only : undefined;
   }
-  /** What it holds itself, in key order. */
+  /** Returns this layer's own versions in key order. */
   all(): readonly KeyValue[] {
     if (this.#map === undefined) return this.#only === undefined ? [] : [this.#only];
     const own: KeyValue[] = [];
@@ -47,14 +50,14 @@ export class Layer implements RangeSource {
   set(kv: KeyValue): void {
     const isOnly = this.#only === undefined || this.#only.key === kv.key;
     if (this.#map === undefined && isOnly) this.#only = kv;
-    else this.#mapped().set(kv.key, kv);
+    else this.#ensureMap().set(kv.key, kv);
   }
   drop(key: Bytes): void {
     if (this.#map !== undefined) this.#map.delete(key);
     else if (this.#only?.key === key) this.#only = undefined;
   }
 
-  #mapped(): OrderedMap<KeyValue> {
+  #ensureMap(): OrderedMap<KeyValue> {
     if (this.#map !== undefined) return this.#map;
     this.#map = new OrderedMap();
     if (this.#only !== undefined) this.#map.set(this.#only.key, this.#only);
@@ -70,7 +73,7 @@ export class Layer implements RangeSource {
 
   scan(from: Bytes, end: Bytes | undefined, visit: (kv: KeyValue) => boolean): boolean {
     if (this.size === 0) return this.#below.scan(from, end, visit);
-    const own = this.#mapped().cursor(from);
+    const own = this.#ensureMap().cursor(from);
     const visitOwn = (upTo: Bytes | undefined): boolean => {
       for (let kv = own.value; kv !== undefined; kv = own.value) {
         if (upTo !== undefined && kv.key >= upTo) return true;

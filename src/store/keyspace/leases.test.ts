@@ -1,4 +1,4 @@
-/** Leases and callers: who has which keys, whose time is over, which replies are kept. */
+/** Tests lease attachment, lease expiry and the stored replies of callers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setFlagsFromString } from "node:v8";
@@ -32,7 +32,7 @@ const ascending = (a: bigint, b: bigint): number => (a < b ? -1 : a > b ? 1 : 0)
 const keysOf = (base: Base, id: bigint): readonly Bytes[] =>
   finish(base.leaseTimeToLive(id, true, 0)).keys;
 
-test("[LEASE-1] a key belongs to the lease of its newest version and to no other", () => {
+test("[LEASE-1] a key is attached only to the lease of its newest version", () => {
   const base = new Base();
   const grants: MetaChange[] = [1n, 2n].map((id) => ({ kind: "leaseGranted", id, ttlMs: 5_000 }));
   commit(base, [], grants);
@@ -51,7 +51,7 @@ test("[LEASE-1] a key belongs to the lease of its newest version and to no other
   });
 });
 
-test("[LEASE-2] the leases named as expired are those whose time is over, each once, through renewals, revokes and grants of the same id", () => {
+test("[LEASE-2] expired() lists each expired lease once, across renewals, revocations and reused ids", () => {
   fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
@@ -98,26 +98,30 @@ test("[LEASE-2] the leases named as expired are those whose time is over, each o
   );
 });
 
-test("[LEASE-3] a fenced lease and one whose time is over cannot be renewed", () => {
+test("[LEASE-3] a fenced or expired lease cannot be renewed", () => {
   const leases = new Leases();
   leases.grant(1n, 10, 0);
   leases.grant(2n, 10, 0);
   leases.fence(1n);
   assert.equal(leases.renew(1n, 5), false);
   assert.equal(leases.renew(2n, 10), false);
-  assert.deepEqual(leases.expired(5, 9), [1n], "the end of a fenced lease has begun");
+  assert.deepEqual(leases.expired(5, 9), [1n], "a fenced lease counts as expired");
   assert.deepEqual([...leases.expired(10, 9)].sort(ascending), [1n, 2n]);
   leases.extendAll(10);
-  assert.deepEqual(leases.expired(10, 9), [1n], "and a change of leader does not stop it");
+  assert.deepEqual(
+    leases.expired(10, 9),
+    [1n],
+    "a fenced lease stays expired after a leader change",
+  );
 });
 
-test("[LEASE-4] a time to live has whole milliseconds, as the log keeps it", () => {
+test("[LEASE-4] a TTL is rounded down to whole milliseconds", () => {
   const leases = new Leases();
   leases.grant(1n, 1_500.9, 0);
   assert.equal(leases.get(1n)?.ttlMs, 1_500);
 });
 
-test("[CALLER-1] replies are kept until acknowledged; a caller comes only by being opened; idleness is by keyspace time", () => {
+test("[CALLER-1] an open caller keeps replies until they are acknowledged, and becomes idle by keyspace time", () => {
   const callers = new Callers();
   const kept = (revision: number): Parameters<Callers["record"]>[3] => ({
     request: "put",
@@ -140,7 +144,7 @@ test("[CALLER-1] replies are kept until acknowledged; a caller comes only by bei
   assert.equal(callers.count, 0);
 });
 
-test("leases that were granted for a day and revoked at once leave nothing in memory (400,000)", () => {
+test("400,000 leases that are revoked long before they expire do not leak memory", () => {
   setFlagsFromString("--expose-gc");
   const gc = runInNewContext("gc") as () => void;
   const leases = new Leases();
@@ -158,6 +162,6 @@ test("leases that were granted for a day and revoked at once leave nothing in me
   assert.equal(leases.count, 0);
   assert.ok(
     after - before < 4 << 20,
-    `${(after - before) >> 20} MiB more for 200,000 leases that are gone`,
+    `the heap grew by ${(after - before) >> 20} MiB for 200,000 revoked leases`,
   );
 });

@@ -1,9 +1,12 @@
 /**
- * Leases: grants of time that take their keys with them.
+ * Leases. When a lease ends, its attached keys are deleted.
  *
- * Invariants: I1 a key is attached to at most one lease, the one in its newest version. I2 remaining time is measured
- * by this process's monotonic clock only, and starts in full when a replica starts or begins to lead: it can be
- * extended by a change of leader, never shortened. I3 expiry here only *names* leases; their keys go by a logged revoke.
+ * Invariants:
+ * - I1 A key is attached only to the lease of its newest version, if any.
+ * - I2 Remaining time uses only this process's monotonic clock. It resets to the full TTL when a
+ *   replica starts or becomes leader, so a leader change never shortens a lease.
+ * - I3 This module only reports expired leases. A logged revoke deletes their keys.
+ *
  * Source: etcd's lessor; Gray and Cheriton, "Leases" (SOSP 1989).
  */
 import type { Bytes } from "../../base/bytes.ts";
@@ -12,25 +15,28 @@ export interface Lease {
   readonly id: bigint;
   readonly ttlMs: number;
   readonly keys: Set<Bytes>;
-  /** No key may join: its keys are being deleted in pages. */
+  /** Set while the lease's keys are being deleted in pages. No key may be attached. */
   fenced: boolean;
-  /** Monotonic ms at which it ends. */
+  /** Expiry time on the monotonic clock, in ms. */
   endsAt: number;
 }
 
-/** When a lease would end, as far as was known when this was noted. */
-interface Ending {
+/** A heap entry. `at` is the lease's expiry time when the entry was pushed. */
+interface Expiry {
   readonly at: number;
   readonly lease: Lease;
 }
 
-/** Leases that are gone and may stay in the heap, beside as many as there are. */
-const GONE_MAX = 1_024;
+/** The heap is rebuilt when its stale entries outnumber the live leases by more than this. */
+const STALE_MAX = 1_024;
 
 export class Leases {
   readonly #byId = new Map<bigint, Lease>();
-  /** A binary heap by `at`; entries of renewed leases are corrected, those of revoked ones dropped, on surfacing. */
-  #heap: Ending[] = [];
+  /**
+   * A min-heap ordered by `at`. Entries of renewed or revoked leases are updated or dropped when
+   * they reach the top.
+   */
+  #heap: Expiry[] = [];
   readonly #fenced = new Set<bigint>();
 
   get count(): number {
@@ -42,24 +48,24 @@ export class Leases {
   all(): Iterable<Lease> {
     return this.#byId.values();
   }
-  /** The leases whose keys are being deleted in pages: few. */
+  /** Returns the few leases whose keys are being deleted in pages. */
   fenced(): Iterable<bigint> {
     return this.#fenced;
   }
-  /** In no order. */
+  /** Returns all lease ids, unordered. */
   ids(): bigint[] {
     return [...this.#byId.keys()];
   }
 
   grant(id: bigint, ttlMs: number, nowMs: number): void {
-    // The log keeps whole milliseconds: every replica must grant the same.
-    const whole = Math.floor(ttlMs);
+    // The log stores whole milliseconds, and every replica must grant the same TTL.
+    const wholeMs = Math.floor(ttlMs);
     const lease: Lease = {
       id,
-      ttlMs: whole,
+      ttlMs: wholeMs,
       keys: new Set(),
       fenced: false,
-      endsAt: nowMs + whole,
+      endsAt: nowMs + wholeMs,
     };
     this.#byId.set(id, lease);
     this.#fenced.delete(id);
@@ -68,15 +74,16 @@ export class Leases {
   revoke(id: bigint): void {
     this.#byId.delete(id);
     this.#fenced.delete(id);
-    // Those that are gone stay until their time is over: not more of them than of those that are there.
-    if (this.#heap.length > 2 * this.#byId.size + GONE_MAX) this.#rebuild();
+    // Revoked leases stay in the heap until their expiry time. Rebuild it when they are the
+    // majority.
+    if (this.#heap.length > 2 * this.#byId.size + STALE_MAX) this.#rebuild();
   }
   fence(id: bigint): void {
     const lease = this.#byId.get(id);
     if (lease === undefined || lease.fenced) return;
     lease.fenced = true;
     this.#fenced.add(id);
-    // Its end has begun: what is left of its keys goes with the next expiries, whatever time it had.
+    // Expire the lease now, so that the next expiry passes delete its remaining keys.
     lease.endsAt = 0;
     this.#push({ at: 0, lease });
   }
@@ -87,7 +94,7 @@ export class Leases {
     this.#byId.get(id)?.keys.delete(key);
   }
 
-  /** Starts the lease's time again. False if there is none, or if it has ended and awaits its revoke. */
+  /** Resets the lease to its full TTL. Returns false if it is missing, fenced or expired. */
   renew(id: bigint, nowMs: number): boolean {
     const lease = this.#byId.get(id);
     if (lease === undefined || lease.fenced || lease.endsAt <= nowMs) return false;
@@ -100,7 +107,7 @@ export class Leases {
     return lease === undefined ? -1 : Math.max(0, Math.round(lease.endsAt - nowMs));
   }
 
-  /** Every lease begins its full time now, unless its end has begun: after recovery or a change of leader. */
+  /** Resets every unfenced lease to its full TTL. Called after recovery or a leader change. */
   extendAll(nowMs: number): void {
     this.#heap = [];
     for (const lease of this.#byId.values()) {
@@ -109,17 +116,17 @@ export class Leases {
     }
   }
 
-  /** Up to `limit` leases whose time has ended. They stay until revoked; ask again to get the same ones. */
+  /** Returns up to `limit` expired leases. Later calls return them again until they are revoked. */
   expired(nowMs: number, limit: number): readonly bigint[] {
     const found: bigint[] = [];
-    const again: Ending[] = [];
+    const again: Expiry[] = [];
     for (let top = this.#heap[0]; top !== undefined && top.at <= nowMs; top = this.#heap[0]) {
       if (found.length === limit) break;
       this.#pop();
       const lease = top.lease;
-      // The id may have been granted again, or the lease fenced: those have an entry of their own.
+      // Skip stale entries. A lease that was granted again or fenced has a newer entry.
       if (this.#byId.get(lease.id) !== lease || top.at > lease.endsAt) continue;
-      // Fencing brought the end forward, with an entry of its own.
+      // Fencing made the lease expire earlier and pushed a new entry.
       if (lease.endsAt < top.at) continue;
       if (lease.endsAt > nowMs) {
         this.#push({ at: lease.endsAt, lease });
@@ -132,13 +139,13 @@ export class Leases {
     return found;
   }
 
-  /** The ends of the leases that are there, and no others. */
+  /** Rebuilds the heap without stale entries. */
   #rebuild(): void {
     this.#heap = [];
     for (const lease of this.#byId.values()) this.#push({ at: lease.endsAt, lease });
   }
 
-  #push(entry: Ending): void {
+  #push(entry: Expiry): void {
     const heap = this.#heap;
     heap.push(entry);
     for (let at = heap.length - 1; at > 0;) {

@@ -1,6 +1,6 @@
 /**
- * Long work is cut by what it does: each test counts what one step gets done, whatever the state looks like. How long a
- * step takes is the machine's; `npm run bench -- keys` measures that.
+ * Tests that long-running work is split into bounded steps. The tests count the work per step. The
+ * time per step depends on the machine, and `npm run bench -- keys` measures it.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -40,7 +40,10 @@ function put(base: Base): void {
   change(base, (key) => ({ kind: "put", key, value: "v" as Bytes, lease: 0n }));
 }
 
-/** Every key was put and deleted; `then` one is there again. Compacted, but held back by what was pinned before. */
+/**
+ * Puts and deletes every key, recreates one, and compacts. An earlier pin keeps the old versions in
+ * memory.
+ */
 function deletedAndPinned(): { readonly base: Base; readonly release: () => void } {
   const base = new Base();
   put(base);
@@ -52,8 +55,8 @@ function deletedAndPinned(): { readonly base: Base; readonly release: () => void
   return { base, release };
 }
 
-/** Every key was put and deleted, all but the last one in the newest revision but one. */
-function deleted(): Base {
+/** Puts and deletes every key, then recreates the last key in the newest revision. */
+function baseWithDeletedKeys(): Base {
   const base = new Base();
   put(base);
   change(base, (key) => ({ kind: "delete", key }));
@@ -61,7 +64,7 @@ function deleted(): Base {
   return base;
 }
 
-/** A key with a great many versions. */
+/** Returns a base with many versions of one key. */
 function hotKey(): Base {
   const base = new Base();
   for (let at = 0; at < KEYS; at++)
@@ -75,7 +78,7 @@ function stepsOf(work: Generator<unknown, unknown>): number {
   return steps;
 }
 
-test("[STEP-1] a step of compaction forgets at most 256 changes", () => {
+test("[STEP-1] a compaction step removes at most 256 changes", () => {
   const base = new Base();
   put(base);
   change(base, (key) => ({ kind: "delete", key }));
@@ -89,9 +92,9 @@ test("[STEP-1] a step of compaction forgets at most 256 changes", () => {
   assert.equal(base.versions.page("" as Bytes, undefined, 1).length, 0);
 });
 
-test("[STEP-2] a step of an export looks at 1,024 keys or changes at most, those that it leaves out included", () => {
+test("[STEP-2] an export step visits at most 1,024 keys or changes, including skipped ones", () => {
   const { base, release } = deletedAndPinned();
-  assert.ok(stepsOf(exportWork(base)) >= KEYS / 1_024, "keys that are gone");
+  assert.ok(stepsOf(exportWork(base)) >= KEYS / 1_024, "deleted keys");
   release();
   const full = new Base();
   put(full);
@@ -99,7 +102,7 @@ test("[STEP-2] a step of an export looks at 1,024 keys or changes at most, those
   assert.ok(stepsOf(exportWork(hotKey())) >= (2 * KEYS) / 1_024, "versions of one key");
 });
 
-test("[STEP-3] an import does its work as records come: none is left for the end", () => {
+test("[STEP-3] an import loads keys as each record arrives", () => {
   const base = new Base();
   put(base);
   const importer = new Importer();
@@ -114,43 +117,49 @@ test("[STEP-3] an import does its work as records come: none is left for the end
   assert.equal(importer.take().versions.liveKeys, KEYS);
 });
 
-function ranged(base: Base, request: Partial<RangeRequest>): Generator<undefined, RangeResponse> {
+function startRange(
+  base: Base,
+  request: Partial<RangeRequest>,
+): Generator<undefined, RangeResponse> {
   const work = base.range({ kind: "range", key: "" as Bytes, end: OPEN_END, ...request });
   assert.ok(!("code" in work));
   return work;
 }
 
-test("[STEP-4] a range looks at 512 keys or older versions a step, deleted ones and those past its limit included", () => {
-  const base = deleted();
+test("[STEP-4] a range step visits at most 512 keys or versions, including deleted keys and keys past the limit", () => {
+  const base = baseWithDeletedKeys();
   const revision = base.revision - 1;
-  assert.ok(stepsOf(ranged(base, { revision })) >= KEYS / 512, "deleted keys");
-  assert.ok(stepsOf(ranged(base, { revision, countOnly: true })) >= KEYS / 512, "counted keys");
+  assert.ok(stepsOf(startRange(base, { revision })) >= KEYS / 512, "deleted keys");
+  assert.ok(stepsOf(startRange(base, { revision, countOnly: true })) >= KEYS / 512, "counted keys");
   const full = new Base();
   put(full);
-  assert.ok(stepsOf(ranged(full, { limit: 1 })) >= KEYS / 512, "keys past the limit");
+  assert.ok(stepsOf(startRange(full, { limit: 1 })) >= KEYS / 512, "keys past the limit");
   const hot = hotKey();
   for (const end of [undefined, OPEN_END]) {
     const at = 2;
-    const steps = stepsOf(ranged(hot, { key: "hot" as Bytes, end, revision: at }));
+    const steps = stepsOf(startRange(hot, { key: "hot" as Bytes, end, revision: at }));
     assert.ok(steps >= KEYS / 512, "versions newer than the revision");
   }
 });
 
-test("[STEP-5] sorting a range's results is cut into steps as well", () => {
+test("[STEP-5] a range's results are sorted in steps", () => {
   const base = new Base();
   put(base);
-  const sorted = ranged(base, { sort: { target: "key", order: "descend" }, limit: 10 });
-  // Looking, sorting runs of 256, and log2(KEYS / 256) merges of 1,024 a step.
+  const sorted = startRange(base, { sort: { target: "key", order: "descend" }, limit: 10 });
+  // The steps scan 512 keys, sort a run of 256, or merge 1,024. There are log2(KEYS / 256) merge
+  // passes.
   assert.ok(stepsOf(sorted) >= KEYS / 512 + KEYS / 256 + (6 * KEYS) / 1_024);
-  const answer = finish(ranged(base, { sort: { target: "key", order: "descend" }, limit: 10 }));
+  const response = finish(
+    startRange(base, { sort: { target: "key", order: "descend" }, limit: 10 }),
+  );
   assert.deepEqual(
-    answer.kvs.map((kv) => kv.key),
+    response.kvs.map((kv) => kv.key),
     Array.from({ length: 10 }, (_, at) => keyOf(KEYS - 1 - at)),
   );
 });
 
-test("[STEP-6] a step of a hash looks at 512 keys, or hashes 128 KiB and one value", () => {
-  const base = deleted();
+test("[STEP-6] a hash step visits at most 512 keys, or hashes 128 KiB plus one value", () => {
+  const base = baseWithDeletedKeys();
   const work = base.hash(base.revision - 1);
   assert.ok(!("code" in work));
   assert.ok(stepsOf(work) >= KEYS / 512, "deleted keys");
@@ -163,7 +172,7 @@ test("[STEP-6] a step of a hash looks at 512 keys, or hashes 128 KiB and one val
   assert.ok(stepsOf(hashing) >= 32, "large values");
 });
 
-test("[STEP-7] the keys of a lease and the ids of all leases are put in order in steps", () => {
+test("[STEP-7] a lease's keys and the list of lease ids are sorted in steps", () => {
   const base = new Base();
   const granted = Array.from({ length: PAGE }, (_, at): MetaChange => ({
     kind: "leaseGranted",
@@ -177,7 +186,7 @@ test("[STEP-7] the keys of a lease and the ids of all leases are put in order in
   assert.ok(stepsOf(base.leaseIds()) >= PAGE / 256);
 });
 
-/** A watch that notes what comes, and can be slow to say so. */
+/** Opens a watch that counts events and records the count at each progress notification. */
 function watch(hub: WatchHub, request: WatchRequest): { events: number; progress: number[] } {
   const seen: { events: number; progress: number[] } = { events: 0, progress: [] };
   const handle = hub.open(request, {
@@ -193,7 +202,7 @@ function watch(hub: WatchHub, request: WatchRequest): { events: number; progress
   return seen;
 }
 
-test("[STEP-8] a delivery does so much for all watches together, and each that catches up gets its turn", () => {
+test("[STEP-8] a delivery does bounded work and shares it fairly among watches that are catching up", () => {
   const base = new Base();
   put(base);
   const hub = new WatchHub(base, () => {});
@@ -206,14 +215,14 @@ test("[STEP-8] a delivery does so much for all watches together, and each that c
     deliveries++;
     assert.ok(total() - before <= 4_096 + 2_048 + PAGE, `${total() - before} events at once`);
     const counts = seen.map(({ events }) => events);
-    // A turn ends with the revision that passes its measure.
+    // A turn that reaches its limit still finishes the current revision.
     assert.ok(Math.max(...counts) - Math.min(...counts) <= 2_048 + PAGE);
   }
   assert.equal(total(), 20 * KEYS);
   assert.ok(deliveries >= total() / (4_096 + 2_048 + PAGE));
 });
 
-test("[STEP-9] watches of one key each cost their own changes, not all of the transaction that changed them", () => {
+test("[STEP-9] a single-key watch reads only its own changes from a large transaction", () => {
   const base = new Base();
   const hub = new WatchHub(base, () => {});
   const seen = Array.from({ length: PAGE }, (_, at) => watch(hub, { key: keyOf(at) }));
@@ -233,7 +242,7 @@ test("[STEP-9] watches of one key each cost their own changes, not all of the tr
   assert.ok(deliveries <= 5, `${deliveries} deliveries`);
 });
 
-test("[STEP-10] finding the watches that changes concern is cut too, and progress waits for it", () => {
+test("[STEP-10] changes are matched to watches in steps, and progress is sent only afterwards", () => {
   const base = new Base();
   const hub = new WatchHub(base, () => {});
   const seen = watch(hub, { key: "z" as Bytes, progress: true });

@@ -1,46 +1,56 @@
 /**
- * The members of the cluster as replicated state: who decides, where each is found, who was removed, who is to vote.
+ * Replicated cluster membership: the configuration, member addresses, removed members and pending
+ * promotions.
  *
- * Invariants: I1 the configuration is the one of the newest applied entry that brought one. I2 only whom it names has a
- * record: a new configuration removes the others'. I3 the identity of a member's directory, once known, never changes.
- * I4 who was removed is never named again, and is remembered for as long as it matters: of the newest `REMOVED_MAX`. I5
- * only learners are to vote. I6 the format never goes back; what it does not have is not in the state.
- * Leaves out: when a configuration is in force (the Raft machine, from the log on).
+ * Invariants:
+ * - I1 The configuration comes from the newest applied entry that contains one.
+ * - I2 Only members in the configuration have a record. A new configuration deletes all other
+ *   records.
+ * - I3 Once known, the identity of a member's data directory never changes.
+ * - I4 A removed member never rejoins. The newest `REMOVED_MAX` removed ids are remembered.
+ * - I5 Only learners can be marked for promotion.
+ * - I6 The format never decreases, and the state contains only data that the format supports.
+ *
+ * Raft tracks separately which configuration is in force. It uses a configuration as soon as it is
+ * logged.
  */
 import type { Codec } from "../../base/codec.ts";
 import { listOf, struct, textCodec, uintCodec } from "../../base/codec.ts";
 import { REMEMBERS_MEMBERS } from "../../contract/formats.ts";
 
-/** Who decides: as the Raft machine has it. While `outgoing` is not empty, a majority of each of the two is needed. */
+/**
+ * The Raft configuration. While `outgoing` is not empty, a quorum needs majorities of both `voters`
+ * and `outgoing`.
+ */
 export interface Membership {
   readonly voters: readonly number[];
   readonly outgoing: readonly number[];
   readonly learners: readonly number[];
 }
 
-/** Where a member is found, and which directory is its. */
+/** A member's addresses and the identity of its data directory. */
 export interface MemberRecord {
   readonly id: number;
   readonly name: string;
   readonly peerUrls: readonly string[];
   readonly clientUrls: readonly string[];
-  /** Of its directory, decimal; empty while it is not known. */
+  /** The identity of the member's data directory, in decimal. Empty while unknown. */
   readonly identity: string;
 }
 
-/** Of a member that has not been told who decides. */
+/** The configuration of a member that has not received one yet. */
 export const NO_MEMBERS: Membership = { voters: [], outgoing: [], learners: [] };
 
-/** Ids that were removed earlier are forgotten: who comes under one is a stranger then, and still no member. */
+/** Number of removed ids to remember. An older id is treated like any unknown id. */
 const REMOVED_MAX = 1_024;
 
-/** What is said of members beside where they are. */
-export interface MembersKept {
-  /** Of what is written. */
+/** Replicated cluster state other than the configuration and member records. */
+export interface ClusterMetadata {
+  /** The data format that the cluster writes. */
   readonly format: number;
-  /** Oldest first. */
+  /** The ids of removed members, oldest first. */
   readonly removed: readonly number[];
-  /** Learners that vote as soon as they have caught up, in order of their ids. */
+  /** Learners to promote once they have caught up, sorted by id. */
   readonly toVote: readonly number[];
 }
 
@@ -52,7 +62,7 @@ export const memberCodec: Codec<MemberRecord> = struct<MemberRecord>({
   identity: textCodec,
 });
 
-export function namedBy({ voters, outgoing, learners }: Membership, id: number): boolean {
+export function hasMember({ voters, outgoing, learners }: Membership, id: number): boolean {
   return voters.includes(id) || outgoing.includes(id) || learners.includes(id);
 }
 
@@ -62,7 +72,7 @@ export class Members {
   #format = 0;
   #removed: number[] = [];
   readonly #toVote = new Set<number>();
-  /** Grows with each change. */
+  /** Incremented on every change. */
   version = 0;
 
   get membership(): Membership {
@@ -71,7 +81,7 @@ export class Members {
   record(id: number): MemberRecord | undefined {
     return this.#records.get(id);
   }
-  /** In order of their ids. */
+  /** Returns all member records, sorted by id. */
   records(): readonly MemberRecord[] {
     return [...this.#records.values()].sort((a, b) => a.id - b.id);
   }
@@ -79,7 +89,7 @@ export class Members {
   get format(): number {
     return this.#format;
   }
-  get kept(): MembersKept {
+  get metadata(): ClusterMetadata {
     const toVote = [...this.#toVote].sort((a, b) => a - b);
     return { format: this.#format, removed: this.#removed, toVote };
   }
@@ -87,8 +97,8 @@ export class Members {
     return this.#removed.includes(id);
   }
 
-  /** From here on, what is written is of `format`. */
-  raise(format: number): void {
+  /** Raises the format used for later writes. */
+  raiseFormat(format: number): void {
     this.version++;
     this.#format = Math.max(this.#format, format);
   }
@@ -97,41 +107,43 @@ export class Members {
     this.version++;
     const { voters, outgoing, learners } = this.#membership;
     this.#membership = membership;
-    for (const id of this.#records.keys()) if (!namedBy(membership, id)) this.#records.delete(id);
+    for (const id of this.#records.keys()) if (!hasMember(membership, id)) this.#records.delete(id);
     for (const id of this.#toVote) if (!membership.learners.includes(id)) this.#toVote.delete(id);
     if (this.#format < REMEMBERS_MEMBERS) return;
     const before = [...new Set([...voters, ...outgoing, ...learners])].sort((a, b) => a - b);
-    const gone = before.filter((id) => !namedBy(membership, id));
+    const gone = before.filter((id) => !hasMember(membership, id));
     if (gone.length > 0) this.#removed = [...this.#removed, ...gone].slice(-REMOVED_MAX);
   }
 
-  /** `id` is to vote once it has caught up, if it learns. */
-  promise(id: number): void {
+  /**
+   * Marks learner `id` for promotion once it has caught up. Does nothing if `id` is not a learner.
+   */
+  markForPromotion(id: number): void {
     if (!this.#membership.learners.includes(id)) return;
     this.version++;
     this.#toVote.add(id);
   }
 
-  /** Takes what a snapshot says. */
-  load({ format, removed, toVote }: MembersKept): void {
+  /** Loads the metadata from a snapshot. */
+  load({ format, removed, toVote }: ClusterMetadata): void {
     this.version++;
     this.#format = format;
     this.#removed = [...removed];
-    for (const id of toVote) this.promise(id);
+    for (const id of toVote) this.markForPromotion(id);
   }
 
-  /** The store goes on as another cluster: whoever was removed from the one before is nobody here. */
+  /** Clears the removed ids. A restored store is a new cluster, so they no longer apply. */
   forgetRemoved(): void {
     this.#removed = [];
   }
 
-  /** What is said of somebody who is no member is not kept. */
-  set({ id, name, peerUrls, clientUrls, identity: said }: MemberRecord): void {
-    if (!namedBy(this.#membership, id)) return;
+  /** Stores a member's record. Ignores ids that are not in the configuration. */
+  set({ id, name, peerUrls, clientUrls, identity: reported }: MemberRecord): void {
+    if (!hasMember(this.#membership, id)) return;
     const known = this.#records.get(id)?.identity ?? "";
-    const identity = known === "" ? said : known;
+    const identity = known === "" ? reported : known;
     this.version++;
-    // In one order of fields, so that a snapshot of it is the same everywhere.
+    // Use a fixed field order, so that all members write identical snapshots.
     this.#records.set(id, { id, name, peerUrls, clientUrls, identity });
   }
 }

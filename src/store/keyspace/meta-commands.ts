@@ -1,6 +1,6 @@
 /**
- * Commands about what stands beside the keys: leases, compaction, alarms. Each reads the head and says what is to be
- * changed; nothing is changed here.
+ * Evaluates lease, compaction and alarm commands. Each function reads the head and returns the
+ * changes without applying them.
  */
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { AlarmRequest, CompactRequest, LeaseGrantRequest } from "../../contract/requests.ts";
@@ -10,12 +10,12 @@ import type { Overlay } from "./overlay.ts";
 import type { Scratch } from "./scratch.ts";
 import { leaseNotFound } from "../../contract/validate.ts";
 
-/** Keys that one revoke deletes, if the transaction takes as many; a lease with more goes in pages. */
+/** Maximum number of keys that one revoke deletes. A lease with more keys is revoked in pages. */
 const REVOKE_PAGE = 5_000;
 
 export interface GrantOptions {
   readonly minLeaseTtlMs: number;
-  /** Chooses an id for a lease that asks for one. */
+  /** Generates a lease id for a request with id 0. */
   readonly leaseId: () => bigint;
 }
 
@@ -28,8 +28,8 @@ export function grantLease(
   if (overlay.lease(id) !== undefined) {
     throw fail("LEASE_EXISTS", {
       object: `lease ${id.toString(16)}`,
-      what: "is granted already",
-      remedy: "Ask for id 0 to get one that is free, or revoke it first.",
+      what: "already exists",
+      remedy: "Pass id 0 to get an unused id, or revoke the lease first.",
     });
   }
   const ttlMs = Math.floor(Math.max(request.ttlMs, minLeaseTtlMs));
@@ -46,13 +46,16 @@ function freshId(overlay: Overlay, leaseId: () => bigint): bigint {
   }
 }
 
-/** Deletes the lease's keys; all in this transaction if they fit, else a first page with a fence. */
+/**
+ * Deletes the lease's keys. If they do not fit in one transaction, deletes the first page and
+ * fences the lease.
+ */
 export function revokeLease(overlay: Overlay, id: bigint, scratch: Scratch): Outcome {
   if (overlay.lease(id) === undefined) throw new QuorateError(leaseNotFound(id));
   const keys = overlay.leaseKeys(id);
   let deleted = 0;
   for (const key of keys) {
-    if (deleted === REVOKE_PAGE || !scratch.takes({ kind: "delete", key })) break;
+    if (deleted === REVOKE_PAGE || !scratch.fits({ kind: "delete", key })) break;
     scratch.delete(key);
     deleted++;
   }
@@ -69,7 +72,7 @@ export function compact(overlay: Overlay, request: CompactRequest): Outcome {
     throw fail("FUTURE_REVISION", {
       object: "compaction",
       what: `revision ${request.revision} does not exist yet, the newest is ${revision}`,
-      remedy: "Compact to a revision that an answer has named.",
+      remedy: "Compact to a revision that the store has returned.",
       details: { revision },
     });
   }

@@ -1,8 +1,10 @@
 /**
- * The overlay: ordered effects that have been evaluated and not yet committed, by entry.
+ * The overlay holds evaluated but uncommitted effects, in order and grouped by log entry.
  *
- * Invariants: I1 only evaluation reads through it. I2 dropping it leaves the base as if nothing had been evaluated.
- * I3 when an entry has been applied to the base, what the overlay held of it is gone and later effects stay.
+ * Invariants:
+ * - I1 Only command evaluation reads through the overlay.
+ * - I2 Dropping the overlay leaves no trace in the base.
+ * - I3 Once an entry is applied to the base, its effects leave the overlay. Later effects stay.
  */
 import { assert } from "../../base/assert.ts";
 import type { Bytes } from "../../base/bytes.ts";
@@ -16,19 +18,22 @@ import type { RangeSource } from "../../contract/range.ts";
 import { replyBytes } from "./reply-bytes.ts";
 import { VERSION_OVERHEAD_BYTES } from "./versions.ts";
 
-/** What a lease is at the head. */
+/** The state of a lease at the head. */
 export interface HeadLease {
   readonly ttlMs: number;
   readonly fenced: boolean;
 }
 
-interface Mark {
+interface PendingEntry {
   readonly keys: KeyValue[];
   readonly meta: MetaChange[];
   bytes: number;
 }
 
-/** Last-writer values of one kind of metadata, with what wrote them, so that a commit drops only its own. */
+/**
+ * The latest uncommitted value for each key. Each value remembers the change that set it, so that
+ * committing an older change does not drop it.
+ */
 class Latest<K, V> {
   readonly #values = new Map<K, { readonly value: V; readonly by: object }>();
   get(key: K): { readonly value: V } | undefined {
@@ -40,7 +45,9 @@ class Latest<K, V> {
   drop(key: K, by: object): void {
     if (this.#values.get(key)?.by === by) this.#values.delete(key);
   }
-  /** `below`, with what is here in its place. */
+  /**
+   * Yields the values of `below`, with this map's additions, replacements and deletions applied.
+   */
   *over<T extends V>(below: Iterable<T>, keyOf: (value: T) => K): Iterable<NonNullable<V>> {
     for (const each of below) if (!this.#values.has(keyOf(each))) yield each as NonNullable<V>;
     for (const { value } of this.#values.values())
@@ -52,7 +59,7 @@ export class Overlay {
   readonly #base: Base;
   readonly layer: Layer;
   readonly #leases = new Latest<bigint, HeadLease | undefined>();
-  /** The owner of each; undefined: closed. */
+  /** The owner of each caller, or undefined if the caller was closed. */
   readonly #callers = new Latest<bigint, string | undefined>();
   readonly #users = new Latest<string, User | undefined>();
   readonly #roles = new Latest<string, Role | undefined>();
@@ -62,8 +69,8 @@ export class Overlay {
   readonly #alarms = new Latest<AlarmKind, boolean>();
   #compact = 0;
   #tokenBase = 0;
-  #marks: { readonly index: number; readonly mark: Mark }[] = [];
-  #open: Mark = { keys: [], meta: [], bytes: 0 };
+  #sealed: { readonly index: number; readonly mark: PendingEntry }[] = [];
+  #open: PendingEntry = { keys: [], meta: [], bytes: 0 };
   #transactions: Effects[] = [];
   #bytes = 0;
   revision: number;
@@ -101,7 +108,7 @@ export class Overlay {
     const own = this.#leases.get(id);
     return own === undefined ? this.#base.leases.get(id) : own.value;
   }
-  /** Keys attached to a lease at the head, sorted. */
+  /** Returns the sorted keys that are attached to a lease at the head. */
   leaseKeys(id: bigint): readonly Bytes[] {
     const keys = new Set(this.#base.leases.get(id)?.keys ?? []);
     for (const kv of this.layer.all()) {
@@ -110,14 +117,16 @@ export class Overlay {
     }
     return [...keys].sort();
   }
-  /** The owner of a caller, if there is such a caller. */
+  /** Returns the caller's owner, or undefined if the caller does not exist. */
   caller(id: bigint): string | undefined {
     const own = this.#callers.get(id);
     return own === undefined ? this.#base.callers.get(id)?.owner : own.value;
   }
-  /** Cost: proportional to what is uncommitted; only commands that are sent again ask. */
+  /**
+   * Finds a stored reply. This scans all uncommitted effects, but only retried commands need it.
+   */
   reply(id: bigint, sequence: number): Reply | undefined {
-    for (const mark of [this.#open, ...this.#marks.map((sealed) => sealed.mark)]) {
+    for (const mark of [this.#open, ...this.#sealed.map((sealed) => sealed.mark)]) {
       for (const meta of mark.meta) {
         if (meta.kind === "replied" && meta.sequence === sequence && meta.id === id)
           return meta.reply;
@@ -136,16 +145,19 @@ export class Overlay {
     return this.#tokenBase === 0 ? this.#base.tokenBase : this.#tokenBase;
   }
 
-  /** The state at a revision that is not in the base yet: the base and what the overlay holds up to there. */
+  /** Returns the state at an uncommitted revision. */
   at(revision: number): RangeSource {
     const past = new Layer(this.#base);
-    for (const mark of [...this.#marks.map((sealed) => sealed.mark), this.#open]) {
+    for (const mark of [...this.#sealed.map((sealed) => sealed.mark), this.#open]) {
       for (const kv of mark.keys) if (kv.modRevision <= revision) past.set(kv);
     }
     return past;
   }
 
-  /** Takes one transaction's effects; `states` are the keys as it leaves them, `bytes` what it occupies. */
+  /**
+   * Adds one transaction's effects. `states` are the final versions of its keys, and `bytes` is its
+   * size.
+   */
   add(effects: Effects, states: readonly KeyValue[], bytes: number): void {
     assert(
       effects.changes.length === 0 || effects.revision === this.revision + 1,
@@ -216,19 +228,19 @@ export class Overlay {
     }
   }
 
-  /** Closes the open entry under `index` and returns its transactions. */
+  /** Closes the open entry, assigns it `index` and returns its transactions. */
   seal(index: number): readonly Effects[] {
     const transactions = this.#transactions;
-    this.#marks.push({ index, mark: this.#open });
+    this.#sealed.push({ index, mark: this.#open });
     this.#open = { keys: [], meta: [], bytes: 0 };
     this.#transactions = [];
     return transactions;
   }
 
-  /** The entries up to `index` are in the base now. */
+  /** Drops the entries up to `index`, which have been applied to the base. */
   committed(index: number): void {
-    while ((this.#marks[0]?.index ?? Infinity) <= index) {
-      const { mark } = this.#marks.shift() as { mark: Mark };
+    while ((this.#sealed[0]?.index ?? Infinity) <= index) {
+      const { mark } = this.#sealed.shift() as { mark: PendingEntry };
       this.#bytes -= mark.bytes;
       for (const kv of mark.keys) if (this.layer.own(kv.key) === kv) this.layer.drop(kv.key);
       for (const meta of mark.meta) this.#dropMeta(meta);
@@ -270,16 +282,19 @@ export class Overlay {
   }
 }
 
-/** What changes users and roles. */
+/** A change to users or roles. */
 type AuthMeta = Extract<
   MetaChange,
   { readonly kind: "authSet" | "userSet" | "userGone" | "roleSet" | "roleGone" }
 >;
 
-/** What one transaction occupies beside its changes. */
+/** Fixed overhead per transaction. */
 export const TRANSACTION_BYTES = 64;
 
-/** What metadata occupies while it is uncommitted, counted as the base will count it, or more. */
+/**
+ * Returns the size of an uncommitted metadata change. It is at least the size that the base will
+ * count.
+ */
 export function metaBytes(meta: MetaChange): number {
   switch (meta.kind) {
     case "replied":

@@ -1,4 +1,4 @@
-/** The index of ranges against looking at every one. */
+/** Compares the range index with a linear scan. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
@@ -7,7 +7,7 @@ import { prng } from "../../base/prng.ts";
 import type { Ranged } from "./range-watchers.ts";
 import { RangeWatchers } from "./range-watchers.ts";
 
-test("[WATCH-9] the ranges found for a key are those that contain it, through additions and removals", () => {
+test("[WATCH-9] a lookup finds exactly the ranges that contain the key, after additions and removals", () => {
   fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
@@ -15,7 +15,7 @@ test("[WATCH-9] the ranges found for a key are those that contain it, through ad
         String.fromCharCode(97 + random.below(12)).repeat(1 + random.below(2)) as Bytes;
       const index = new RangeWatchers<Ranged>();
       const all: Ranged[] = [];
-      // Many at once are sorted in, few are looked at one by one.
+      // Large batches trigger a re-sort. Small batches stay in the unsorted list.
       const many = random.chance(1, 4) ? 400 : 2;
       for (let step = 0; step < 80; step++) {
         const count = 1 + random.below(many);
@@ -40,7 +40,7 @@ test("[WATCH-9] the ranges found for a key are those that contain it, through ad
   );
 });
 
-test("[WATCH-9] a key among 10,000 disjoint ranges looks at its own only", () => {
+test("[WATCH-9] a lookup among 10,000 disjoint ranges does not scan unrelated ranges", () => {
   const index = new RangeWatchers<Ranged>();
   let looked = 0;
   for (let at = 10_000; at < 20_000; at++) {
@@ -53,10 +53,10 @@ test("[WATCH-9] a key among 10,000 disjoint ranges looks at its own only", () =>
       },
     });
   }
-  index.visit("0" as Bytes, () => assert.fail("in no range"));
+  index.visit("0" as Bytes, () => assert.fail("no range contains this key"));
   looked = 0;
   let found = 0;
   index.visit("15000/x" as Bytes, () => void found++);
   assert.equal(found, 1);
-  assert.ok(looked <= 4, `looked at ${looked}`);
+  assert.ok(looked <= 4, `read ${looked} range ends`);
 });

@@ -1,40 +1,45 @@
 /**
- * Which ranges contain a key: ranges sorted by their start, each with the furthest end among
- * those up to it.
+ * An index that finds the ranges containing a key. Ranges are sorted by start, and each position
+ * stores the largest end so far.
  *
- * Invariants: I1 a lookup sees every range added and not deleted before it. I2 `#reach` never
- * descends. Cost: a lookup finds the last range that starts at or before the key and walks back
- * until none before can reach it, O(log n + found) for ranges that are disjoint or nested, as
- * prefixes are; ranges that overlap in chains cost the chain. What is added waits beside the rest,
- * and what is deleted in it, until they are many: then the next lookup sorts them in, O(n).
- * Leaves out: balancing; a lookup between looks at all that was added lately.
+ * Invariants:
+ * - I1 A lookup sees every range that was added and not deleted.
+ * - I2 `#reach` never decreases.
+ *
+ * A lookup finds the last range that starts at or before the key. It then walks back until no
+ * earlier range can contain the key. This costs O(log n + matches) for disjoint or nested ranges,
+ * such as prefixes. A chain of overlapping ranges costs the length of the chain.
+ *
+ * There is no tree to balance. New ranges go to an unsorted list that every lookup scans, and
+ * deleted ranges stay in place. When there are many of either, the next lookup rebuilds the index
+ * in O(n).
  */
 import type { Bytes } from "../../base/bytes.ts";
 
-/** A range [key, end); no end means no bound. */
+/** The range [from, until). It has no upper bound if `until` is undefined. */
 export interface Ranged {
   readonly from: Bytes;
   readonly until: Bytes | undefined;
 }
 
-/** So many may wait to be sorted in, and this part (a power of two) of the others. */
-const LATELY_MIN = 256;
-const LATELY_BITS = 6;
+/** The index is rebuilt after `PENDING_MIN + (size >> PENDING_BITS)` additions or deletions. */
+const PENDING_MIN = 256;
+const PENDING_BITS = 6;
 
 export class RangeWatchers<T extends Ranged> {
   readonly #all = new Set<T>();
   #sorted: T[] = [];
-  /** `#reach[i]`: the furthest end of `#sorted[0..i]`; undefined: no bound. */
+  /** `#reach[i]` is the largest end in `#sorted[0..i]`, or undefined if it is unbounded. */
   #reach: (Bytes | undefined)[] = [];
-  /** Not sorted in yet. */
+  /** Ranges added since the last sort. */
   #added: T[] = [];
-  /** Still there, though deleted. */
+  /** Number of deleted ranges that are still in the arrays. */
   #deleted = 0;
 
   [Symbol.iterator](): Iterator<T> {
     return this.#all.values();
   }
-  /** Once for each range. */
+  /** Adds a range. Each range may be added only once. */
   add(range: T): void {
     this.#all.add(range);
     this.#added.push(range);
@@ -45,19 +50,19 @@ export class RangeWatchers<T extends Ranged> {
 
   /** Visits every range that contains `key`. The visitor must not add or delete. */
   visit(key: Bytes, found: (range: T) => void): void {
-    const most = LATELY_MIN + (this.#sorted.length >> LATELY_BITS);
-    if (this.#added.length > most || this.#deleted > most) this.#sort();
+    const limit = PENDING_MIN + (this.#sorted.length >> PENDING_BITS);
+    if (this.#added.length > limit || this.#deleted > limit) this.#sort();
     for (const range of this.#added)
-      if (key >= range.from && this.#all.has(range) && ends(range, key)) found(range);
+      if (key >= range.from && this.#all.has(range) && endsAfter(range, key)) found(range);
     for (let at = this.#lastFrom(key); at >= 0; at--) {
       const reach = this.#reach[at];
       if (reach !== undefined && reach <= key) return;
       const range = this.#sorted[at] as T;
-      if (ends(range, key) && this.#all.has(range)) found(range);
+      if (endsAfter(range, key) && this.#all.has(range)) found(range);
     }
   }
 
-  /** Position of the last range that starts at or before `key`. */
+  /** Returns the position of the last range that starts at or before `key`. */
   #lastFrom(key: Bytes): number {
     let low = 0;
     let high = this.#sorted.length;
@@ -71,7 +76,7 @@ export class RangeWatchers<T extends Ranged> {
 
   #sort(): void {
     const all = [...this.#sorted, ...this.#added].filter((range) => this.#all.has(range));
-    // What was sorted is found to be so: only the rest costs more than a look.
+    // The built-in sort handles the already sorted prefix in linear time.
     this.#sorted = all.sort((a, b) => (a.from < b.from ? -1 : a.from > b.from ? 1 : 0));
     this.#added = [];
     this.#deleted = 0;
@@ -84,7 +89,6 @@ export class RangeWatchers<T extends Ranged> {
   }
 }
 
-/** Whether `range` ends after `key`. */
-function ends({ until }: Ranged, key: Bytes): boolean {
+function endsAfter({ until }: Ranged, key: Bytes): boolean {
   return until === undefined || key < until;
 }

@@ -1,16 +1,19 @@
 /**
- * How many bytes a stored reply takes in a log entry, or a few more: what is kept for a caller is part of what its
- * command writes, and a transaction's limits must hold for it too.
+ * Computes an upper bound on the size of a stored reply in a log entry. The reply is logged with
+ * its command's writes, so it needs a size limit too.
  */
 import { utf8 } from "../../base/bytes.ts";
 import type { Reply } from "../../contract/requests.ts";
 
-/** The longest reply that is kept; a command with a longer one can only be sent without a stamp. */
+/**
+ * Maximum size of a stored reply. A command with a larger reply must be sent without a caller
+ * stamp.
+ */
 export const REPLY_BYTES_MAX: number = 4 << 20;
-/** More than any number, length or flag takes. */
+/** Upper bound on the encoded size of a number, length or flag. */
 const SCALAR_BYTES = 9;
 
-/** Cost: proportional to the reply. */
+/** Returns an upper bound on the reply's encoded size, in linear time. */
 export function replyBytes(reply: Reply): number {
   return reply.ok ? shapeBytes(reply.response) : utf8(JSON.stringify(reply.failure)).length;
 }

@@ -1,29 +1,35 @@
 /**
- * Answers to stamped commands that left no trace in the log: failures, and commands that changed nothing.
+ * Caches the replies to stamped commands that were not logged, because they failed or changed
+ * nothing.
  *
- * A client that asks again over a new connection may get such an answer and believe it; the first copy of the command,
- * delayed on the old connection, must not take effect after that. A logged record would cost a flush for nothing: the
- * old connection ends with this process, so memory is enough. Invariants: I1 a sequence answered here is not evaluated
- * again. I2 what a caller has acknowledged is forgotten and refused. I3 at most one window of answers per caller.
- * Leaves out: commands forwarded by another member after a change of leader.
+ * A client can retry over a new connection and act on such a reply. The original command, delayed
+ * on the old connection, must not take effect afterwards. Memory is enough for this, because the
+ * old connection ends with this process. Logging the reply would waste a flush.
+ *
+ * Invariants:
+ * - I1 A sequence number with a cached reply is not evaluated again.
+ * - I2 Acknowledged replies are dropped, and their sequence numbers are refused.
+ * - I3 Each caller has at most one window of replies.
+ *
+ * This does not cover commands that another member forwards after a leader change.
  */
 import { SlidingWindow } from "../../base/sliding-window.ts";
 import type { CallerStamp, Reply } from "../../contract/requests.ts";
 import type { Caller } from "./callers.ts";
 
-interface Answers {
+interface CallerReplies {
   firstUnacked: number;
-  /** The highest sequence that has been sent here. */
+  /** The highest sequence number seen. */
   newest: number;
   readonly replies: SlidingWindow<Reply>;
 }
 
 export class ReplyCache {
-  readonly #byCaller = new Map<bigint, Answers>();
+  readonly #byCaller = new Map<bigint, CallerReplies>();
 
   /**
-   * Notes what the stamp acknowledges; returns the lowest sequence that may still be sent. `base` is what is committed of
-   * the caller, if anything is.
+   * Drops the replies that the stamp acknowledges, and returns the lowest sequence number still
+   * allowed. `base` is the caller's committed state, if any.
    */
   acknowledge(stamp: CallerStamp, base: Caller | undefined): number {
     let known = this.#byCaller.get(stamp.id);
@@ -39,7 +45,7 @@ export class ReplyCache {
     return known.firstUnacked;
   }
 
-  /** Whether no command with this sequence or a higher one has come before; the next call will say that one has. */
+  /** Reports whether the sequence number is higher than any seen before, and marks it as seen. */
   isNew(stamp: CallerStamp): boolean {
     const known = this.#byCaller.get(stamp.id);
     if (known === undefined) return false;

@@ -1,8 +1,11 @@
 /**
- * One transaction in the making: a layer over the head that collects ordered changes and the states they leave.
+ * A transaction in progress. It is a layer over the head that collects the changes in order, and
+ * the resulting versions.
  *
- * Invariants: I1 nothing outside sees it before `effects()`; dropping it undoes it. I2 each key's create and mod
- * revision and version come out as the base will compute them when it applies the changes.
+ * Invariants:
+ * - I1 The changes are invisible until the head adds them to the overlay. Dropping the scratch
+ *   undoes them.
+ * - I2 Each key gets the same create revision, mod revision and version that the base will compute.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { printable } from "../../base/bytes.ts";
@@ -13,14 +16,14 @@ import { Layer, tombstone } from "./layer.ts";
 import { changeBytes } from "./overlay.ts";
 import type { RangeSource } from "../../contract/range.ts";
 
-/** Most keys that one transaction may change, and most bytes that its changes may hold. */
+/** Maximum number of keys and bytes that one transaction may change. */
 export const CHANGES_MAX = 10_000;
 export const CHANGE_BYTES_MAX: number = 4 << 20;
 
 export class Scratch implements RangeSource {
   readonly #layer: Layer;
   readonly changes: Change[] = [];
-  /** The revision that the transaction has if it changes anything. */
+  /** The revision that the transaction gets if it changes anything. */
   readonly revision: number;
   bytes = 0;
 
@@ -35,12 +38,12 @@ export class Scratch implements RangeSource {
   scan(from: Bytes, end: Bytes | undefined, visit: (kv: KeyValue) => boolean): boolean {
     return this.#layer.scan(from, end, visit);
   }
-  /** The final state of each changed key. */
+  /** Returns the final version of each changed key. */
   states(): readonly KeyValue[] {
     return this.#layer.all();
   }
 
-  /** Returns what the key was before. */
+  /** Sets the key and returns its previous version. */
   put(key: Bytes, value: Bytes, lease: bigint): KeyValue | undefined {
     const before = this.#layer.get(key);
     this.#record({ kind: "put", key, value, lease });
@@ -55,7 +58,7 @@ export class Scratch implements RangeSource {
     return before;
   }
 
-  /** Deletes the key if it exists; returns what it was. */
+  /** Deletes the key if it exists, and returns its previous version. */
   delete(key: Bytes): KeyValue | undefined {
     const before = this.#layer.get(key);
     if (before === undefined) return undefined;
@@ -64,21 +67,21 @@ export class Scratch implements RangeSource {
     return before;
   }
 
-  /** Whether `change` stays within what one transaction may change. */
-  takes(change: Change): boolean {
+  /** Reports whether `change` still fits within the transaction limits. */
+  fits(change: Change): boolean {
     return (
       this.changes.length < CHANGES_MAX && this.bytes + changeBytes(change) <= CHANGE_BYTES_MAX
     );
   }
 
   #record(change: Change): void {
-    const taken = this.takes(change);
+    const fits = this.fits(change);
     this.changes.push(change);
     this.bytes += changeBytes(change);
-    if (taken) return;
+    if (fits) return;
     throw fail("TOO_LARGE", {
       object: `key ${printable(change.key)}`,
-      what: `one transaction may change ${CHANGES_MAX} keys or ${CHANGE_BYTES_MAX} bytes, this one changes more`,
+      what: `one transaction may change ${CHANGES_MAX} keys or ${CHANGE_BYTES_MAX} bytes, but this one changes more`,
       remedy: "Split the work into several transactions.",
     });
   }

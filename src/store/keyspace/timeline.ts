@@ -1,11 +1,15 @@
 /**
- * Which revision was the newest at a past keyspace time: what trimming the history by age goes by.
+ * Samples the current revision over keyspace time, so that history can be trimmed by age.
  *
- * Invariants: I1 times and revisions ascend. I2 at most 1,024 instants are kept however long history is: when there are
- * more, every second one goes and the next ones are noted half as often.
+ * Invariants:
+ * - I1 Times and revisions ascend.
+ * - I2 At most 1,024 samples are kept. On overflow, every other sample is dropped and the sampling
+ *   interval doubles.
  */
 
-/** Instants remembered: one a second for seventeen minutes, one in 85 s for a day. */
+/**
+ * Maximum number of samples. This allows one per second for 17 minutes, or one per 85 s for a day.
+ */
 const INSTANTS_MAX = 1_024;
 const STEP_MS = 1_000;
 
@@ -18,13 +22,13 @@ export class Timeline {
   #instants: Instant[] = [];
   #stepMs = STEP_MS;
 
-  /** Oldest first. */
+  /** The samples, oldest first. */
   get instants(): readonly Instant[] {
     return this.#instants;
   }
 
-  /** Notes that `revision` is the newest at `time`, unless something was noted shortly before. */
-  note(time: number, revision: number): void {
+  /** Records that `revision` is current at `time`, unless the last sample is too recent. */
+  record(time: number, revision: number): void {
     const last = this.#instants.at(-1);
     if (last !== undefined && time - last.time < this.#stepMs) return;
     this.#instants.push({ time, revision });
@@ -33,8 +37,11 @@ export class Timeline {
     this.#stepMs *= 2;
   }
 
-  /** The newest revision that another had followed by `time`; forgets what was before it. */
-  passed(time: number): number | undefined {
+  /**
+   * Drops the samples that a later sample had superseded by `time`. Returns the newest dropped
+   * revision, if any.
+   */
+  dropBefore(time: number): number | undefined {
     let gone = 0;
     while ((this.#instants[gone + 1]?.time ?? Infinity) <= time) gone++;
     if (gone === 0) return undefined;
@@ -43,7 +50,7 @@ export class Timeline {
     return revision;
   }
 
-  /** Goes on from what another noted; false if that is not in order. */
+  /** Loads saved samples. Returns false if they are out of order or too many. */
   load(instants: readonly Instant[]): boolean {
     const ordered = instants.every(({ time, revision }, at) => {
       const before = instants[at - 1];

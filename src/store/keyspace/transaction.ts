@@ -1,9 +1,11 @@
 /**
- * Evaluation of etcd transactions against the head.
+ * Evaluates etcd transactions against the head.
  *
- * Rules (etcd v3): all compares, nested ones included, are evaluated against the state before the transaction; leases,
- * revisions and ignored fields are checked before the first write; ranges see the transaction's earlier writes; all
- * changes have one revision; a transaction that changes nothing has none.
+ * Rules (etcd v3):
+ * - All compares, including nested ones, see the state before the transaction.
+ * - Leases, revisions and ignored fields are checked before the first write.
+ * - Ranges see the transaction's earlier writes.
+ * - All changes share one revision. A transaction that changes nothing creates no revision.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { printable } from "../../base/bytes.ts";
@@ -29,7 +31,7 @@ import { keyNotFound, leaseNotFound } from "../../contract/validate.ts";
 import type { Scratch } from "./scratch.ts";
 import { CHANGES_MAX } from "./scratch.ts";
 
-/** What evaluation needs to know of the head beside its keys. */
+/** The parts of the head that a transaction needs. */
 export interface TransactionScope {
   /** State before the transaction. */
   readonly before: RangeSource;
@@ -37,22 +39,25 @@ export interface TransactionScope {
   readonly revision: number;
   readonly compactRevision: number;
   leaseAccepts(id: bigint): boolean;
-  /** Committed state at a past revision. */
+  /** Returns the state at a past revision. */
   at(revision: number): RangeSource;
 }
 
-/** A branch chosen for each transaction of a tree: decided before anything is written. */
+/**
+ * The chosen branch of a transaction and of each nested transaction. All branches are chosen before
+ * the first write.
+ */
 interface Plan {
   readonly succeeded: boolean;
   readonly operations: readonly TxnOperation[];
   readonly nested: ReadonlyMap<TxnRequest, Plan>;
 }
 
-/** Evaluates; throws what its checks find, before any write. */
+/** Evaluates a transaction. A failed check throws before any write. */
 export function evaluateTxn(scope: TransactionScope, txn: TxnRequest): TxnResponse {
   const plan = planOf(scope, txn);
   check(scope, plan);
-  return carryOut(scope, plan);
+  return execute(scope, plan);
 }
 
 export function evaluatePut(scope: TransactionScope, put: PutRequest): PutResponse {
@@ -87,7 +92,7 @@ function tooManyToDelete({ key }: DeleteRangeRequest): Failure {
   return failure("TOO_LARGE", {
     object: `range from key ${printable(key)}`,
     what: `holds more than ${CHANGES_MAX} keys, the most that one transaction may change; none was deleted`,
-    remedy: `Go page by page: read ${CHANGES_MAX} keys (keys only, with that limit), delete from the first up to just behind the last, until none is left.`,
+    remedy: `Delete page by page: read ${CHANGES_MAX} keys (keys only, with that limit), delete from the first through the last, and repeat until none are left.`,
   });
 }
 
@@ -125,12 +130,12 @@ function raise(refused: Failure | undefined): void {
   if (refused !== undefined) throw new QuorateError(refused);
 }
 
-function carryOut(scope: TransactionScope, plan: Plan): TxnResponse {
-  const responses = plan.operations.map((operation) => carryOutOne(scope, plan, operation));
+function execute(scope: TransactionScope, plan: Plan): TxnResponse {
+  const responses = plan.operations.map((operation) => executeOperation(scope, plan, operation));
   return { revision: revisionOf(scope), succeeded: plan.succeeded, responses };
 }
 
-function carryOutOne(
+function executeOperation(
   scope: TransactionScope,
   plan: Plan,
   operation: TxnOperation,
@@ -143,7 +148,7 @@ function carryOutOne(
     case "deleteRange":
       return { kind: "deleteRange", ...evaluateDelete(scope, operation) };
     case "txn":
-      return { kind: "txn", ...carryOut(scope, plan.nested.get(operation) as Plan) };
+      return { kind: "txn", ...execute(scope, plan.nested.get(operation) as Plan) };
   }
 }
 
@@ -165,7 +170,10 @@ function applyPut(scope: TransactionScope, put: PutRequest): PutResponse {
     : { revision };
 }
 
-/** The revision that answers carry: the transaction's own once it has changed something. */
+/**
+ * Returns the revision for a response. After the first change, this is the transaction's own
+ * revision.
+ */
 function revisionOf(scope: TransactionScope): number {
   return scope.scratch.changes.length > 0 ? scope.scratch.revision : scope.revision;
 }
@@ -191,19 +199,20 @@ function holds(source: RangeSource, compare: Compare): boolean {
 
 function holdsFor(kv: KeyValue, compare: Compare): boolean {
   const { target, result } = compare;
-  // A value compare on a missing key is false whatever it asks.
-  if (target.kind === "value") return kv.version !== 0 && ordered(kv.value, target.value, result);
-  if (target.kind === "lease") return ordered(kv.lease, target.value, result);
+  // A value compare on a missing key is false for every operator.
+  if (target.kind === "value")
+    return kv.version !== 0 && compareValues(kv.value, target.value, result);
+  if (target.kind === "lease") return compareValues(kv.lease, target.value, result);
   const number =
     target.kind === "version"
       ? kv.version
       : target.kind === "create"
         ? kv.createRevision
         : kv.modRevision;
-  return ordered(number, target.value, result);
+  return compareValues(number, target.value, result);
 }
 
-function ordered<T extends string | number | bigint>(
+function compareValues<T extends string | number | bigint>(
   left: T,
   right: T,
   result: Compare["result"],

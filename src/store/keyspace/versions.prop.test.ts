@@ -1,4 +1,7 @@
-/** Committed state against a list of all that ever happened: ranges at every revision, compaction, pins, hashes. */
+/**
+ * Compares the base with a reference model. Covers ranges at every revision, compaction, pins and
+ * hashes.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
@@ -22,7 +25,7 @@ function commit(base: Base, changes: readonly Change[], meta: readonly MetaChang
   base.apply({ ...entry, transactions: [{ revision, changes, meta }] }, 0);
 }
 
-/** Every state there ever was, by revision. */
+/** A reference model that keeps the full state of every revision. */
 class Model {
   readonly states: Map<Bytes, KeyValue>[] = [new Map(), new Map()];
 
@@ -120,19 +123,19 @@ function someRange(random: Prng, oldest: number, newest: number): RangeRequest {
   };
 }
 
-function ranged(base: Base, request: RangeRequest): RangeResponse {
+function readRange(base: Base, request: RangeRequest): RangeResponse {
   const work = base.range(request);
   assert.ok(!("code" in work), JSON.stringify(work));
   return finish(work);
 }
 
-function hashed(base: Base, revision?: number): HashResponse {
+function computeHash(base: Base, revision?: number): HashResponse {
   const work = base.hash(revision);
   assert.ok(!("code" in work), JSON.stringify(work));
   return finish(work);
 }
 
-test("[BASE-1] [BASE-2] every range of every readable revision answers as the list of all states does, whatever was compacted", () => {
+test("[BASE-1] [BASE-2] ranges at every readable revision match the reference model across compactions", () => {
   fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
@@ -148,11 +151,11 @@ test("[BASE-1] [BASE-2] every range of every readable revision answers as the li
           const revision =
             base.compactRevision + 1 + random.below(base.revision - base.compactRevision);
           commit(base, [], [{ kind: "compacted", revision }]);
-          // Half of the time the versions physically stay, as they do while something has them pinned.
+          // Skip physical removal half of the time, as if the versions were pinned.
           if (random.chance(1, 2)) finish(base.compactWork());
         }
         const request = someRange(random, base.compactRevision, base.revision);
-        assert.deepEqual(ranged(base, request), model.range(request), JSON.stringify(request));
+        assert.deepEqual(readRange(base, request), model.range(request), JSON.stringify(request));
         assert.equal(base.versions.liveKeys, model.states.at(-1)?.size);
       }
     }),
@@ -160,7 +163,7 @@ test("[BASE-1] [BASE-2] every range of every readable revision answers as the li
   );
 });
 
-test("[BASE-3] compacting everything leaves one version a live key and nothing else", () => {
+test("[BASE-3] a full compaction leaves exactly one version per live key", () => {
   fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
@@ -191,7 +194,7 @@ test("[BASE-3] compacting everything leaves one version a live key and nothing e
   );
 });
 
-test("[BASE-4] a compacted revision fails at once with the oldest readable one; that one is readable; a future one fails", () => {
+test("[BASE-4] reads below the compacted revision or above the current revision fail and report the limit", () => {
   const base = new Base();
   for (let at = 0; at < 5; at++)
     commit(base, [{ kind: "put", key: "a" as Bytes, value: `${at}` as Bytes, lease: 0n }]);
@@ -209,12 +212,15 @@ test("[BASE-4] a compacted revision fails at once with the oldest readable one; 
     "code" in future && future.code === "FUTURE_REVISION" && future.details?.["revision"] === 6,
   );
   finish(base.compactWork());
-  assert.equal(ranged(base, { kind: "range", key: "a" as Bytes, revision: 4 }).kvs[0]?.value, "2");
+  assert.equal(
+    readRange(base, { kind: "range", key: "a" as Bytes, revision: 4 }).kvs[0]?.value,
+    "2",
+  );
   const hash = base.hash(3);
   assert.ok("code" in hash && hash.code === "COMPACTED");
 });
 
-test("[BASE-5] a long range answers from its revision though writes and a compaction come between its steps", () => {
+test("[BASE-5] a long range reads one revision despite writes and compactions between its steps", () => {
   const base = new Base();
   const keys = Array.from({ length: 2_000 }, (_, at) => `k${String(at).padStart(5, "0")}` as Bytes);
   const put = (value: string): void =>
@@ -243,12 +249,12 @@ test("[BASE-5] a long range answers from its revision though writes and a compac
     commit(base, [], [{ kind: "compacted", revision: base.revision }]);
     finish(base.compactWork());
   }
-  assert.ok(steps >= 3, `a range of 2,000 keys must come in steps, came in ${steps}`);
+  assert.ok(steps >= 3, `a range of 2,000 keys must take several steps, but took ${steps}`);
   finish(base.compactWork());
-  assert.equal(base.versions.historyBytes, 0, "what the range had pinned is released");
+  assert.equal(base.versions.historyBytes, 0, "the range releases its pin");
 });
 
-test("[BASE-6] the hash of a revision depends on what can be read there, not on the past nor on compaction", () => {
+test("[BASE-6] the hash of a revision depends only on the state at that revision", () => {
   fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
@@ -271,17 +277,17 @@ test("[BASE-6] the hash of a revision depends on what can be read there, not on 
         revision <= kept.revision;
         revision++
       ) {
-        assert.equal(hashed(compacted, revision).hash, hashed(kept, revision).hash);
+        assert.equal(computeHash(compacted, revision).hash, computeHash(kept, revision).hash);
       }
-      const before = hashed(kept).hash;
+      const before = computeHash(kept).hash;
       commit(kept, [{ kind: "put", key: "k1" as Bytes, value: "changed" as Bytes, lease: 0n }]);
-      assert.notEqual(hashed(kept).hash, before);
+      assert.notEqual(computeHash(kept).hash, before);
     }),
     { numRuns: 60 },
   );
 });
 
-test("[BASE-7] history is trimmed by age in keyspace time, and halved when it is too large, but never while a pin holds compacted versions", () => {
+test("[BASE-7] history is trimmed by age, and halved when too large unless a pin retains compacted versions", () => {
   const base = new Base();
   const put = (time: number): void =>
     base.apply(
@@ -304,7 +310,7 @@ test("[BASE-7] history is trimmed by age in keyspace time, and halved when it is
   const byAge = base.trimTarget(10_000, 1e9) ?? 0;
   assert.ok(
     byAge >= 88 && byAge <= 91,
-    `ten seconds of a write a second end near revision 90, not at ${byAge}`,
+    `keeping ten seconds should trim to about revision 90, not ${byAge}`,
   );
   commit(base, [], [{ kind: "compacted", revision: byAge }]);
   const release = base.pin(5);
@@ -316,7 +322,7 @@ test("[BASE-7] history is trimmed by age in keyspace time, and halved when it is
   assert.ok(halved > byAge && halved < base.revision, `${halved}`);
 });
 
-test("[BASE-8] an entry out of order is a bug that stops the replica, not a state", () => {
+test("[BASE-8] applying an entry throws if it is out of order or deletes a missing key", () => {
   const base = new Base();
   commit(base, [{ kind: "put", key: "a" as Bytes, value: "" as Bytes, lease: 0n }]);
   const transactions: [] = [];

@@ -1,14 +1,19 @@
 /**
- * The versions of all keys: multi-version storage in memory, with the log of changes that watches read.
+ * In-memory multi-version storage for all keys, with the history of changes that watches read.
  *
- * Invariants: I1 a key's versions are linked newest to oldest and their revisions descend. I2 `history` holds every
- * change from `watchableFrom` on in the order (revision, position in its transaction), and shares its objects with
- * the chains; `watchableFrom` ≤ `compactRevision` once that is set: the changes of the compacted revision itself stay,
- * so that a watch can start there. I3 a key is in the index exactly while a readable revision can see a version of it
- * or compaction has not come by. I4 keys that exist and keys that are deleted are ordered apart: what comes and goes (locks,
- * queues) leaves thousands of deleted keys beside a few, and reading the present must not walk over them.
+ * Invariants:
+ * - I1 A key's versions are linked from newest to oldest.
+ * - I2 `history` holds every change since `watchableFrom`, ordered by revision and position in the
+ *   transaction. It shares its objects with the version chains. After a compaction, `watchableFrom`
+ *   ≤ `compactRevision`, so a watch can start at the compacted revision.
+ * - I3 A key stays in the index until no readable revision can see it and compaction has removed
+ *   it.
+ * - I4 Live and deleted keys are in separate maps. Locks and queues leave thousands of deleted
+ *   keys, and reads of the current revision must not scan them.
+ *
+ * Leases, callers, quotas and command evaluation are in other modules.
+ *
  * Source: the data model of etcd v3 (mvcc).
- * Leaves out: leases, callers and quotas (beside it), evaluation (above it).
  */
 import { assert } from "../../base/assert.ts";
 import type { Bytes } from "../../base/bytes.ts";
@@ -19,7 +24,10 @@ import { OrderedMap } from "../../base/ordered-map.ts";
 import { Sequence } from "../../base/sequence.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 
-/** What a version costs beside its key and value, for accounting: the object and its place in the history. */
+/**
+ * Bytes counted per version in addition to its key and value. Covers the object and its slot in the
+ * history.
+ */
 export const VERSION_OVERHEAD_BYTES = 96;
 
 /** One version of a key; `version` 0 marks a deletion. */
@@ -30,7 +38,7 @@ export class Version implements KeyValue {
   readonly modRevision: number;
   readonly version: number;
   readonly lease: bigint;
-  /** The version before it, until compaction makes it unreadable. */
+  /** The previous version, until compaction removes it. */
   older: Version | undefined;
 
   constructor(kv: KeyValue, older: Version | undefined) {
@@ -54,23 +62,31 @@ export class Version implements KeyValue {
 /** A key and its newest version. */
 export interface KeyEntry {
   newest: Version;
-  /** A number that no other entry has at the same time: small, below `Versions.slots`. */
+  /** A small integer below `Versions.slots` that is unique among the current entries. */
   readonly slot: number;
 }
 
-/** Entries and versions that a walk looks at between two yields. */
+/** Number of entries and versions that a walk visits between yields. */
 const WORK_PER_STEP = 512;
-/** Changes that compaction looks at between two yields: each may cost a deletion in both indexes. */
-const FORGOTTEN_PER_STEP = 256;
+/**
+ * Number of changes that compaction visits between yields. Each may cost a deletion in both
+ * indexes.
+ */
+const COMPACTED_PER_STEP = 256;
 
-/** The newest version at or before `revision`; deletions are undefined. */
+/**
+ * Returns the newest version at or before `revision`, or undefined if the key did not exist then.
+ */
 export function visibleAt(entry: KeyEntry, revision: number): Version | undefined {
   let at: Version | undefined = entry.newest;
   while (at !== undefined && at.modRevision > revision) at = at.older;
   return at === undefined || at.deleted ? undefined : at;
 }
 
-/** As `visibleAt` for an entry that may have a million versions; `revision` must be pinned. */
+/**
+ * Like `visibleAt`, but runs in steps, because a key may have a million versions. `revision` must
+ * be pinned.
+ */
 export function* visibleWork(
   entry: KeyEntry | undefined,
   revision: number,
@@ -83,14 +99,17 @@ export function* visibleWork(
 
 export class Versions {
   readonly #index = new HashIndex<KeyEntry>((entry) => entry.newest.key);
-  #living: OrderedMap<KeyEntry> = new OrderedMap();
+  #live: OrderedMap<KeyEntry> = new OrderedMap();
   /** Keys whose newest version is a deletion. */
-  readonly #departed: OrderedMap<KeyEntry> = new OrderedMap();
+  readonly #deleted: OrderedMap<KeyEntry> = new OrderedMap();
   #loading: AscendingBuilder<KeyEntry> | undefined;
   /** The log of changes. */
   readonly #history = new Sequence<Version>();
-  /** Position of the first change whose predecessor has not been forgotten; never before the log's start. */
-  #forgotten = 0;
+  /**
+   * History position of the first change whose previous version has not been removed. Never less
+   * than `#history.start`.
+   */
+  #compactPosition = 0;
   readonly #freeSlots = new Sequence<number>();
   #slots = 0;
   #watchableFrom = 0;
@@ -107,7 +126,7 @@ export class Versions {
   get liveKeys(): number {
     return this.#liveKeys;
   }
-  /** Bytes of superseded versions and deletions: what compaction can free. */
+  /** Bytes of superseded versions and deletions, which compaction can free. */
   get historyBytes(): number {
     return this.#bytes - this.#liveBytes;
   }
@@ -120,7 +139,7 @@ export class Versions {
     return this.#history.end - this.#history.start;
   }
 
-  /** Above the slot of every entry: how long an array by slots must be. */
+  /** The length needed for an array that is indexed by slot. */
   get slots(): number {
     return this.#slots;
   }
@@ -134,41 +153,47 @@ export class Versions {
     return this.#index.get(key);
   }
 
-  /** Visits the entries of [from, end) that exist, in key order. */
-  scanLiving(from: Bytes, end: Bytes | undefined, visit: (entry: KeyEntry) => boolean): boolean {
-    return this.#living.scan(from, end, (_key, entry) => visit(entry));
+  /** Visits the live entries of [from, end) in key order. */
+  scanLive(from: Bytes, end: Bytes | undefined, visit: (entry: KeyEntry) => boolean): boolean {
+    return this.#live.scan(from, end, (_key, entry) => visit(entry));
   }
 
-  /** As `scanLiving`, with those whose newest version is a deletion. */
+  /** Like `scanLive`, but includes deleted keys. */
   scan(from: Bytes, end: Bytes | undefined, visit: (entry: KeyEntry) => boolean): boolean {
-    const departed = this.#departed.cursor(from);
-    const visitDeparted = (upTo: string | undefined): boolean => {
-      for (; departed.key !== undefined; departed.next()) {
-        if (upTo !== undefined && departed.key >= upTo) return true;
-        if (!visit(departed.value as KeyEntry)) return false;
+    const deleted = this.#deleted.cursor(from);
+    const visitDeleted = (upTo: string | undefined): boolean => {
+      for (; deleted.key !== undefined; deleted.next()) {
+        if (upTo !== undefined && deleted.key >= upTo) return true;
+        if (!visit(deleted.value as KeyEntry)) return false;
       }
       return true;
     };
-    const passed = this.#living.scan(from, end, (key, entry) => visitDeparted(key) && visit(entry));
-    return passed && visitDeparted(end);
+    const passed = this.#live.scan(from, end, (key, entry) => visitDeleted(key) && visit(entry));
+    return passed && visitDeleted(end);
   }
 
-  /** The first entries of [from, end) in key order, at most `most`: those after them start behind the last one's key. */
-  page(from: Bytes, end: Bytes | undefined, most: number): readonly KeyEntry[] {
+  /**
+   * Returns the first entries of [from, end) in key order, up to the given count. The next page
+   * starts after the last key.
+   */
+  page(from: Bytes, end: Bytes | undefined, limit: number): readonly KeyEntry[] {
     const entries: KeyEntry[] = [];
-    this.scan(from, end, (entry) => entries.push(entry) < most);
+    this.scan(from, end, (entry) => entries.push(entry) < limit);
     return entries;
   }
 
-  #livingPage(from: Bytes, end: Bytes | undefined, most: number): readonly KeyEntry[] {
+  #livePage(from: Bytes, end: Bytes | undefined, limit: number): readonly KeyEntry[] {
     const entries: KeyEntry[] = [];
-    this.scanLiving(from, end, (entry) => entries.push(entry) < most);
+    this.scanLive(from, end, (entry) => entries.push(entry) < limit);
     return entries;
   }
 
   /**
-   * Long work: visits what can be seen of [from, end) at `revision`, which must be pinned, in key order. It yields about
-   * every 512 entries and older versions passed, and sooner where `visit` returns work of its own in the same unit.
+   * Visits the versions of [from, end) that are visible at `revision`, in key order. The revision
+   * must be pinned.
+   *
+   * Yields after about 512 units of work. Each entry and each skipped version is one unit, and
+   * `visit` returns the extra units that it used.
    */
   *walk(
     from: Bytes,
@@ -180,7 +205,7 @@ export class Versions {
     for (let next: Bytes | undefined = from; next !== undefined;) {
       const page: readonly KeyEntry[] =
         revision === this.revision
-          ? this.#livingPage(next, end, WORK_PER_STEP)
+          ? this.#livePage(next, end, WORK_PER_STEP)
           : this.page(next, end, WORK_PER_STEP);
       for (const entry of page) {
         let at: Version | undefined = entry.newest;
@@ -241,21 +266,22 @@ export class Versions {
     this.#account(version, entry?.newest);
     this.#history.push(version);
     if (entry !== undefined) {
-      this.#moved(entry, version, entry.newest.deleted);
+      this.#setNewest(entry, version, entry.newest.deleted);
       return;
     }
     const fresh: KeyEntry = { newest: version, slot: this.#freeSlots.pop() ?? this.#slots++ };
     this.#index.add(version.key, fresh);
-    this.#living.set(version.key, fresh);
+    this.#live.set(version.key, fresh);
   }
 
-  /** The entry gets a newer version, and with it the order in which it belongs. */
-  #moved(entry: KeyEntry, version: Version, wasDeleted: boolean): void {
+  /**
+   * Sets the entry's newest version, and moves the entry between the live and deleted maps if
+   * needed.
+   */
+  #setNewest(entry: KeyEntry, version: Version, wasDeleted: boolean): void {
     entry.newest = version;
     if (wasDeleted === version.deleted) return;
-    const [from, to] = version.deleted
-      ? [this.#living, this.#departed]
-      : [this.#departed, this.#living];
+    const [from, to] = version.deleted ? [this.#live, this.#deleted] : [this.#deleted, this.#live];
     from.delete(version.key);
     to.set(version.key, entry);
   }
@@ -266,7 +292,7 @@ export class Versions {
     if (before !== undefined && !before.deleted) this.#liveBytes -= before.bytes;
   }
 
-  /** Position in the history of the first change at or after `revision`. */
+  /** Returns the history position of the first change at or after `revision`. */
   seek(revision: number): number {
     let low = this.#history.start;
     let high = this.#history.end;
@@ -278,25 +304,29 @@ export class Versions {
     return low;
   }
 
-  /** The change at a position from `seek`, or undefined where there is none (any more). */
+  /**
+   * Returns the change at a position from `seek`, or undefined if the position is outside the
+   * history.
+   */
   change(position: number): Version | undefined {
     return this.#history.at(position);
   }
 
   /**
-   * Removes what no revision ≥ `limit` can see, and the changes before `limit`; yields every 256 changes. A pinned
-   * older revision must lower `limit`. One at a time.
+   * Removes the changes before `limit` and the versions that no revision ≥ `limit` can see. Yields
+   * every 256 changes. `limit` must not exceed any pinned revision, and only one compaction may run
+   * at a time.
    */
   *compactWork(limit: number): Generator<undefined, undefined> {
     assert(limit <= this.compactRevision, "compaction past the compacted revision");
     const history = this.#history;
     let steps = 0;
     for (;;) {
-      const change = history.at(this.#forgotten);
+      const change = history.at(this.#compactPosition);
       const first = history.at(history.start);
       if (change !== undefined && change.modRevision <= limit) {
-        this.#forgotten++;
-        this.#forget(change);
+        this.#compactPosition++;
+        this.#dropOlder(change);
       } else if (first === undefined || first.modRevision >= limit) {
         break;
       }
@@ -304,14 +334,17 @@ export class Versions {
         history.dropFirst();
         this.#watchableFrom = first.modRevision + 1;
       }
-      if (++steps % FORGOTTEN_PER_STEP === 0) yield;
+      if (++steps % COMPACTED_PER_STEP === 0) yield;
     }
     this.#watchableFrom = Math.max(this.#watchableFrom, limit);
     return undefined;
   }
 
-  /** The change stays readable, what was before it does not; a deletion that is the newest leaves the index. */
-  #forget(change: Version): void {
+  /**
+   * Removes the version before `change`. If `change` is a deletion and the key's newest version,
+   * also removes the key.
+   */
+  #dropOlder(change: Version): void {
     if (change.older !== undefined) {
       this.#bytes -= change.older.bytes;
       change.older = undefined;
@@ -321,17 +354,17 @@ export class Versions {
     if (entry?.newest !== change) return;
     this.#bytes -= change.bytes;
     this.#index.delete(change.key);
-    this.#departed.delete(change.key);
+    this.#deleted.delete(change.key);
     this.#freeSlots.push(entry.slot);
   }
 
   /**
-   * Loads the next key in order, with its version at the compacted revision if it had one: the first section of a
-   * snapshot. Without one it gets its first version from the changes that follow.
+   * Loads the next key of a snapshot, in key order, with its version at the compacted revision. A
+   * key without such a version gets its first one from `loadChange`.
    */
   loadKey(key: Bytes, version: Version | undefined): KeyEntry {
     this.#loading ??= OrderedMap.ascending();
-    const entry: KeyEntry = { newest: version ?? UNBORN, slot: this.#slots++ };
+    const entry: KeyEntry = { newest: version ?? NO_VERSION, slot: this.#slots++ };
     this.#index.add(key, entry);
     this.#loading.add(key, entry);
     if (version === undefined) return entry;
@@ -340,38 +373,44 @@ export class Versions {
     return entry;
   }
 
-  /** All keys are loaded. */
-  loaded(): void {
-    if (this.#loading !== undefined) this.#living = this.#loading.build();
+  /** Call after the last `loadKey`. */
+  finishLoadingKeys(): void {
+    if (this.#loading !== undefined) this.#live = this.#loading.build();
     this.#loading = undefined;
     this.#watchableFrom = this.compactRevision;
   }
 
-  /** Appends a loaded change of the compacted revision itself: it can be watched, and its effect is already loaded. */
+  /**
+   * Adds a change of the compacted revision to the history, for watches. `loadKey` has already
+   * loaded its effect.
+   */
   loadEdge(kv: KeyValue): void {
     this.#history.push(new Version(kv, undefined));
-    this.#forgotten = this.#history.end;
+    this.#compactPosition = this.#history.end;
   }
 
   /** Appends a loaded change to the key at `entry`. */
   loadChange(entry: KeyEntry, kv: KeyValue): void {
-    const before = entry.newest === UNBORN ? undefined : entry.newest;
+    const before = entry.newest === NO_VERSION ? undefined : entry.newest;
     const version = new Version(kv, before);
     const wasLive = before !== undefined && !before.deleted;
     this.#liveKeys += (version.deleted ? 0 : 1) - (wasLive ? 1 : 0);
     this.#account(version, before);
     this.#history.push(version);
-    // A key without a version yet lies among those that exist: that is where most first versions put it.
-    this.#moved(entry, version, before?.deleted === true);
+    // `loadKey` puts keys without a version in the live map, because most first versions are puts.
+    this.#setNewest(entry, version, before?.deleted === true);
   }
 
-  /** True if `entry` was loaded and never got a version: a snapshot that says so is damaged. */
-  static unborn(entry: KeyEntry): boolean {
-    return entry.newest === UNBORN;
+  /**
+   * Reports whether a loaded entry has no version yet. If one remains after the import, the
+   * snapshot is corrupt.
+   */
+  static hasNoVersion(entry: KeyEntry): boolean {
+    return entry.newest === NO_VERSION;
   }
 }
 
-const UNBORN = new Version(
+const NO_VERSION = new Version(
   {
     key: "" as Bytes,
     value: "" as Bytes,

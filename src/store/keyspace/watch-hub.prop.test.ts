@@ -1,4 +1,6 @@
-/** Watches against the list of all changes: nothing missed, nothing twice, whatever holds, compacts and comes late. */
+/**
+ * Tests that watches miss and repeat no change, despite backpressure, compaction and late starts.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
@@ -30,9 +32,9 @@ const put = (key: string, value = ""): Change => ({
   value: value as Bytes,
   lease: 0n,
 });
-const gone = (key: string): Change => ({ kind: "delete", key: key as Bytes });
+const deletion = (key: string): Change => ({ kind: "delete", key: key as Bytes });
 
-/** A consumer that holds the watch when it is told to be slow. */
+/** A sink that pauses its watch while `slow` is set. */
 class Consumer implements WatchSink {
   readonly events: WatchEvent[] = [];
   readonly batches: WatchBatch[] = [];
@@ -58,7 +60,7 @@ class Consumer implements WatchSink {
   }
 }
 
-function watching(
+function openWatch(
   hub: WatchHub,
   request: Partial<WatchRequest> & { readonly key: Bytes },
 ): Consumer {
@@ -67,7 +69,7 @@ function watching(
   return consumer;
 }
 function deliverAll(hub: WatchHub): void {
-  for (let turns = 0; hub.deliver(); turns++) assert.ok(turns < 10_000, "delivery comes to an end");
+  for (let turns = 0; hub.deliver(); turns++) assert.ok(turns < 10_000, "delivery terminates");
 }
 
 function someChanges(random: Prng, base: Base): Change[] {
@@ -75,7 +77,7 @@ function someChanges(random: Prng, base: Base): Change[] {
   for (let left = 1 + random.below(3); left > 0; left--) {
     const at = `k${random.below(8)}` as Bytes;
     if (!random.chance(1, 3)) changes.set(at, put(at, `v${random.below(99)}`));
-    else if (base.get(at) !== undefined) changes.set(at, gone(at));
+    else if (base.get(at) !== undefined) changes.set(at, deletion(at));
   }
   return [...changes.values()];
 }
@@ -98,7 +100,7 @@ function someRequest(random: Prng, base: Base): WatchRequest {
   };
 }
 
-/** What the watch should have seen of revisions up to `until`. */
+/** Returns the events that the watch should have received up to revision `until`. */
 function expectedEvents(
   { request, from }: Watched,
   all: readonly WatchEvent[],
@@ -146,7 +148,7 @@ function check(watched: Watched, all: readonly WatchEvent[], base: Base, drained
     want.map(({ kind, kv }) => ({ kind, kv })),
   );
   for (const [at, event] of consumer.events.entries()) {
-    // The version before may be compacted, but what is shown must be it.
+    // Compaction may remove the previous version. If it is present, it must be correct.
     if (event.prevKv === undefined) continue;
     assert.ok(request.prevKv);
     assert.deepEqual(event.prevKv, want[at]?.prevKv);
@@ -159,7 +161,7 @@ function check(watched: Watched, all: readonly WatchEvent[], base: Base, drained
   assert.deepEqual(
     stripped,
     seen.map(({ kind, kv }) => ({ kind, kv })),
-    "all before the resume revision was delivered",
+    "all events before the resume revision were delivered",
   );
 }
 
@@ -192,7 +194,7 @@ function plainOf({ key, value, createRevision, modRevision, version, lease }: Ke
   return { key, value, createRevision, modRevision, version, lease };
 }
 
-test("[WATCH-1] [WATCH-2] [WATCH-5] [WATCH-13] every watch gets each change of its range once and in order, or ends saying from where to resume, also when the state is replaced", () => {
+test("[WATCH-1] [WATCH-2] [WATCH-5] [WATCH-13] a watch gets each change once and in order, or ends with a resume revision", () => {
   fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
@@ -219,7 +221,7 @@ test("[WATCH-1] [WATCH-2] [WATCH-5] [WATCH-13] every watch gets each change of i
           base = new Base();
           for (const entry of entries) commit(base, ...entry);
           for (let missed = random.below(4); missed > 0; missed--) change();
-          hub.replaced(base);
+          hub.replaceBase(base);
         }
         if (random.chance(1, 8)) {
           const request = someRequest(random, base);
@@ -227,9 +229,9 @@ test("[WATCH-1] [WATCH-2] [WATCH-5] [WATCH-13] every watch gets each change of i
           watches.push({
             request,
             from: start > 0 ? start : base.revision + 1,
-            consumer: watching(hub, request),
+            consumer: openWatch(hub, request),
           });
-          // A start that is readable now may be compacted before the first delivery: let it start.
+          // Start the watch now, before its start revision can be compacted.
           hub.deliver();
         }
         const one = watches[random.below(watches.length)]?.consumer;
@@ -255,21 +257,21 @@ test("[WATCH-1] [WATCH-2] [WATCH-5] [WATCH-13] every watch gets each change of i
   );
 });
 
-test("[WATCH-2] a compaction between applying and delivering cannot hide a change from a watch that was up to date", () => {
+test("[WATCH-2] a compaction between apply and delivery never makes a watch skip a change silently", () => {
   const base = new Base();
   const hub = new WatchHub(base, () => {});
-  const exact = watching(hub, { key: "a" as Bytes });
+  const exact = openWatch(hub, { key: "a" as Bytes });
   deliverAll(hub);
   commit(base, [put("a", "1")]);
   commit(base, [put("a", "2")]);
   commit(base, [put("b")]);
   compact(base, 4);
-  const logical = watching(hub, { key: "a" as Bytes, startRevision: 2 });
+  const logical = openWatch(hub, { key: "a" as Bytes, startRevision: 2 });
   deliverAll(hub);
   assert.equal(
     exact.events.length,
     2,
-    "a compaction that has removed nothing yet takes nothing from a watch",
+    "a watch misses nothing until compaction physically removes changes",
   );
   assert.equal(logical.failure?.code, "COMPACTED");
   commit(base, [put("a", "3")]);
@@ -281,16 +283,16 @@ test("[WATCH-2] a compaction between applying and delivering cannot hide a chang
   assert.equal(exact.failure?.details?.["resumeRevision"], 5);
 });
 
-test("[WATCH-3] a watch may start at the compacted revision itself, deletions included, and not before it", () => {
+test("[WATCH-3] a watch can start at the compacted revision and see its deletions, but cannot start earlier", () => {
   const base = new Base();
   commit(base, [put("a"), put("b")]);
-  commit(base, [put("b", "2"), gone("a")]);
+  commit(base, [put("b", "2"), deletion("a")]);
   commit(base, [put("c")]);
   compact(base, 3);
   finish(base.compactWork());
   const hub = new WatchHub(base, () => {});
-  const at = watching(hub, { key: "" as Bytes, end: OPEN_END, startRevision: 3, prevKv: true });
-  const before = watching(hub, { key: "" as Bytes, end: OPEN_END, startRevision: 2 });
+  const at = openWatch(hub, { key: "" as Bytes, end: OPEN_END, startRevision: 3, prevKv: true });
+  const before = openWatch(hub, { key: "" as Bytes, end: OPEN_END, startRevision: 2 });
   deliverAll(hub);
   assert.deepEqual(
     at.events.map(({ kind, kv, prevKv }) => [kind, kv.key, prevKv]),
@@ -304,11 +306,11 @@ test("[WATCH-3] a watch may start at the compacted revision itself, deletions in
   assert.equal(before.failure?.details?.["compactRevision"], 3);
 });
 
-test("[WATCH-4] a revision larger than a batch comes whole, or in partial batches where that is allowed", () => {
+test("[WATCH-4] a large revision is split across batches only if the watch allows fragments", () => {
   const base = new Base();
   const hub = new WatchHub(base, () => {});
-  const whole = watching(hub, { key: "" as Bytes, end: OPEN_END });
-  const parts = watching(hub, { key: "" as Bytes, end: OPEN_END, fragment: true });
+  const whole = openWatch(hub, { key: "" as Bytes, end: OPEN_END });
+  const parts = openWatch(hub, { key: "" as Bytes, end: OPEN_END, fragment: true });
   deliverAll(hub);
   const large = "x".repeat(1 << 20);
   commit(
@@ -334,10 +336,10 @@ test("[WATCH-4] a revision larger than a batch comes whole, or in partial batche
   );
 });
 
-test("[WATCH-5] a held watch keeps a position only and ends when compaction passes it, though nobody resumes it", () => {
+test("[WATCH-5] a paused watch ends when compaction passes its position, even if it is never resumed", () => {
   const base = new Base();
   const hub = new WatchHub(base, () => {});
-  const consumer = watching(hub, { key: "a" as Bytes });
+  const consumer = openWatch(hub, { key: "a" as Bytes });
   deliverAll(hub);
   consumer.slow = true;
   for (let at = 0; at < 5; at++) {
@@ -353,11 +355,11 @@ test("[WATCH-5] a held watch keeps a position only and ends when compaction pass
   assert.equal(hub.count, 0);
 });
 
-test("[WATCH-6] progress comes once everything before it has been delivered, and only then", () => {
+test("[WATCH-6] progress is sent only after all earlier events have been delivered", () => {
   const base = new Base();
   let wakes = 0;
   const hub = new WatchHub(base, () => void wakes++);
-  const idle = watching(hub, { key: "a" as Bytes, progress: true });
+  const idle = openWatch(hub, { key: "a" as Bytes, progress: true });
   deliverAll(hub);
   commit(base, [put("b")]);
   hub.progressAll();
@@ -370,7 +372,7 @@ test("[WATCH-6] progress comes once everything before it has been delivered, and
   commit(base, [put("a")]);
   idle.handle?.progress();
   deliverAll(hub);
-  assert.equal(idle.batches.length, 2, "held: no progress past what is outstanding");
+  assert.equal(idle.batches.length, 2, "a paused watch with undelivered events gets no progress");
   idle.slow = false;
   idle.handle?.resume();
   deliverAll(hub);
@@ -383,12 +385,12 @@ test("[WATCH-6] progress comes once everything before it has been delivered, and
   );
 });
 
-test("[WATCH-12] progress for all goes to watches that want it and have been told less, once", () => {
+test("[WATCH-12] progressAll sends one notification to each watch that requested progress and is out of date", () => {
   const base = new Base();
   const hub = new WatchHub(base, () => {});
-  const idle = watching(hub, { key: "a" as Bytes, progress: true });
-  const silent = watching(hub, { key: "a" as Bytes });
-  const future = watching(hub, { key: "a" as Bytes, progress: true, startRevision: 9 });
+  const idle = openWatch(hub, { key: "a" as Bytes, progress: true });
+  const silent = openWatch(hub, { key: "a" as Bytes });
+  const future = openWatch(hub, { key: "a" as Bytes, progress: true, startRevision: 9 });
   commit(base, [put("b")]);
   for (let round = 0; round < 3; round++) {
     hub.progressAll();
@@ -398,11 +400,11 @@ test("[WATCH-12] progress for all goes to watches that want it and have been tol
   assert.deepEqual([silent.batches, future.batches], [[], []]);
 });
 
-test("[WATCH-7] a cancelled watch hears nothing more, also when another watch cancels it during a delivery", () => {
+test("[WATCH-7] a watch that is cancelled during a delivery receives nothing more", () => {
   const base = new Base();
   const hub = new WatchHub(base, () => {});
-  const first = watching(hub, { key: "a" as Bytes });
-  const second = watching(hub, { key: "a" as Bytes });
+  const first = openWatch(hub, { key: "a" as Bytes });
+  const second = openWatch(hub, { key: "a" as Bytes });
   deliverAll(hub);
   first.batch = (): boolean => {
     second.handle?.cancel();
@@ -416,19 +418,19 @@ test("[WATCH-7] a cancelled watch hears nothing more, also when another watch ca
 
 test("[WATCH-8] an empty range is refused at delivery, not when opened", () => {
   const hub = new WatchHub(new Base(), () => {});
-  const consumer = watching(hub, { key: "b" as Bytes, end: "a" as Bytes });
-  const heard = (): readonly unknown[] => [consumer.startedAt, consumer.failure?.code];
-  assert.deepEqual(heard(), [undefined, undefined]);
+  const consumer = openWatch(hub, { key: "b" as Bytes, end: "a" as Bytes });
+  const received = (): readonly unknown[] => [consumer.startedAt, consumer.failure?.code];
+  assert.deepEqual(received(), [undefined, undefined]);
   deliverAll(hub);
-  assert.deepEqual(heard(), [undefined, "INVALID"]);
+  assert.deepEqual(received(), [undefined, "INVALID"]);
 });
 
-test("[WATCH-10] the same is given as the same object to those who ask for the same from the same place (four watches)", () => {
+test("[WATCH-10] identical watches at the same position share one batch object", () => {
   const base = new Base();
   const hub = new WatchHub(base, () => {});
-  const [one, two] = [1, 2].map(() => watching(hub, { key: "a" as Bytes }));
-  const before = watching(hub, { key: "a" as Bytes, prevKv: true });
-  const other = watching(hub, { key: "a" as Bytes, without: "put" });
+  const [one, two] = [1, 2].map(() => openWatch(hub, { key: "a" as Bytes }));
+  const before = openWatch(hub, { key: "a" as Bytes, prevKv: true });
+  const other = openWatch(hub, { key: "a" as Bytes, without: "put" });
   deliverAll(hub);
   for (const value of ["1", "2"]) {
     commit(base, [put("a", value)]);
@@ -440,8 +442,8 @@ test("[WATCH-10] the same is given as the same object to those who ask for the s
   assert.equal(before.events[1]?.prevKv?.value, "1");
   assert.equal(other.events.length, 0);
   two?.handle?.cancel();
-  const late = watching(hub, { key: "a" as Bytes, startRevision: 3 });
-  commit(base, [gone("a")]);
+  const late = openWatch(hub, { key: "a" as Bytes, startRevision: 3 });
+  commit(base, [deletion("a")]);
   deliverAll(hub);
   assert.deepEqual(
     late.events.map(({ kind }) => kind),
@@ -453,18 +455,18 @@ test("[WATCH-10] the same is given as the same object to those who ask for the s
   );
 });
 
-test("[WATCH-11] many watches begin, and are taken out, in parts: a delivery does a part of it (5,000 watches)", () => {
+test("[WATCH-11] starting and removing 5,000 watches is spread over several deliveries", () => {
   const base = new Base();
   const hub = new WatchHub(base, () => {});
   const total = 5_000;
   const all = Array.from({ length: total }, (_, at) =>
     at % 2 === 0
-      ? watching(hub, { key: `k${at}` as Bytes })
-      : watching(hub, { key: `k${at}` as Bytes, end: `k${at}0` as Bytes }),
+      ? openWatch(hub, { key: `k${at}` as Bytes })
+      : openWatch(hub, { key: `k${at}` as Bytes, end: `k${at}0` as Bytes }),
   );
   const started = (): number => all.filter(({ startedAt }) => startedAt !== undefined).length;
   for (let before = 0; hub.deliver(); before = started())
-    assert.ok(started() - before <= 600, `${started() - before} began at once`);
+    assert.ok(started() - before <= 600, `${started() - before} watches started in one delivery`);
   assert.equal(started(), total);
   for (const { handle } of all) handle?.cancel();
   assert.equal(hub.count, 0);
@@ -472,8 +474,8 @@ test("[WATCH-11] many watches begin, and are taken out, in parts: a delivery doe
   commit(base, [put("k1")]);
   while (hub.deliver()) deliveries++;
   assert.ok(deliveries > 3, `${deliveries} deliveries`);
-  // What is gone does not stand in the way of those who come.
-  const late = watching(hub, { key: "k1" as Bytes });
+  // Cancelled watches must not affect a new watch of the same key.
+  const late = openWatch(hub, { key: "k1" as Bytes });
   commit(base, [put("k1")]);
   deliverAll(hub);
   assert.deepEqual([late.events.length, hub.count], [1, 1]);

@@ -1,10 +1,15 @@
 /**
- * Watches over committed changes.
+ * Delivers committed changes to watches.
  *
- * Invariants: I1 a watch gets every change of its range from its start revision once, in order, a revision never
- * split unless it asked for fragments. I2 a watch that is held costs a position in the history, not a buffer. I3 when
- * compaction passes a position, the watch ends and says from where to read on: never a gap.
- * Source: the watch guarantees of etcd v3 (ordered, unique, reliable, atomic, resumable, bookmarkable).
+ * Invariants:
+ * - I1 A watch gets every change in its range from its start revision, once and in order. A
+ *   revision is split only if the watch allows fragments.
+ * - I2 A paused watch keeps only a position in the history. It buffers no events.
+ * - I3 A watch never skips changes. If compaction passes its position, it ends and reports a resume
+ *   revision.
+ *
+ * Source: the watch guarantees of etcd v3 (ordered, unique, reliable, atomic, resumable,
+ * bookmarkable).
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -12,44 +17,52 @@ import type { WatchBatch, WatchEvent, WatchRequest } from "../../contract/keyspa
 import type { Base } from "./base.ts";
 import { RangeWatchers } from "./range-watchers.ts";
 import type { Version } from "./versions.ts";
-import type { Audience, HubHandle } from "./watcher.ts";
+import type { WatchGroup, HubHandle } from "./watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
-import { emptyRange, eventOf, passed, wanted, Watcher } from "./watcher.ts";
+import { emptyRange, eventOf, compactedError, matchesWatch, Watcher } from "./watcher.ts";
 
-/** Changes looked at for one watch before the others get their turn. */
+/** Number of changes scanned for one watch before the next watch gets a turn. */
 const TURN_CHANGES = 2_048;
-/** What one delivery does for all watches together: changes looked at, and half KiBs handed out. */
+/**
+ * Work budget of one delivery, for all watches together. One unit is a scanned change or 512
+ * delivered bytes.
+ */
 const DELIVERY_WORK = 4_096;
-/** What the beginning of a watch counts for, and its end. */
+/** Work units charged for starting and for removing a watch. */
 const START_WORK = 8;
 const END_WORK = 4;
 const WORK_BYTES_BITS = 9;
-/** Changes for which one delivery finds the watches that they concern; it ends with the revision that passes this. */
+/**
+ * Number of changes that one delivery matches to watches. It then finishes the current revision.
+ */
 const DELIVERY_MARKED = 4_096;
-/** Size from which a batch is closed, and at which a revision is split for watches that allow it. */
+/** A batch ends at this size. If the watch allows fragments, it may end inside a revision. */
 const BATCH_BYTES = 1.5 * (1 << 20);
 
-/** What is kept for others of an audience. */
+/** Maximum size of a batch that is cached for the other watches of a group. */
 const SHARED_BYTES: number = 64 << 10;
 
 export class WatchHub {
   #base: Base;
-  /** Most keys that are watched at all have one watch. */
+  /** Single-key watches. Most watched keys have only one watch and need no Set. */
   readonly #byKey = new Map<Bytes, Watcher | Set<Watcher>>();
   readonly #ranges = new RangeWatchers<Watcher>();
   /** Watchers that have something to do at the next delivery. */
   readonly #pending = new Set<Watcher>();
-  readonly #held = new Set<Watcher>();
-  /** They are over, and still to be taken out: many may end at once, with their connection. */
-  readonly #gone: Watcher[] = [];
-  readonly #audiences = new Map<string, Audience>();
-  /** Up to this revision it has been found which watches the changes concern. */
+  readonly #paused = new Set<Watcher>();
+  /**
+   * Ended watches that await cleanup. Cleanup is deferred, because a closed connection can end many
+   * at once.
+   */
+  readonly #ended: Watcher[] = [];
+  readonly #groups = new Map<string, WatchGroup>();
+  /** Changes up to this revision have been matched to watches. */
   #marked: number;
-  /** What the history's edges came to when held watches were last looked at. */
-  #lookedForPassed = 0;
+  /** `compactRevision + watchableFrom` when the paused watches were last checked. */
+  #checkedCompaction = 0;
   #work = 0;
   #count = 0;
-  /** Called when a delivery is needed though nothing was applied. */
+  /** Requests a delivery when no entry was applied. */
   readonly #wake: () => void;
 
   constructor(base: Base, wake: () => void) {
@@ -61,15 +74,17 @@ export class WatchHub {
   get count(): number {
     return this.#count;
   }
-  /** What is watched. */
   get base(): Base {
     return this.#base;
   }
 
-  /** The state was replaced by a newer one of the same store: its history says what each watch has yet to see. */
-  replaced(base: Base): void {
+  /**
+   * Switches to a newer state of the same store. Each watch continues from its position in the new
+   * history.
+   */
+  replaceBase(base: Base): void {
     this.#base = base;
-    this.#lookedForPassed = 0;
+    this.#checkedCompaction = 0;
     this.#wake();
   }
 
@@ -80,20 +95,20 @@ export class WatchHub {
     return watcher;
   }
 
-  /** For the watch. */
+  /** Implements `Watcher.resume`. */
   resume(watcher: Watcher): void {
-    watcher.held = false;
-    this.#held.delete(watcher);
+    watcher.paused = false;
+    this.#paused.delete(watcher);
     this.#schedule(watcher);
   }
 
-  /** For the watch. */
+  /** Implements `Watcher.progress`. */
   progress(watcher: Watcher): void {
     watcher.wantsProgress = true;
     this.#schedule(watcher);
   }
 
-  /** For the watch. */
+  /** Implements `Watcher.cancel`. */
   cancel(watcher: Watcher): void {
     this.#remove(watcher);
   }
@@ -103,7 +118,7 @@ export class WatchHub {
     for (const watcher of this.#all()) this.#end(watcher, reason);
   }
 
-  /** Sends progress to every watch that wants it and has been told less than there is by now. */
+  /** Sends progress to every watch that requested it and has not seen the current revision. */
   progressAll(): void {
     for (const watcher of this.#all()) {
       if (watcher.request.progress !== true || watcher.next > this.#base.revision) continue;
@@ -113,63 +128,67 @@ export class WatchHub {
     if (this.#pending.size > 0) this.#wake();
   }
 
-  /**
-   * Hands out what has been applied since the last call, as much as one step should; true if more is waiting for
-   * another turn.
-   */
+  /** Delivers newly applied changes, up to the work budget. Returns true if work remains. */
   deliver(): boolean {
     this.#markTouched();
-    this.#endPassed();
+    this.#endCompacted();
     this.#work = 0;
     let left = this.#pending.size;
     for (const watcher of this.#pending) {
-      // Those that are not done have gone to the end of the line, behind those that had no turn yet.
+      // Unfinished watches are re-added at the end of the set. They wait for the next delivery.
       if (left-- === 0 || this.#work >= DELIVERY_WORK) break;
       this.#pending.delete(watcher);
       this.#work++;
       this.#turn(watcher);
     }
-    this.#takeOut();
-    return this.#pending.size + this.#gone.length > 0 || this.#marked < this.#base.revision;
+    this.#cleanUp();
+    return this.#pending.size + this.#ended.length > 0 || this.#marked < this.#base.revision;
   }
 
-  /** What is left of the work of one delivery, and a part of it at least. */
-  #takeOut(): void {
+  /**
+   * Cleans up ended watches. Uses the rest of the delivery's budget, but at least a quarter of the
+   * full budget.
+   */
+  #cleanUp(): void {
     const until = Math.max(DELIVERY_WORK, this.#work + DELIVERY_WORK / 4);
-    for (; this.#work < until && this.#gone.length > 0; this.#work += END_WORK)
-      this.#forget(this.#gone.pop() as Watcher);
+    for (; this.#work < until && this.#ended.length > 0; this.#work += END_WORK)
+      this.#unregister(this.#ended.pop() as Watcher);
   }
 
-  /** Ends the held watches that the history has left behind: nobody might ever resume them. */
-  #endPassed(): void {
+  /** Ends paused watches whose next changes were compacted, because they might never be resumed. */
+  #endCompacted(): void {
     const { compactRevision, watchableFrom } = this.#base.versions;
-    // Both only grow; who is held later is looked at then.
-    if (compactRevision + watchableFrom === this.#lookedForPassed) return;
-    this.#lookedForPassed = compactRevision + watchableFrom;
-    for (const watcher of this.#held) {
-      if (watcher.behind && this.#missed(watcher))
-        this.#end(watcher, passed(watcher, this.#base.compactRevision));
+    // Both values only increase, so an equal sum means no change. A watch that pauses later is
+    // checked when it pauses.
+    if (compactRevision + watchableFrom === this.#checkedCompaction) return;
+    this.#checkedCompaction = compactRevision + watchableFrom;
+    for (const watcher of this.#paused) {
+      if (watcher.behind && this.#hasMissedChanges(watcher))
+        this.#end(watcher, compactedError(watcher, this.#base.compactRevision));
     }
   }
 
-  /** Whether changes that the watch has yet to see are gone; one that only starts is bound by what can be read. */
-  #missed(watcher: Watcher): boolean {
+  /**
+   * Reports whether the watch needs changes that were removed. A new watch must also start at or
+   * above the compacted revision.
+   */
+  #hasMissedChanges(watcher: Watcher): boolean {
     const { compactRevision, watchableFrom } = this.#base.versions;
-    return watcher.next < (watcher.followed ? watchableFrom : compactRevision);
+    return watcher.next < (watcher.hadValidStart ? watchableFrom : compactRevision);
   }
 
   #schedule(watcher: Watcher): void {
-    if (watcher.over) return;
+    if (watcher.ended) return;
     this.#pending.add(watcher);
     this.#wake();
   }
 
-  #audience({ key, end, without, prevKv, fragment }: WatchRequest): Audience {
+  #joinGroup({ key, end, without, prevKv, fragment }: WatchRequest): WatchGroup {
     const how = `${without ?? ""} ${prevKv === true} ${fragment === true}`;
     const name = `${how} ${end === undefined ? "" : `${end.length} ${end}`} ${key}`;
-    const known = this.#audiences.get(name) ?? { name, watchers: 0, given: undefined };
+    const known = this.#groups.get(name) ?? { name, watchers: 0, cached: undefined };
     known.watchers++;
-    this.#audiences.set(name, known);
+    this.#groups.set(name, known);
     return known;
   }
 
@@ -181,31 +200,31 @@ export class WatchHub {
     else if (same === undefined) return void this.#byKey.set(request.key, watcher);
     else if (same instanceof Set) same.add(watcher);
     else {
-      same.audience = this.#audience(same.request);
+      same.group = this.#joinGroup(same.request);
       this.#byKey.set(request.key, new Set([same, watcher]));
     }
-    watcher.audience = this.#audience(request);
+    watcher.group = this.#joinGroup(request);
   }
 
-  /** All watches, of ranges first. */
+  /** Returns all active watches, with range watches first. */
   #all(): readonly Watcher[] {
-    const ofKeys = [...this.#byKey.values()].flatMap((same) => [...each(same)]);
-    return [...this.#ranges, ...ofKeys].filter(({ over }) => !over);
+    const ofKeys = [...this.#byKey.values()].flatMap((same) => [...toIterable(same)]);
+    return [...this.#ranges, ...ofKeys].filter(({ ended: over }) => !over);
   }
 
   #remove(watcher: Watcher): void {
-    if (watcher.over) return;
-    watcher.over = true;
+    if (watcher.ended) return;
+    watcher.ended = true;
     this.#count--;
     this.#pending.delete(watcher);
-    this.#held.delete(watcher);
-    this.#gone.push(watcher);
+    this.#paused.delete(watcher);
+    this.#ended.push(watcher);
     this.#wake();
   }
 
-  #forget(watcher: Watcher): void {
-    const { audience } = watcher;
-    if (audience !== undefined && --audience.watchers === 0) this.#audiences.delete(audience.name);
+  #unregister(watcher: Watcher): void {
+    const { group } = watcher;
+    if (group !== undefined && --group.watchers === 0) this.#groups.delete(group.name);
     this.#ranges.delete(watcher);
     const { key } = watcher.request;
     const same = this.#byKey.get(key);
@@ -218,7 +237,7 @@ export class WatchHub {
     watcher.sink.ended(reason);
   }
 
-  /** Finds which watches the next changes concern; the others move on without looking. */
+  /** Marks the watches that the next changes affect. Other watches do no work. */
   #markTouched(): void {
     const { versions } = this.#base;
     if (versions.watchableFrom > this.#marked + 1) {
@@ -233,13 +252,15 @@ export class WatchHub {
       this.#marked = change.modRevision;
       const same = this.#byKey.get(change.key);
       if (same !== undefined)
-        for (const watcher of each(same)) this.#touch(watcher, change.modRevision);
+        for (const watcher of toIterable(same)) this.#touch(watcher, change.modRevision);
       this.#ranges.visit(change.key, (watcher) => this.#touch(watcher, change.modRevision));
     }
     this.#marked = this.#base.revision;
   }
 
-  /** Compaction has overtaken delivery: nobody knows any more whom the lost changes concerned. */
+  /**
+   * Marks all watches. Used when compaction removed changes before they were matched to watches.
+   */
   #touchAll(revision: number): void {
     for (const watcher of this.#all()) {
       if (watcher.next <= this.#base.revision)
@@ -248,7 +269,7 @@ export class WatchHub {
   }
 
   #touch(watcher: Watcher, revision: number): void {
-    if (watcher.over || watcher.behind || revision < watcher.next) return;
+    if (watcher.ended || watcher.behind || revision < watcher.next) return;
     watcher.behind = true;
     watcher.next = revision;
     this.#pending.add(watcher);
@@ -256,22 +277,22 @@ export class WatchHub {
 
   #turn(watcher: Watcher): void {
     if (!watcher.started && !this.#start(watcher)) return;
-    if (watcher.held) return;
+    if (watcher.paused) return;
     if (watcher.sink.room?.() === false) {
-      if (watcher.behind && this.#missed(watcher))
-        return this.#end(watcher, passed(watcher, this.#base.compactRevision));
-      return this.#hold(watcher);
+      if (watcher.behind && this.#hasMissedChanges(watcher))
+        return this.#end(watcher, compactedError(watcher, this.#base.compactRevision));
+      return this.#pause(watcher);
     }
     if (watcher.behind && !this.#catchUp(watcher)) return;
-    if (watcher.wantsProgress && !watcher.behind && !watcher.over) {
+    if (watcher.wantsProgress && !watcher.behind && !watcher.ended) {
       if (this.#marked < this.#base.revision) {
-        // Whether it is behind is not known yet.
+        // Some changes are not matched yet, so the watch may still be behind.
         this.#pending.add(watcher);
         return;
       }
       watcher.wantsProgress = false;
       const { revision } = this.#base;
-      // A watch of the future has nothing behind it.
+      // A watch that starts at a future revision has no progress to report.
       if (watcher.next > revision + 1) return;
       watcher.next = revision + 1;
       this.#send(watcher, { revision, events: [], partial: false });
@@ -287,27 +308,29 @@ export class WatchHub {
     watcher.started = true;
     this.#work += START_WORK;
     watcher.sink.started(this.#base.revision);
-    return !watcher.over;
+    return !watcher.ended;
   }
 
-  /** Reads the history for one watch; false if its turn ended before it was done. */
+  /**
+   * Delivers history to one watch. Returns false if the watch paused, ended or needs another turn.
+   */
   #catchUp(watcher: Watcher): boolean {
     const compacted = this.#base.compactRevision;
-    if (this.#missed(watcher)) {
-      this.#end(watcher, passed(watcher, compacted));
+    if (this.#hasMissedChanges(watcher)) {
+      this.#end(watcher, compactedError(watcher, compacted));
       return false;
     }
-    watcher.followed = true;
-    const { audience } = watcher;
-    const given = audience?.given;
+    watcher.hadValidStart = true;
+    const { group } = watcher;
+    const cached = group?.cached;
     if (
-      given?.next === watcher.next &&
-      given.batch.revision === this.#base.revision &&
-      given.compacted === compacted &&
+      cached?.next === watcher.next &&
+      cached.batch.revision === this.#base.revision &&
+      cached.compacted === compacted &&
       watcher.sentOfNext === 0
     ) {
-      this.#work += given.bytes >> WORK_BYTES_BITS;
-      return this.#caughtUp(watcher, given.batch);
+      this.#work += cached.bytes >> WORK_BYTES_BITS;
+      return this.#caughtUp(watcher, cached.batch);
     }
     const from = watcher.sentOfNext === 0 ? watcher.next : undefined;
     const own = this.#ownChanges(watcher);
@@ -315,20 +338,20 @@ export class WatchHub {
       own === undefined ? this.#base.change(at) : own[at];
     const events: WatchEvent[] = [];
     let bytes = 0;
-    let looked = 0;
+    let scanned = 0;
     let at = own === undefined ? this.#base.changesFrom(watcher.next) : 0;
     for (let change = changeAt(at); change !== undefined; change = changeAt(++at)) {
       const opensRevision = change.modRevision !== changeAt(at - 1)?.modRevision;
-      if (opensRevision && (bytes >= BATCH_BYTES || looked >= TURN_CHANGES)) {
+      if (opensRevision && (bytes >= BATCH_BYTES || scanned >= TURN_CHANGES)) {
         return this.#flush(watcher, events, change.modRevision - 1);
       }
-      looked++;
+      scanned++;
       this.#work++;
-      if (!wanted(watcher.request, change)) continue;
+      if (!matchesWatch(watcher.request, change)) continue;
       if (
         watcher.sentOfNext > 0 &&
         change.modRevision === watcher.next &&
-        looked <= watcher.sentOfNext
+        scanned <= watcher.sentOfNext
       )
         continue;
       const event = eventOf(watcher.request, change, compacted);
@@ -341,9 +364,9 @@ export class WatchHub {
       }
     }
     const batch: WatchBatch = { revision: this.#base.revision, events, partial: false };
-    const isShared = audience !== undefined && audience.watchers > 1;
+    const isShared = group !== undefined && group.watchers > 1;
     if (from !== undefined && isShared && bytes <= SHARED_BYTES)
-      audience.given = { next: from, compacted, bytes, batch };
+      group.cached = { next: from, compacted, bytes, batch };
     return this.#caughtUp(watcher, batch);
   }
 
@@ -355,8 +378,9 @@ export class WatchHub {
   }
 
   /**
-   * The changes that a watch of one key has yet to see, oldest first, by the key's own versions: the history need not
-   * be searched for them. Undefined if those versions are not all there or are very many.
+   * Returns the undelivered changes of a single-key watch, oldest first. Reads the key's version
+   * chain to avoid scanning the history. Returns undefined if the chain may be incomplete or is too
+   * long.
    */
   #ownChanges(watcher: Watcher): readonly Version[] | undefined {
     const { request, next } = watcher;
@@ -371,7 +395,7 @@ export class WatchHub {
     return own.reverse();
   }
 
-  /** Ends a turn at a revision's edge; the watch comes back for the rest. */
+  /** Ends a turn at a revision boundary and queues the watch for another turn. */
   #flush(watcher: Watcher, events: readonly WatchEvent[], revision: number): false {
     watcher.next = revision + 1;
     watcher.sentOfNext = 0;
@@ -397,18 +421,17 @@ export class WatchHub {
 
   #send(watcher: Watcher, batch: WatchBatch): boolean {
     if (watcher.sink.batch(batch)) return true;
-    if (!watcher.over) this.#hold(watcher);
+    if (!watcher.ended) this.#pause(watcher);
     return false;
   }
 
-  #hold(watcher: Watcher): void {
-    watcher.held = true;
-    this.#held.add(watcher);
+  #pause(watcher: Watcher): void {
+    watcher.paused = true;
+    this.#paused.add(watcher);
     this.#pending.delete(watcher);
   }
 }
 
-/** The one, or those of the set. */
-function each(same: Watcher | Set<Watcher>): Iterable<Watcher> {
+function toIterable(same: Watcher | Set<Watcher>): Iterable<Watcher> {
   return same instanceof Set ? same : [same];
 }

@@ -1,7 +1,6 @@
 /**
- * One watch: what it asks for, where it stands, whereto it delivers.
- *
- * Leaves out: when it has its turn, and what it is given then (`watch-hub.ts`).
+ * The state of one watch: its request, its position and its sink. Scheduling and delivery are in
+ * `watch-hub.ts`.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { printable } from "../../base/bytes.ts";
@@ -12,23 +11,25 @@ import { scanEnd, plain } from "../../contract/range.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
 import type { Version } from "./versions.ts";
 
-/** A watch of this process. */
+/** A handle to a watch in this process. */
 export interface HubHandle extends WatchHandle {
-  /** Asks for an empty batch once everything up to now has been delivered. */
+  /** Requests an empty batch, sent once all current changes have been delivered. */
   progress(): void;
-  /** Whether it has been given everything that deliveries have looked at. */
+  /** Reports whether the watch has received every change that the hub has matched so far. */
   complete(): boolean;
 }
 
 /**
- * Watches that ask for the same: what one of them was given is given to the others that stand where it stood, as the same
- * object, so that it is made once and encoded once.
+ * A group of watches with identical requests. Watches at the same position share one batch object,
+ * so it is built and encoded once.
  */
-export interface Audience {
+export interface WatchGroup {
   readonly name: string;
   watchers: number;
-  /** What the last of them was given, from `next` to `batch.revision`. */
-  given:
+  /**
+   * The last batch built for the group. It covers the revisions from `next` to `batch.revision`.
+   */
+  cached:
     | {
         readonly next: number;
         readonly compacted: number;
@@ -38,33 +39,36 @@ export interface Audience {
     | undefined;
 }
 
-/** What a watch asks of its hub. */
+/** The hub methods that a watch calls. */
 interface WatcherHub {
   resume(watcher: Watcher): void;
   progress(watcher: Watcher): void;
   cancel(watcher: Watcher): void;
 }
 
-/** One watch. A class, and its own handle, because there may be very many. */
+/** One watch. It is also its own handle, which saves memory when there are many watches. */
 export class Watcher implements HubHandle {
   readonly #hub: WatcherHub;
   readonly request: WatchRequest;
-  /** The end as the index of ranges wants it. */
+  /** The exclusive end of the range, for `RangeWatchers`. */
   readonly until: Bytes | undefined;
   readonly sink: WatchSink;
-  /** Undefined: nobody else watches its key. */
-  audience: Audience | undefined;
-  /** Next revision to look at. */
+  /** Undefined if this is the only watch of its key. */
+  group: WatchGroup | undefined;
+  /** The next revision to scan. */
   next: number;
-  /** Events of `next` already sent, when a revision was split. */
+  /** If revision `next` was split, the number of its changes that were already handled. */
   sentOfNext = 0;
   started = false;
-  held = false;
+  paused = false;
   behind = true;
-  /** Its start was readable, so what it has missed since was missed by being slow. */
-  followed: boolean;
+  /**
+   * Set once the start revision is known to be readable. After that, missed changes mean that the
+   * consumer was too slow.
+   */
+  hadValidStart: boolean;
   wantsProgress = false;
-  over = false;
+  ended = false;
 
   constructor(hub: WatcherHub, request: WatchRequest, sink: WatchSink, revision: number) {
     const start = request.startRevision ?? 0;
@@ -73,9 +77,9 @@ export class Watcher implements HubHandle {
     this.until = request.end === undefined ? undefined : scanEnd(request.end);
     this.sink = sink;
     this.next = start > 0 ? start : revision + 1;
-    this.followed = start <= 0;
+    this.hadValidStart = start <= 0;
   }
-  /** Its beginning as the index of ranges wants it. */
+  /** The start of the range, for `RangeWatchers`. */
   get from(): Bytes {
     return this.request.key;
   }
@@ -93,13 +97,13 @@ export class Watcher implements HubHandle {
   }
 }
 
-/** Why nothing can be watched between the bounds, if that is so. */
+/** Returns an error if the watch's range is empty. */
 export function emptyRange({ key, end }: WatchRequest): Failure | undefined {
   if (end === undefined || scanEnd(end) === undefined || key < end) return undefined;
   return failure("INVALID", {
     object: `watch ${printable(key)}`,
-    what: "names an empty range",
-    remedy: "Give an end above the key, or none.",
+    what: "has an empty range",
+    remedy: "Give an end that is greater than the key, or omit the end.",
   });
 }
 
@@ -109,7 +113,7 @@ function within(request: WatchRequest, key: Bytes): boolean {
   return key >= request.key && (end === undefined || key < end);
 }
 
-export function wanted(request: WatchRequest, change: Version): boolean {
+export function matchesWatch(request: WatchRequest, change: Version): boolean {
   if (!within(request, change.key)) return false;
   return request.without === undefined || request.without !== (change.deleted ? "delete" : "put");
 }
@@ -117,21 +121,24 @@ export function wanted(request: WatchRequest, change: Version): boolean {
 export function eventOf(request: WatchRequest, change: Version, compacted: number): WatchEvent {
   const kind = change.deleted ? "delete" : "put";
   const older = change.older;
-  const shown =
+  const includesPrevious =
     request.prevKv === true &&
     older !== undefined &&
     !older.deleted &&
     change.modRevision > compacted;
-  return { kind, kv: plain(change), ...(shown ? { prevKv: plain(older) } : {}) };
+  return { kind, kv: plain(change), ...(includesPrevious ? { prevKv: plain(older) } : {}) };
 }
 
-/** A watch whose changes are gone: at its start it is told so, later it was too slow. */
-export function passed(watcher: Watcher, compactRevision: number): Failure {
+/**
+ * Returns the error for a watch whose changes were compacted: COMPACTED at its start, or
+ * SLOW_CONSUMER later.
+ */
+export function compactedError(watcher: Watcher, compactRevision: number): Failure {
   const object = `watch ${printable(watcher.request.key)}`;
-  return failure(watcher.followed ? "SLOW_CONSUMER" : "COMPACTED", {
+  return failure(watcher.hadValidStart ? "SLOW_CONSUMER" : "COMPACTED", {
     object,
     what: `changes from revision ${watcher.next} on have been compacted, the oldest is ${compactRevision}`,
-    remedy: "Read the present state and watch from the revision after it.",
+    remedy: "Read the current state and watch from the next revision.",
     details: { compactRevision, resumeRevision: watcher.next },
   });
 }

@@ -1,16 +1,23 @@
 /**
- * Configurations: majorities, changes and their form in the log.
+ * Cluster configurations: quorums, membership changes and their encoding in the log.
+ * `membership.ts` decides when a change may be proposed.
  *
- * Invariants: I1 a configuration entry holds the whole configuration, so a truncated log is in no doubt about it. I2
- * between one configuration and the next, either at most one voter differs or a joint configuration stands between
- * them. Source: Ongaro's dissertation §4.1–4.3. Leaves out: when a change may be proposed (`membership.ts`).
+ * Invariants:
+ * - I1 A configuration entry holds the complete configuration, so the configuration is still known
+ *   after a log truncation.
+ * - I2 A change of more than one voter goes through a joint configuration.
+ *
+ * Source: Ongaro's dissertation §4.1–4.3.
  */
 import { assert } from "../../base/assert.ts";
 import type { Codec } from "../../base/codec.ts";
 import { ByteReader, ByteWriter, listOf, struct, uintCodec } from "../../base/codec.ts";
 import type { Configuration, MemberId } from "./messages.ts";
 
-/** One step of a change of membership. A voter begins as a learner, unless nothing is to be learnt yet. */
+/**
+ * One step of a membership change. Except for the founding members, every voter starts as a
+ * learner.
+ */
 export type Change =
   | { readonly kind: "addLearner"; readonly member: MemberId }
   | { readonly kind: "promote"; readonly member: MemberId }
@@ -24,7 +31,7 @@ export function isVoter(config: Configuration, member: MemberId): boolean {
   return config.voters.includes(member) || config.outgoing.includes(member);
 }
 
-/** Everybody who gets the log, each once, ascending. */
+/** Returns the ids of all voters and learners in ascending order, without duplicates. */
 export function membersOf(config: Configuration): readonly MemberId[] {
   const all = new Set([...config.voters, ...config.outgoing, ...config.learners]);
   return [...all].sort((a, b) => a - b);
@@ -34,18 +41,21 @@ export function votersOf(config: Configuration): readonly MemberId[] {
   return [...new Set([...config.voters, ...config.outgoing])].sort((a, b) => a - b);
 }
 
-/** Whether those for whom `says` holds are a majority of every set that decides. Of an empty set there is none. */
-export function isQuorum(config: Configuration, says: (member: MemberId) => boolean): boolean {
-  return majority(config.voters, says) && (!isJoint(config) || majority(config.outgoing, says));
+/**
+ * Reports whether `agrees` holds for a majority of voters. A joint configuration needs a majority
+ * of both sets. An empty set has no majority.
+ */
+export function isQuorum(config: Configuration, agrees: (member: MemberId) => boolean): boolean {
+  return majority(config.voters, agrees) && (!isJoint(config) || majority(config.outgoing, agrees));
 }
 
-function majority(members: readonly MemberId[], says: (member: MemberId) => boolean): boolean {
+function majority(members: readonly MemberId[], agrees: (member: MemberId) => boolean): boolean {
   let count = 0;
-  for (const member of members) if (says(member)) count++;
+  for (const member of members) if (agrees(member)) count++;
   return count * 2 > members.length;
 }
 
-/** The greatest number that a majority of every deciding set has reached. */
+/** Returns the highest value that a quorum has reached, where `of` gives each member's value. */
 export function quorumNumber(config: Configuration, of: (member: MemberId) => number): number {
   const incoming = majorityNumber(config.voters, of);
   return isJoint(config) ? Math.min(incoming, majorityNumber(config.outgoing, of)) : incoming;
@@ -57,21 +67,21 @@ function majorityNumber(members: readonly MemberId[], of: (member: MemberId) => 
   return numbers[Math.floor(members.length / 2)] as number;
 }
 
-/** The configuration after `changes`, or what is wrong with them. */
-export function changed(
+/** Returns the configuration after `changes`, or the reason why the changes are invalid. */
+export function applyChanges(
   config: Configuration,
   changes: readonly Change[],
 ): Configuration | { readonly wrong: string } {
-  assert(!isJoint(config), "a change starts from a configuration that stands by itself");
+  assert(!isJoint(config), "a change must not start from a joint configuration");
   const voters = new Set(config.voters);
   const learners = new Set(config.learners);
   if (changes.length === 0) return { wrong: "it changes nothing" };
   for (const { kind, member } of changes) {
     const known = voters.has(member) || learners.has(member);
-    if (kind === "addLearner" && known) return { wrong: `member ${member} is there already` };
+    if (kind === "addLearner" && known) return { wrong: `member ${member} already exists` };
     if (kind !== "addLearner" && !known) return { wrong: `there is no member ${member}` };
     if (kind === "promote" && voters.has(member))
-      return { wrong: `member ${member} votes already` };
+      return { wrong: `member ${member} is already a voter` };
     if (kind === "addLearner") learners.add(member);
     else learners.delete(member);
     if (kind === "promote") voters.add(member);
@@ -88,9 +98,9 @@ export function changed(
   };
 }
 
-/** The configuration that follows a joint one. */
-export function left(config: Configuration): Configuration {
-  assert(isJoint(config), "only a joint configuration is left");
+/** Returns the final configuration that follows a joint configuration. */
+export function leaveJoint(config: Configuration): Configuration {
+  assert(isJoint(config), "the configuration must be joint");
   return { voters: config.voters, outgoing: [], learners: config.learners };
 }
 
@@ -106,7 +116,9 @@ export const configurationCodec: Codec<Configuration> = struct<Configuration>({
 
 const NO_CONTEXT = new Uint8Array(0);
 
-/** The content of a configuration entry; `context` is the caller's and goes with it. */
+/**
+ * Encodes a configuration entry. `context` is opaque caller data, stored after the configuration.
+ */
 export function encodeConfiguration(
   config: Configuration,
   context: Uint8Array = NO_CONTEXT,
@@ -117,12 +129,14 @@ export function encodeConfiguration(
   return writer.take();
 }
 
-/** Throws `Malformed` for bytes that do not begin with a configuration. */
+/**
+ * Decodes a configuration entry. Throws `Malformed` if `data` does not start with a configuration.
+ */
 export function decodeConfiguration(data: Uint8Array): Configuration {
   return configurationCodec.decode(new ByteReader(data));
 }
 
-/** What the caller sent along with a configuration. */
+/** Returns the caller's context from a configuration entry. */
 export function contextOf(data: Uint8Array): Uint8Array {
   const reader = new ByteReader(data);
   configurationCodec.decode(reader);

@@ -1,10 +1,12 @@
 /**
- * The state of a Raft machine and what every part of it needs: roles, terms, sending.
+ * The state of one Raft member, with helpers for roles, terms and sending. Election, replication,
+ * reads and the other parts are functions on this state. `raft.ts` and `step.ts` call them.
  *
- * Invariants: I1 the term never decreases, and the vote changes within a term at most once, from nobody. I2 no message
- * of a term leaves before that term and the vote in it are on stable storage. I3 what belongs to a leadership
- * (progress, reads, transfer) is there only while it lasts.
- * The parts (election, replication, reads, …) are functions over this state; `raft.ts` says which runs when.
+ * Invariants:
+ * - I1 The term never decreases, and a member votes at most once per term.
+ * - I2 No message is sent before the current term and vote are durable.
+ * - I3 Leader state (follower progress, pending reads, a transfer) exists only while the member is
+ *   leader.
  */
 import { assert } from "../../base/assert.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -27,25 +29,31 @@ import { Progress } from "./progress.ts";
 import { ReadQueue } from "./read-queue.ts";
 import type { LogEnd, Rules } from "./rules.ts";
 
-/** Messages that wait for a term and a vote to be stable. */
+/** The maximum number of messages held back until the term and vote are durable. */
 const HELD_MAX = 1_024;
 
-/** What a member finds on its stable storage. A new cluster's is a snapshot at 0 that names the voters. */
+/**
+ * The state that a member loads from stable storage. In a new cluster, this is a snapshot at index
+ * 0 that lists the voters.
+ */
 export interface Durable {
   readonly hardState: HardState;
   readonly snapshot: SnapshotMeta;
   readonly entries: readonly Entry[];
-  /** The state that the host has read back holds the entries up to here, all of them committed; absent: the snapshot. */
+  /**
+   * The last index that the host applied during recovery. It must be committed. Defaults to the
+   * snapshot's index.
+   */
   readonly applied?: number | undefined;
-  /** The log ended here before part of it was lost. */
+  /** If part of the log was lost, the position at which the log used to end. */
   readonly lost?: LogEnd | undefined;
 }
 
-/** A snapshot that is coming in. */
+/** A snapshot that a follower is receiving. */
 export interface Reception {
   readonly snapshot: SnapshotMeta;
   readonly next: number;
-  /** The host is writing a chunk; `last` if it is the last one. */
+  /** Whether the host is writing a chunk. `last` means that it is writing the final chunk. */
   readonly writing: "no" | "yes" | "last";
 }
 
@@ -56,45 +64,56 @@ export class Core {
   log: RaftLog;
   term: number;
   vote: MemberId;
-  /** What is on stable storage of term and vote, and what the write under way brings there. */
+  /**
+   * The term and vote on stable storage. `writingState` has the values of the write in progress.
+   */
   durable: HardState;
   writingState: HardState | undefined;
-  /** Number of the write under way; 0: none. */
+  /** The ticket of the write in progress, or 0 if there is none. */
   writing = 0;
-  /** Ticks since it began. */
+  /** Ticks since the write in progress began. */
   sinceWrite = 0;
   tickets = 0;
 
   role: Role = "follower";
   leader: MemberId = NOBODY;
   votes: Map<MemberId, boolean> = new Map();
-  /** The election is the leader's wish: nobody who hears from that leader refuses. */
+  /**
+   * True if a leadership transfer started this election. Members then vote even if their leader is
+   * still active.
+   */
   byTransfer = false;
-  /** The first term since a leader was heard in which the vote was split; 0: none. */
-  splitIn = 0;
-  /** Ticks since the start, since the leader was heard (a leader: since it counted), since the last heartbeat. */
+  /**
+   * The first term with a split vote since the last contact with a leader, or 0 if there was none.
+   */
+  firstSplitTerm = 0;
+  /**
+   * Ticks since startup. `sinceContact` counts from the last message from the leader or, on the
+   * leader, from the last quorum check.
+   */
   ticks = 0;
   sinceContact = 0;
   sinceHeartbeat = 0;
   electionTimeout = 0;
-  /** Until this tick no vote is granted but by the leader's wish. */
-  promisedUntil: number;
+  /** Until this tick, the member grants votes only for a leadership transfer. */
+  noVoteUntil: number;
 
-  /** Of a leader: index of the first entry of its term. */
+  /** Leader only: the index of the first entry of the current term. */
   termStart: number = Infinity;
   progress: Map<MemberId, Progress> = new Map();
   reads: ReadQueue = new ReadQueue();
   transfer: { readonly to: MemberId; readonly until: number; readonly asked: boolean } | undefined;
-  /** In this term another member was asked to stand: the lease holds no more. */
+  /** True once the leader has sent `timeoutNow` in this term, which invalidates its read lease. */
   leaseBroken = false;
 
   /**
-   * Where the log ended of which part was lost: what was acknowledged counts as held, and the others have it. Until the
-   * log is as far again this member votes as if it held all of it, and does not stand.
+   * The former end of the log, if part of the log was lost. The member's earlier acknowledgements
+   * still count, and other members have those entries. Until the log is repaired, the member votes
+   * as if it still had them, and does not campaign.
    */
   lost: LogEnd | undefined;
 
-  /** Of a follower: up to here its log is the leader's. */
+  /** Follower only: the log is known to match the leader's log up to this index. */
   verified = 0;
   acknowledged = 0;
   ackDue = false;
@@ -103,7 +122,7 @@ export class Core {
   applied: number;
   handedToApply: number;
   messages: Message[] = [];
-  /** Wait for the term and the vote to be stable. */
+  /** Messages held back until the term and vote are durable. */
   held: Message[] = [];
   readsDone: ReadConfirmed[] = [];
   readsRefused: number[] = [];
@@ -114,16 +133,19 @@ export class Core {
     this.options = options;
     this.rules = rules;
     this.id = options.id;
-    this.log = new RaftLog(durable.snapshot, durable.entries, rules.cutsConfiguration);
+    this.log = new RaftLog(durable.snapshot, durable.entries, rules.truncatesConfiguration);
     this.durable = durable.hardState;
     this.term = durable.hardState.term;
     this.vote = durable.hardState.vote;
     this.applied = this.handedToApply = durable.applied ?? durable.snapshot.index;
     this.log.commitTo(this.applied);
     this.lost = durable.lost;
-    // A promise to a leader may be older than this start.
-    this.promisedUntil = options.leaseTicks > 0 ? options.electionTicks : 0;
-    assert(this.term >= this.log.end.term, "start: no entry is of a later term");
+    // A leader may still hold a lease that this member confirmed before it restarted.
+    this.noVoteUntil = options.leaseTicks > 0 ? options.electionTicks : 0;
+    assert(
+      this.term >= this.log.end.term,
+      "start: no entry may have a term above the current term",
+    );
     this.drawTimeout();
   }
 
@@ -135,13 +157,18 @@ export class Core {
   get isLearner(): boolean {
     return this.log.config.learners.includes(this.id);
   }
-  /** Where this member's log ends for whoever asks for its vote. */
-  get promisedEnd(): LogEnd {
+  /**
+   * The log position that a candidate must reach to get this member's vote. It includes lost
+   * entries.
+   */
+  get votingEnd(): LogEnd {
     const { end } = this.log;
     return this.lost === undefined || this.rules.upToDate(end, this.lost) ? end : this.lost;
   }
-  /** What was lost is there again, if what is on stable storage and as the leader has it is as up to date. */
-  regain(): void {
+  /**
+   * Clears `lost` once the durable, verified part of the log is as up to date as the lost log was.
+   */
+  finishRepair(): void {
     if (this.lost === undefined) return;
     const index = Math.min(this.log.written, this.verified);
     const term = this.log.term(index);
@@ -150,46 +177,46 @@ export class Core {
   }
 
   get isStalled(): boolean {
-    if (!this.rules.heedsStall) return false;
+    if (!this.rules.detectsDiskStall) return false;
     return this.writing !== 0 && this.sinceWrite >= this.options.electionTicks;
   }
-  /** Whether something is to be made stable before this term's messages may leave. */
+  /** Whether outgoing messages must wait for the term and vote to become durable. */
   get isHeld(): boolean {
     const { term, vote } = this.durable;
     return this.rules.termAndVoteFirst && (term !== this.term || vote !== this.vote);
   }
 
-  /** Whether this member decides by itself: nobody else has a vote. */
+  /** Whether this member is the only voter. */
   get isAlone(): boolean {
     const { voters, outgoing } = this.log.config;
     return outgoing.length === 0 && voters.length === 1 && voters[0] === this.id;
   }
 
-  /** The configuration whose majorities decide. */
-  get deciding(): Configuration {
-    return this.rules.deciding(this.log, this.id);
+  /** The configuration used to compute quorums. */
+  get quorumConfig(): Configuration {
+    return this.rules.quorumConfig(this.log, this.id);
   }
-  isQuorum(says: (member: MemberId) => boolean): boolean {
-    return isQuorum(this.deciding, says);
+  isQuorum(agrees: (member: MemberId) => boolean): boolean {
+    return isQuorum(this.quorumConfig, agrees);
   }
   quorumNumber(of: (member: MemberId) => number): number {
-    return quorumNumber(this.deciding, of);
+    return quorumNumber(this.quorumConfig, of);
   }
 
   send(to: MemberId, body: MessageBody, term: number = this.term): void {
-    assert(to !== this.id, "send: not to itself");
+    assert(to !== this.id, "send: a member must not send to itself");
     const message = { from: this.id, to, term, ...body } as Message;
     if (!this.isHeld) this.messages.push(message);
-    // A disk that is stalled: what is beyond the limit is as good as lost on the way.
+    // If the disk is stalled, drop messages beyond the limit. Raft tolerates lost messages.
     else if (this.held.length < HELD_MAX) this.held.push(message);
   }
 
-  /** Takes a later term, in which nobody has its vote yet. */
+  /** Advances to a later term and resets the vote. */
   enterTerm(term: number, vote: MemberId): void {
-    assert(term > this.term, "I1: the term grows");
+    assert(term > this.term, "I1: the term must increase");
     this.term = term;
     this.vote = vote;
-    // What was to be said in the term before is of no use any more.
+    // Messages held back from the previous term are obsolete.
     this.held = [];
   }
 
@@ -200,7 +227,7 @@ export class Core {
     if (anew) {
       this.verified = this.acknowledged = this.log.commit;
       this.ackDue = false;
-      if (this.options.leaseTicks === 0) this.promisedUntil = this.ticks;
+      if (this.options.leaseTicks === 0) this.noVoteUntil = this.ticks;
     }
     this.leader = leader;
     this.votes.clear();
@@ -219,7 +246,7 @@ export class Core {
     this.chunkReads = [];
   }
 
-  /** Sees to it that there is a progress for every other member, and for nobody else. */
+  /** Updates `progress` to hold exactly the other members of the configuration. */
   trackMembers(): void {
     const members = membersOf(this.log.config);
     for (const member of this.progress.keys())
@@ -233,14 +260,15 @@ export class Core {
   notLeader(): Failure {
     return failure("NOT_LEADER", {
       object: `raft member ${this.id}`,
-      what: this.leader === NOBODY ? "does not lead, and knows no leader" : "does not lead",
-      remedy: "Ask the leader.",
+      what: this.leader === NOBODY ? "is not the leader and knows no leader" : "is not the leader",
+      remedy: "Send the request to the leader.",
       details: { leader: this.leader, term: this.term },
     });
   }
 
   copy(): Core {
-    // A spread takes a seventh of the time of assigning to an empty object; the prototype is put back.
+    // Spreading and then restoring the prototype is seven times faster than assigning to an empty
+    // object.
     // oxlint-disable-next-line typescript/no-misused-spread
     const copied = Object.setPrototypeOf({ ...this }, Core.prototype) as Core;
     copied.log = this.log.copy();

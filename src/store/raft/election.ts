@@ -1,13 +1,19 @@
 /**
- * Elections: pre-votes, votes, what a candidate makes of them, and how a leader is heard.
+ * Leader election with pre-votes.
  *
- * Invariants: I1 a candidate counts its own vote once it is on stable storage, unless it decides alone. I2 whoever hears from a leader grants
- * nobody a vote, but when that leader itself asked for the election. I3 a pre-vote changes no term and no vote. I4 whoever
- * lost part of its log votes by where it ended, and does not stand until it is as far again.
- * Source: Raft §5.2, §5.4.1; Ongaro's dissertation §4.2.3, §9.6. Deviation: a follower whose connection to the leader
- * broke asks for pre-votes within half an election time-out, and grants them, unless leases are in use. Members take turns
- * there by id, and again after a first split vote: drawn at random, two of three survivors' turns fall together once in six times,
- * and the split costs an election time-out more.
+ * Invariants:
+ * - I1 A candidate counts its own vote only once the vote is durable, unless it is the only voter.
+ * - I2 A member in contact with a leader grants no votes, except for a leadership transfer.
+ * - I3 A pre-vote changes neither the term nor the vote.
+ * - I4 A member that lost part of its log votes by the former end of its log. It does not campaign
+ *   until the log is repaired.
+ *
+ * Source: Raft §5.2, §5.4.1; Ongaro's dissertation §4.2.3, §9.6.
+ *
+ * Deviation: when its connection to the leader breaks, a follower grants pre-votes immediately and
+ * campaigns within half an election timeout. Read leases disable this shortcut. Followers campaign
+ * in order of id, and use the same order after a first split vote. With random delays, two
+ * survivors would collide one time in six, which costs another election timeout.
  */
 import { assert } from "../../base/assert.ts";
 import { votersOf } from "./configuration.ts";
@@ -17,26 +23,34 @@ import type { MemberId, MessageOf } from "./messages.ts";
 import { NOBODY } from "./messages.ts";
 
 /**
- * Those who may stand, in turn: who votes, then who did before a change that is not known to be committed (a member whose
- * removal is not committed may be the only one that can be elected; dissertation §4.2.2).
+ * Returns the members that may campaign, in priority order. Current voters come first, then voters
+ * whose removal is not known to be committed. Such a voter may be the only member that can win
+ * (dissertation §4.2.2).
  */
-function standing({ config, previousConfig, configIndex, commit }: RaftLog): readonly MemberId[] {
+function eligibleCandidates({
+  config,
+  previousConfig,
+  configIndex,
+  commit,
+}: RaftLog): readonly MemberId[] {
   const isCommitted = configIndex <= commit || previousConfig === undefined;
   return isCommitted
     ? votersOf(config)
     : [...new Set([...votersOf(config), ...votersOf(previousConfig)])];
 }
 
-/** Whether this member may stand. */
-export function mayStand(core: Core): boolean {
-  return core.lost === undefined && standing(core.log).includes(core.id);
+export function mayCampaign(core: Core): boolean {
+  return core.lost === undefined && eligibleCandidates(core.log).includes(core.id);
 }
 
-/** Asks whether an election could be won, and leaves term and votes as they are until it could. */
-export function askForPreVotes(core: Core): void {
-  if (core.role === "leader" || !mayStand(core) || core.isStalled) return;
-  if (!core.rules.asksFirst) {
-    stand(core, false);
+/**
+ * Starts a pre-vote, which tests whether this member could win an election without changing its
+ * term.
+ */
+export function startPreVote(core: Core): void {
+  if (core.role === "leader" || !mayCampaign(core) || core.isStalled) return;
+  if (!core.rules.usesPreVote) {
+    startElection(core, false);
     return;
   }
   core.becomeFollower(core.term, NOBODY);
@@ -50,9 +64,9 @@ export function askForPreVotes(core: Core): void {
   tally(core);
 }
 
-/** Begins a term and asks for its votes. */
-export function stand(core: Core, byTransfer: boolean): void {
-  assert(core.role !== "leader", "a leader does not stand for election");
+/** Becomes a candidate in a new term and requests votes. */
+export function startElection(core: Core, byTransfer: boolean): void {
+  assert(core.role !== "leader", "a leader must not start an election");
   core.becomeFollower(core.term + 1, NOBODY);
   core.role = "candidate";
   core.vote = core.id;
@@ -66,8 +80,8 @@ export function stand(core: Core, byTransfer: boolean): void {
 }
 
 /**
- * Counts the candidate's own vote, if it is stable. Whoever decides alone need not wait: nothing is said or committed
- * before the write that brings the vote, and the first entry of the term is in the same write.
+ * Counts the candidate's own vote once it is durable. A sole voter need not wait. Its vote and its
+ * first entry share one write, and nothing is sent or committed before that write completes.
  */
 export function countOwnVote(core: Core): void {
   if (core.role !== "candidate" || core.votes.has(core.id)) return;
@@ -76,40 +90,42 @@ export function countOwnVote(core: Core): void {
   tally(core);
 }
 
-/** What the votes come to; a candidate that has won is made leader by `raft.ts`, which looks at `hasWon`. */
+/**
+ * Handles a lost election or a won pre-vote. `step.ts` handles a won election by checking `hasWon`.
+ */
 function tally(core: Core): void {
   if (core.isQuorum((member) => core.votes.get(member) === false)) {
     core.becomeFollower(core.term, NOBODY);
     return;
   }
   if (core.role === "preCandidate" && core.isQuorum((member) => core.votes.get(member) === true))
-    stand(core, false);
+    startElection(core, false);
 }
 
 export function hasWon(core: Core): boolean {
   return core.role === "candidate" && core.isQuorum((member) => core.votes.get(member) === true);
 }
 
-/** A vote or pre-vote is asked for while a leader is heard: as if nobody had asked (I2). */
-export function isRefusedUnheard(core: Core, request: MessageOf<"vote" | "preVote">): boolean {
+/** Reports whether to ignore a vote or pre-vote request because a leader is still active (I2). */
+export function shouldIgnoreVote(core: Core, request: MessageOf<"vote" | "preVote">): boolean {
   if (!core.rules.staysWithLeader) return false;
   if (request.kind === "vote" && request.transfer) return false;
-  return core.role === "leader" || core.ticks < core.promisedUntil;
+  return core.role === "leader" || core.ticks < core.noVoteUntil;
 }
 
 export function onPreVote(core: Core, request: MessageOf<"preVote">): void {
   const candidate = { index: request.lastIndex, term: request.lastTerm };
-  const granted = request.term > core.term && core.rules.upToDate(candidate, core.promisedEnd);
+  const granted = request.term > core.term && core.rules.upToDate(candidate, core.votingEnd);
   core.send(request.from, { kind: "preVoteReply", granted }, granted ? request.term : core.term);
 }
 
 export function onVote(core: Core, request: MessageOf<"vote">): void {
-  assert(request.term === core.term, "a vote is given in the request's term");
+  assert(request.term === core.term, "a vote must be cast in the request's term");
   const candidate = { index: request.lastIndex, term: request.lastTerm };
   const granted =
     core.rules.freeToVote(core.vote, request.from) &&
     (core.leader === NOBODY || core.vote === request.from) &&
-    core.rules.upToDate(candidate, core.promisedEnd);
+    core.rules.upToDate(candidate, core.votingEnd);
   if (granted) {
     core.vote = request.from;
     core.sinceContact = 0;
@@ -128,38 +144,44 @@ export function onVoteReply(core: Core, reply: MessageOf<"voteReply">): void {
   if (core.role !== "candidate") return;
   core.votes.set(reply.from, reply.granted);
   tally(core);
-  if (!reply.granted) heedSplit(core);
+  if (!reply.granted) onSplitVote(core);
 }
 
 /**
- * The vote is another's, who hears the same of this member's, or wins and is heard. Two who know different configurations may
- * have the same turn: from the second split on, time-outs are drawn.
+ * Schedules an early retry after a rejected vote. The rival candidate either does the same, or wins
+ * and sends a heartbeat first.
+ *
+ * Only the first split vote gets an early retry. Members with different configurations may compute
+ * the same delay, so later splits use random timeouts.
  */
-function heedSplit(core: Core): void {
-  if (core.splitIn !== 0 && core.splitIn !== core.term) return;
-  core.splitIn = core.term;
-  hurry(core, NOBODY);
+function onSplitVote(core: Core): void {
+  if (core.firstSplitTerm !== 0 && core.firstSplitTerm !== core.term) return;
+  core.firstSplitTerm = core.term;
+  scheduleEarlyElection(core, NOBODY);
 }
 
-/** A message of this term's leader has come. */
-export function heardFromLeader(core: Core, leader: MemberId): void {
-  assert(core.role !== "leader", "election safety: one leader in a term");
+/** Records a message from the current leader and resets the election timer. */
+export function onLeaderContact(core: Core, leader: MemberId): void {
+  assert(core.role !== "leader", "election safety: a term must have at most one leader");
   if (core.role !== "follower" || core.leader !== leader) core.becomeFollower(core.term, leader);
   core.sinceContact = 0;
-  core.splitIn = 0;
-  core.promisedUntil = core.ticks + core.options.electionTicks;
+  core.firstSplitTerm = 0;
+  core.noVoteUntil = core.ticks + core.options.electionTicks;
 }
 
-/** A follower's connection to its leader is gone: perhaps the leader is. */
+/** Schedules an early election, because a broken connection suggests that the leader has failed. */
 export function onLeaderUnreachable(core: Core): void {
   if (core.options.leaseTicks > 0) return;
-  core.promisedUntil = core.ticks;
-  hurry(core, core.leader);
+  core.noVoteUntil = core.ticks;
+  scheduleEarlyElection(core, core.leader);
 }
 
-/** Stands, unless it hears of a leader, when its turn among all who may but `absent` comes. */
-function hurry(core: Core, absent: MemberId): void {
-  const line = standing(core.log).filter((member) => member !== absent);
+/**
+ * Shortens the election timer. The delay depends on this member's position among the eligible
+ * candidates, excluding `absent`.
+ */
+function scheduleEarlyElection(core: Core, absent: MemberId): void {
+  const line = eligibleCandidates(core.log).filter((member) => member !== absent);
   const place = line.indexOf(core.id);
   const gap = Math.max(1, Math.floor(core.options.electionTicks / 2 / line.length));
   const soon = 1 + gap * Math.max(0, place);

@@ -1,8 +1,8 @@
 /**
- * The state of a machine as text, for telling states apart while exploring.
+ * Serialises a Raft member's state, so that the model checker can detect duplicate states.
  *
- * Counts that only grow (ticks, tickets, rounds) enter as differences, so that a state reached by another way is the
- * same one. What the host has not taken yet is part of it.
+ * Counters that only grow (ticks, tickets, rounds) are omitted or made relative, so different paths
+ * to a state give the same text. Output that the host has not yet collected is included.
  */
 import type { Core } from "./core.ts";
 import type { Entry } from "./messages.ts";
@@ -27,11 +27,11 @@ export function fingerprint(core: Core): string {
     core.handedToApply,
     [...core.votes].map(([member, granted]) => `${member}${granted ? "+" : "-"}`).join(""),
     core.byTransfer,
-    core.splitIn,
+    core.firstSplitTerm,
     core.sinceContact,
     core.sinceHeartbeat,
     core.electionTimeout,
-    Math.max(0, core.promisedUntil - core.ticks),
+    Math.max(0, core.noVoteUntil - core.ticks),
     core.transfer === undefined ? "-" : `${core.transfer.to}${core.transfer.asked}`,
     core.leaseBroken,
     core.verified,
@@ -46,7 +46,10 @@ export function fingerprint(core: Core): string {
   return parts.join(",");
 }
 
-/** An entry as `index/term` with a letter for its kind and, of data, the content. */
+/**
+ * Formats an entry as `index/term`, followed by `*` for a configuration or by the quoted content
+ * for data.
+ */
 export function entryText({ index, term, kind, data }: Entry): string {
   const content = kind === "data" ? `"${String.fromCharCode(...data)}"` : "";
   return `${index}/${term}${kind === "noop" ? "" : kind === "config" ? "*" : content} `;

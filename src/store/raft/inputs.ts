@@ -1,9 +1,12 @@
 /**
- * What goes into a Raft machine and what comes out: plain data.
+ * The inputs and outputs of the Raft core, as plain data. The host passes inputs to `step` and
+ * collects work from `ready`.
  *
- * The host gives inputs with `step` and takes what is to be done with `ready`. Duties of the host: messages may be sent
- * at once and may be lost; one write at a time, whole and in its order, answered by `written`; entries of `apply` are applied in
- * order, an installed snapshot before those after it; ticks follow a monotonic clock.
+ * The host may send messages immediately, and may lose them. It must:
+ * - Perform one write at a time, completely and in order, and then report `written`.
+ * - Apply the entries of `apply` in order, and apply an installed snapshot before the entries that
+ *   follow it.
+ * - Derive ticks from a monotonic clock.
  */
 import type { Failure } from "../../base/errors.ts";
 import type { Change } from "./configuration.ts";
@@ -11,30 +14,32 @@ import type { LogWrite } from "./log.ts";
 import type { Entry, HardState, MemberId, Message, SnapshotMeta } from "./messages.ts";
 
 export type RaftInput =
-  /** This many ticks have gone by. */
+  /** Advances the clock by `count` ticks. */
   | { readonly kind: "tick"; readonly count: number }
   | { readonly kind: "message"; readonly message: Message }
   | { readonly kind: "propose"; readonly data: Uint8Array }
-  /** `context` is the caller's: it is in the entry, behind the configuration. */
+  /** Proposes a membership change. `context` is opaque caller data, stored in the same entry. */
   | {
       readonly kind: "change";
       readonly changes: readonly Change[];
       readonly context?: Uint8Array | undefined;
     }
-  /** Asks for an index that holds every write acknowledged before now. Ids ascend. */
+  /** Requests a read index that covers every write acknowledged so far. Ids must increase. */
   | { readonly kind: "read"; readonly id: number }
-  /** The write of that number is on stable storage. */
+  /** Reports that the write with this ticket is durable. */
   | { readonly kind: "written"; readonly ticket: number }
-  /** Committed entries are applied up to `index`. */
+  /** Reports that the entries up to `index` have been applied. */
   | { readonly kind: "applied"; readonly index: number }
   | { readonly kind: "transfer"; readonly to: MemberId }
-  /** Stands for election now, whatever the time-out says. */
+  /** Starts an election without waiting for the timeout. */
   | { readonly kind: "campaign" }
-  /** The connection with that member is gone. */
+  /** Reports that the connection to `member` broke. */
   | { readonly kind: "connectionLost"; readonly member: MemberId }
-  /** A snapshot of the applied state at `index` is durable; entries up to `dropTo` need not be kept for it. */
+  /**
+   * Reports a durable snapshot of the state at `index`. Entries up to `dropTo` may be discarded.
+   */
   | { readonly kind: "snapshotTaken"; readonly index: number; readonly dropTo: number }
-  /** What `ChunkRead` asked for; `data` absent: that snapshot is no longer there. */
+  /** The result of a `ChunkRead`. `data` is absent if the snapshot no longer exists. */
   | {
       readonly kind: "chunkRead";
       readonly to: MemberId;
@@ -43,7 +48,10 @@ export type RaftInput =
       readonly data?: Uint8Array | undefined;
       readonly last: boolean;
     }
-  /** What `ChunkWrite` asked for is done; `valid` false: the whole is damaged and begins again. */
+  /**
+   * The result of a `ChunkWrite`. If `valid` is false, the snapshot is corrupt and the transfer
+   * restarts.
+   */
   | {
       readonly kind: "chunkWritten";
       readonly index: number;
@@ -51,7 +59,7 @@ export type RaftInput =
       readonly valid: boolean;
     };
 
-/** What a proposal, a change, a read or a transfer comes to at once. */
+/** The immediate result of a proposal, membership change, read or transfer. */
 export type Admitted =
   | { readonly ok: true; readonly index: number; readonly term: number }
   | { readonly ok: false; readonly failure: Failure };
@@ -69,14 +77,17 @@ export interface Write extends LogWrite {
   readonly hardState: HardState | undefined;
 }
 
-/** A chunk of the host's own snapshot, to be read and given back as `chunkRead`. */
+/** Asks the host to read a chunk of the local snapshot and report it with `chunkRead`. */
 export interface ChunkRead {
   readonly to: MemberId;
   readonly index: number;
   readonly offset: number;
 }
 
-/** A chunk to be kept, answered by `chunkWritten`. After the last one the host checks the whole. */
+/**
+ * Asks the host to store a chunk and report `chunkWritten`. After the last chunk, the host must
+ * verify the snapshot.
+ */
 export interface ChunkWrite {
   readonly snapshot: SnapshotMeta;
   readonly offset: number;
@@ -86,24 +97,24 @@ export interface ChunkWrite {
 
 export interface ReadConfirmed {
   readonly id: number;
-  /** The read may be answered once this index is applied. */
+  /** The read may be served once this index is applied. */
   readonly index: number;
 }
 
-/** What is to be done. Everything in it is handed over once. */
+/** Work for the host. Each item is returned only once. */
 export interface Ready {
-  /** May leave now: whatever had to be stable before is. */
+  /** Messages to send now. The state that they depend on is already durable. */
   readonly messages: readonly Message[];
-  /** Present only while no other write is under way. */
+  /** The next disk write. Present only if no other write is in progress. */
   readonly write: Write | undefined;
-  /** Committed, in order, after those handed over before. */
+  /** The next committed entries to apply, in order. */
   readonly apply: readonly Entry[];
   readonly commit: number;
   readonly reads: readonly ReadConfirmed[];
-  /** Ids of reads that will not be confirmed: leadership was lost. */
+  /** The ids of reads that failed because the member lost leadership. */
   readonly readsRefused: readonly number[];
   readonly chunkReads: readonly ChunkRead[];
   readonly chunkWrites: readonly ChunkWrite[];
-  /** Present if it changed. */
-  readonly standing: RoleState | undefined;
+  /** Present if the role, term or leader has changed. */
+  readonly roleState: RoleState | undefined;
 }

@@ -1,11 +1,16 @@
 /**
- * The part of the log that a member keeps in memory, and how far it is written and committed.
+ * The in-memory part of the Raft log, with its durable and committed positions. The host does the
+ * actual disk I/O.
  *
- * Invariants: I1 entries follow each other without a gap from `first` to `last`; terms never decrease. I2 nothing at or
- * below `commit` is ever cut. I3 `written` ≤ `last`: up to there the log on stable storage is this log; an entry that was cut and
- * replaced counts as written only once its replacement is. I4 one write is under way at most. I5 the configuration
- * of the newest configuration entry is in force from the moment that the entry is there.
- * Source: Ongaro's dissertation §3.5, §4.1, §5, §10.2.1. Leaves out: the storage itself (the host).
+ * Invariants:
+ * - I1 Entries are contiguous from `first` to `last`, and their terms never decrease.
+ * - I2 No entry at or below `commit` is ever truncated.
+ * - I3 `written` ≤ `last`, and the log on disk equals this log up to `written`. If an entry is
+ *   replaced, its index counts as written only once the replacement is durable.
+ * - I4 At most one write is in progress.
+ * - I5 A configuration takes effect as soon as its entry is appended.
+ *
+ * Source: Ongaro's dissertation §3.5, §4.1, §5, §10.2.1.
  */
 import { assert, must } from "../../base/assert.ts";
 import { decodeConfiguration } from "./configuration.ts";
@@ -13,42 +18,45 @@ import type { Configuration, Entry, SnapshotMeta } from "./messages.ts";
 import { entryBytes } from "./messages.ts";
 import type { LogEnd } from "./rules.ts";
 
-interface Dated {
+interface IndexedConfig {
   readonly index: number;
   readonly config: Configuration;
 }
 
-/** What one write to stable storage holds, in this order. */
+/** The contents of one disk write. The snapshot must be stored before the entries. */
 export interface LogWrite {
-  /** This snapshot takes the place of the whole log. */
+  /** A snapshot that replaces the entire log. */
   readonly install: SnapshotMeta | undefined;
-  /** The first of them takes the place of whatever stands at its index and after it. */
+  /** Entries to append. They replace all stored entries from the first new index on. */
   readonly entries: readonly Entry[];
 }
 
 export class RaftLog {
   #entries: Entry[];
-  /** The entry before the first that is kept. */
+  /** The index and term just before the first retained entry. */
   #before: LogEnd;
   #snapshot: SnapshotMeta;
-  /** Ascending; the first is at or before the first entry that is kept. */
-  #configs: Dated[];
+  /** Configurations in index order. The list starts at or before the first retained entry. */
+  #configs: IndexedConfig[];
   #install: SnapshotMeta | undefined;
   #commit: number;
   #written: number;
-  /** The write under way reaches this far, as far as it still is this log. */
+  /** The last index of the write in progress. Truncation lowers it. */
   #writing: number;
-  /** Given to a write up to here. */
+  /** The last index handed to the host for writing. */
   #handed: number;
-  readonly #cutsConfiguration: boolean;
+  readonly #truncatesConfiguration: boolean;
   #uncommittedBytes = 0;
-  /** Of entries that no write holds yet, and of those in the write under way. */
+  /**
+   * The size of the entries not yet handed to the host. `#writingBytes` covers the write in
+   * progress.
+   */
   #waitingBytes = 0;
   #writingBytes = 0;
 
-  /** `cutsConfiguration`: see `rules.ts`. */
-  constructor(snapshot: SnapshotMeta, entries: readonly Entry[], cutsConfiguration: boolean) {
-    this.#cutsConfiguration = cutsConfiguration;
+  /** See `rules.ts` for `truncatesConfiguration`. */
+  constructor(snapshot: SnapshotMeta, entries: readonly Entry[], truncatesConfiguration: boolean) {
+    this.#truncatesConfiguration = truncatesConfiguration;
     this.#snapshot = snapshot;
     this.#before = { index: snapshot.index, term: snapshot.term };
     this.#configs = [{ index: snapshot.index, config: snapshot.config }];
@@ -72,11 +80,11 @@ export class RaftLog {
   get commit(): number {
     return this.#commit;
   }
-  /** On stable storage up to here. */
+  /** The last index that is durable. */
   get written(): number {
     return this.#written;
   }
-  /** The newest snapshot on stable storage, or one being installed. */
+  /** The newest snapshot, which is either durable or being installed. */
   get snapshot(): SnapshotMeta {
     return this.#snapshot;
   }
@@ -92,12 +100,15 @@ export class RaftLog {
   get configIndex(): number {
     return must(this.#configs.at(-1), "there is always a configuration").index;
   }
-  /** The one before the one in force, as far as it is known: what holds if the newest entry of that kind is cut. */
+  /**
+   * The previous configuration, if known. It takes effect again if the newest configuration entry
+   * is truncated.
+   */
   get previousConfig(): Configuration | undefined {
     return this.#configs.at(-2)?.config;
   }
 
-  /** The term of the entry at `index`; undefined if it is not kept. */
+  /** Returns the term at `index`, or undefined if the index is outside the retained log. */
   term(index: number): number | undefined {
     if (index === this.#before.index) return this.#before.term;
     return this.#entries[index - this.first]?.term;
@@ -107,9 +118,12 @@ export class RaftLog {
     return this.#entries[index - this.first];
   }
 
-  /** Entries from `from` to at most `to`: at least one if there is one, and at most `bytesMax` in all. */
+  /**
+   * Returns the entries in [from, to], limited to `bytesMax` bytes. The first entry is returned
+   * regardless of its size.
+   */
   slice(from: number, to: number, bytesMax: number): readonly Entry[] {
-    assert(from >= this.first, "slice: begins with an entry that is kept");
+    assert(from >= this.first, "slice: the first entry must not be compacted");
     const start = from - this.first;
     const stop = Math.min(to, this.last) - this.first + 1;
     let end = start;
@@ -120,7 +134,10 @@ export class RaftLog {
     return this.#entries.slice(start, Math.max(start, end));
   }
 
-  /** The last place at or before `index` whose term is at most `term`: what the other side may have as well. */
+  /**
+   * Returns the last position at or before `index` whose term is at most `term`. Two conflicting
+   * logs may match there.
+   */
   findTerm(index: number, term: number): LogEnd {
     let at = Math.min(index, this.last);
     while (at > this.#before.index && (this.term(at) as number) > term) at--;
@@ -128,8 +145,8 @@ export class RaftLog {
   }
 
   append(entry: Entry): void {
-    assert(entry.index === this.last + 1, "append: entries follow each other");
-    assert(entry.term >= this.end.term, "append: terms never decrease");
+    assert(entry.index === this.last + 1, "append: entries must be contiguous");
+    assert(entry.term >= this.end.term, "append: terms must not decrease");
     this.#entries.push(entry);
     this.#uncommittedBytes += entryBytes(entry);
     this.#waitingBytes += entryBytes(entry);
@@ -137,34 +154,37 @@ export class RaftLog {
       this.#configs.push({ index: entry.index, config: decodeConfiguration(entry.data) });
   }
 
-  /** Drops the entry at `index` and all after it. */
-  cut(index: number): void {
-    assert(index > this.#commit, "cut: what is committed stays");
+  /** Removes the entry at `index` and all later entries. */
+  truncate(index: number): void {
+    assert(index > this.#commit, "truncate: committed entries must not be removed");
     for (let at = index; at <= this.last; at++) {
       const bytes = entryBytes(this.#entries[at - this.first] as Entry);
       this.#uncommittedBytes -= bytes;
       if (at > this.#handed) this.#waitingBytes -= bytes;
     }
     this.#entries.length = index - this.first;
-    if (this.#cutsConfiguration)
+    if (this.#truncatesConfiguration)
       while ((this.#configs.at(-1)?.index ?? 0) >= index) this.#configs.pop();
     this.#written = Math.min(this.#written, index - 1);
     this.#writing = Math.min(this.#writing, index - 1);
     this.#handed = Math.min(this.#handed, index - 1);
-    assert(this.#configs.length > 0, "cut: a configuration is left");
+    assert(this.#configs.length > 0, "truncate: a configuration must remain");
   }
 
-  /** Everything up to `index` survives. */
+  /** Advances the commit index to `index`. */
   commitTo(index: number): void {
-    assert(index <= this.last, "commitTo: only what is there is committed");
+    assert(index <= this.last, "commitTo: the index must be in the log");
     for (let at = this.#commit + 1; at <= index; at++)
       this.#uncommittedBytes -= entryBytes(this.#entries[at - this.first] as Entry);
     this.#commit = Math.max(this.#commit, index);
   }
 
-  /** A snapshot from elsewhere takes the place of the log. */
+  /** Replaces the log with a snapshot received from the leader. */
   install(snapshot: SnapshotMeta): void {
-    assert(snapshot.index > this.#commit, "install: a snapshot never goes back");
+    assert(
+      snapshot.index > this.#commit,
+      "install: the snapshot must be ahead of the commit index",
+    );
     this.#written = Math.min(this.#written, this.#commit);
     this.#writing = Math.min(this.#writing, this.#commit);
     this.#entries = [];
@@ -175,27 +195,27 @@ export class RaftLog {
     this.#uncommittedBytes = this.#waitingBytes = 0;
   }
 
-  /** The host has a snapshot of its own at `snapshot.index`; entries up to `dropTo` need not be kept for it. */
+  /** Records a local snapshot and discards durable entries up to `dropTo`. */
   compact(snapshot: SnapshotMeta, dropTo: number): void {
-    assert(snapshot.index <= this.#commit, "compact: a snapshot is of committed state");
-    assert(snapshot.index >= this.#snapshot.index, "compact: snapshots go forward");
-    assert(dropTo <= snapshot.index, "compact: what is dropped is in the snapshot");
+    assert(snapshot.index <= this.#commit, "compact: the snapshot index must be committed");
+    assert(snapshot.index >= this.#snapshot.index, "compact: the snapshot index must not decrease");
+    assert(dropTo <= snapshot.index, "compact: the snapshot must cover the dropped entries");
     this.#snapshot = snapshot;
     const to = Math.min(dropTo, this.#written);
     if (to < this.first) return;
-    const term = must(this.term(to), "what is dropped is there");
+    const term = must(this.term(to), "the last entry to drop is in the log");
     this.#entries = this.#entries.slice(to - this.#before.index);
     this.#before = { index: to, term };
     while ((this.#configs[1]?.index ?? Infinity) <= to) this.#configs.shift();
   }
 
-  /** The configuration at a committed index that is still kept. */
+  /** Returns the configuration at `index`, which must be committed and not yet compacted. */
   configAt(index: number): Configuration {
     const found = this.#configs.filter((each) => each.index <= index).at(-1);
-    return must(found, "the configuration at a kept index is known").config;
+    return must(found, "every retained index has a configuration").config;
   }
 
-  /** A snapshot has taken the log's place and no write holds it yet. */
+  /** Whether an installed snapshot has yet to be handed to the host for writing. */
   get awaitsInstall(): boolean {
     return this.#install !== undefined;
   }
@@ -204,7 +224,7 @@ export class RaftLog {
     return this.#install !== undefined || this.#handed < this.last;
   }
 
-  /** What a write that begins now holds. */
+  /** Starts a write and returns its contents. */
   takeUnwritten(): LogWrite {
     const entries = this.#entries.slice(this.#handed - this.#before.index);
     const install = this.#install;
@@ -215,14 +235,14 @@ export class RaftLog {
     return { install, entries };
   }
 
-  /** The write under way is on stable storage. */
-  wrote(): void {
+  /** Records that the write in progress is durable. */
+  finishWrite(): void {
     this.#written = Math.max(this.#written, this.#writing);
     this.#writingBytes = 0;
   }
 
   copy(): RaftLog {
-    const copied = new RaftLog(this.#snapshot, [], this.#cutsConfiguration);
+    const copied = new RaftLog(this.#snapshot, [], this.#truncatesConfiguration);
     copied.#entries = this.#entries.slice();
     copied.#before = this.#before;
     copied.#configs = this.#configs.slice();
@@ -237,7 +257,7 @@ export class RaftLog {
     return copied;
   }
 
-  /** How far writes are and what configurations hold: for telling states apart. */
+  /** Serialises the write positions and configurations for the model checker. */
   fingerprint(): string {
     const configs = this.#configs.map(({ index, config }) => `${index}:${JSON.stringify(config)}`);
     const { index, source } = this.#snapshot;
@@ -246,14 +266,17 @@ export class RaftLog {
   }
 
   invariants(): void {
-    assert(this.#commit <= this.last, "log I2: what is committed is there");
-    assert(this.#written <= this.last, "log I3: what is written is there");
-    assert(this.#snapshot.index <= this.#commit, "log: a snapshot is of committed state");
-    assert(this.#snapshot.index >= this.#before.index, "log: no gap after the snapshot");
+    assert(this.#commit <= this.last, "log I2: the commit index must not exceed the last index");
+    assert(this.#written <= this.last, "log I3: the written index must not exceed the last index");
+    assert(this.#snapshot.index <= this.#commit, "log: the snapshot index must be committed");
+    assert(
+      this.#snapshot.index >= this.#before.index,
+      "log: there must be no gap after the snapshot",
+    );
     let previous = this.#before;
     for (const entry of this.#entries) {
-      assert(entry.index === previous.index + 1, "log I1: no gap");
-      assert(entry.term >= previous.term, "log I1: terms never decrease");
+      assert(entry.index === previous.index + 1, "log I1: entries must be contiguous");
+      assert(entry.term >= previous.term, "log I1: terms must not decrease");
       previous = entry;
     }
   }

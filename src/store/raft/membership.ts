@@ -1,25 +1,34 @@
 /**
- * Changes of membership.
+ * Membership changes.
  *
- * Invariants: I1 a configuration is in force from the moment it is in the log, committed or not. I2 a change begins only when
- * an entry of the leader's term is committed (else two leaders' single-server changes can leave disjoint majorities)
- * and the change before it is. I3 more than one voter changes only through a joint configuration, which the leader
- * leaves once it is committed. I4 a learner is promoted only when it had, within an election time-out, what the leader had at
- * its beginning. I5 a leader that its committed configuration leaves out steps down, and asks the most advanced voter
- * to take over.
- * Source: Ongaro's dissertation §4; his note on single-server changes (raft-dev, 2015).
+ * Invariants:
+ * - I1 A configuration takes effect as soon as it is in the log, even before it is committed.
+ * - I2 A change starts only after the previous change and an entry of the leader's term are
+ *   committed. Otherwise, single-server changes by two leaders could produce disjoint majorities.
+ * - I3 A change of more than one voter goes through a joint configuration. Once that is committed,
+ *   the leader appends the final configuration.
+ * - I4 A learner is promoted only if it is at most one election timeout behind the leader.
+ * - I5 A leader steps down when its own removal is committed, and asks a fully caught-up voter to
+ *   take over.
+ *
+ * Source: Ongaro's dissertation §4, and his note on single-server changes (raft-dev, 2015).
  */
 import type { Failure } from "../../base/errors.ts";
 import { failure } from "../../base/errors.ts";
 import type { Change } from "./configuration.ts";
-import { changed, encodeConfiguration, isJoint, isVoter, left } from "./configuration.ts";
+import {
+  applyChanges,
+  encodeConfiguration,
+  isJoint,
+  isVoter,
+  leaveJoint,
+} from "./configuration.ts";
 import type { Core } from "./core.ts";
 import type { Admitted } from "./inputs.ts";
 import type { Configuration } from "./messages.ts";
 import { NOBODY } from "./messages.ts";
-import { appendOwn } from "./replication.ts";
+import { appendAsLeader } from "./replication.ts";
 
-/** Proposes a change. */
 export function proposeChange(
   core: Core,
   changes: readonly Change[],
@@ -27,21 +36,23 @@ export function proposeChange(
 ): Admitted {
   const config = configAfter(core, changes);
   if ("ok" in config) return config;
-  const index = appendOwn(core, "config", encodeConfiguration(config, context));
+  const index = appendAsLeader(core, "config", encodeConfiguration(config, context));
   return { ok: true, index, term: core.term };
 }
 
-/** The configuration that a change would begin, or why it may not begin now. */
+/**
+ * Returns the configuration that `changes` would produce, or an error if they are not allowed now.
+ */
 export function configAfter(
   core: Core,
   changes: readonly Change[],
 ): Configuration | (Admitted & { readonly ok: false }) {
   const { log } = core;
   if (core.rules.changeNeedsOwnTerm && log.commit < core.termStart)
-    return notYet(core, "has not committed in its term yet");
+    return notYet(core, "has not yet committed an entry in its term");
   if (isJoint(log.config) || (core.rules.oneChangeAtATime && log.configIndex > log.commit))
     return notYet(core, "is still changing its members");
-  const config = changed(log.config, changes);
+  const config = applyChanges(log.config, changes);
   if ("wrong" in config) return { ok: false, failure: invalid(core, config.wrong) };
   for (const change of changes) {
     if (change.kind !== "promote" || !core.rules.promotesCaughtUp) continue;
@@ -67,12 +78,14 @@ function invalid(core: Core, what: string): Failure {
   });
 }
 
-/** What a leader does when a configuration is committed; true if it has stepped down. */
+/**
+ * Completes a committed membership change on the leader. Returns true if the leader stepped down.
+ */
 export function afterCommit(core: Core): boolean {
   const { log } = core;
   if (log.configIndex > log.commit) return false;
   if (isJoint(log.config)) {
-    appendOwn(core, "config", encodeConfiguration(left(log.config)));
+    appendAsLeader(core, "config", encodeConfiguration(leaveJoint(log.config)));
     return false;
   }
   if (isVoter(log.config, core.id)) return false;

@@ -1,16 +1,19 @@
 /**
- * What members of a Raft cluster store and say to each other. Plain data: the trace format, the wire's and the log's.
+ * The data that Raft members store and exchange. Traces, the wire protocol and the log all use
+ * these plain types.
  *
- * A member is known by a safe integer above zero; `NOBODY` stands where there is none. The content of an entry is
- * opaque here but for configurations.
+ * Raft treats the content of an entry as opaque, except in configuration entries.
  */
 
-/** Identity of a member: a safe integer above 0, never used again for another member. */
+/** A member's id. It is a positive safe integer and is never reused. */
 export type MemberId = number;
-/** No vote, no leader. */
+/** The id that means "no vote" or "no leader". */
 export const NOBODY: MemberId = 0;
 
-/** `noop` begins a term, `config` is a configuration, `data` is the caller's. */
+/**
+ * A `noop` entry starts a term, a `config` entry holds a configuration, and a `data` entry holds a
+ * proposal.
+ */
 export type EntryKind = "noop" | "data" | "config";
 
 export interface Entry {
@@ -20,25 +23,31 @@ export interface Entry {
   readonly data: Uint8Array;
 }
 
-/** What must be on stable storage before anything that follows from it is said. */
+/** State that must be durable before any message that depends on it is sent. */
 export interface HardState {
   readonly term: number;
   readonly vote: MemberId;
 }
 
-/** Who decides. While `outgoing` is not empty, a majority of each of the two sets is needed (joint consensus). */
+/**
+ * The cluster's members. If `outgoing` is not empty, a quorum needs majorities of both `voters` and
+ * `outgoing` (joint consensus).
+ */
 export interface Configuration {
   readonly voters: readonly MemberId[];
   readonly outgoing: readonly MemberId[];
-  /** They get the log and count for nothing. */
+  /** Members that receive the log but do not count towards a quorum. */
   readonly learners: readonly MemberId[];
 }
 
-/** Names a snapshot and what a member must know of the log that it replaces. */
+/** Identifies a snapshot by its last index and term, and gives the configuration at that index. */
 export interface SnapshotMeta {
   readonly index: number;
   readonly term: number;
-  /** Who made it: two members' snapshots of one index need not have the same bytes. */
+  /**
+   * The member that took the snapshot. Two members' snapshots of the same index may have different
+   * bytes.
+   */
   readonly source: MemberId;
   readonly config: Configuration;
 }
@@ -46,13 +55,13 @@ export interface SnapshotMeta {
 interface Envelope {
   readonly from: MemberId;
   readonly to: MemberId;
-  /** The sender's term; of a pre-vote and its grant, the term that is asked for. */
+  /** The sender's term. In a pre-vote request or grant, this is the proposed term. */
   readonly term: number;
-  /** With votes and answers to heartbeats: the sender's wall clock, for its host. Nothing to the machine. */
+  /** The sender's wall clock, sent with votes and heartbeat replies. Only the host uses it. */
   readonly wallMs?: number | undefined;
 }
 
-/** What a message says, without who says it to whom. */
+/** A message without its envelope. */
 export type MessageBody =
   | { readonly kind: "preVote"; readonly lastIndex: number; readonly lastTerm: number }
   | { readonly kind: "preVoteReply"; readonly granted: boolean }
@@ -60,7 +69,7 @@ export type MessageBody =
       readonly kind: "vote";
       readonly lastIndex: number;
       readonly lastTerm: number;
-      /** The leader itself asked for this election. */
+      /** True if the election is part of a leadership transfer. */
       readonly transfer: boolean;
     }
   | { readonly kind: "voteReply"; readonly granted: boolean }
@@ -74,8 +83,9 @@ export type MessageBody =
   /** The sender has the leader's log up to `index` on stable storage. */
   | { readonly kind: "appendReply"; readonly index: number }
   /**
-   * Nothing matches at `prevIndex`; it may at `hintIndex`, where the sender's term is `hintTerm`. At 0: the sender's log
-   * ends at `hintIndex`, whatever it acknowledged before.
+   * The follower's log does not match at `prevIndex`. It may match at `hintIndex`, where its term
+   * is `hintTerm`. A `prevIndex` of 0 means that the follower lost acknowledged entries and its log
+   * now ends at `hintIndex`.
    */
   | {
       readonly kind: "appendRefused";
@@ -94,15 +104,15 @@ export type MessageBody =
     }
   /** The sender has the snapshot's first `next` bytes. */
   | { readonly kind: "chunkReply"; readonly index: number; readonly next: number }
-  /** The receiver is to stand for election at once. */
+  /** Tells the receiver to start an election immediately. */
   | { readonly kind: "timeoutNow" }
-  /** The receiver leads a term that is over. */
+  /** Tells a stale leader that its term is over. */
   | { readonly kind: "outdated" };
 
 export type Message = Envelope & MessageBody;
 export type MessageOf<K extends MessageBody["kind"]> = Extract<Message, { readonly kind: K }>;
 
-/** What an entry costs in a message or in memory, bytes. */
+/** Returns the estimated size of an entry in a message or in memory, in bytes. */
 export function entryBytes(entry: Entry): number {
   return entry.data.length + ENTRY_OVERHEAD_BYTES;
 }

@@ -1,36 +1,44 @@
-/** How a Raft machine is set up: bounds, time-outs in ticks, and where its randomness comes from. */
+/** Options for the Raft core: limits, timeouts in ticks, and a source of randomness. */
 import { fail } from "../../base/errors.ts";
 import type { MemberId } from "./messages.ts";
 
 export interface RaftOptions {
   readonly id: MemberId;
-  /** A uniform integer in [0, bound): spreads election time-outs. */
+  /** Returns a uniform integer in [0, bound). Used to randomise election timeouts. */
   readonly random: (bound: number) => number;
   /**
-   * Ticks without a leader after which an election begins, at the least; each time-out is drawn from [n, 2n). Default
-   * 10. Less: faster failover, more needless elections under load. Must exceed `heartbeatTicks`.
+   * The minimum election timeout n, in ticks. Each timeout is drawn from [n, 2n). A lower value
+   * gives faster failover but more spurious elections under load. Must exceed `heartbeatTicks`.
+   * Default 10.
    */
   readonly electionTicks?: number | undefined;
-  /** Ticks between heartbeats; default 1. */
+  /** Ticks between heartbeats. Default 1. */
   readonly heartbeatTicks?: number | undefined;
-  /** Most bytes of entries in one message; one entry always goes. Default 1 MiB. */
+  /** Maximum bytes of entries per message. A larger entry is sent by itself. Default 1 MiB. */
   readonly appendBytesMax?: number | undefined;
-  /** Most messages with entries on their way to one follower; default 256. More hides latency, less bounds memory. */
+  /**
+   * Maximum append messages in flight per follower. A higher value hides latency but uses more
+   * memory. Default 256.
+   */
   readonly inflightMessagesMax?: number | undefined;
-  /** Most bytes of entries on their way to one follower; default 16 MiB. */
+  /** Maximum bytes of entries in flight per follower. Default 16 MiB. */
   readonly inflightBytesMax?: number | undefined;
-  /** Bytes of entries that are not committed, beyond which proposals are refused; default 64 MiB. */
+  /** Maximum bytes of uncommitted entries before the leader rejects proposals. Default 64 MiB. */
   readonly uncommittedBytesMax?: number | undefined;
-  /** Bytes of entries not yet on stable storage, beyond which a follower takes no more; default 64 MiB. */
+  /** Maximum bytes of unflushed entries before a follower drops appends. Default 64 MiB. */
   readonly unwrittenBytesMax?: number | undefined;
-  /** Bytes of committed entries handed out and not yet said to be applied; default 16 MiB. */
+  /** Maximum bytes of entries handed to the host and not yet applied. Default 16 MiB. */
   readonly applyBytesMax?: number | undefined;
-  /** Reads that wait for confirmation, beyond which they are refused; default 16,384. */
+  /**
+   * Maximum number of reads waiting for confirmation. Further reads are rejected. Default 16,384.
+   */
   readonly readsMax?: number | undefined;
   /**
-   * Confirms reads by a leader's lease, without asking. Assumes that the clocks that give ticks run at the same rate in
-   * all members to within `marginTicks` in `electionTicks`, do not stop with the process, and that every tick that is due is given
-   * before a read. Absent: every read asks a majority. All members must agree on it.
+   * Lets the leader confirm reads with a lease. Without this option, every read needs a round trip
+   * to a quorum. All members must use the same setting. Leases assume that:
+   * - Members' clocks drift apart by at most `marginTicks` per `electionTicks`.
+   * - A clock keeps running while its process is paused.
+   * - The host delivers all due ticks before a read.
    */
   readonly lease?: { readonly marginTicks: number } | undefined;
 }
@@ -38,11 +46,11 @@ export interface RaftOptions {
 export type ResolvedOptions = {
   readonly [K in keyof Omit<RaftOptions, "lease">]-?: NonNullable<RaftOptions[K]>;
 } & {
-  /** 0: no lease. */
+  /** The duration of the read lease, or 0 if leases are disabled. */
   readonly leaseTicks: number;
 };
 
-/** Fills in defaults. Throws CONFIG (definite) for what contradicts itself. */
+/** Fills in the defaults. Throws CONFIG (definite) if the options are invalid. */
 export function resolveRaftOptions(options: RaftOptions): ResolvedOptions {
   const electionTicks = options.electionTicks ?? 10;
   const heartbeatTicks = options.heartbeatTicks ?? 1;
@@ -64,20 +72,20 @@ export function resolveRaftOptions(options: RaftOptions): ResolvedOptions {
     throw fail("CONFIG", {
       object: `raft member ${options.id}`,
       what,
-      remedy: "Correct the options of the cluster.",
+      remedy: "Correct the cluster's options.",
     });
   };
-  if (!Number.isSafeInteger(options.id) || options.id < 1) wrong("an id is an integer above 0");
+  if (!Number.isSafeInteger(options.id) || options.id < 1) wrong("id must be a positive integer");
   if (heartbeatTicks < 1 || electionTicks <= heartbeatTicks)
     wrong("electionTicks must be greater than heartbeatTicks, which must be at least 1");
   if (options.lease !== undefined) {
-    // Two ticks are lost to counting whole ones, one at each end.
+    // Counting in whole ticks can lose one tick at each end of the lease.
     if (options.lease.marginTicks < 2 || resolved.leaseTicks < 1)
-      wrong("a lease's margin is at least 2 ticks and less than electionTicks");
+      wrong("lease.marginTicks must be at least 2 and less than electionTicks");
   }
   for (const [name, value] of Object.entries(resolved)) {
     if (name.endsWith("Max") && !(Number.isSafeInteger(value) && (value as number) > 0))
-      wrong(`${name} is an integer above 0`);
+      wrong(`${name} must be a positive integer`);
   }
   return resolved;
 }

@@ -1,9 +1,15 @@
 /**
- * What a leader knows of one follower, and how much it may send it.
+ * The leader's replication progress and flow control for one follower.
  *
- * `probe`: where the logs meet is not known; one message at a time. `replicate`: messages follow each other, each
- * assumed to arrive, up to a number and a sum of bytes. `snapshot`: the log that it needs is gone; it gets a snapshot in chunks.
- * Invariant: match < next. Source: Ongaro's dissertation §10.2.1 (pipelining), and etcd's raft for the three states.
+ * States:
+ * - `probe`: The leader does not know where the logs match, and sends one message at a time.
+ * - `replicate`: The leader pipelines messages, up to a limit on their number and size.
+ * - `snapshot`: The entries that the follower needs are compacted, so the leader sends a snapshot
+ *   in chunks.
+ *
+ * Invariant: match < next.
+ *
+ * Source: Ongaro's dissertation §10.2.1 for pipelining, and etcd's raft for the three states.
  */
 import { assert } from "../../base/assert.ts";
 import type { SnapshotMeta } from "./messages.ts";
@@ -13,36 +19,42 @@ interface Sent {
   readonly bytes: number;
 }
 
-/** A snapshot on its way. */
+/** A snapshot that the leader is sending. */
 export interface Transmission {
   readonly snapshot: SnapshotMeta;
   readonly offset: number;
-  /** `asked`: the host is to read the chunk; `sent`: the follower has not answered. */
-  readonly state: "due" | "asked" | "sent";
-  /** When it came into this state, in ticks. */
+  /**
+   * The current chunk is waiting to be read (`due`), being read by the host (`reading`), or
+   * awaiting a reply (`sent`).
+   */
+  readonly state: "due" | "reading" | "sent";
+  /** The tick at which `state` was last set. */
   readonly since: number;
 }
 
 export class Progress {
   state: "probe" | "replicate" | "snapshot" = "probe";
-  /** The follower has this much on stable storage, as the leader has it. */
+  /** The last index that is known to be durable on the follower and to match the leader's log. */
   match = 0;
   /** The next entry to send. */
   next: number;
-  /** Highest commit index that it was told. */
-  commitTold = 0;
-  /** Was heard from since the leader last counted. */
+  /** The highest commit index sent to the follower. */
+  commitSent = 0;
+  /** Whether the follower has replied since the last quorum check. */
   active = false;
-  /** A probe is on its way. */
+  /** Whether a probe is in flight. */
   waiting = false;
-  /** Something is to be sent even if there are no entries for it. */
-  nudged = true;
+  /** Whether to send an append even if there are no new entries. */
+  forceSend = true;
   transmission: Transmission | undefined;
-  /** What the probe on its way carries. */
+  /** The last index and size of the probe in flight. */
   #probed: Sent | undefined;
   #sent: Sent[] = [];
   #sentBytes = 0;
-  /** The round of catching up: when it began, and up to where it goes (dissertation §4.2.1). */
+  /**
+   * The tick at which the current catch-up round began. `#roundEnd` is its target index
+   * (dissertation §4.2.1).
+   */
   #roundStart: number;
   #roundEnd: number;
   #caughtUp = false;
@@ -66,9 +78,9 @@ export class Progress {
     return this.#sent.length >= messagesMax || this.#sentBytes >= bytesMax;
   }
 
-  /** Entries up to `last` have been sent. */
-  sent(last: number, bytes: number): void {
-    assert(last >= this.next, "sent: entries from next on");
+  /** Records that the entries up to `last` were sent. */
+  recordSent(last: number, bytes: number): void {
+    assert(last >= this.next, "the sent entries must include the next index");
     if (this.state === "probe") {
       this.waiting = true;
       this.#probed = { last, bytes };
@@ -79,8 +91,8 @@ export class Progress {
     this.#sentBytes += bytes;
   }
 
-  /** The follower has everything up to `index`. */
-  acknowledged(index: number): void {
+  /** Records that the follower has all entries up to `index`. */
+  recordAck(index: number): void {
     this.match = Math.max(this.match, index);
     this.next = Math.max(this.next, this.match + 1);
     const through =
@@ -99,31 +111,32 @@ export class Progress {
     if (count > 0) this.#sent.splice(0, count);
   }
 
-  /** Makes room for one message: the answers to what is on its way may be lost, and so may be what is on its way. */
+  /** Frees one slot in the window, in case the messages in flight or their replies were lost. */
   freeOne(): void {
     const first = this.#sent.shift();
     if (first !== undefined) this.#sentBytes -= first.bytes;
   }
 
-  /** What has been sent may be lost: find out anew where the logs meet. */
+  /** Restarts probing at `next`, because messages may have been lost. */
   probe(next: number): void {
     this.#enter("probe");
     this.next = Math.max(next, this.match + 1);
   }
 
-  /** The follower has less than it had: find out anew where the logs meet, from `next` backwards. */
+  /** Resets `match` and probes backwards from `next`, because the follower has lost entries. */
   rewind(next: number): void {
     this.match = 0;
     this.probe(next);
-    this.nudged = true;
+    this.forceSend = true;
   }
 
-  /** The logs meet: what the probe carried is on its way already. */
+  /** Starts pipelining. Unacknowledged entries from the probe count as in flight. */
   replicate(): void {
     const probed = this.#probed;
     this.#enter("replicate");
     this.next = this.match + 1;
-    if (probed !== undefined && probed.last > this.match) this.sent(probed.last, probed.bytes);
+    if (probed !== undefined && probed.last > this.match)
+      this.recordSent(probed.last, probed.bytes);
   }
 
   transmit(snapshot: SnapshotMeta, offset: number, ticks: number): void {
@@ -140,15 +153,21 @@ export class Progress {
     this.#sentBytes = 0;
   }
 
-  /** Looks whether the round of catching up is over; `last` is the leader's last entry. */
-  measure(last: number, ticks: number, roundTicksMax: number): void {
+  /**
+   * Starts a new catch-up round if the follower has finished the current round. `last` is the
+   * leader's last index.
+   */
+  updateCatchUp(last: number, ticks: number, roundTicksMax: number): void {
     if (this.match < this.#roundEnd) return;
     this.#caughtUp = ticks - this.#roundStart <= roundTicksMax && this.match > 0;
     this.#roundStart = ticks;
     this.#roundEnd = last;
   }
 
-  /** Whether it had in the last round what the leader had at its beginning, within an election time-out. */
+  /**
+   * Reports whether the previous and the current catch-up round have each taken at most
+   * `roundTicksMax` ticks.
+   */
   isCaughtUp(ticks: number, roundTicksMax: number): boolean {
     return this.#caughtUp && ticks - this.#roundStart <= roundTicksMax;
   }
@@ -157,10 +176,10 @@ export class Progress {
     const copied = new Progress(this.next, this.#roundStart);
     copied.state = this.state;
     copied.match = this.match;
-    copied.commitTold = this.commitTold;
+    copied.commitSent = this.commitSent;
     copied.active = this.active;
     copied.waiting = this.waiting;
-    copied.nudged = this.nudged;
+    copied.forceSend = this.forceSend;
     copied.transmission = this.transmission;
     copied.#probed = this.#probed;
     copied.#sent = this.#sent.slice();
@@ -171,12 +190,12 @@ export class Progress {
   }
 
   fingerprint(): string {
-    const flags = `${Number(this.active)}${Number(this.waiting)}${Number(this.nudged)}`;
+    const flags = `${Number(this.active)}${Number(this.waiting)}${Number(this.forceSend)}`;
     const sending = this.transmission;
     const sent = sending === undefined ? "" : `${sending.state}${sending.offset}`;
     const window = this.#sent.map(({ last }) => last).join(" ");
     const probed = this.#probed?.last;
-    return [this.state, this.match, this.next, this.commitTold, flags, sent, probed, window].join(
+    return [this.state, this.match, this.next, this.commitSent, flags, sent, probed, window].join(
       ":",
     );
   }

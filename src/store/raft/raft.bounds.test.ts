@@ -1,9 +1,11 @@
-/** Every queue of the machine has a limit, and what is beyond it is refused or waits. */
+/**
+ * Tests that every queue in the Raft core is bounded, and that excess work is rejected or delayed.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { QuorateError } from "../../base/errors.ts";
 import { ManualCluster } from "../../../test/support/raft/manual-cluster.ts";
-import { blank } from "../../../test/support/raft/sim-member.ts";
+import { emptyDisk } from "../../../test/support/raft/sim-member.ts";
 import type { Message } from "./messages.ts";
 import { entryBytes } from "./messages.ts";
 import type { RaftOptions } from "./options.ts";
@@ -11,24 +13,28 @@ import { startRaft } from "./raft.ts";
 
 const THREE = [1, 2, 3];
 const VALUE = "0123456789";
-/** What an entry with that value costs. */
+/** The size of an entry that holds `VALUE`. */
 const COST = entryBytes({ index: 1, term: 1, kind: "data", data: new Uint8Array(10) });
 
 const appends = (messages: readonly Message[], to: number): number =>
   messages.filter((message) => message.kind === "append" && message.to === to).length;
 
-test("[RAFT-FLOW-1] so many messages and bytes are on their way to a follower, and no more", () => {
+test("[RAFT-FLOW-1] the leader limits the messages and bytes in flight to a follower", () => {
   for (const options of [{ inflightMessagesMax: 4 }, { inflightBytesMax: 4 * COST }]) {
     const cluster = new ManualCluster(THREE, { ...options, appendBytesMax: 1 });
     cluster.elect(1);
     for (let at = 0; at < 20; at++) cluster.propose(1, VALUE);
     assert.equal(appends(cluster.wire, 2), 4);
     cluster.settle();
-    assert.equal(cluster.member(2).state.length, 20 * (VALUE.length + 1), "the rest follows");
+    assert.equal(
+      cluster.member(2).state.length,
+      20 * (VALUE.length + 1),
+      "the remaining entries arrive later",
+    );
   }
 });
 
-test("[RAFT-FLOW-2] a window whose messages or answers were lost opens again with the heartbeats", () => {
+test("[RAFT-FLOW-2] heartbeats reopen a full send window after messages are lost", () => {
   const cluster = new ManualCluster(THREE, { inflightMessagesMax: 1, appendBytesMax: 1 });
   cluster.elect(1);
   cluster.isolate(2);
@@ -42,7 +48,7 @@ test("[RAFT-FLOW-2] a window whose messages or answers were lost opens again wit
   assert.equal(cluster.member(2).state, cluster.member(1).state);
 });
 
-test("[RAFT-FLOW-3] a message holds at most so many bytes of entries, but always one", () => {
+test("[RAFT-FLOW-3] a message stays within appendBytesMax, unless it holds a single oversized entry", () => {
   const cluster = new ManualCluster(THREE, { appendBytesMax: 3 * COST });
   cluster.elect(1);
   const { raft } = cluster.member(1);
@@ -56,7 +62,7 @@ test("[RAFT-FLOW-3] a message holds at most so many bytes of entries, but always
   assert.deepEqual(sizes, [3, 3, 1, 1]);
 });
 
-test("[RAFT-FLOW-4] beyond so many uncommitted bytes proposals are OVERLOADED, definite, until some are committed", () => {
+test("[RAFT-FLOW-4] at uncommittedBytesMax, proposals fail with OVERLOADED until entries commit", () => {
   const cluster = new ManualCluster(THREE, { uncommittedBytesMax: 3 * COST });
   cluster.elect(1);
   cluster.isolate(1);
@@ -71,7 +77,7 @@ test("[RAFT-FLOW-4] beyond so many uncommitted bytes proposals are OVERLOADED, d
   assert.equal(cluster.propose(1, VALUE)?.ok, true);
 });
 
-test("[RAFT-FLOW-5] a follower whose disk is slow takes no more than it may hold unwritten", () => {
+test("[RAFT-FLOW-5] a follower with a slow disk stops accepting entries above unwrittenBytesMax", () => {
   const cluster = new ManualCluster(THREE, { unwrittenBytesMax: 3 * COST, appendBytesMax: 1 });
   cluster.elect(1);
   for (let at = 0; at < 50; at++) cluster.propose(1, VALUE);
@@ -85,7 +91,7 @@ test("[RAFT-FLOW-5] a follower whose disk is slow takes no more than it may hold
   assert.equal(cluster.member(2).state, cluster.member(1).state);
 });
 
-test("[RAFT-FLOW-6] committed entries are handed out in parts, the next one when the last is applied", () => {
+test("[RAFT-FLOW-6] ready() returns committed entries in bounded batches, one batch at a time", () => {
   const data = new Uint8Array(10);
   const entries = Array.from({ length: 10 }, (_, at) => ({
     index: at + 1,
@@ -94,21 +100,25 @@ test("[RAFT-FLOW-6] committed entries are handed out in parts, the next one when
     data,
   }));
   const options: RaftOptions = { id: 1, random: () => 0, applyBytesMax: 4 * COST };
-  const raft = startRaft(options, { ...blank([1]), hardState: { term: 1, vote: 1 }, entries });
+  const raft = startRaft(options, { ...emptyDisk([1]), hardState: { term: 1, vote: 1 }, entries });
   raft.step({ kind: "campaign" });
   const handed: number[] = [];
   for (let at = 0; at < 10; at++) {
     const { write, apply } = raft.ready();
     if (write !== undefined) raft.step({ kind: "written", ticket: write.ticket });
     if (apply.length === 0) continue;
-    assert.deepEqual(raft.ready().apply, [], "nothing before these are applied");
+    assert.deepEqual(
+      raft.ready().apply,
+      [],
+      "the next batch must wait until this batch is applied",
+    );
     handed.push(apply.length);
     raft.step({ kind: "applied", index: apply.at(-1)?.index ?? 0 });
   }
   assert.deepEqual(handed, [4, 4, 3]);
 });
 
-test("[RAFT-FLOW-7] so many reads wait, then they are OVERLOADED, definite", () => {
+test("[RAFT-FLOW-7] reads beyond readsMax fail with a definite OVERLOADED", () => {
   const cluster = new ManualCluster(THREE, { readsMax: 2 });
   cluster.elect(1);
   const codes = [1, 2, 3].map((id) => {
@@ -118,7 +128,7 @@ test("[RAFT-FLOW-7] so many reads wait, then they are OVERLOADED, definite", () 
   assert.deepEqual(codes, ["ok", "ok", ["OVERLOADED", "definite"]]);
 });
 
-test("[RAFT-FLOW-8] one write is under way; what comes meanwhile is in the next one, whole", () => {
+test("[RAFT-FLOW-8] all entries proposed during a disk write go into the next write", () => {
   const cluster = new ManualCluster([1]);
   cluster.elect(1);
   const member = cluster.member(1);
@@ -131,7 +141,7 @@ test("[RAFT-FLOW-8] one write is under way; what comes meanwhile is in the next 
   assert.equal(member.state, `${VALUE};`.repeat(5));
 });
 
-test("[RAFT-FLOW-9] entries that a snapshot covers are let go, but for those that are asked to be kept", () => {
+test("[RAFT-FLOW-9] a snapshot compacts the log but keeps the requested number of entries", () => {
   const cluster = new ManualCluster(THREE);
   cluster.elect(1);
   for (let at = 0; at < 9; at++) cluster.propose(1, VALUE);
@@ -140,7 +150,7 @@ test("[RAFT-FLOW-9] entries that a snapshot covers are let go, but for those tha
   assert.deepEqual([cluster.member(1).raft.log.first, cluster.member(1).raft.log.last], [8, 10]);
 });
 
-test("[RAFT-OPTIONS-1] options that contradict each other are CONFIG, definite", () => {
+test("[RAFT-OPTIONS-1] invalid options throw a definite CONFIG", () => {
   for (const wrong of [
     { id: 0 },
     { id: 1.5 },
@@ -151,7 +161,7 @@ test("[RAFT-OPTIONS-1] options that contradict each other are CONFIG, definite",
     { readsMax: Number.NaN },
   ])
     assert.throws(
-      () => startRaft({ id: 1, random: () => 0, ...wrong }, blank([1])),
+      () => startRaft({ id: 1, random: () => 0, ...wrong }, emptyDisk([1])),
       (error) => QuorateError.is(error, "CONFIG") && error.outcome === "definite",
       JSON.stringify(wrong),
     );

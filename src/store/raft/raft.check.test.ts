@@ -1,6 +1,8 @@
 /**
- * Raft as it is, every order of events within small bounds: no safety property breaks, and how many states there are is
- * known, so that a change of behaviour shows. The same bounds with one mistake planted give a shortest counterexample.
+ * Model-checks the real Raft code over every order of events within small bounds.
+ *
+ * No safety property may be violated. The number of states is pinned, so any change in behaviour is
+ * noticed. With an injected bug, the same search must find a shortest counterexample.
  */
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
@@ -8,28 +10,31 @@ import { test } from "node:test";
 import { isLong } from "../../../test/support/effort.ts";
 import { explore } from "../../base/explorer.ts";
 import type { RaftBug } from "../../../test/support/raft/injected-bugs.ts";
-import { RAFT_BUGS } from "../../../test/support/raft/injected-bugs.ts";
+import { rulesWithBug } from "../../../test/support/raft/injected-bugs.ts";
 import type { Action, Bounds, RaftState } from "../../../test/support/raft/raft-model.ts";
 import { actionText, RaftModel } from "../../../test/support/raft/raft-model.ts";
-import { blank } from "../../../test/support/raft/sim-member.ts";
+import { emptyDisk } from "../../../test/support/raft/sim-member.ts";
 import { encodeConfiguration } from "./configuration.ts";
 import type { Durable } from "./core.ts";
 import type { Configuration, Entry } from "./messages.ts";
 
 const NO_DATA = new Uint8Array(0);
 const STATES_MAX = 200_000;
-/** Larger models are searched in long runs only; what is wrong in them is looked for in each. */
+/**
+ * Larger models are searched exhaustively only in long runs. Their injected bugs are tested in
+ * every run.
+ */
 const SHORT_STATES_MAX = 7_000;
 
 const upTo = (count: number): readonly number[] => Array.from({ length: count }, (_, at) => at + 1);
-const blanks = (count: number): readonly Durable[] => upTo(count).map(() => blank(upTo(count)));
+const blanks = (count: number): readonly Durable[] => upTo(count).map(() => emptyDisk(upTo(count)));
 const noop = (index: number, term: number): Entry => ({ index, term, kind: "noop", data: NO_DATA });
 
 function disk(voters: number, term: number, vote: number, ...entries: readonly Entry[]): Durable {
-  return { ...blank(upTo(voters)), hardState: { term, vote }, entries };
+  return { ...emptyDisk(upTo(voters)), hardState: { term, vote }, entries };
 }
 
-/** Links between these members, both ways. */
+/** Returns links in both directions for each pair of members. */
 function links(...pairs: readonly (readonly [number, number])[]): readonly string[] {
   return pairs.flatMap(([a, b]) => [`${a}>${b}`, `${b}>${a}`]);
 }
@@ -48,16 +53,16 @@ const committed =
 interface Scenario {
   readonly name: string;
   readonly bounds: Bounds;
-  /** Different states of the machine as it is. */
+  /** The expected number of distinct states without injected bugs. */
   readonly states: number;
   readonly sometimes: Readonly<Record<string, (state: RaftState) => boolean>>;
-  /** What can be planted, and how many steps the shortest counterexample has. */
-  readonly mistakes: readonly (readonly [RaftBug, number])[];
+  /** The bugs to inject, each with the length of its shortest counterexample. */
+  readonly bugs: readonly (readonly [RaftBug, number])[];
 }
 
 const removed4: Configuration = { voters: [1, 2, 3], outgoing: [], learners: [] };
 const learning: Configuration = { voters: [1, 2, 3], outgoing: [], learners: [4, 5] };
-const atTwo = { ...blank([1, 2, 3]).snapshot, index: 2, term: 1, source: 1 };
+const atTwo = { ...emptyDisk([1, 2, 3]).snapshot, index: 2, term: 1, source: 1 };
 const learnt: Durable = {
   hardState: { term: 1, vote: 1 },
   snapshot: { index: 1, term: 1, source: 1, config: learning },
@@ -66,14 +71,14 @@ const learnt: Durable = {
 
 const SCENARIOS: readonly Scenario[] = [
   {
-    name: "two stand, everything arrives in any order",
+    name: "two members campaign and messages arrive in any order",
     bounds: { disks: blanks(3), campaigns: [1, 2] },
     states: 40_708,
     sometimes: { twoLeaders, secondTerm, commit: committed(2) },
-    mistakes: [],
+    bugs: [],
   },
   {
-    name: "two stand, a voter crashes, disks take their time",
+    name: "two members campaign with slow disks while a voter crashes",
     bounds: {
       disks: blanks(3),
       campaigns: [1, 2],
@@ -83,13 +88,13 @@ const SCENARIOS: readonly Scenario[] = [
     },
     states: 1_209,
     sometimes: { leader: (state) => leaders(state).length > 0 },
-    mistakes: [
+    bugs: [
       ["votes twice in a term", 10],
-      ["answers before term and vote are stable", 7],
+      ["replies before its term and vote are durable", 7],
     ],
   },
   {
-    name: "two ask whether they could win, then stand",
+    name: "two members campaign with pre-votes",
     bounds: {
       disks: blanks(3),
       campaigns: [1, 2],
@@ -98,10 +103,10 @@ const SCENARIOS: readonly Scenario[] = [
     },
     states: 9_952,
     sometimes: { twoLeaders, secondTerm },
-    mistakes: [],
+    bugs: [],
   },
   {
-    name: "figure 8 after (b): 1 and 3 have different entries at 2, and stand again",
+    name: "members with conflicting entries campaign, as in figure 8 after (b)",
     bounds: {
       disks: [
         disk(3, 1, 1, noop(1, 1), noop(2, 1)),
@@ -114,20 +119,20 @@ const SCENARIOS: readonly Scenario[] = [
     },
     states: 5_910,
     sometimes: { twoLeaders, commit: committed(3) },
-    mistakes: [
-      ["commits entries of an earlier term by counting", 12],
-      ["votes for a log that is behind", 14],
+    bugs: [
+      ["commits entries of an earlier term by counting replicas", 12],
+      ["votes for a candidate with a stale log", 14],
     ],
   },
   {
-    name: "a leader that does not know of the next one is asked for a read",
+    name: "a stale leader receives a read",
     bounds: { disks: blanks(3), prepare: ELECTED, campaigns: [2], reads: 1 },
     states: 6_655,
     sometimes: { twoLeaders, secondTerm, commit: committed(2) },
-    mistakes: [["confirms reads without asking", 6]],
+    bugs: [["confirms reads without a quorum", 6]],
   },
   {
-    name: "a new leader is asked for a read before it has committed",
+    name: "a new leader receives a read before its first commit",
     bounds: {
       disks: blanks(3),
       prepare: ELECTED,
@@ -138,10 +143,10 @@ const SCENARIOS: readonly Scenario[] = [
     },
     states: 798,
     sometimes: { secondTerm, commit: committed(3) },
-    mistakes: [["confirms reads before it has committed in its term", 9]],
+    bugs: [["confirms reads before it has committed in its term", 9]],
   },
   {
-    name: "1 has removed 4, 3 is elected without knowing it and removes 1, 1 stands again",
+    name: "two successive leaders each remove a different member",
     bounds: {
       disks: [
         disk(4, 2, 0, noop(1, 1), {
@@ -161,10 +166,10 @@ const SCENARIOS: readonly Scenario[] = [
     },
     states: 12_928,
     sometimes: { secondTerm, commit: committed(3) },
-    mistakes: [["changes members before it has committed in its term", 11]],
+    bugs: [["changes members before it has committed in its term", 11]],
   },
   {
-    name: "two changes of members, one after the other",
+    name: "a leader makes two membership changes in a row",
     bounds: {
       disks: blanks(5),
       prepare: ELECTED,
@@ -177,10 +182,10 @@ const SCENARIOS: readonly Scenario[] = [
     },
     states: 182,
     sometimes: { secondTerm },
-    mistakes: [["changes members while a change is not committed", 9]],
+    bugs: [["changes members while a change is not committed", 9]],
   },
   {
-    name: "two voters are replaced by two at once",
+    name: "one change replaces two voters",
     bounds: {
       disks: [learnt, learnt, learnt, learnt, learnt],
       prepare: ELECTED,
@@ -200,10 +205,10 @@ const SCENARIOS: readonly Scenario[] = [
     },
     states: 80,
     sometimes: { twoLeaders },
-    mistakes: [["asks one majority of a joint configuration", 6]],
+    bugs: [["requires only one majority in a joint configuration", 6]],
   },
   {
-    name: "messages arrive twice and past each other",
+    name: "messages are duplicated and reordered",
     bounds: {
       disks: blanks(3),
       prepare: ELECTED,
@@ -213,10 +218,10 @@ const SCENARIOS: readonly Scenario[] = [
     },
     states: 533,
     sometimes: { commit: committed(3) },
-    mistakes: [["cuts its log at the end of a late message", 5]],
+    bugs: [["truncates its log after a delayed append", 5]],
   },
   {
-    name: "a snapshot arrives slowly while a later leader brings the log",
+    name: "a slow snapshot races with entries from a new leader",
     bounds: {
       disks: [
         { hardState: { term: 1, vote: 1 }, snapshot: atTwo, entries: [] },
@@ -235,10 +240,10 @@ const SCENARIOS: readonly Scenario[] = [
       commit: committed(3),
       installed: ({ members }) => members[2]?.disk.snapshot.index === 2,
     },
-    mistakes: [["lets a late snapshot replace its log", 19]],
+    bugs: [["lets a late snapshot replace its log", 19]],
   },
   {
-    name: "a follower crashes before its flush, another stands",
+    name: "one follower crashes before flushing and another campaigns",
     bounds: {
       disks: blanks(3),
       prepare: ELECTED,
@@ -250,7 +255,7 @@ const SCENARIOS: readonly Scenario[] = [
     },
     states: 976,
     sometimes: { secondTerm, commit: committed(2) },
-    mistakes: [["counts entries before they are stable", 9]],
+    bugs: [["counts entries before they are durable", 9]],
   },
 ];
 
@@ -262,19 +267,20 @@ function check(t: TestContext, { bounds, sometimes, states }: Scenario): void {
     `${found.states} states, ${found.steps} steps, depth ${found.depth}, ${Math.round(found.steps / seconds)} steps per second`,
   );
   assert.equal(found.violation, undefined, found.violation?.path.map(actionText).join("\n"));
-  assert.ok(found.isComplete, "every state within the bounds was seen");
-  for (const [name, reached] of Object.entries(found.reached)) assert.ok(reached, `never: ${name}`);
+  assert.ok(found.isComplete, "the search must visit every state within the bounds");
+  for (const [name, reached] of Object.entries(found.reached))
+    assert.ok(reached, `never reached: ${name}`);
   assert.equal(found.states, states);
 }
 
 for (const scenario of SCENARIOS) {
   if (isLong || scenario.states <= SHORT_STATES_MAX)
-    test(`[RAFT-CHECK-1] no order of events breaks a safety property: ${scenario.name}`, (t) => {
+    test(`[RAFT-CHECK-1] every interleaving is safe when ${scenario.name}`, (t) => {
       check(t, scenario);
     });
-  for (const [mistake, steps] of scenario.mistakes) {
-    test(`[RAFT-CHECK-2] the shortest counterexample is found of a member that ${mistake}`, (t) => {
-      const model = new RaftModel(scenario.bounds, RAFT_BUGS(mistake), {});
+  for (const [bug, steps] of scenario.bugs) {
+    test(`[RAFT-CHECK-2] the checker finds a shortest counterexample if a member ${bug}`, (t) => {
+      const model = new RaftModel(scenario.bounds, rulesWithBug(bug), {});
       const { violation } = explore(model, STATES_MAX);
       assert.ok(violation !== undefined, "a counterexample exists");
       t.diagnostic(String(violation.error));

@@ -1,10 +1,13 @@
-/** The claims of Ongaro's dissertation (2014) beyond the paper, in its order, and where we add to them. */
+/**
+ * Tests the features that Ongaro's dissertation (2014) adds to the Raft paper, by section, and
+ * Quorate's extensions to them.
+ */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { prng } from "../../base/prng.ts";
 import { electedCluster, ManualCluster } from "../../../test/support/raft/manual-cluster.ts";
-import { RAFT_BUGS } from "../../../test/support/raft/injected-bugs.ts";
-import { blank } from "../../../test/support/raft/sim-member.ts";
+import { rulesWithBug } from "../../../test/support/raft/injected-bugs.ts";
+import { emptyDisk } from "../../../test/support/raft/sim-member.ts";
 import type { Change } from "./configuration.ts";
 import type { Admitted } from "./inputs.ts";
 import type { Rules } from "./rules.ts";
@@ -20,21 +23,21 @@ const change = (cluster: ManualCluster, ...changes: readonly Change[]): string =
   code(cluster.step(1, { kind: "change", changes }));
 
 function add(cluster: ManualCluster, id: number): void {
-  cluster.start(id, blank([]));
+  cluster.start(id, emptyDisk([]));
   assert.equal(change(cluster, { kind: "addLearner", member: id }), "ok");
   cluster.settle();
   cluster.beat();
 }
 
 describe("§3.10 Leadership transfer", () => {
-  test("[RAFT-TRANSFER-1] the other leads within a round trip, in spite of a leader that is heard", () => {
+  test("[RAFT-TRANSFER-1] the transfer target becomes leader without waiting for an election timeout", () => {
     const cluster = electedCluster(THREE);
     assert.equal(code(cluster.step(1, { kind: "transfer", to: 2 })), "ok");
     cluster.settle();
     assert.deepEqual([cluster.leader(), cluster.member(2).raft.term], [2, 2]);
   });
 
-  test("[RAFT-TRANSFER-2] nothing is admitted meanwhile; the refusal names the other", () => {
+  test("[RAFT-TRANSFER-2] during a transfer, a proposal fails with a NOT_LEADER that names the target", () => {
     const cluster = electedCluster(THREE);
     cluster.isolate(2);
     cluster.step(1, { kind: "transfer", to: 2 });
@@ -46,7 +49,7 @@ describe("§3.10 Leadership transfer", () => {
     );
   });
 
-  test("[RAFT-TRANSFER-3] a transfer that does not come about ends after an election time-out", () => {
+  test("[RAFT-TRANSFER-3] the leader abandons an unfinished transfer after an election timeout", () => {
     const cluster = electedCluster(THREE, { electionTicks: 4 });
     cluster.isolate(2);
     cluster.step(1, { kind: "transfer", to: 2 });
@@ -56,7 +59,7 @@ describe("§3.10 Leadership transfer", () => {
     assert.equal(code(cluster.propose(1, "x")), "ok");
   });
 
-  test("[RAFT-TRANSFER-4] a member that is behind is brought up to date first", () => {
+  test("[RAFT-TRANSFER-4] the leader brings a lagging target up to date before the transfer", () => {
     const cluster = electedCluster(THREE);
     cluster.isolate(2);
     cluster.propose(1, "x");
@@ -68,7 +71,7 @@ describe("§3.10 Leadership transfer", () => {
     assert.deepEqual([cluster.leader(), cluster.member(2).state], [2, "x;"]);
   });
 
-  test("[RAFT-TRANSFER-5] only another voter can be named", () => {
+  test("[RAFT-TRANSFER-5] the transfer target must be another voter", () => {
     const cluster = electedCluster(THREE);
     add(cluster, 4);
     for (const to of [1, 4, 9])
@@ -77,7 +80,7 @@ describe("§3.10 Leadership transfer", () => {
 });
 
 describe("§4 Cluster membership changes", () => {
-  test("[RAFT-MEMBER-1] a configuration is in force once it is in the log, and no longer when it is cut", () => {
+  test("[RAFT-MEMBER-1] a configuration takes effect when appended and is reverted when truncated", () => {
     const cluster = electedCluster(THREE);
     cluster.isolate(1);
     assert.equal(change(cluster, { kind: "remove", member: 3 }), "ok");
@@ -90,7 +93,7 @@ describe("§4 Cluster membership changes", () => {
     assert.deepEqual(cluster.member(1).raft.config.voters, [1, 2, 3]);
   });
 
-  test("[RAFT-MEMBER-2] no change before an entry of the term is committed, none before the last one is", () => {
+  test("[RAFT-MEMBER-2] a change is rejected until the previous change and the term's first entry are committed", () => {
     const cluster = electedCluster(THREE);
     assert.equal(change(cluster, { kind: "addLearner", member: 4 }), "ok");
     assert.equal(change(cluster, { kind: "addLearner", member: 5 }), "CONTENTION");
@@ -110,15 +113,19 @@ describe("§4 Cluster membership changes", () => {
     assert.equal(change(fresh, { kind: "remove", member: 3 }), "CONTENTION");
   });
 
-  test("[RAFT-MEMBER-3] a learner is promoted when it has caught up within an election time-out", () => {
+  test("[RAFT-MEMBER-3] a learner can be promoted only after it has caught up", () => {
     const cluster = electedCluster(THREE);
-    cluster.start(4, blank([]));
+    cluster.start(4, emptyDisk([]));
     change(cluster, { kind: "addLearner", member: 4 });
     cluster.isolate(4);
     cluster.settle();
     assert.equal(change(cluster, { kind: "promote", member: 4 }), "CONTENTION");
     cluster.beat(30);
-    assert.equal(change(cluster, { kind: "promote", member: 4 }), "CONTENTION", "still nothing");
+    assert.equal(
+      change(cluster, { kind: "promote", member: 4 }),
+      "CONTENTION",
+      "the learner is still behind",
+    );
     cluster.heal();
     cluster.beat(2);
     assert.equal(change(cluster, { kind: "promote", member: 4 }), "ok");
@@ -126,7 +133,7 @@ describe("§4 Cluster membership changes", () => {
     assert.deepEqual(cluster.member(4).raft.config.voters, [1, 2, 3, 4]);
   });
 
-  test("[RAFT-MEMBER-4] a learner that has fallen silent is not promoted", () => {
+  test("[RAFT-MEMBER-4] a learner that has stopped responding cannot be promoted", () => {
     const cluster = electedCluster(THREE, { electionTicks: 5 });
     add(cluster, 4);
     cluster.member(4).crash(0);
@@ -134,7 +141,7 @@ describe("§4 Cluster membership changes", () => {
     assert.equal(change(cluster, { kind: "promote", member: 4 }), "CONTENTION");
   });
 
-  test("[RAFT-MEMBER-5] one voter at a time needs no joint configuration, more do, and it is left by itself", () => {
+  test("[RAFT-MEMBER-5] only a change of several voters uses a joint configuration, which ends automatically", () => {
     const cluster = electedCluster(THREE);
     add(cluster, 4);
     add(cluster, 5);
@@ -161,7 +168,7 @@ describe("§4 Cluster membership changes", () => {
       });
   });
 
-  test("[RAFT-MEMBER-6] the next leader leaves a joint configuration that it finds", () => {
+  test("[RAFT-MEMBER-6] a new leader completes a joint change that the old leader started", () => {
     const cluster = electedCluster(THREE);
     add(cluster, 4);
     change(cluster, { kind: "promote", member: 4 }, { kind: "remove", member: 3 });
@@ -181,7 +188,7 @@ describe("§4 Cluster membership changes", () => {
     });
   });
 
-  test("[RAFT-MEMBER-7] 1→2→1 voters, with the leader's removal", () => {
+  test("[RAFT-MEMBER-7] a sole voter can add a second voter and then remove itself", () => {
     const cluster = electedCluster([1]);
     add(cluster, 2);
     assert.equal(change(cluster, { kind: "promote", member: 2 }), "ok");
@@ -194,7 +201,7 @@ describe("§4 Cluster membership changes", () => {
     assert.equal(cluster.member(2).state, "x;");
   });
 
-  test("[RAFT-MEMBER-8] a member whose removal is not known to be committed may stand (§4.2.2), a learner never", () => {
+  test("[RAFT-MEMBER-8] a voter with an uncommitted removal may campaign, but a learner may not (§4.2.2)", () => {
     const cluster = electedCluster(THREE);
     add(cluster, 4);
     change(cluster, { kind: "remove", member: 2 });
@@ -209,7 +216,7 @@ describe("§4 Cluster membership changes", () => {
     }
   });
 
-  test("[RAFT-MEMBER-9] nonsense is refused as INVALID", () => {
+  test("[RAFT-MEMBER-9] an empty or impossible membership change fails with INVALID", () => {
     const cluster = electedCluster([1]);
     for (const changes of [
       [],
@@ -222,7 +229,7 @@ describe("§4 Cluster membership changes", () => {
       assert.equal(change(cluster, ...changes), "INVALID", JSON.stringify(changes));
   });
 
-  test("[RAFT-MEMBER-10] a removed member that goes on asking deposes nobody (§4.2.3)", () => {
+  test("[RAFT-MEMBER-10] a removed member that keeps campaigning does not depose the leader (§4.2.3)", () => {
     const cluster = electedCluster(THREE);
     cluster.isolate(3);
     change(cluster, { kind: "remove", member: 3 });
@@ -234,13 +241,13 @@ describe("§4 Cluster membership changes", () => {
 });
 
 describe("§6.2 Routing requests, stale leaders", () => {
-  test("[RAFT-QUORUM-1] a leader that hears no majority for an election time-out steps down", () => {
+  test("[RAFT-QUORUM-1] a leader steps down after an election timeout without replies from a quorum", () => {
     const run = (rules?: Rules): string => {
       const cluster = electedCluster(THREE, {
         electionTicks: 5,
         ...(rules === undefined ? {} : { rules }),
       });
-      // It can send, and hears nothing.
+      // The leader can send but cannot receive.
       cluster.cut(2, 1);
       cluster.cut(3, 1);
       cluster.beat(10);
@@ -248,13 +255,13 @@ describe("§6.2 Routing requests, stale leaders", () => {
     };
     assert.equal(run(), "follower");
     assert.equal(
-      run(RAFT_BUGS("leads on without a majority")),
+      run(rulesWithBug("stays leader without a quorum")),
       "leader",
-      "the check sees the mistake",
+      "the test must detect the injected bug",
     );
   });
 
-  test("[RAFT-QUORUM-2] a leader whose disk is stalled for an election time-out steps down", () => {
+  test("[RAFT-QUORUM-2] a leader steps down if its disk stalls for an election timeout", () => {
     const cluster = electedCluster(THREE, { electionTicks: 5 });
     cluster.propose(1, "x");
     for (let at = 0; at < 5; at++) {
@@ -265,22 +272,26 @@ describe("§6.2 Routing requests, stale leaders", () => {
     }
     assert.equal(cluster.member(1).raft.role, "follower");
     cluster.step(1, { kind: "campaign" });
-    assert.equal(cluster.member(1).raft.role, "follower", "and does not stand while it does");
+    assert.equal(
+      cluster.member(1).raft.role,
+      "follower",
+      "a member with a stalled disk must not campaign",
+    );
   });
 
-  test("[RAFT-QUORUM-4] a leader that was paused, and then hears a majority and its disk, goes on", () => {
+  test("[RAFT-QUORUM-4] a paused leader stays leader if its followers and disk respond after it resumes", () => {
     const cluster = electedCluster(THREE, { electionTicks: 8 });
     for (let stall = 0; stall < 10; stall++) {
       cluster.propose(1, "x");
-      // The write is under way, and ends while nobody looks.
+      // Pause the leader while a write is in progress.
       cluster.step(1, { kind: "tick", count: 100 });
-      assert.equal(cluster.member(1).raft.role, "leader", `after stall ${stall}`);
+      assert.equal(cluster.member(1).raft.role, "leader", `after pause ${stall}`);
       cluster.settle();
     }
     assert.equal(cluster.member(1).raft.term, 1);
   });
 
-  test("[RAFT-QUORUM-4] a follower that was paused asks nobody for votes before it has listened", () => {
+  test("[RAFT-QUORUM-4] a paused follower does not campaign immediately after it resumes", () => {
     const cluster = electedCluster(THREE, { electionTicks: 8 });
     for (let stall = 0; stall < 10; stall++) {
       for (const id of [2, 3]) cluster.step(id, { kind: "tick", count: 100 });
@@ -290,7 +301,7 @@ describe("§6.2 Routing requests, stale leaders", () => {
     assert.deepEqual([cluster.leader(), cluster.member(2).raft.term], [1, 1]);
   });
 
-  test("[RAFT-QUORUM-4] stalls without a word of a leader in between bring an election all the same", () => {
+  test("[RAFT-QUORUM-4] repeatedly paused followers still replace a crashed leader", () => {
     const cluster = electedCluster(THREE, { electionTicks: 8 });
     cluster.member(1).crash(0);
     for (let stall = 0; stall < 8; stall++) {
@@ -300,7 +311,7 @@ describe("§6.2 Routing requests, stale leaders", () => {
     assert.ok(cluster.leader() !== undefined && cluster.leader() !== 1);
   });
 
-  test("[RAFT-QUORUM-3] who does not lead refuses and says who does", () => {
+  test("[RAFT-QUORUM-3] a follower rejects requests with NOT_LEADER and names the leader", () => {
     const cluster = electedCluster(THREE);
     for (const input of [
       { kind: "propose", data: new Uint8Array(0) },
@@ -317,7 +328,7 @@ describe("§6.2 Routing requests, stale leaders", () => {
 });
 
 describe("§9.6 Preventing disruptions", () => {
-  test("[RAFT-PREVOTE-1] a member that was cut off disturbs nobody when it comes back", () => {
+  test("[RAFT-PREVOTE-1] a partitioned member does not force a new term when it rejoins", () => {
     const run = (rules?: Rules): number => {
       const cluster = electedCluster(THREE, {
         electionTicks: 5,
@@ -331,31 +342,35 @@ describe("§9.6 Preventing disruptions", () => {
       return cluster.member(1).raft.term;
     };
     assert.equal(run(), 1);
-    assert.ok(run(RAFT_BUGS("stands without asking first")) > 1, "the check sees the mistake");
+    assert.ok(
+      run(rulesWithBug("campaigns without a pre-vote")) > 1,
+      "the test must detect the injected bug",
+    );
   });
 
-  test("[RAFT-PREVOTE-2] a member that hears a leader grants nothing; one link that is cut deposes nobody", () => {
+  test("[RAFT-PREVOTE-2] a member that is partitioned only from the leader cannot force a new term", () => {
     const run = (rules?: Rules): number => {
       const cluster = electedCluster([1, 2, 3, 4, 5], {
         electionTicks: 5,
         ...(rules === undefined ? {} : { rules }),
       });
-      // 5 does not hear the leader and reaches everybody else (Cloudflare, 2 November 2020).
+      // Member 5 gets no messages from the leader but reaches all others, as in Cloudflare's outage
+      // of 2 November 2020.
       cluster.cut(1, 5);
       cluster.beat(60);
       return Math.max(...[...cluster.members.values()].map(({ raft }) => raft.term));
     };
     assert.equal(run(), 1);
     assert.ok(
-      run(RAFT_BUGS("grants votes while a leader is heard")) > 1,
-      "the check sees the mistake",
+      run(rulesWithBug("grants votes while its leader is active")) > 1,
+      "the test must detect the injected bug",
     );
   });
 
-  test("[RAFT-PREVOTE-3] members that know a later term bring it to a cluster that does not", () => {
+  test("[RAFT-PREVOTE-3] all members agree on a leader after a member with a higher term rejoins", () => {
     const cluster = new ManualCluster([]);
-    const disk = (term: number): ReturnType<typeof blank> => ({
-      ...blank(THREE),
+    const disk = (term: number): ReturnType<typeof emptyDisk> => ({
+      ...emptyDisk(THREE),
       hardState: { term, vote: 0 },
     });
     cluster.start(1, disk(1));
@@ -372,7 +387,7 @@ describe("§9.6 Preventing disruptions", () => {
     );
   });
 
-  test("[RAFT-PREVOTE-4] a broken connection to the leader brings an election within an election time-out", () => {
+  test("[RAFT-PREVOTE-4] broken connections to the leader trigger an election before the timeout", () => {
     let drawn = 0;
     const cluster = electedCluster(THREE, {
       electionTicks: 10,
@@ -384,14 +399,14 @@ describe("§9.6 Preventing disruptions", () => {
     assert.ok(cluster.leader() !== undefined);
   });
 
-  test("[RAFT-PREVOTE-6] whose connections to the leader break at once take turns: the votes are not split", () => {
+  test("[RAFT-PREVOTE-6] followers that lose the leader at the same time campaign in turn and avoid a split vote", () => {
     for (const voters of [THREE, [1, 2, 3, 4, 5]]) {
       const cluster = electedCluster(voters, { electionTicks: 10 });
       cluster.member(1).crash(0);
       const rest = voters.filter((id) => id !== 1);
-      // Each of the two connections to the leader tells of its end.
+      // Each follower has two connections to the leader, and both report the loss.
       for (const id of [...rest, ...rest]) cluster.step(id, { kind: "connectionLost", member: 1 });
-      // All clocks go as one, and nothing is heard before each has had its tick.
+      // Tick all members in lockstep before delivering any messages.
       for (let at = 0; at < 7 && cluster.leader() === undefined; at++) {
         for (const id of rest) cluster.tick(id, 1);
         cluster.settle();
@@ -400,11 +415,11 @@ describe("§9.6 Preventing disruptions", () => {
     }
   });
 
-  test("[RAFT-PREVOTE-7] after a split vote the next one comes within half an election time-out, and is not split", () => {
+  test("[RAFT-PREVOTE-7] after a split vote, the next election succeeds within half an election timeout", () => {
     const cluster = electedCluster(THREE, { electionTicks: 10 });
     cluster.member(1).crash(0);
     for (const id of [2, 3]) cluster.step(id, { kind: "campaign" });
-    // Both ask before either has heard the other, and both stand.
+    // The two pre-vote requests cross, so both members become candidates.
     cluster.deliver({ kind: "preVote" });
     cluster.deliver({ kind: "preVoteReply" });
     assert.deepEqual(
@@ -421,7 +436,7 @@ describe("§9.6 Preventing disruptions", () => {
     assert.equal(cluster.member(2).raft.term, 3);
   });
 
-  test("[RAFT-PREVOTE-7] who was removed, and does not know that to be committed, stands after those who stay: they do not split the vote for ever", () => {
+  test("[RAFT-PREVOTE-7] a voter with an uncommitted removal campaigns last, so split votes do not repeat", () => {
     const cluster = electedCluster(THREE, { electionTicks: 10 });
     cluster.step(1, { kind: "change", changes: [{ kind: "remove", member: 1 }] });
     cluster.flushAll();
@@ -439,14 +454,15 @@ describe("§9.6 Preventing disruptions", () => {
     assert.deepEqual(cluster.member(3).raft.config.voters, [2, 3]);
   });
 
-  test("[RAFT-PREVOTE-8] two who take their turns from different configurations split one vote that way, not one after the other", () => {
+  test("[RAFT-PREVOTE-8] two candidates with different configurations do not keep splitting the vote", () => {
     const random = prng(1);
     const cluster = electedCluster(THREE, { electionTicks: 10, random: (n) => random.below(n) });
     cluster.cut(1, 2);
     cluster.step(1, { kind: "propose", data: new Uint8Array(1) });
     cluster.settle();
     cluster.heal();
-    // 2 lacks an entry and cannot win; 1 comes third, after 2 and 3, and 3 as well, after 1 and 2.
+    // Member 2 lacks an entry and cannot win. Member 1 uses the campaign order 2, 3, 1, and member
+    // 3 uses 1, 2, 3. Both therefore take the third turn.
     cluster.step(1, { kind: "change", changes: [{ kind: "remove", member: 1 }] });
     cluster.flushAll();
     cluster.take();
@@ -462,7 +478,7 @@ describe("§9.6 Preventing disruptions", () => {
     assert.ok(cluster.member(2).raft.term < 6, `term ${cluster.member(2).raft.term}`);
   });
 
-  test("[RAFT-PREVOTE-5] one follower's broken connection deposes nobody whom the others hear", () => {
+  test("[RAFT-PREVOTE-5] one follower's broken connection does not depose a healthy leader", () => {
     const cluster = electedCluster(THREE, { electionTicks: 10 });
     cluster.step(2, { kind: "connectionLost", member: 1 });
     cluster.cut(1, 2);

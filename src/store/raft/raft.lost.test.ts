@@ -1,18 +1,18 @@
-/** A member that lost part of its log: it votes by where the log ended, does not stand, and is fed from where it ends now. */
+/** Tests how a member that lost part of its log votes, campaigns and is repaired. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
-  alone,
+  startAlone,
   diskOf as disk,
   entriesOf as entries,
-  hears,
-  says,
+  deliverTo,
+  takeSent,
 } from "../../../test/support/raft/lone-member.ts";
 import { ManualCluster } from "../../../test/support/raft/manual-cluster.ts";
 import type { MessageBody } from "./messages.ts";
 
 const THREE = [1, 2, 3];
-/** Of a log that ended at entry 4 of term 2 two entries of term 1 are left. */
+/** A log that ended at index 4 in term 2. Only its two entries from term 1 remain. */
 const LOST = { ...disk(THREE, 3, 0, 1, 1), lost: { index: 4, term: 2 } };
 
 for (const [lastIndex, lastTerm, granted] of [
@@ -22,45 +22,45 @@ for (const [lastIndex, lastTerm, granted] of [
   [9, 1, false],
   [3, 3, true],
 ] as const)
-  test(`[RAFT-LOST-1] a member whose log ended at 4/2 ${granted ? "grants" : "refuses"} a vote to one that ends ${lastIndex}/${lastTerm}`, () => {
+  test(`[RAFT-LOST-1] a member whose lost log ended at index/term 4/2 ${granted ? "grants" : "refuses"} a vote to a candidate at ${lastIndex}/${lastTerm}`, () => {
     for (const kind of ["vote", "preVote"] as const) {
-      const member = alone(LOST);
-      hears(member, 2, 4, { kind, lastIndex, lastTerm, transfer: false } as MessageBody);
-      const [reply] = says(member);
+      const member = startAlone(LOST);
+      deliverTo(member, 2, 4, { kind, lastIndex, lastTerm, transfer: false } as MessageBody);
+      const [reply] = takeSent(member);
       assert.ok(reply !== undefined && "granted" in reply);
       assert.equal(reply.granted, granted);
     }
   });
 
-test("[RAFT-LOST-1] it does not stand, however long it hears nobody, nor when it is asked to take over", () => {
-  const member = alone(LOST);
+test("[RAFT-LOST-1] a member with lost entries never campaigns, even for a leadership transfer", () => {
+  const member = startAlone(LOST);
   member.step({ kind: "tick", count: 1_000 });
   member.step({ kind: "campaign" });
-  hears(member, 2, 3, { kind: "heartbeat", commit: 0, round: 0 });
-  hears(member, 2, 3, { kind: "timeoutNow" });
+  deliverTo(member, 2, 3, { kind: "heartbeat", commit: 0, round: 0 });
+  deliverTo(member, 2, 3, { kind: "timeoutNow" });
   assert.deepEqual(
     [member.raft.role, member.raft.term, member.raft.isRepairing],
     ["follower", 3, true],
   );
 });
 
-test("[RAFT-LOST-1] a leader that knows of more is told where the log ends now; it is whole when it is as far on stable storage", () => {
-  const member = alone(LOST);
-  hears(member, 2, 3, { kind: "heartbeat", commit: 4, round: 1 });
-  const refused = says(member).find(({ kind }) => kind === "appendRefused");
+test("[RAFT-LOST-1] a member reports lost entries to the leader, and is repaired once it has flushed them again", () => {
+  const member = startAlone(LOST);
+  deliverTo(member, 2, 3, { kind: "heartbeat", commit: 4, round: 1 });
+  const refused = takeSent(member).find(({ kind }) => kind === "appendRefused");
   assert.deepEqual(refused, {
     ...{ from: 1, to: 2, term: 3, kind: "appendRefused" },
     ...{ prevIndex: 0, hintIndex: 2, hintTerm: 1 },
   });
-  assert.equal(member.raft.log.commit, 0, "what is left was not compared with the leader's");
+  assert.equal(member.raft.log.commit, 0, "unverified entries must not be committed");
   const more = entries(1, 1, 2, 2).slice(2);
-  hears(member, 2, 3, { kind: "append", prevIndex: 2, prevTerm: 1, entries: more, commit: 3 });
-  assert.ok(member.raft.isRepairing, "it is not written");
+  deliverTo(member, 2, 3, { kind: "append", prevIndex: 2, prevTerm: 1, entries: more, commit: 3 });
+  assert.ok(member.raft.isRepairing, "the entries are not durable yet");
   member.flushAll();
   assert.deepEqual([member.raft.isRepairing, member.raft.log.commit], [false, 3]);
 });
 
-test("[RAFT-LOST-1] a follower of which the leader has everything acknowledged is fed again from where its log ends (three members)", () => {
+test("[RAFT-LOST-1] the leader resends entries that a follower acknowledged and then lost", () => {
   const cluster = new ManualCluster(THREE);
   cluster.elect(1);
   for (let at = 0; at < 5; at++) cluster.step(1, { kind: "propose", data: new Uint8Array(1) });

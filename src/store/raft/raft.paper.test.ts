@@ -1,17 +1,20 @@
-/** The claims of "In Search of an Understandable Consensus Algorithm" (Ongaro and Ousterhout 2014), in its order. */
+/**
+ * Tests the claims of "In Search of an Understandable Consensus Algorithm" (Ongaro and Ousterhout
+ * 2014), by section.
+ */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import {
-  alone,
+  startAlone,
   diskOf as disk,
   entriesOf as entries,
-  hears,
-  says,
+  deliverTo,
+  takeSent,
   termsOf,
 } from "../../../test/support/raft/lone-member.ts";
 import { ManualCluster } from "../../../test/support/raft/manual-cluster.ts";
-import { RAFT_BUGS } from "../../../test/support/raft/injected-bugs.ts";
-import { blank } from "../../../test/support/raft/sim-member.ts";
+import { rulesWithBug } from "../../../test/support/raft/injected-bugs.ts";
+import { emptyDisk } from "../../../test/support/raft/sim-member.ts";
 import type { Entry, MessageBody } from "./messages.ts";
 import type { Rules } from "./rules.ts";
 import { RULES } from "./rules.ts";
@@ -20,17 +23,17 @@ describe("§5.1 Raft basics", () => {
   const THREE = [1, 2, 3];
   const asLeader: MessageBody = { kind: "heartbeat", commit: 0, round: 0 };
 
-  test("[RAFT-5.1-1] a member that sees a later term takes it and follows", () => {
+  test("[RAFT-5.1-1] a member that sees a higher term adopts it and becomes a follower", () => {
     for (const role of ["follower", "candidate", "leader"]) {
       const cluster = new ManualCluster(THREE);
       if (role === "leader") cluster.elect(1);
       if (role === "candidate") {
         cluster.step(1, { kind: "campaign" });
-        hears(cluster.member(1), 2, 1, { kind: "preVoteReply", granted: true });
+        deliverTo(cluster.member(1), 2, 1, { kind: "preVoteReply", granted: true });
       }
       const member = cluster.member(1);
       assert.equal(member.raft.role, role);
-      hears(member, 2, 7, asLeader);
+      deliverTo(member, 2, 7, asLeader);
       assert.deepEqual(
         [member.raft.role, member.raft.term, member.raft.leader],
         ["follower", 7, 2],
@@ -38,12 +41,12 @@ describe("§5.1 Raft basics", () => {
     }
   });
 
-  test("[RAFT-5.1-2] a request of an earlier term is refused and changes nothing", () => {
-    const member = alone(disk(THREE, 5, 0, 1));
-    hears(member, 2, 4, { kind: "append", prevIndex: 0, prevTerm: 0, entries: [], commit: 1 });
-    hears(member, 2, 4, { kind: "vote", lastIndex: 9, lastTerm: 4, transfer: false });
+  test("[RAFT-5.1-2] a request from an earlier term is rejected and changes nothing", () => {
+    const member = startAlone(disk(THREE, 5, 0, 1));
+    deliverTo(member, 2, 4, { kind: "append", prevIndex: 0, prevTerm: 0, entries: [], commit: 1 });
+    deliverTo(member, 2, 4, { kind: "vote", lastIndex: 9, lastTerm: 4, transfer: false });
     assert.deepEqual(
-      says(member).map(({ kind, term }) => [kind, term]),
+      takeSent(member).map(({ kind, term }) => [kind, term]),
       [
         ["outdated", 5],
         ["voteReply", 5],
@@ -52,14 +55,14 @@ describe("§5.1 Raft basics", () => {
     assert.deepEqual([member.raft.term, member.raft.log.commit, member.raft.vote], [5, 0, 0]);
   });
 
-  test("[RAFT-5.1-3] a term and a vote are stable before they are said", () => {
-    const member = alone(blank(THREE));
-    hears(member, 2, 3, { kind: "vote", lastIndex: 0, lastTerm: 0, transfer: false });
+  test("[RAFT-5.1-3] a member flushes its term and vote before it replies", () => {
+    const member = startAlone(emptyDisk(THREE));
+    deliverTo(member, 2, 3, { kind: "vote", lastIndex: 0, lastTerm: 0, transfer: false });
     assert.equal(member.out.length, 0);
     member.crash(0);
     member.restart();
     assert.deepEqual([member.raft.term, member.raft.vote], [0, 0]);
-    hears(member, 2, 3, { kind: "vote", lastIndex: 0, lastTerm: 0, transfer: false });
+    deliverTo(member, 2, 3, { kind: "vote", lastIndex: 0, lastTerm: 0, transfer: false });
     member.flush();
     assert.equal(member.out[0]?.kind, "voteReply");
     member.crash(0);
@@ -69,7 +72,7 @@ describe("§5.1 Raft basics", () => {
 });
 
 describe("§5.2 Leader election", () => {
-  test("[RAFT-5.2-1] without a leader a follower asks for votes after an election time-out, not before", () => {
+  test("[RAFT-5.2-1] a follower without a leader campaigns exactly when its election timeout expires", () => {
     const cluster = new ManualCluster([1, 2, 3], { electionTicks: 10, random: () => 4 });
     cluster.tick(1, 13);
     assert.equal(cluster.wire.length, 0);
@@ -83,7 +86,7 @@ describe("§5.2 Leader election", () => {
     );
   });
 
-  test("[RAFT-5.2-2] heartbeats keep followers from asking", () => {
+  test("[RAFT-5.2-2] heartbeats prevent followers from starting an election", () => {
     const cluster = new ManualCluster([1, 2, 3], { electionTicks: 5 });
     cluster.elect(1);
     for (let at = 0; at < 40; at++) {
@@ -93,7 +96,7 @@ describe("§5.2 Leader election", () => {
     assert.deepEqual([cluster.leader(), cluster.member(1).raft.term], [1, 1]);
   });
 
-  // Votes needed of those given: 1 of 1, 2 of 3, 3 of 5, 3 of 4.
+  // A majority is 1 of 1, 2 of 3, 3 of 4 or 3 of 5, including the candidate's own vote.
   for (const [size, granted, role] of [
     [1, 0, "leader"],
     [3, 0, "candidate"],
@@ -103,34 +106,34 @@ describe("§5.2 Leader election", () => {
     [5, 1, "candidate"],
     [5, 2, "leader"],
   ] as const) {
-    test(`[RAFT-5.2-3] with ${granted} votes of others of ${size} a candidate is ${role}`, () => {
+    test(`[RAFT-5.2-3] in a cluster of ${size}, a candidate with ${granted} votes from others ends up as ${role}`, () => {
       const voters = Array.from({ length: size }, (_, at) => at + 1);
       const cluster = new ManualCluster([]);
-      const member = cluster.start(1, blank(voters));
+      const member = cluster.start(1, emptyDisk(voters));
       member.step({ kind: "campaign" });
       for (const id of voters.slice(1))
-        hears(member, id, 1, { kind: "preVoteReply", granted: true });
+        deliverTo(member, id, 1, { kind: "preVoteReply", granted: true });
       member.flushAll();
       for (const id of voters.slice(1, granted + 1))
-        hears(member, id, 1, { kind: "voteReply", granted: true });
+        deliverTo(member, id, 1, { kind: "voteReply", granted: true });
       assert.equal(member.raft.role, role);
     });
   }
 
-  test("[RAFT-5.2-4] a candidate's own vote counts once it is stable", () => {
-    const member = alone(blank([1, 2]));
+  test("[RAFT-5.2-4] a candidate's own vote counts only once it is durable", () => {
+    const member = startAlone(emptyDisk([1, 2]));
     member.step({ kind: "campaign" });
-    hears(member, 2, 1, { kind: "preVoteReply", granted: true });
-    hears(member, 2, 1, { kind: "voteReply", granted: true });
+    deliverTo(member, 2, 1, { kind: "preVoteReply", granted: true });
+    deliverTo(member, 2, 1, { kind: "voteReply", granted: true });
     assert.equal(member.raft.role, "candidate");
     member.flush();
     assert.equal(member.raft.role, "leader");
   });
 
-  test("[RAFT-5.2-8] who decides alone leads at once: term, vote and first entry share a write, before which nothing is said", () => {
+  test("[RAFT-5.2-8] a sole voter becomes leader immediately, but sends and commits nothing before its first flush", () => {
     const config = { voters: [1], outgoing: [], learners: [2] };
-    const disk = blank([1]);
-    const member = alone({ ...disk, snapshot: { ...disk.snapshot, config } });
+    const disk = emptyDisk([1]);
+    const member = startAlone({ ...disk, snapshot: { ...disk.snapshot, config } });
     member.step({ kind: "campaign" });
     assert.equal(member.raft.role, "leader");
     assert.deepEqual(member.pending?.hardState, { term: 1, vote: 1 });
@@ -142,38 +145,42 @@ describe("§5.2 Leader election", () => {
     assert.deepEqual([member.out, member.reads, member.raft.log.commit], [[], [], 0]);
     member.flush();
     assert.deepEqual([member.raft.log.commit, member.reads], [1, [{ id: 1, index: 1 }]]);
-    assert.ok(member.out.length > 0, "the learner hears of it once it is stable");
+    assert.ok(member.out.length > 0, "the leader contacts the learner after the flush");
   });
 
-  test("[RAFT-START-1] a member starts above its snapshot when its host has read back more", () => {
-    const disk = { ...blank([1, 2]), entries: entries(1, 1, 1), hardState: { term: 1, vote: 0 } };
-    const member = alone({ ...disk, applied: 2 });
+  test("[RAFT-START-1] a member does not reapply entries that the host applied during recovery", () => {
+    const disk = {
+      ...emptyDisk([1, 2]),
+      entries: entries(1, 1, 1),
+      hardState: { term: 1, vote: 0 },
+    };
+    const member = startAlone({ ...disk, applied: 2 });
     const { log } = member.raft;
     assert.deepEqual([log.first, log.commit, log.last], [1, 2, 3]);
-    hears(member, 2, 1, { kind: "append", prevIndex: 3, prevTerm: 1, entries: [], commit: 3 });
+    deliverTo(member, 2, 1, { kind: "append", prevIndex: 3, prevTerm: 1, entries: [], commit: 3 });
     assert.equal(member.applied, 3);
   });
 
-  test("[RAFT-5.2-5] one vote in a term, first come first served, repeated to the same candidate", () => {
-    const member = alone(blank([1, 2, 3]));
+  test("[RAFT-5.2-5] a member votes only for the first candidate of a term, and repeats that vote on request", () => {
+    const member = startAlone(emptyDisk([1, 2, 3]));
     const answers = [2, 3, 2].map((candidate) => {
-      hears(member, candidate, 1, { kind: "vote", lastIndex: 0, lastTerm: 0, transfer: false });
-      return says(member).map((reply) => reply.kind === "voteReply" && reply.granted);
+      deliverTo(member, candidate, 1, { kind: "vote", lastIndex: 0, lastTerm: 0, transfer: false });
+      return takeSent(member).map((reply) => reply.kind === "voteReply" && reply.granted);
     });
     assert.deepEqual(answers, [[true], [false], [true]]);
   });
 
-  test("[RAFT-5.2-6] a candidate that hears the leader of its term follows", () => {
+  test("[RAFT-5.2-6] a candidate becomes a follower when the leader of its term contacts it", () => {
     const cluster = new ManualCluster([1, 2, 3]);
     const member = cluster.member(1);
     cluster.step(1, { kind: "campaign" });
-    hears(member, 2, 1, { kind: "preVoteReply", granted: true });
+    deliverTo(member, 2, 1, { kind: "preVoteReply", granted: true });
     assert.equal(member.raft.role, "candidate");
-    hears(member, 3, 1, { kind: "append", prevIndex: 0, prevTerm: 0, entries: [], commit: 0 });
+    deliverTo(member, 3, 1, { kind: "append", prevIndex: 0, prevTerm: 0, entries: [], commit: 0 });
     assert.deepEqual([member.raft.role, member.raft.leader, member.raft.term], ["follower", 3, 1]);
   });
 
-  test("[RAFT-5.2-7] time-outs are drawn anew from [n, 2n)", () => {
+  test("[RAFT-5.2-7] each campaign draws a new election timeout from [n, 2n)", () => {
     const drawn: number[] = [];
     const cluster = new ManualCluster([1, 2, 3], {
       electionTicks: 10,
@@ -184,7 +191,7 @@ describe("§5.2 Leader election", () => {
     });
     const before = drawn.length;
     cluster.step(1, { kind: "campaign" });
-    assert.ok(drawn.length > before, "a new time-out for a new attempt");
+    assert.ok(drawn.length > before, "the campaign must draw a new timeout");
     assert.ok(drawn.every((bound) => bound === 10));
   });
 });
@@ -198,14 +205,14 @@ describe("§5.3 Log replication", () => {
     assert.equal(cluster.member(1).raft.log.commit, 1);
     cluster.deliver({ to: 2 });
     cluster.deliver({ from: 2 });
-    assert.equal(cluster.member(1).raft.log.commit, 1, "2 has it in memory only");
+    assert.equal(cluster.member(1).raft.log.commit, 1, "member 2 has not flushed the entry");
     cluster.flush(2);
     cluster.deliver({ from: 2 });
     assert.equal(cluster.member(1).raft.log.commit, 2);
     assert.equal(cluster.member(1).state, "x;");
   });
 
-  test("[RAFT-5.3-2] two followers commit without the leader's own disk (dissertation §10.2.1)", () => {
+  test("[RAFT-5.3-2] an entry flushed by both followers commits before the leader's flush (dissertation §10.2.1)", () => {
     const cluster = new ManualCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.propose(1, "x");
@@ -218,7 +225,7 @@ describe("§5.3 Log replication", () => {
     assert.deepEqual([log.written, log.commit], [1, 2]);
   });
 
-  test("[RAFT-5.3-3] one proposal in flight or sixty-four leave in one message", () => {
+  test("[RAFT-5.3-3] 64 proposals are batched into one write and one message per follower", () => {
     const cluster = new ManualCluster([1, 2, 3]);
     cluster.elect(1);
     const { raft } = cluster.member(1);
@@ -231,20 +238,20 @@ describe("§5.3 Log replication", () => {
     assert.equal(write?.entries.length, 64);
   });
 
-  test("[RAFT-5.3-4] a follower refuses what does not follow its log, and says where it may meet", () => {
-    const member = alone(disk([1, 2, 3], 4, 0, 1, 1, 2, 2, 2));
+  test("[RAFT-5.3-4] a follower rejects a mismatched append with a hint at where the logs may match", () => {
+    const member = startAlone(disk([1, 2, 3], 4, 0, 1, 1, 2, 2, 2));
     const append = (prevIndex: number, prevTerm: number): unknown => {
-      hears(member, 2, 5, { kind: "append", prevIndex, prevTerm, entries: [], commit: 0 });
-      const [reply] = says(member);
+      deliverTo(member, 2, 5, { kind: "append", prevIndex, prevTerm, entries: [], commit: 0 });
+      const [reply] = takeSent(member);
       return reply?.kind === "appendRefused" ? [reply.hintIndex, reply.hintTerm] : reply?.kind;
     };
     assert.deepEqual(append(9, 4), [5, 2], "the log is too short");
-    assert.deepEqual(append(4, 1), [2, 1], "skips the whole term 2");
+    assert.deepEqual(append(4, 1), [2, 1], "the hint skips all of term 2");
     assert.deepEqual(append(4, 3), [4, 2]);
     assert.equal(append(4, 2), "appendReply");
   });
 
-  // Figure 7 of the paper: the leader's log is 1 1 1 4 4 5 5 6 6 6, of term 8.
+  // The entry terms of the leader's log in figure 7 of the paper. The leader is in term 8.
   const LEADER = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
   for (const [name, ...log] of [
     ["a", 1, 1, 1, 4, 4, 5, 5, 6, 6],
@@ -254,7 +261,7 @@ describe("§5.3 Log replication", () => {
     ["e", 1, 1, 1, 4, 4, 4, 4],
     ["f", 1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3],
   ] as readonly (readonly [string, ...number[]])[]) {
-    test(`[RAFT-5.3-5] figure 7 (${name}): the follower's log becomes the leader's`, () => {
+    test(`[RAFT-5.3-5] the follower's log in figure 7 (${name}) converges to the leader's log`, () => {
       const cluster = new ManualCluster([]);
       const voters = [1, 2, 3];
       cluster.start(1, disk(voters, 7, 0, ...LEADER));
@@ -267,7 +274,7 @@ describe("§5.3 Log replication", () => {
     });
   }
 
-  test("[RAFT-5.3-6] finding where logs meet takes a round trip for each term, not for each entry", () => {
+  test("[RAFT-5.3-6] finding where two logs match takes one round trip per term, not per entry", () => {
     const cluster = new ManualCluster([]);
     const voters = [1, 2, 3];
     const long = Array.from({ length: 300 }, () => 1);
@@ -286,42 +293,54 @@ describe("§5.3 Log replication", () => {
     assert.deepEqual(termsOf(cluster.member(2)), termsOf(cluster.member(1)));
   });
 
-  test("[RAFT-5.3-7] a late or repeated message cuts nothing", () => {
-    const member = alone(disk([1, 2, 3], 1, 0));
+  test("[RAFT-5.3-7] a delayed or duplicate append does not truncate the log", () => {
+    const member = startAlone(disk([1, 2, 3], 1, 0));
     const [one, two] = entries(1, 1) as readonly [Entry, Entry];
     const append = (list: readonly Entry[]): void =>
-      hears(member, 2, 1, { kind: "append", prevIndex: 0, prevTerm: 0, entries: list, commit: 0 });
+      deliverTo(member, 2, 1, {
+        kind: "append",
+        prevIndex: 0,
+        prevTerm: 0,
+        entries: list,
+        commit: 0,
+      });
     append([one, two]);
     append([one]);
     append([]);
     assert.deepEqual(termsOf(member), [1, 1]);
   });
 
-  test("[RAFT-5.3-8] a follower commits no further than the message has verified", () => {
-    // Its entries 2 and 3 are of a leader that is gone; the message speaks of entry 1 only.
+  test("[RAFT-5.3-8] a follower commits only entries that are known to match the leader's log", () => {
+    // The follower's entries 2 and 3 came from an old leader. The append verifies only entry 1.
     const commits = (rules: Rules): number => {
       const from = disk([1, 2, 3], 2, 0, 1, 2, 2);
       const member = new ManualCluster([], { rules }).start(1, from);
-      hears(member, 2, 3, { kind: "append", prevIndex: 1, prevTerm: 1, entries: [], commit: 3 });
+      deliverTo(member, 2, 3, {
+        kind: "append",
+        prevIndex: 1,
+        prevTerm: 1,
+        entries: [],
+        commit: 3,
+      });
       return member.raft.log.commit;
     };
     assert.equal(commits(RULES), 1);
-    const mistaken = RAFT_BUGS("commits further than a message has verified");
-    assert.equal(commits(mistaken), 3, "the check sees the mistake");
+    const buggy = rulesWithBug("commits unverified entries");
+    assert.equal(commits(buggy), 3, "the test must detect the injected bug");
   });
 
-  test("[RAFT-5.3-9] what is cut and replaced before its write ends is acknowledged only when the replacement is stable", () => {
-    const member = alone(blank([1, 2, 3]));
+  test("[RAFT-5.3-9] an entry replaced during its write counts as written only once the replacement is flushed", () => {
+    const member = startAlone(emptyDisk([1, 2, 3]));
     const [old] = entries(1) as readonly [Entry];
     const [, ...replaced] = entries(1, 2, 2);
-    hears(member, 2, 1, {
+    deliverTo(member, 2, 1, {
       kind: "append",
       prevIndex: 0,
       prevTerm: 0,
       entries: [old, { ...old, index: 2 }],
       commit: 0,
     });
-    hears(member, 3, 2, {
+    deliverTo(member, 3, 2, {
       kind: "append",
       prevIndex: 1,
       prevTerm: 1,
@@ -330,7 +349,7 @@ describe("§5.3 Log replication", () => {
     });
     assert.equal(member.raft.log.last, 3);
     member.flush();
-    assert.equal(member.raft.log.written, 1, "entry 2 on the disk is the one that was cut");
+    assert.equal(member.raft.log.written, 1, "the disk still holds the truncated entry 2");
     member.flush();
     assert.equal(member.raft.log.written, 3);
     assert.deepEqual(
@@ -340,7 +359,7 @@ describe("§5.3 Log replication", () => {
   });
 });
 
-test("[RAFT-5.3-10] a follower that comes back learns what is committed, also if nothing new comes", () => {
+test("[RAFT-5.3-10] a restarted follower learns the commit index even without new entries", () => {
   const cluster = new ManualCluster([1, 2, 3]);
   cluster.elect(1);
   cluster.propose(1, "x");
@@ -362,18 +381,18 @@ describe("§5.4 Safety", () => {
     [[1, 1, 1], 1, 2, true],
     [[2], 9, 1, false],
   ] as const) {
-    test(`[RAFT-5.4.1-1] a log ${own.join("")} ${granted ? "grants" : "refuses"} a vote to one that ends ${lastIndex}/${lastTerm}`, () => {
+    test(`[RAFT-5.4.1-1] a member with entry terms [${own.join(", ")}] ${granted ? "grants" : "refuses"} a vote to a candidate at index ${lastIndex}, term ${lastTerm}`, () => {
       for (const kind of ["vote", "preVote"] as const) {
-        const member = alone(disk([1, 2], 2, 0, ...own));
-        hears(member, 2, 3, { kind, lastIndex, lastTerm, transfer: false } as MessageBody);
-        const [reply] = says(member);
+        const member = startAlone(disk([1, 2], 2, 0, ...own));
+        deliverTo(member, 2, 3, { kind, lastIndex, lastTerm, transfer: false } as MessageBody);
+        const [reply] = takeSent(member);
         assert.ok(reply !== undefined && "granted" in reply);
         assert.equal(reply.granted, granted);
       }
     });
   }
 
-  test("[RAFT-5.4.2-1] an entry of an earlier term is committed by one of the own term only", () => {
+  test("[RAFT-5.4.2-1] an entry from an earlier term commits only together with an entry from the current term", () => {
     const cluster = new ManualCluster([], { appendBytesMax: 1 });
     for (const id of [1, 2, 3])
       cluster.start(id, disk([1, 2, 3], 2, 0, ...(id === 1 ? [1, 2] : [1])));
@@ -381,7 +400,7 @@ describe("§5.4 Safety", () => {
     cluster.step(1, { kind: "campaign" });
     for (let round = 0; round < 20; round++) {
       cluster.flushAll();
-      // Entry 2 arrives, entry 3, which begins the term, does not.
+      // Deliver entry 2, but drop entry 3, which is the first entry of the new term.
       cluster.wire = cluster.wire.filter(
         (message) => message.kind !== "append" || message.prevIndex !== 2 || isThere(message.to),
       );

@@ -1,15 +1,18 @@
-/** Reads without the log: Ongaro's dissertation §6.4, and leases with the rule that we add. */
+/**
+ * Tests reads that bypass the log (Ongaro's dissertation §6.4), including leases and their
+ * interaction with transfers.
+ */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { electedCluster, ManualCluster } from "../../../test/support/raft/manual-cluster.ts";
-import { RAFT_BUGS } from "../../../test/support/raft/injected-bugs.ts";
+import { rulesWithBug } from "../../../test/support/raft/injected-bugs.ts";
 import { Violation } from "../../../test/support/raft/safety.ts";
 import type { Rules } from "./rules.ts";
 
 const THREE = [1, 2, 3];
 
 describe("§6.4 Read-only queries", () => {
-  test("[RAFT-READ-1] a read is confirmed by a majority's answers to a heartbeat after it", () => {
+  test("[RAFT-READ-1] a read is confirmed when a quorum replies to a heartbeat sent after the read began", () => {
     const cluster = electedCluster(THREE);
     cluster.step(1, { kind: "read", id: 1 });
     cluster.step(1, { kind: "read", id: 2 });
@@ -19,7 +22,7 @@ describe("§6.4 Read-only queries", () => {
     assert.deepEqual(
       cluster.member(1).reads,
       [{ id: 1, index: 1 }],
-      "2 came after the round began",
+      "read 2 arrived after the round began",
     );
     cluster.settle();
     assert.deepEqual(cluster.member(1).reads, [
@@ -28,7 +31,7 @@ describe("§6.4 Read-only queries", () => {
     ]);
   });
 
-  test("[RAFT-READ-2] a round whose messages are lost is asked again with the next heartbeat", () => {
+  test("[RAFT-READ-2] the next heartbeat retries a read round whose messages were lost", () => {
     const cluster = electedCluster(THREE);
     cluster.step(1, { kind: "read", id: 1 });
     cluster.take();
@@ -36,7 +39,7 @@ describe("§6.4 Read-only queries", () => {
     assert.equal(cluster.member(1).reads.length, 1);
   });
 
-  test("[RAFT-READ-3] a new leader confirms nothing before it has committed, then with an index that holds all", () => {
+  test("[RAFT-READ-3] a new leader confirms reads only after committing the first entry of its term", () => {
     const cluster = electedCluster(THREE);
     cluster.propose(1, "x");
     cluster.settle();
@@ -50,13 +53,13 @@ describe("§6.4 Read-only queries", () => {
     cluster.step(2, { kind: "read", id: 1 });
     assert.ok(
       cluster.wire.every(({ kind }) => kind !== "heartbeat"),
-      "not even asked",
+      "the read round must not have started",
     );
     cluster.settle();
     assert.deepEqual(cluster.member(2).reads, [{ id: 1, index: 3 }]);
   });
 
-  test("[RAFT-READ-4] lost leadership refuses the reads that wait", () => {
+  test("[RAFT-READ-4] pending reads are rejected when the leader steps down", () => {
     const cluster = electedCluster(THREE, { electionTicks: 5 });
     cluster.isolate(1);
     cluster.step(1, { kind: "read", id: 7 });
@@ -65,7 +68,7 @@ describe("§6.4 Read-only queries", () => {
     assert.deepEqual(cluster.member(1).refusedReads, [7, 8]);
   });
 
-  test("[RAFT-READ-5] one voter confirms at once", () => {
+  test("[RAFT-READ-5] a sole voter confirms reads immediately", () => {
     const cluster = electedCluster([1]);
     cluster.step(1, { kind: "read", id: 1 });
     assert.deepEqual(cluster.member(1).reads, [{ id: 1, index: 1 }]);
@@ -74,7 +77,7 @@ describe("§6.4 Read-only queries", () => {
 
 describe("§6.4.1 Leases", () => {
   const lease = { electionTicks: 10, lease: { marginTicks: 3 } };
-  const begun = (rules?: Rules): ManualCluster => {
+  const leasedCluster = (rules?: Rules): ManualCluster => {
     const cluster = new ManualCluster(THREE, {
       ...lease,
       ...(rules === undefined ? {} : { rules }),
@@ -85,20 +88,20 @@ describe("§6.4.1 Leases", () => {
     return cluster;
   };
 
-  test("[RAFT-LEASE-2] within the lease a read asks nobody, past it it waits", () => {
-    const cluster = begun();
+  test("[RAFT-LEASE-2] a read needs no messages during the lease, and waits once the lease has expired", () => {
+    const cluster = leasedCluster();
     cluster.step(1, { kind: "read", id: 1 });
     assert.equal(cluster.member(1).reads.length, 1);
     assert.equal(cluster.wire.length, 0);
     cluster.isolate(1);
-    // What came before the cut vouches for seven ticks since it was sent.
+    // The lease expires seven ticks after the last acknowledged heartbeat was sent.
     for (let tick = 1; tick <= 7; tick++) cluster.tick(1, 1);
     cluster.step(1, { kind: "read", id: 2 });
     assert.equal(cluster.member(1).reads.length, 1);
   });
 
-  test("[RAFT-LEASE-3] followers elect nobody while a lease may hold, also after a restart or a broken connection", () => {
-    const cluster = begun();
+  test("[RAFT-LEASE-3] followers elect no new leader during a lease, even after a restart or a broken connection", () => {
+    const cluster = leasedCluster();
     cluster.isolate(1);
     cluster.member(3).crash(0);
     cluster.member(3).restart();
@@ -111,16 +114,16 @@ describe("§6.4.1 Leases", () => {
     }
   });
 
-  test("[RAFT-LEASE-4] once a transfer was asked for, the lease is not trusted for the rest of the term", () => {
+  test("[RAFT-LEASE-4] a transfer attempt disables the lease for the rest of the term", () => {
     const run = (rules?: Rules): void => {
-      const cluster = begun(rules);
+      const cluster = leasedCluster(rules);
       cluster.step(1, { kind: "transfer", to: 2 });
       const [late] = cluster.take({ kind: "timeoutNow" });
       cluster.beat(12);
       assert.ok(late !== undefined);
       cluster.cut(2, 1);
       cluster.cut(3, 1);
-      cluster.give(late);
+      cluster.deliverDirectly(late);
       cluster.settle();
       assert.equal(cluster.leader(), 2);
       cluster.propose(2, "x");
@@ -129,10 +132,10 @@ describe("§6.4.1 Leases", () => {
       cluster.step(1, { kind: "read", id: 1 });
     };
     run();
-    assert.throws(() => run(RAFT_BUGS("keeps its lease through a transfer")), Violation);
+    assert.throws(() => run(rulesWithBug("keeps its lease through a transfer")), Violation);
   });
 
-  test("[RAFT-LEASE-5] a margin that leaves nothing, or less than counting ticks loses, is refused", () => {
+  test("[RAFT-LEASE-5] the lease margin must be at least 2 ticks and less than the election timeout", () => {
     for (const marginTicks of [0, 1, 10])
       assert.throws(
         () => new ManualCluster([1], { electionTicks: 10, lease: { marginTicks } }),

@@ -1,15 +1,21 @@
 /**
- * A Raft machine without I/O: `step` takes an input, `ready` gives what is to be done.
+ * The Raft core, without I/O. `step` takes an input, and `ready` returns work for the host.
  *
- * System model: members crash and come back with what was on stable storage; messages are lost, repeated, delayed and
- * reordered; no member lies. Clocks matter for liveness only, unless leases are in use.
- * Invariants: those of the parts (`core`, `log`, `election`, `replication`, `reads`, `membership`, `snapshot`); the
- * assertions are on in production, and a machine that fails one must not go on.
- * Source: Ongaro and Ousterhout 2014; Ongaro's dissertation (2014). Deviations: the leader's write runs beside the
- * followers' (§10.2.1); a member keeps back by itself what must follow its write; proposals to a member that does not lead are
- * refused with the leader's id and not forwarded, since a forwarded one may happen twice.
- * Leaves out: storage, network, time, the state machine; a member that comes back under its id without its storage must
- * be refused by whoever connects members.
+ * Members may crash and restart with the contents of their stable storage. Messages may be lost,
+ * duplicated, delayed or reordered. There are no Byzantine faults. Clocks affect only liveness,
+ * unless leases are enabled.
+ *
+ * The invariants are listed in `core`, `log`, `election`, `replication`, `reads`, `membership` and
+ * `snapshot`. Assertions stay on in production, and a member must stop if an assertion fails.
+ *
+ * The host provides storage, the network, time and the state machine. It must also reject a member
+ * that rejoins under its old id without its storage.
+ *
+ * Source: Ongaro and Ousterhout (2014), and Ongaro's dissertation (2014). Deviations:
+ * - The leader writes to its disk in parallel with the followers (§10.2.1).
+ * - The core itself holds back messages that depend on an unfinished write.
+ * - A follower rejects a proposal and names the leader. It does not forward, because a forwarded
+ *   proposal could be applied twice.
  */
 import { assert } from "../../base/assert.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -31,21 +37,24 @@ import { configAfter } from "./membership.ts";
 import { transmitChunks } from "./snapshot.ts";
 import { refusal, step } from "./step.ts";
 
-/** Starts a member from its stable storage. `rules` is for simulations that plant a mistake; all else leaves it out. */
+/** Starts a member from its stored state. Only simulations pass `rules`, to inject a bug. */
 export function startRaft(options: RaftOptions, durable: Durable, rules: Rules = RULES): Raft {
   return new Raft(new Core(resolveRaftOptions(options), durable, rules));
 }
 
 const NONE: readonly never[] = [];
 
-/** What is handed over is nobody else's: an empty list stays the machine's. */
-function handed<T>(list: readonly T[]): readonly T[] {
+/**
+ * Returns a list that the host may keep. The core reuses its empty lists, so those are replaced
+ * with `NONE`.
+ */
+function detach<T>(list: readonly T[]): readonly T[] {
   return list.length === 0 ? NONE : list;
 }
 
 export class Raft {
   readonly #core: Core;
-  #told: RoleState = { role: "follower", term: 0, leader: NOBODY };
+  #reported: RoleState = { role: "follower", term: 0, leader: NOBODY };
 
   constructor(core: Core) {
     this.#core = core;
@@ -66,58 +75,73 @@ export class Raft {
   get leader(): MemberId {
     return this.#core.leader;
   }
-  /** The configuration in force, committed or not. */
+  /** The current configuration, which may be uncommitted. */
   get config(): Configuration {
     return this.#core.log.config;
   }
-  /** To be read only. */
+  /** The member's log. Callers must not modify it. */
   get log(): RaftLog {
     return this.#core.log;
   }
-  /** Of a leader: the index of the first entry of its term; else Infinity. */
+  /**
+   * The index of the first entry of the leader's term, or Infinity if this member is not the
+   * leader.
+   */
   get termStart(): number {
     return this.#core.termStart;
   }
-  /** It leads, and nobody else could: every read is confirmed at once. */
+  /**
+   * Whether this member is an established leader and the only voter, so that reads need no
+   * confirmation.
+   */
   get leadsAlone(): boolean {
     const core = this.#core;
     return core.role === "leader" && core.isAlone && core.log.commit >= core.termStart;
   }
-  /** Part of its log was lost, and it does not hold as much again yet. */
+  /** Whether this member has lost log entries and has not yet recovered them. */
   get isRepairing(): boolean {
     return this.#core.lost !== undefined;
   }
-  /** Number of the write under way; 0: none. */
+  /** The ticket of the write in progress, or 0 if there is none. */
   get writing(): number {
     return this.#core.writing;
   }
-  /** A transfer of leadership is under way. */
+  /** Whether a leadership transfer is in progress. */
   get isTransferring(): boolean {
     return this.#core.transfer !== undefined;
   }
-  /** Why nothing is admitted now, if nothing is: the member does not lead, or hands leadership over. */
+  /**
+   * The error for proposals while this member is not the leader or is transferring leadership.
+   * Otherwise undefined.
+   */
   get refusal(): Failure | undefined {
     return refusal(this.#core)?.failure;
   }
-  /** The configuration that a change would begin, or why a leader would refuse it now. */
+  /**
+   * Returns the configuration that `changes` would produce, or the error with which the leader
+   * would reject them.
+   */
   configAfter(changes: readonly Change[]): Configuration | Failure {
     const config = configAfter(this.#core, changes);
     return "ok" in config ? config.failure : config;
   }
-  /** What a leader knows of the others; to be read only. */
+  /** The leader's replication progress for each follower. Callers must not modify it. */
   get progress(): ReadonlyMap<MemberId, Progress> {
     return this.#core.progress;
   }
 
   /**
-   * Takes an input. A proposal, change, read or transfer is answered at once: admitted, or refused with NOT_LEADER (whose
-   * `details.leader` may be who leads), OVERLOADED, CONTENTION or INVALID, all definite.
+   * Processes an input. For a proposal, change, read or transfer, returns whether the input was
+   * accepted.
+   *
+   * Errors, all definite: NOT_LEADER (with the leader in `details.leader`, if known), OVERLOADED,
+   * CONTENTION, INVALID.
    */
   step(input: RaftInput): Admitted | undefined {
     return step(this.#core, input);
   }
 
-  /** Whether `ready` would have something. */
+  /** Returns the work that has accumulated for the host since the last call. */
   ready(): Ready {
     const core = this.#core;
     if (core.role === "leader") {
@@ -126,16 +150,16 @@ export class Raft {
     } else if (core.role === "follower" && core.leader !== NOBODY) acknowledge(core);
     const ready: Ready = {
       write: this.#write(),
-      messages: handed(core.messages),
+      messages: detach(core.messages),
       apply: this.#apply(),
       commit: core.log.commit,
-      reads: handed(core.readsDone),
-      readsRefused: handed(core.readsRefused),
-      chunkReads: handed(core.chunkReads),
-      chunkWrites: handed(core.chunkWrites),
-      standing: this.#standing(),
+      reads: detach(core.readsDone),
+      readsRefused: detach(core.readsRefused),
+      chunkReads: detach(core.chunkReads),
+      chunkWrites: detach(core.chunkWrites),
+      roleState: this.#roleChange(),
     };
-    // Most are empty, and a ready follows every input.
+    // Avoid allocations, because `ready` runs after every input and most lists are empty.
     if (core.messages.length > 0) core.messages = [];
     if (core.readsDone.length > 0) core.readsDone = [];
     if (core.readsRefused.length > 0) core.readsRefused = [];
@@ -156,46 +180,53 @@ export class Raft {
     return { ticket: core.writing, hardState, ...core.log.takeUnwritten() };
   }
 
-  /** The next committed entries, once those before are applied: what is handed over and not applied is bounded. */
+  /**
+   * Returns the next bounded batch of committed entries, once the host has applied the previous
+   * batch.
+   */
   #apply(): readonly Entry[] {
     const { log, applied, handedToApply, options } = this.#core;
     if (applied !== handedToApply || handedToApply >= log.commit || log.awaitsInstall) return [];
     const entries = log.slice(handedToApply + 1, log.commit, options.applyBytesMax);
-    assert(entries[0]?.index === handedToApply + 1, "entries are applied without a gap");
+    assert(entries[0]?.index === handedToApply + 1, "entries must be applied without a gap");
     this.#core.handedToApply += entries.length;
     return entries;
   }
 
-  #standing(): RoleState | undefined {
+  #roleChange(): RoleState | undefined {
     const { role, term, leader } = this.#core;
-    const told = this.#told;
-    if (told.role === role && told.term === term && told.leader === leader) return undefined;
-    this.#told = { role, term, leader };
-    return this.#told;
+    const reported = this.#reported;
+    if (reported.role === role && reported.term === term && reported.leader === leader)
+      return undefined;
+    this.#reported = { role, term, leader };
+    return this.#reported;
   }
 
-  /** A machine in the same state that goes its own way: for exploring. */
+  /** Returns an independent copy, for the model checker. */
   copy(): Raft {
     const copied = new Raft(this.#core.copy());
-    copied.#told = this.#told;
+    copied.#reported = this.#reported;
     return copied;
   }
 
-  /** Equal texts for equal states, but for how often things happened: for exploring. */
+  /** Returns a string that is equal for equivalent states, for the model checker. */
   fingerprint(): string {
     return fingerprint(this.#core);
   }
 
-  /** Throws `AssertionFailure` for a state that cannot be: for simulations, after every step. */
+  /** Throws `AssertionFailure` if an invariant is broken. Simulations call it after every step. */
   invariants(): void {
     const { log, term, durable, role, leader, applied, progress, verified } = this.#core;
     log.invariants();
-    assert(log.end.term <= term, "no entry is of a later term");
-    assert(durable.term <= term, "what is stable is not ahead");
-    assert(applied <= log.commit, "only what is committed is applied");
-    assert(role === "leader" || progress.size === 0, "only a leader has progress");
-    assert(role === "leader" || verified <= log.last, "what is verified is there");
-    if (role === "leader") assert(leader === this.id, "a leader knows that it leads");
+    assert(log.end.term <= term, "no entry may have a term above the current term");
+    assert(durable.term <= term, "the durable term must not exceed the current term");
+    assert(applied <= log.commit, "only committed entries may be applied");
+    assert(role === "leader" || progress.size === 0, "only a leader tracks follower progress");
+    assert(
+      role === "leader" || verified <= log.last,
+      "the verified index must not exceed the last index",
+    );
+    if (role === "leader") assert(leader === this.id, "a leader must record itself as the leader");
     for (const each of progress.values()) assert(each.match < each.next, "match < next");
   }
 }

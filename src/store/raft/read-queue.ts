@@ -1,8 +1,11 @@
 /**
- * Reads that wait for their leader to be confirmed, and the rounds of heartbeats that confirm it.
+ * Tracks pending reads, and the heartbeat rounds that confirm leadership for them.
  *
- * Invariants: I1 a read is confirmed only by a round that began after it. I2 one round is under way; what arrives
- * meanwhile shares the next one. Source: Ongaro's dissertation §6.4 and §6.4.1.
+ * Invariants:
+ * - I1 A read is confirmed only by a round that began after the read arrived.
+ * - I2 At most one round is in progress. Reads that arrive during a round share the next round.
+ *
+ * Source: Ongaro's dissertation §6.4 and §6.4.1.
  */
 import { assert } from "../../base/assert.ts";
 import type { MemberId } from "./messages.ts";
@@ -13,26 +16,26 @@ interface Waiting {
 }
 
 export class ReadQueue {
-  /** Wait for a round to begin. */
+  /** Reads that wait for the next round. */
   #waiting: Waiting[] = [];
-  /** Wait for the round under way. */
-  #asked: Waiting[] = [];
+  /** Reads that the current round will confirm. */
+  #inRound: Waiting[] = [];
   #round = 0;
   #began = 0;
   #isOpen = false;
-  /** Highest round that each member has answered. */
-  #answered = new Map<MemberId, number>();
-  /** When the newest confirmed round began, in ticks. */
+  /** The highest round that each member has replied to. */
+  #replied = new Map<MemberId, number>();
+  /** The tick at which the last confirmed round began. */
   confirmedAt: number = -Infinity;
 
   get size(): number {
-    return this.#waiting.length + this.#asked.length;
+    return this.#waiting.length + this.#inRound.length;
   }
-  /** The round that heartbeats ask for. */
+  /** The round number to send in heartbeats. */
   get round(): number {
     return this.#round;
   }
-  /** A round can begin and somebody waits for it. */
+  /** Whether reads are waiting and no round is in progress. */
   get isDue(): boolean {
     return !this.#isOpen && this.#waiting.length > 0;
   }
@@ -41,52 +44,58 @@ export class ReadQueue {
   }
 
   add(id: number, index: number): void {
-    assert(id > (this.#waiting.at(-1)?.id ?? this.#asked.at(-1)?.id ?? -1), "read ids ascend");
+    assert(
+      id > (this.#waiting.at(-1)?.id ?? this.#inRound.at(-1)?.id ?? -1),
+      "read ids must increase",
+    );
     this.#waiting.push({ id, index });
   }
 
   begin(ticks: number): void {
-    assert(!this.#isOpen, "I2: one round is under way");
+    assert(!this.#isOpen, "I2: at most one round may be in progress");
     this.#round++;
     this.#began = ticks;
     this.#isOpen = true;
-    this.#asked = this.#waiting;
+    this.#inRound = this.#waiting;
     this.#waiting = [];
   }
 
-  answered(member: MemberId, round: number): void {
-    assert(round <= this.#round, "a round is answered after it began");
-    this.#answered.set(member, Math.max(round, this.#answered.get(member) ?? 0));
+  recordReply(member: MemberId, round: number): void {
+    assert(round <= this.#round, "a reply must not be for a future round");
+    this.#replied.set(member, Math.max(round, this.#replied.get(member) ?? 0));
   }
 
-  hasAnswered(member: MemberId): boolean {
-    return this.#answered.get(member) === this.#round;
+  hasReplied(member: MemberId): boolean {
+    return this.#replied.get(member) === this.#round;
   }
 
-  /** The round is confirmed; returns the reads that it confirms. */
+  /** Completes the current round and returns its reads. */
   confirm(): readonly Waiting[] {
-    assert(this.#isOpen, "only a round under way is confirmed");
+    assert(this.#isOpen, "a round must be in progress");
     this.#isOpen = false;
     this.confirmedAt = this.#began;
-    const asked = this.#asked;
-    this.#asked = [];
-    return asked;
+    const confirmed = this.#inRound;
+    this.#inRound = [];
+    return confirmed;
   }
 
-  /** Takes all that wait, without a round. */
+  /** Removes and returns the waiting reads without starting a round. */
   takeWaiting(): readonly Waiting[] {
     const waiting = this.#waiting;
     this.#waiting = [];
     return waiting;
   }
 
-  /** Gives all up; returns their ids. Rounds go on from where they were, so that a late answer fits none. */
+  /**
+   * Drops all reads and returns their ids. The round number is not reset, so a late reply cannot
+   * match a new round.
+   */
   clear(): readonly number[] {
-    const ids = [...this.#asked, ...this.#waiting].map(({ id }) => id);
-    this.#asked = [];
+    const ids = [...this.#inRound, ...this.#waiting].map(({ id }) => id);
+    this.#inRound = [];
     this.#waiting = [];
     this.#isOpen = false;
-    this.#answered.clear();
+    this.#replied.clear();
     this.confirmedAt = -Infinity;
     return ids;
   }
@@ -94,11 +103,11 @@ export class ReadQueue {
   copy(): ReadQueue {
     const copied = new ReadQueue();
     copied.#waiting = this.#waiting.slice();
-    copied.#asked = this.#asked.slice();
+    copied.#inRound = this.#inRound.slice();
     copied.#round = this.#round;
     copied.#began = this.#began;
     copied.#isOpen = this.#isOpen;
-    copied.#answered = new Map(this.#answered);
+    copied.#replied = new Map(this.#replied);
     copied.confirmedAt = this.confirmedAt;
     return copied;
   }
@@ -106,10 +115,8 @@ export class ReadQueue {
   fingerprint(ticks: number): string {
     const list = (reads: readonly Waiting[]): string =>
       reads.map(({ id, index }) => `${id}@${index}`).join(" ");
-    const answered = [...this.#answered].map(
-      ([member, round]) => `${member}:${this.#round - round}`,
-    );
+    const replied = [...this.#replied].map(([member, round]) => `${member}:${this.#round - round}`);
     const age = this.confirmedAt === -Infinity ? "-" : ticks - this.confirmedAt;
-    return [list(this.#waiting), list(this.#asked), this.#isOpen, age, ...answered].join(";");
+    return [list(this.#waiting), list(this.#inRound), this.#isOpen, age, ...replied].join(";");
   }
 }

@@ -1,12 +1,17 @@
 /**
- * Linearizable reads without the log: the commit index at which a read may be answered, once leadership is confirmed.
+ * Linearizable reads without log entries (ReadIndex). The leader confirms its leadership and
+ * returns the index at which the read may be served.
  *
- * Invariants: I1 a read's index is at least every index committed before it began, which the leader knows only after it has
- * committed in its own term. I2 leadership is confirmed by a majority's answers to a heartbeat sent after the read
- * began, or by a lease. I3 a lease counts from when the heartbeat that a majority answered was sent, is shorter than
- * the followers' promise, and ends with the leadership and with the first request of a transfer.
- * Source: Ongaro's dissertation §6.4, §6.4.1; the rule on transfers is ours: the candidate of a transfer is elected in
- * spite of promises, and the request may arrive late.
+ * Invariants:
+ * - I1 A read's index covers every entry committed before the read began. A leader knows that index
+ *   only after committing in its own term.
+ * - I2 Leadership is confirmed by a lease, or by a quorum's replies to a heartbeat sent after the
+ *   read began.
+ * - I3 A lease starts at the send time of a heartbeat that a quorum acknowledged. It expires before
+ *   those followers will vote again. It also ends when the leader steps down or sends `timeoutNow`.
+ *
+ * Source: Ongaro's dissertation §6.4, §6.4.1. The rule for `timeoutNow` is an addition. Followers
+ * vote for a transfer target even during a lease, and the message may arrive arbitrarily late.
  */
 import { assert } from "../../base/assert.ts";
 import type { Core } from "./core.ts";
@@ -18,31 +23,33 @@ export function requestRead(core: Core, id: number): void {
   core.reads.add(id, core.log.commit);
 }
 
-export function onRoundAnswered(core: Core, reply: MessageOf<"heartbeatReply">): void {
+export function onRoundReply(core: Core, reply: MessageOf<"heartbeatReply">): void {
   if (reply.round > 0 && reply.round <= core.reads.round)
-    core.reads.answered(reply.from, reply.round);
+    core.reads.recordReply(reply.from, reply.round);
 }
 
-/** Confirms what can be confirmed, and begins a round for what waits. */
+/** Releases the confirmed reads, and starts a round if more reads are waiting. */
 export function advanceReads(core: Core): void {
   const { reads, log } = core;
   if (core.rules.readNeedsOwnTerm && log.commit < core.termStart) return;
-  if (reads.isOpen && isAnswered(core)) release(core, reads.confirm());
+  if (reads.isOpen && isRoundConfirmed(core)) release(core, reads.confirm());
   if (hasLease(core)) release(core, reads.takeWaiting());
   if (!reads.isDue) return;
   reads.begin(core.ticks);
-  if (isAnswered(core)) release(core, reads.confirm());
+  if (isRoundConfirmed(core)) release(core, reads.confirm());
   else heartbeat(core);
 }
 
-/** Keeps the lease alive: every heartbeat asks a new round once the last one is answered. */
+/**
+ * Renews the lease by starting a new round with the next heartbeat, unless a round is in progress.
+ */
 export function renewLease(core: Core): void {
   if (core.options.leaseTicks > 0 && !core.reads.isOpen) core.reads.begin(core.ticks);
 }
 
-function isAnswered(core: Core): boolean {
+function isRoundConfirmed(core: Core): boolean {
   if (!core.rules.readNeedsQuorum) return true;
-  return core.isQuorum((member) => member === core.id || core.reads.hasAnswered(member));
+  return core.isQuorum((member) => member === core.id || core.reads.hasReplied(member));
 }
 
 function hasLease(core: Core): boolean {
@@ -55,7 +62,7 @@ function release(
   core: Core,
   reads: readonly { readonly id: number; readonly index: number }[],
 ): void {
-  // A read that waited for the first entry of the term gets an index that holds it.
+  // A read that waited for the term's first entry must get an index that includes that entry.
   const least = core.rules.readNeedsOwnTerm ? core.termStart : 0;
   for (const { id, index } of reads) core.readsDone.push({ id, index: Math.max(index, least) });
 }

@@ -1,9 +1,9 @@
-/** What a message does: first by its term, then by its kind. */
+/** Handles an incoming message by checking its term and then dispatching on its kind. */
 import { unreachable } from "../../base/assert.ts";
 import type { Core } from "./core.ts";
 import {
-  heardFromLeader,
-  isRefusedUnheard,
+  onLeaderContact,
+  shouldIgnoreVote,
   onPreVote,
   onPreVoteReply,
   onVote,
@@ -11,7 +11,7 @@ import {
 } from "./election.ts";
 import type { Message } from "./messages.ts";
 import { NOBODY } from "./messages.ts";
-import { onRoundAnswered } from "./reads.ts";
+import { onRoundReply } from "./reads.ts";
 import {
   onAppend,
   onAppendRefused,
@@ -25,21 +25,24 @@ import { onTimeoutNow } from "./transfer.ts";
 export function receive(core: Core, message: Message): void {
   if (message.to !== core.id || message.from === core.id) return;
   if (message.term < core.term) {
-    refuseOld(core, message);
+    rejectStale(core, message);
     return;
   }
   if (message.term > core.term) {
-    if ((message.kind === "vote" || message.kind === "preVote") && isRefusedUnheard(core, message))
+    if ((message.kind === "vote" || message.kind === "preVote") && shouldIgnoreVote(core, message))
       return;
-    const isAsking =
+    const isPreVote =
       message.kind === "preVote" || (message.kind === "preVoteReply" && message.granted);
-    if (!isAsking) core.becomeFollower(message.term, NOBODY);
+    if (!isPreVote) core.becomeFollower(message.term, NOBODY);
   }
   dispatch(core, message);
 }
 
-/** Whoever is behind learns it; a leader that is behind would otherwise go on unheard. */
-function refuseOld(core: Core, message: Message): void {
+/**
+ * Rejects a request from an earlier term. The reply carries the current term, which makes a stale
+ * leader step down.
+ */
+function rejectStale(core: Core, message: Message): void {
   switch (message.kind) {
     case "append":
     case "heartbeat":
@@ -72,15 +75,15 @@ function dispatch(core: Core, message: Message): void {
       onVoteReply(core, message);
       return;
     case "append":
-      heardFromLeader(core, message.from);
+      onLeaderContact(core, message.from);
       onAppend(core, message);
       return;
     case "heartbeat":
-      heardFromLeader(core, message.from);
+      onLeaderContact(core, message.from);
       onHeartbeat(core, message);
       return;
     case "chunk":
-      heardFromLeader(core, message.from);
+      onLeaderContact(core, message.from);
       onChunk(core, message);
       return;
     case "timeoutNow":
@@ -114,7 +117,7 @@ function onReply(core: Core, reply: Reply): void {
       return;
     case "heartbeatReply":
       onHeartbeatReply(core, reply);
-      onRoundAnswered(core, reply);
+      onRoundReply(core, reply);
       return;
     case "chunkReply":
       onChunkReply(core, reply);

@@ -1,15 +1,15 @@
 /**
- * The decisions on which Raft's safety rests, in one place and by name. A simulation can replace one by a known mistake
- * to show that it would find it; nothing else passes any but `RULES`.
+ * The rules that Raft's correctness depends on. A simulation can replace a rule with a known bug,
+ * to show that the tests detect the bug. Production code always uses `RULES`.
  *
- * Source: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014) §5, Ongaro's dissertation §3,
- * §4, §6.4, and his note on single-server changes (raft-dev, 2015).
+ * Sources: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014) §5;
+ * Ongaro's dissertation §3, §4, §6.4; his note on single-server changes (raft-dev, 2015).
  */
 
 import type { RaftLog } from "./log.ts";
 import type { Configuration, MemberId } from "./messages.ts";
 
-/** Where a log ends. */
+/** The index and term of a log's last entry. */
 export interface LogEnd {
   readonly index: number;
   readonly term: number;
@@ -18,53 +18,64 @@ export interface LogEnd {
 export interface Rules {
   /** §5.4.1: a vote goes only to a candidate whose log is at least as up to date. */
   upToDate(candidate: LogEnd, own: LogEnd): boolean;
-  /** §5.2: one vote in a term. */
+  /** §5.2: a member votes at most once per term. */
   freeToVote(vote: number, candidate: number): boolean;
-  /** §5.4.2: counting commits only entries of the leader's own term. */
+  /** §5.4.2: only entries of the current term are committed by counting replicas. */
   countsTowardsCommit(entryTerm: number, term: number): boolean;
-  /** What is said follows from a term and a vote on stable storage. */
+  /** The term and vote must be durable before messages are sent. */
   readonly termAndVoteFirst: boolean;
-  /** The leader counts its own log up to what is on stable storage. */
+  /** The leader counts itself towards a quorum only for entries that it has flushed. */
   readonly ownEntriesFirst: boolean;
-  /** A follower acknowledges up to what is on stable storage. */
+  /** A follower acknowledges only entries that it has flushed. */
   readonly entriesFirst: boolean;
-  /** §5.3: only a conflicting entry cuts the log; a late copy of a message cuts nothing. */
-  readonly cutsAtConflictOnly: boolean;
-  /** §5.3: a follower commits no further than the log that the message has verified. */
+  /** §5.3: only a conflicting entry truncates the log. A delayed or duplicate message does not. */
+  readonly truncatesAtConflictOnly: boolean;
+  /** §5.3: a follower commits only entries that are known to match the leader's log. */
   followerCommit(leaderCommit: number, verified: number, last: number): number;
-  /** §7: a snapshot replaces no log that holds what it is of; what follows may have been acknowledged. */
+  /**
+   * §7: a follower keeps a log that contains the snapshot's last entry, because it may have
+   * acknowledged later entries.
+   */
   readonly keepsLogThatHoldsSnapshot: boolean;
-  /** A chunk is taken when the one before it has been kept. */
+  /** A follower accepts a chunk only after it has stored the previous chunk. */
   readonly oneChunkAtATime: boolean;
-  /** §7: nor one that is ahead of it in what is committed. */
+  /** §7: a follower ignores a snapshot at or below its commit index. */
   readonly snapshotsGoForward: boolean;
-  /** Dissertation §6.4: a read is confirmed by a majority that answered after it began. */
+  /**
+   * Dissertation §6.4: a read needs a quorum's replies to a heartbeat sent after the read began.
+   */
   readonly readNeedsQuorum: boolean;
-  /** Dissertation §6.4: and waits for an entry of the leader's own term to commit. */
+  /** Dissertation §6.4: a read waits until an entry of the current term is committed. */
   readonly readNeedsOwnTerm: boolean;
-  /** The 2015 note: no change of members before an entry of the own term is committed. */
+  /** The 2015 note: a membership change requires a committed entry of the current term. */
   readonly changeNeedsOwnTerm: boolean;
-  /** Dissertation §4.1: no change before the one before it is committed. */
+  /** Dissertation §4.1: a membership change requires the previous change to be committed. */
   readonly oneChangeAtATime: boolean;
-  /** Dissertation §4.1, §4.3: the newest configuration of the log decides, a joint one by majorities of both sets. */
-  deciding(log: RaftLog, self: MemberId): Configuration;
-  /** Dissertation §4.1: an entry that is cut takes its configuration with it. */
-  readonly cutsConfiguration: boolean;
-  /** Dissertation §4.2.1: a learner votes when it has caught up. */
+  /**
+   * Dissertation §4.1, §4.3: quorums use the newest configuration in the log. A joint configuration
+   * needs both majorities.
+   */
+  quorumConfig(log: RaftLog, self: MemberId): Configuration;
+  /** Dissertation §4.1: truncating a configuration entry restores the previous configuration. */
+  readonly truncatesConfiguration: boolean;
+  /** Dissertation §4.2.1: a learner is promoted only after it has caught up. */
   readonly promotesCaughtUp: boolean;
   /** Dissertation §6.2: a leader that does not hear from a majority steps down. */
   readonly checksQuorum: boolean;
-  /** §5.2: time-outs differ, so that votes are not split again and again. */
+  /** §5.2: election timeouts are randomised to prevent repeated split votes. */
   readonly spreadsTimeouts: boolean;
-  /** A leader whose disk is stalled steps down, and does not stand. */
-  readonly heedsStall: boolean;
-  /** Dissertation §4.2.3: whoever hears from a leader grants no vote, unless that leader asked for the election. */
+  /** A member with a stalled disk gives up leadership and does not campaign. */
+  readonly detectsDiskStall: boolean;
+  /**
+   * Dissertation §4.2.3: a member in contact with a leader grants no votes, except for a leadership
+   * transfer.
+   */
   readonly staysWithLeader: boolean;
-  /** Dissertation §9.6: a member asks whether it could win before it begins a term. */
-  readonly asksFirst: boolean;
-  /** Dissertation §3.10: a leader that was to hand over and could not goes on after an election time-out. */
+  /** Dissertation §9.6: a member must win a pre-vote before it starts a new term. */
+  readonly usesPreVote: boolean;
+  /** Dissertation §3.10: a leader abandons an unfinished transfer after an election timeout. */
   readonly transferEnds: boolean;
-  /** A lease ends when its leader has asked another to stand for election. */
+  /** The leader's lease ends when it sends `timeoutNow`. */
   readonly transferEndsLease: boolean;
 }
 
@@ -76,7 +87,7 @@ export const RULES: Rules = {
   termAndVoteFirst: true,
   ownEntriesFirst: true,
   entriesFirst: true,
-  cutsAtConflictOnly: true,
+  truncatesAtConflictOnly: true,
   followerCommit: (leaderCommit, verified) => Math.min(leaderCommit, verified),
   keepsLogThatHoldsSnapshot: true,
   oneChunkAtATime: true,
@@ -85,14 +96,14 @@ export const RULES: Rules = {
   readNeedsOwnTerm: true,
   changeNeedsOwnTerm: true,
   oneChangeAtATime: true,
-  deciding: (log) => log.config,
-  cutsConfiguration: true,
+  quorumConfig: (log) => log.config,
+  truncatesConfiguration: true,
   promotesCaughtUp: true,
   checksQuorum: true,
   spreadsTimeouts: true,
-  heedsStall: true,
+  detectsDiskStall: true,
   staysWithLeader: true,
-  asksFirst: true,
+  usesPreVote: true,
   transferEnds: true,
   transferEndsLease: true,
 };

@@ -1,13 +1,18 @@
 /**
- * Snapshots in chunks, for followers whose entries are no longer kept.
+ * Sends snapshots in chunks to followers that need compacted entries.
  *
- * The machine says which chunk is read, sent and kept next; the bytes stay with the host, which reads and writes
- * files. One chunk of a follower is on its way at a time; the follower's answer says where to go on, so a transfer
- * survives lost messages, broken connections and a leader that comes back.
- * Invariants: I1 chunks are kept in order, without a gap. I2 a snapshot that is not ahead of what is committed is
- * answered and not kept. I3 it takes the log's place only when it is there as a whole and the host has checked it; it
- * is acknowledged when that is on stable storage.
- * Source: Raft §7, with offsets; a snapshot is known by index, term and maker, for two makers' bytes may differ.
+ * The core decides which chunk to read, send or store next, and the host does the file I/O. One
+ * chunk per follower is in flight at a time. The follower's reply gives the next offset, so a
+ * transfer survives lost messages, broken connections and a leader restart.
+ *
+ * Invariants:
+ * - I1 Chunks are stored in order, without gaps.
+ * - I2 A snapshot at or below the commit index is acknowledged and discarded.
+ * - I3 A snapshot replaces the log only when it is complete and the host has verified it. The
+ *   follower acknowledges it once the replacement is durable.
+ *
+ * Source: Raft §7. A snapshot is identified by its index, term and source member, because two
+ * members' snapshots may have different bytes.
  */
 import type { Core } from "./core.ts";
 import type { RaftInput } from "./inputs.ts";
@@ -17,30 +22,30 @@ import type { Progress } from "./progress.ts";
 
 type InputOf<K extends RaftInput["kind"]> = Extract<RaftInput, { readonly kind: K }>;
 
-/** Asks the host for the chunks that are to be sent next. */
+/** Asks the host to read the next chunk for each follower that is ready for it. */
 export function transmitChunks(core: Core): void {
   for (const [member, progress] of core.progress) {
     const sending = progress.transmission;
     if (sending === undefined) continue;
-    if (sending.state === "due") ask(core, member, progress);
+    if (sending.state === "due") requestChunk(core, member, progress);
   }
 }
 
-function ask(core: Core, to: MemberId, progress: Progress): void {
+function requestChunk(core: Core, to: MemberId, progress: Progress): void {
   const sending = progress.transmission;
   if (sending === undefined) return;
   const { snapshot, offset } = sending;
-  progress.transmission = { snapshot, offset, state: "asked", since: core.ticks };
+  progress.transmission = { snapshot, offset, state: "reading", since: core.ticks };
   core.chunkReads.push({ to, index: snapshot.index, offset });
 }
 
 export function onChunkRead(core: Core, input: InputOf<"chunkRead">): void {
   const progress = core.progress.get(input.to);
   const sending = progress?.transmission;
-  if (progress === undefined || sending?.state !== "asked") return;
+  if (progress === undefined || sending?.state !== "reading") return;
   if (sending.snapshot.index !== input.index || sending.offset !== input.offset) return;
   if (input.data === undefined) {
-    // The host has let go of that one: begin again with the newest.
+    // The host has deleted that snapshot. Start again with the newest snapshot.
     progress.transmit(core.log.snapshot, 0, core.ticks);
     return;
   }
@@ -59,7 +64,10 @@ export function onChunkReply(core: Core, reply: MessageOf<"chunkReply">): void {
   progress.transmit(sending.snapshot, reply.next, core.ticks);
 }
 
-/** Sends chunks again whose answer has not come for an election time-out, or whose connection broke. */
+/**
+ * Resends a chunk if it got no reply for an election timeout, or if the follower's connection
+ * broke.
+ */
 export function resendChunks(core: Core, broken: MemberId | undefined): void {
   for (const [member, progress] of core.progress) {
     const sending = progress.transmission;
@@ -79,11 +87,11 @@ export function onChunk(core: Core, chunk: MessageOf<"chunk">): void {
     core.ackDue = true;
     return;
   }
-  if (isInLog(core, snapshot)) return;
-  const going = core.reception;
-  if (going !== undefined && going.writing !== "no" && core.rules.oneChunkAtATime) return;
-  const continues = going !== undefined && isSame(going.snapshot, snapshot);
-  const next = continues ? going.next : 0;
+  if (commitIfInLog(core, snapshot)) return;
+  const current = core.reception;
+  if (current !== undefined && current.writing !== "no" && core.rules.oneChunkAtATime) return;
+  const continues = current !== undefined && isSame(current.snapshot, snapshot);
+  const next = continues ? current.next : 0;
   core.reception = { snapshot, next, writing: "no" };
   if (offset !== next) {
     core.send(chunk.from, { kind: "chunkReply", index: snapshot.index, next });
@@ -94,10 +102,10 @@ export function onChunk(core: Core, chunk: MessageOf<"chunk">): void {
 }
 
 /**
- * Whether the log holds what the snapshot is of; then that is committed, and nothing is to be replaced: entries after it
- * may have been acknowledged.
+ * If the log contains the snapshot's last entry, commits up to that entry and returns true. The log
+ * must then be kept, because later entries may have been acknowledged.
  */
-function isInLog(core: Core, snapshot: SnapshotMeta): boolean {
+function commitIfInLog(core: Core, snapshot: SnapshotMeta): boolean {
   if (core.log.term(snapshot.index) !== snapshot.term) return false;
   core.log.commitTo(snapshot.index);
   core.verified = Math.max(core.verified, snapshot.index);
@@ -125,9 +133,9 @@ export function onChunkWritten(core: Core, input: InputOf<"chunkWritten">): void
 }
 
 function install(core: Core, snapshot: SnapshotMeta): void {
-  // The log may have come by itself while the last chunk was being written.
+  // The entries may have arrived through normal replication while the last chunk was being written.
   if (snapshot.index <= core.log.commit && core.rules.snapshotsGoForward) return;
-  if (core.rules.keepsLogThatHoldsSnapshot && isInLog(core, snapshot)) return;
+  if (core.rules.keepsLogThatHoldsSnapshot && commitIfInLog(core, snapshot)) return;
   core.log.install(snapshot);
   core.applied = core.handedToApply = snapshot.index;
   core.verified = snapshot.index;

@@ -1,28 +1,28 @@
-/** Which part of the machine an input concerns, and what follows from any of them. */
+/** Dispatches each input to its handler, then advances elections, commits, reads and transfers. */
 import { assert, must, unreachable } from "../../base/assert.ts";
 import { failure } from "../../base/errors.ts";
 import { isVoter } from "./configuration.ts";
 import type { Core } from "./core.ts";
-import { askForPreVotes, countOwnVote, hasWon, onLeaderUnreachable } from "./election.ts";
+import { startPreVote, countOwnVote, hasWon, onLeaderUnreachable } from "./election.ts";
 import type { Admitted, RaftInput } from "./inputs.ts";
 import { afterCommit, proposeChange } from "./membership.ts";
 import type { MemberId } from "./messages.ts";
 import { NOBODY } from "./messages.ts";
 import { advanceReads, renewLease, requestRead } from "./reads.ts";
 import { receive } from "./receive.ts";
-import { advanceCommit, appendOwn, heartbeat } from "./replication.ts";
+import { advanceCommit, appendAsLeader, heartbeat } from "./replication.ts";
 import { onChunkRead, onChunkWritten, resendChunks } from "./snapshot.ts";
 import { advanceTransfer, beginTransfer } from "./transfer.ts";
 
 const NO_DATA = new Uint8Array(0);
 
 export function step(core: Core, input: RaftInput): Admitted | undefined {
-  const admitted = act(core, input);
+  const admitted = dispatch(core, input);
   settle(core);
   return admitted;
 }
 
-function act(core: Core, input: RaftInput): Admitted | undefined {
+function dispatch(core: Core, input: RaftInput): Admitted | undefined {
   switch (input.kind) {
     case "tick":
       tick(core, input.count);
@@ -39,14 +39,17 @@ function act(core: Core, input: RaftInput): Admitted | undefined {
     case "transfer":
       return refusal(core) ?? beginTransfer(core, input.to);
     case "written":
-      written(core, input.ticket);
+      onWritten(core, input.ticket);
       return undefined;
     case "applied":
-      assert(input.index <= core.handedToApply, "only what was handed over is applied");
+      assert(
+        input.index <= core.handedToApply,
+        "the host may apply only entries returned by ready()",
+      );
       core.applied = Math.max(core.applied, input.index);
       return undefined;
     case "campaign":
-      askForPreVotes(core);
+      startPreVote(core);
       return undefined;
     case "connectionLost":
       connectionLost(core, input.member);
@@ -65,10 +68,10 @@ function act(core: Core, input: RaftInput): Admitted | undefined {
   }
 }
 
-/** What every input may have made possible. */
+/** Makes the state transitions that any input may have enabled. */
 function settle(core: Core): void {
   if (hasWon(core)) becomeLeader(core);
-  core.regain();
+  core.finishRepair();
   if (core.role !== "leader") return;
   advanceCommit(core);
   if (afterCommit(core)) return;
@@ -80,31 +83,32 @@ function becomeLeader(core: Core): void {
   core.role = "leader";
   core.leader = core.id;
   core.votes.clear();
-  core.splitIn = 0;
+  core.firstSplitTerm = 0;
   core.sinceContact = 0;
   core.sinceHeartbeat = 0;
   core.reception = undefined;
   core.trackMembers();
-  core.termStart = appendOwn(core, "noop", NO_DATA);
+  core.termStart = appendAsLeader(core, "noop", NO_DATA);
 }
 
-/** How much of an election time-out a stall of this process counts for, however long it was. */
-const STALL_MAX = 0.25;
+/** A process pause of any length counts as at most this fraction of an election timeout. */
+const PAUSE_FRACTION_MAX = 0.25;
 
 function tick(core: Core, count: number): void {
-  assert(count >= 0, "time does not go back");
+  assert(count >= 0, "the tick count must not be negative");
   core.ticks += count;
-  // A member that was paused did not listen: what others said, and what the disk did meanwhile, is heard after this.
-  const attended = Math.min(count, Math.ceil(core.options.electionTicks * STALL_MAX));
-  core.sinceContact += attended;
-  core.sinceWrite += attended;
+  // Cap the elapsed time. After a pause, messages and disk completions may still be queued behind
+  // this tick.
+  const elapsed = Math.min(count, Math.ceil(core.options.electionTicks * PAUSE_FRACTION_MAX));
+  core.sinceContact += elapsed;
+  core.sinceWrite += elapsed;
   if (core.role !== "leader") {
     if (core.sinceContact < core.electionTimeout) return;
     core.sinceContact = 0;
-    askForPreVotes(core);
+    startPreVote(core);
     return;
   }
-  if (core.isStalled || (core.sinceContact >= core.options.electionTicks && !isFollowed(core))) {
+  if (core.isStalled || (core.sinceContact >= core.options.electionTicks && !checkQuorum(core))) {
     core.becomeFollower(core.term, NOBODY);
     return;
   }
@@ -115,8 +119,8 @@ function tick(core: Core, count: number): void {
   heartbeat(core);
 }
 
-/** Whether a majority was heard since the last count; a new count begins. */
-function isFollowed(core: Core): boolean {
+/** Reports whether a quorum has replied since the last check, and starts a new check interval. */
+function checkQuorum(core: Core): boolean {
   core.sinceContact = 0;
   const followed = core.isQuorum(
     (member) => member === core.id || core.progress.get(member)?.active === true,
@@ -125,7 +129,7 @@ function isFollowed(core: Core): boolean {
   return followed || !core.rules.checksQuorum;
 }
 
-/** Why nothing is admitted, if nothing is. */
+/** Returns a NOT_LEADER error if this member cannot accept proposals now. */
 export function refusal(core: Core): (Admitted & { readonly ok: false }) | undefined {
   if (core.role !== "leader") return { ok: false, failure: core.notLeader() };
   const leaves = core.transfer !== undefined || !isVoter(core.log.config, core.id);
@@ -133,37 +137,41 @@ export function refusal(core: Core): (Admitted & { readonly ok: false }) | undef
   const init = {
     object: `raft member ${core.id}`,
     what: "is handing leadership over",
-    remedy: "Ask the leader.",
+    remedy: "Send the request to the leader.",
     details: { leader: core.transfer?.to ?? NOBODY, term: core.term },
   };
   return { ok: false, failure: failure("NOT_LEADER", init) };
 }
 
 function overloaded(core: Core, what: string): Admitted {
-  const init = { object: `raft member ${core.id}`, what, remedy: "Try again later, or send less." };
+  const init = {
+    object: `raft member ${core.id}`,
+    what,
+    remedy: "Try again later, or reduce the load.",
+  };
   return { ok: false, failure: failure("OVERLOADED", init) };
 }
 
 function propose(core: Core, data: Uint8Array): Admitted {
   if (core.log.uncommittedBytes >= core.options.uncommittedBytesMax)
-    return overloaded(core, "has too much that is not committed yet");
-  return { ok: true, index: appendOwn(core, "data", data), term: core.term };
+    return overloaded(core, "has too much uncommitted data");
+  return { ok: true, index: appendAsLeader(core, "data", data), term: core.term };
 }
 
 function read(core: Core, id: number): Admitted {
   if (core.role !== "leader") return { ok: false, failure: core.notLeader() };
   if (core.reads.size >= core.options.readsMax)
-    return overloaded(core, "has too many reads that wait");
+    return overloaded(core, "has too many pending reads");
   requestRead(core, id);
   return { ok: true, index: core.log.commit, term: core.term };
 }
 
-function written(core: Core, ticket: number): void {
-  assert(ticket === core.writing, "the write under way is the one that ends");
-  core.durable = must(core.writingState, "a write brings a state with it");
+function onWritten(core: Core, ticket: number): void {
+  assert(ticket === core.writing, "the ticket must match the write in progress");
+  core.durable = must(core.writingState, "every write records its term and vote");
   core.writing = 0;
   core.writingState = undefined;
-  core.log.wrote();
+  core.log.finishWrite();
   if (core.isHeld) return;
   core.messages.push(...core.held);
   core.held = [];
@@ -182,10 +190,10 @@ function connectionLost(core: Core, member: MemberId): void {
 }
 
 function snapshotTaken(core: Core, index: number, dropTo: number): void {
-  assert(index <= core.applied, "a snapshot is of applied state");
+  assert(index <= core.applied, "the snapshot index must be applied");
   const { log } = core;
-  // What is dropped is in a newer one, too.
+  // The log already has a snapshot that is at least as new, so it covers the dropped entries.
   if (index <= log.snapshot.index) return log.compact(log.snapshot, dropTo);
-  const term = must(log.term(index), "the entry at a new snapshot is kept");
+  const term = must(log.term(index), "the last entry of a new snapshot is in the log");
   log.compact({ index, term, source: core.id, config: log.configAt(index) }, dropTo);
 }

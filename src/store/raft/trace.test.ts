@@ -1,6 +1,8 @@
 /**
- * Traces: files of commands with what they made happen (`testdata/*.trace`; the language is described in
- * `test/support/raft/trace.ts`). `node dist/tools/run-tests.js --match raft/trace --rewrite` writes them anew.
+ * Replays the commands in `testdata/*.trace` and compares the output with the recorded output.
+ * `test/support/raft/trace.ts` describes the format.
+ *
+ * To regenerate the files, run `node dist/tools/run-tests.js --match raft/trace --rewrite`.
  */
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -12,7 +14,7 @@ const root = join(import.meta.dirname, "../../../..");
 const folder = join(root, "src/store/raft/testdata");
 
 for (const name of readdirSync(folder).filter((each) => each.endsWith(".trace"))) {
-  test(`[RAFT-TRACE-1] ${name} is what happens`, () => {
+  test(`[RAFT-TRACE-1] replaying ${name} produces the recorded output`, () => {
     const path = join(folder, name);
     const expected = readFileSync(path, "utf8");
     const actual = runTrace(expected);

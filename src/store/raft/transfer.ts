@@ -1,13 +1,17 @@
 /**
- * Handing leadership over on purpose: the leader admits nothing, brings the other member up to date, asks it to stand.
+ * Leadership transfer. The leader stops accepting proposals, brings the target up to date, and
+ * tells it to start an election.
  *
- * Invariants: I1 nothing is admitted from the request until the new term, or until the time is up. I2 the member is asked
- * only when it has the whole log. Source: Ongaro's dissertation §3.10.
+ * Invariants:
+ * - I1 The leader accepts no proposals until a new term begins or the transfer times out.
+ * - I2 The leader sends `timeoutNow` only when the target has the entire log.
+ *
+ * Source: Ongaro's dissertation §3.10.
  */
 import { failure } from "../../base/errors.ts";
 import { isVoter } from "./configuration.ts";
 import type { Core } from "./core.ts";
-import { mayStand, stand } from "./election.ts";
+import { mayCampaign, startElection } from "./election.ts";
 import type { Admitted } from "./inputs.ts";
 import type { MemberId } from "./messages.ts";
 
@@ -15,8 +19,8 @@ export function beginTransfer(core: Core, to: MemberId): Admitted {
   if (to === core.id || !isVoter(core.log.config, to) || !core.progress.has(to)) {
     const init = {
       object: `raft member ${core.id}`,
-      what: `cannot hand leadership to ${to}, which is not another voter`,
-      remedy: "Name another voter.",
+      what: `cannot transfer leadership to member ${to}, because the target must be another voter`,
+      remedy: "Choose another voter.",
     };
     return { ok: false, failure: failure("INVALID", init) };
   }
@@ -24,7 +28,7 @@ export function beginTransfer(core: Core, to: MemberId): Admitted {
   return { ok: true, index: core.log.last, term: core.term };
 }
 
-/** Asks the member to stand when it is up to date; gives up when the time is up. */
+/** Sends `timeoutNow` once the target is up to date. Abandons the transfer on timeout. */
 export function advanceTransfer(core: Core): void {
   const { transfer } = core;
   if (transfer === undefined) return;
@@ -40,5 +44,5 @@ export function advanceTransfer(core: Core): void {
 }
 
 export function onTimeoutNow(core: Core): void {
-  if (mayStand(core) && !core.isStalled) stand(core, true);
+  if (mayCampaign(core) && !core.isStalled) startElection(core, true);
 }

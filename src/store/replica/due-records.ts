@@ -1,11 +1,15 @@
 /**
- * The leader's pass over the due index. It evaluates each record at the head, as it does a command, so many share one flush.
+ * The leader's pass over the due index. Each record is evaluated at the head like a command, so
+ * many records share one flush.
  *
  * Invariants:
- * I1 each record is a transaction of its own, which deletes the record: a new leader fires exactly those that were not committed.
- * I2 a record that fails stays in the index. Later passes begin behind it, until it is tried again after a second.
- * I3 a pass reads the head, so it also fires what its own records have made due: work in pages does not wait for a flush per page.
- * I4 uncommitted firings take a bounded number of bytes, so they leave room for commands.
+ * - I1 Each record fires in its own transaction, which also deletes it. A new leader therefore
+ *   fires exactly the records whose firing was not committed.
+ * - I2 A record that fails stays in the index. Later passes skip it until it is retried after a
+ *   second.
+ * - I3 A pass reads the head, so it also fires records that became due during the pass. Paged work
+ *   does not wait for a flush per page.
+ * - I4 Uncommitted firings are limited in size, so they leave room for commands.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { after } from "../../base/bytes.ts";
@@ -17,33 +21,35 @@ import type { Base } from "../keyspace/base.ts";
 import type { Head } from "../keyspace/head.ts";
 
 const RETRY_MS = 1_000;
-/** After every key of the index that begins with a digit. */
+/** Sorts after every index key that starts with a digit. */
 const TIMES_END = `${DUE_PREFIX}:` as Bytes;
 
 export class DueRecords {
   /** Where the next pass begins. */
   #start = DUE_PREFIX;
-  /** Where the present pass continues; undefined between passes. */
+  /** Where the current pass continues. Undefined between passes. */
   #cursor: Bytes | undefined;
-  /** Keyspace time at which the present pass began. */
+  /** Keyspace time at which the current pass began. */
   #beganAt = 0;
   /** Keyspace time at which the records before `#start` are tried again. */
   #retryAt = Infinity;
   /** The revision of the last firing. */
   #firedRevision = 0;
-  /** What was fired since all firings were last committed. */
+  /** Bytes written by firings since the last time that all firings were committed. */
   #firedBytes = 0;
 
   get isFiring(): boolean {
     return this.#cursor !== undefined;
   }
 
-  /** An upper bound of the bytes of firings that are not committed. */
+  /** Returns an upper bound on the size of uncommitted firings. */
   uncommittedBytes(base: Base): number {
     return base.revision < this.#firedRevision ? this.#firedBytes : 0;
   }
 
-  /** The keyspace time at which there is something to fire; Infinity if the index is empty. */
+  /**
+   * Returns the keyspace time at which the next record is due, or Infinity if the index is empty.
+   */
   nextAt(base: Base, head: Head): number {
     if (this.isFiring) return 0;
     // The base is cheaper to scan, but it still has the records whose firing is not committed.
@@ -53,7 +59,7 @@ export class DueRecords {
 
   /** Fires the next record that is due at `time`. Ends the pass if there is none. */
   fireNext(base: Base, head: Head, time: number): void {
-    // A pass that has caught up begins again, for records that were set behind it meanwhile.
+    // Restart a pass that has caught up, to find records that were added before the cursor.
     const caughtUp = this.#cursor !== undefined && dueTime(this.#cursor) > this.#beganAt;
     if (caughtUp) this.#endPass(time);
     if (!this.isFiring) this.#beginPass(time);
@@ -85,7 +91,10 @@ export class DueRecords {
   }
 }
 
-/** Passes over keys that name no time: another program has written them. */
+/**
+ * Returns the first record at or after `from`. Skips keys without a valid time, which another
+ * program must have written.
+ */
 function firstRecord(source: Base | Head, from: Bytes): KeyValue | undefined {
   let first: KeyValue | undefined;
   source.scan(from, TIMES_END, (kv) => {

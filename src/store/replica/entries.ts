@@ -1,18 +1,19 @@
 /**
- * Entries of the keyspace as entries of the Raft log, and back.
+ * Converts between keyspace entries and Raft log entries.
  *
- * An entry with data is what `encodeEntry` writes. One that begins a term changes nothing and leaves keyspace time as it
- * was. A configuration says who decides; what goes with it is empty, or an entry that says where members are found.
+ * A data entry holds the output of `encodeEntry`. The no-op entry that starts a term changes
+ * nothing, not even keyspace time. A configuration entry has a context, which is either empty or a
+ * keyspace entry with member addresses.
  */
 import { ByteWriter } from "../../base/codec.ts";
 import type { Base } from "../keyspace/base.ts";
-import type { Entry, Logged, MetaChange } from "../keyspace/effects.ts";
+import type { Entry, EntryPayload, MetaChange } from "../keyspace/effects.ts";
 import { decodeEntry, encodeEntry } from "../keyspace/entry-codec.ts";
 import type { MemberRecord } from "../keyspace/members.ts";
 import { contextOf, decodeConfiguration } from "../raft/configuration.ts";
 import type { Entry as RaftEntry } from "../raft/messages.ts";
 
-/** The entry that is applied to `base`. Throws `Malformed` for bytes that no member writes. */
+/** Decodes a Raft entry into the entry to apply to `base`. Throws `Malformed` for invalid data. */
 export function keyspaceEntry({ index, term, kind, data }: RaftEntry, base: Base): Entry {
   switch (kind) {
     case "data":
@@ -21,15 +22,18 @@ export function keyspaceEntry({ index, term, kind, data }: RaftEntry, base: Base
       return { index, term, time: base.time, transactions: [] };
     case "config": {
       const context = contextOf(data);
-      const said = context.length === 0 ? NOTHING : decodeEntry(context);
-      const time = Math.max(base.time, said.time);
-      return { index, term, ...said, time, membership: decodeConfiguration(data) };
+      const payload = context.length === 0 ? NOTHING : decodeEntry(context);
+      const time = Math.max(base.time, payload.time);
+      return { index, term, ...payload, time, membership: decodeConfiguration(data) };
     }
   }
 }
-const NOTHING: Logged = { time: 0, transactions: [] };
+const NOTHING: EntryPayload = { time: 0, transactions: [] };
 
-/** What goes with a configuration that takes `member` in; `toVote`: with the promise of a vote. */
+/**
+ * Encodes the context of the configuration entry that adds `member`. `toVote` also marks it for
+ * promotion.
+ */
 export function memberContext(member: MemberRecord, toVote: boolean): Uint8Array {
   const writer = new ByteWriter(256);
   const meta: MetaChange[] = [{ kind: "memberSet", member }];

@@ -1,11 +1,11 @@
-/** What a replica that cannot serve a request says, and to whom it points. */
+/** Errors of a replica that is not the leader. They include a hint about the current leader. */
 import type { Failure } from "../../base/errors.ts";
 import { failure } from "../../base/errors.ts";
 import type { MemberRecord } from "../keyspace/members.ts";
 import type { MemberId } from "../raft/messages.ts";
 import { NOBODY } from "../raft/messages.ts";
 
-/** Who leads, as far as it is known. */
+/** The last known leader. */
 export interface LeaderHint {
   readonly id: MemberId;
   readonly term: number;
@@ -17,25 +17,26 @@ function details({ id, term, record }: LeaderHint): Failure["details"] {
   return { leader: id, term, ...(urls === "" ? {} : { leaderUrls: urls }) };
 }
 
-/** Nothing has happened. */
+/** Returns NOT_LEADER. The request definitely had no effect. */
 export function notLeader(hint: LeaderHint): Failure {
   return failure("NOT_LEADER", {
     object: "replica",
     what:
       hint.id === NOBODY
-        ? "does not lead, and knows no leader"
-        : "does not lead, or has only begun to",
-    remedy: "Ask again; the connection finds the leader.",
+        ? "is not the leader and knows of no leader"
+        : "is not the leader, or is not ready to serve yet",
+    remedy: "Retry. The connection finds the leader automatically.",
     details: details(hint),
   });
 }
 
-/** What was being committed may happen yet. */
+/** Returns LEADER_CHANGED. The command may still be committed. */
 export function leaderChanged(hint: LeaderHint): Failure {
   return failure("LEADER_CHANGED", {
     object: "replica",
     what: "lost leadership while the command was being committed, so it may or may not happen",
-    remedy: "Repeat it through the same caller, which has it happen once, or read the state first.",
+    remedy:
+      "Retry through the same caller, which applies the command only once, or read the state first.",
     details: details(hint),
   });
 }

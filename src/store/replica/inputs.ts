@@ -1,9 +1,12 @@
 /**
- * What goes into a replica and what comes out: plain data, but for the state that a snapshot was read into.
+ * The inputs and outputs of a replica. They are plain data, except for a `Base` loaded from a
+ * snapshot.
  *
- * Duties of the driver: outputs are carried out in order; one write is under way at a time, answered by `written` when it
- * is on stable storage; while `behind`, the input `apply` follows at once; every tick that is due is given before
- * anything else.
+ * The driver must:
+ * - Execute the outputs in order.
+ * - Run one write at a time, and send `written` when it is on stable storage.
+ * - Send `apply` immediately while `hasUnapplied` is true.
+ * - Send all due ticks before any other input.
  */
 import type { Identity } from "../../contract/auth.ts";
 import type { CallerStamp, KeyValue, Query, Reply, Request } from "../../contract/requests.ts";
@@ -16,34 +19,34 @@ import type { Raft } from "../raft/raft.ts";
 import type { LogRecord } from "./log-record.ts";
 import type { MemberCommand, MemberInfo } from "./members.ts";
 
-/** The instant of a step, by this process's clocks. */
+/** This process's clock readings for one step. */
 export interface Now {
   readonly monotonicMs: number;
   readonly wallMs: number;
 }
 
 export type ReplicaInput =
-  /** Stands for election at once: a cluster of one leads from the start. */
+  /** Starts an election immediately, so that a sole voter leads from the start. */
   | { readonly kind: "start" }
   | {
       readonly kind: "request";
       readonly id: number;
       readonly request: Request;
       readonly caller: CallerStamp | undefined;
-      /** Who asks; absent: nobody. */
+      /** The client's identity. Anonymous if absent. */
       readonly identity?: Identity | undefined;
     }
-  /** A change of the members, answered like a request. */
+  /** A membership command. It gets a reply like a request. */
   | { readonly kind: "order"; readonly id: number; readonly order: MemberCommand }
-  /** The log is free: close the open entry, if there is anything in it. */
+  /** Seals the open entry unless it is empty. Sent when no write is in flight. */
   | { readonly kind: "seal" }
-  /** Go on with what is committed. */
+  /** Applies the committed entries. */
   | { readonly kind: "apply" }
-  /** What a leader does by itself is due. */
+  /** Runs the leader's periodic maintenance. */
   | { readonly kind: "maintain" }
-  /** A leader fires the next due record. */
+  /** Fires the next due record on the leader. */
   | { readonly kind: "fire" }
-  /** What the Raft machine is told as it is. */
+  /** Inputs that are passed to Raft unchanged. */
   | Extract<
       RaftInput,
       { readonly kind: "tick" | "written" | "message" | "connectionLost" | "chunkRead" }
@@ -54,43 +57,46 @@ export type ReplicaInput =
       readonly index: number;
       readonly next: number;
       readonly valid: boolean;
-      /** After the last chunk: the state that it all came to. */
+      /** The loaded state, present after the last chunk. */
       readonly base?: Base | undefined;
     }
   /** A snapshot of the state at `index` can be read in chunks. */
   | { readonly kind: "snapshotTaken"; readonly index: number };
 
 export type ReplicaOutput =
-  /** Write this to the log; say `written` when it is stable. */
+  /** The driver must write the record to the log, and send `written` when it is durable. */
   | { readonly kind: "write"; readonly ticket: number; readonly record: LogRecord }
   | { readonly kind: "send"; readonly messages: readonly Message[] }
   | { readonly kind: "reply"; readonly id: number; readonly reply: Reply }
-  /** Answer this query from the base, in slices. */
+  /** The driver must run this query against the base, in time slices. */
   | {
       readonly kind: "query";
       readonly id: number;
       readonly request: Query;
       readonly identity: Identity;
     }
-  /** Committed state moved on: watches have something to read. */
+  /** Entries were applied, so watches may have new events. */
   | { readonly kind: "applied"; readonly index: number }
-  /** The whole state is another one: what was read from the old one is over. */
+  /** A snapshot replaced the state. The old base is obsolete. */
   | { readonly kind: "replaced"; readonly base: Base }
-  /** This replica leads and serves. */
+  /** This replica is the leader and is ready to serve. */
   | { readonly kind: "ready" }
   | { readonly kind: "standing"; readonly standing: RoleState }
-  /** This leader proposes the end of a lease that was not renewed. `held`: its first keys. */
+  /** The leader is revoking an expired lease. `held` lists its first keys. */
   | { readonly kind: "expired"; readonly ttlMs: number; readonly held: readonly KeyValue[] }
-  /** Who is a member, or where one is found, has changed. */
+  /** The membership or a member's address has changed. */
   | { readonly kind: "members" }
   | ({ readonly kind: "chunkRead" } & ChunkRead)
   | ({ readonly kind: "chunkWrite" } & ChunkWrite);
 
-/** How long what the replica keeps by itself is kept. */
+/** How long the replica keeps history and idle callers. */
 export interface Retention {
   readonly historyMs: number;
   readonly historyBytes: number;
-  /** Of revisions; exceeded by up to a tenth, so that not every write brings a compaction along. */
+  /**
+   * Number of revisions to keep. It may be exceeded by 10%, so that not every write triggers a
+   * compaction.
+   */
   readonly historyRevisions: number;
   readonly callerIdleMs: number;
 }
@@ -101,12 +107,15 @@ export interface ReplicaParts {
   readonly head: HeadOptions;
   readonly time: KeyspaceTime;
   readonly retention: Retention;
-  /** Whether entries are written or sent: else their bytes are not made. */
+  /** Whether entries are written to disk or sent to peers. If not, they are never encoded. */
   readonly logged: boolean;
-  /** Bytes of applied entries that stay in memory for members that catch up. */
+  /** Bytes of applied entries kept in memory for lagging members. */
   readonly tailBytes: number;
-  /** Uncommitted bytes of fired due records at which firing waits for the log; absent: as much as the head takes. */
+  /**
+   * Firing due records pauses at this many uncommitted bytes. If absent, only the head's limit
+   * applies.
+   */
   readonly dueBytesMax?: number | undefined;
-  /** The newest format that this member reads; absent: the format stays what it is. */
+  /** The newest format that this member can read. If absent, it never raises the format. */
   readonly newest?: number | undefined;
 }

@@ -1,30 +1,30 @@
 /**
- * Learners that were promised a vote: the leader asks for it on their behalf until they have caught up.
+ * Tracks the learners that the leader promotes automatically once they have caught up.
  *
- * Invariant: the promise is replicated, so that whoever leads keeps it. In a format that does not have it, it is kept by
- * the leader that gave it, for as long as it leads.
+ * Invariant: a pending promotion is replicated, so any leader completes it. If the cluster's format
+ * cannot store it, only the current leader remembers it, until it steps down.
  */
 import type { Members } from "../keyspace/members.ts";
 import type { MemberId } from "../raft/messages.ts";
 import type { Raft } from "../raft/raft.ts";
 
 export class LearnerPromotion {
-  readonly #given = new Set<MemberId>();
+  readonly #pending = new Set<MemberId>();
 
-  give(id: MemberId): void {
-    this.#given.add(id);
+  add(id: MemberId): void {
+    this.#pending.add(id);
   }
-  /** This member does not lead any more. */
+  /** Forgets the local promotions. Called when leadership is lost. */
   clear(): void {
-    this.#given.clear();
+    this.#pending.clear();
   }
 
-  /** A learner that is to vote and can. */
+  /** Returns a learner that is marked for promotion and can be promoted now. */
   due(members: Members, raft: Raft): MemberId | undefined {
     const { learners } = members.membership;
-    for (const id of this.#given)
-      if (!learners.includes(id) && !raft.config.learners.includes(id)) this.#given.delete(id);
-    const ids = [...members.kept.toVote, ...this.#given];
+    for (const id of this.#pending)
+      if (!learners.includes(id) && !raft.config.learners.includes(id)) this.#pending.delete(id);
+    const ids = [...members.metadata.toVote, ...this.#pending];
     return ids.find((member) => !("code" in raft.configAfter([{ kind: "promote", member }])));
   }
 }

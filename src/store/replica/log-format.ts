@@ -1,29 +1,35 @@
 /**
- * How batches lie in the log's segments.
+ * The layout of batches in log segments.
  *
- * A segment is a file of fixed length, zero where nothing was written. It is cut into sectors of 512 bytes; each
- * written sector starts with the number of its batch (never zero), its position in the batch, the batch's number of
- * sectors and a checksum bound to log, segment and sector. A batch starts at a sector and carries its length and the
- * checksum of the batch before it.
+ * A segment is a fixed-length file of 512-byte sectors. Unwritten sectors are zero. Each written
+ * sector starts with its batch number (never zero), its position in the batch, the batch's sector
+ * count and a checksum. The checksum also covers the log id, segment number and sector number. A
+ * batch starts at a sector boundary, and holds its length and the checksum of the previous batch.
  *
- * Rules: LOG-1 the last batch is *torn* iff each of its sectors is valid or all zero and at least one is zero: it is
- * cut. LOG-2 anything else that is not valid, or a wrong file length, is *damage*: refused with the place, never cut.
- * Source: Alagappan et al., "Protocol-Aware Recovery" (FAST 2018) on telling a crash from corruption.
- * Declared limit: a last batch that reads as all zeros looks like one that was never written.
+ * Rules:
+ * - LOG-1 The last batch is *torn* if and only if each of its sectors is valid or zero, and at
+ *   least one is zero. A torn batch is discarded.
+ * - LOG-2 Any other invalid data or a wrong file length is corruption. It is reported with its
+ *   location and never discarded.
+ *
+ * Known limit: a last batch that reads as all zeros looks as if it was never written.
+ *
+ * Source: Alagappan et al., "Protocol-Aware Recovery" (FAST 2018), on distinguishing a crash from
+ * corruption.
  */
 import { assert } from "../../base/assert.ts";
 import { crc32cOf } from "../../base/crc32c.ts";
 
 export const SECTOR_BYTES = 512;
 const HEADER_BYTES = 12;
-/** What a sector holds of its batch. */
+/** Payload bytes per sector. */
 export const PAYLOAD_BYTES: number = SECTOR_BYTES - HEADER_BYTES;
-/** Length and predecessor's checksum, at the start of a batch's payload. */
+/** A batch's payload starts with its length and the checksum of the previous batch. */
 const BATCH_HEADER_BYTES = 8;
 export const SECTORS_MAX = 0xffff;
 
-/** Where a sector is: bound into its checksum, so that a write that landed elsewhere does not verify. */
-export interface Place {
+/** Identifies a segment. Sector checksums include it, which detects misdirected writes. */
+export interface SegmentId {
   readonly logId: number;
   readonly segment: number;
 }
@@ -38,16 +44,16 @@ export interface EncodedBatch {
   readonly checksum: number;
 }
 
-/** Lays `entry` out as batch `number` from sector `first` of `place` on. */
+/** Encodes `entry` as batch `number`, to be written at sector `first` of the given segment. */
 export function encodeBatch(
   entry: Uint8Array,
   number: number,
   previousChecksum: number,
-  place: Place,
+  place: SegmentId,
   first: number,
 ): EncodedBatch {
   const count = sectorsFor(entry.length);
-  assert(count <= SECTORS_MAX, "a batch fits its count");
+  assert(count <= SECTORS_MAX, "a batch's sector count fits in 16 bits");
   const sectors = new Uint8Array(count * SECTOR_BYTES);
   const view = new DataView(sectors.buffer);
   view.setUint32(HEADER_BYTES, entry.length);
@@ -69,7 +75,7 @@ export function encodeBatch(
   return { sectors, checksum: batchChecksum(entry, previousChecksum) };
 }
 
-/** The stamp of a batch's sectors: its number, which wraps round without ever being zero. */
+/** Returns the batch number as it is stored in sectors. It wraps at 32 bits and skips zero. */
 export function stampOf(number: number): number {
   return ((number - 1) % 0xffff_ffff) + 1;
 }
@@ -78,7 +84,7 @@ function batchChecksum(entry: Uint8Array, previous: number): number {
   return crc32cOf(entry, 0, entry.length, previous);
 }
 
-function sectorChecksum(array: Uint8Array, at: number, place: Place, sector: number): number {
+function sectorChecksum(array: Uint8Array, at: number, place: SegmentId, sector: number): number {
   const seed =
     (place.logId ^ Math.imul(place.segment + 1, 0x9e3779b1) ^ Math.imul(sector + 1, 0x85ebca6b)) >>>
     0;
@@ -86,7 +92,7 @@ function sectorChecksum(array: Uint8Array, at: number, place: Place, sector: num
   return crc32cOf(array, at + HEADER_BYTES, at + SECTOR_BYTES, head);
 }
 
-/** What a sector turns out to be. */
+/** The result of reading one sector. */
 export type Sector =
   | { readonly kind: "zero" }
   | { readonly kind: "invalid" }
@@ -97,17 +103,17 @@ export type Sector =
       readonly count: number;
     };
 
-export function readSector(segment: Uint8Array, sector: number, place: Place): Sector {
+export function readSector(segment: Uint8Array, sector: number, place: SegmentId): Sector {
   const at = sector * SECTOR_BYTES;
   if (isZero(segment, at, at + SECTOR_BYTES)) return { kind: "zero" };
   const view = new DataView(segment.buffer, segment.byteOffset + at, SECTOR_BYTES);
   const stamp = view.getUint32(0);
   const [index, count] = [view.getUint16(4), view.getUint16(6)];
-  const sound =
+  const isValid =
     stamp !== 0 &&
     index < count &&
     view.getUint32(8) === sectorChecksum(segment, at, place, sector);
-  return sound ? { kind: "valid", stamp, index, count } : { kind: "invalid" };
+  return isValid ? { kind: "valid", stamp, index, count } : { kind: "invalid" };
 }
 
 export function isZero(array: Uint8Array, start: number, end: number): boolean {
@@ -120,7 +126,10 @@ export function isZero(array: Uint8Array, start: number, end: number): boolean {
   return true;
 }
 
-/** Where reading a segment has come to. `checksum` undefined: not known, at the first segment that is kept. */
+/**
+ * The expected number of the next batch and the checksum of the previous one. Both are undefined
+ * before the first retained batch.
+ */
 export interface Position {
   readonly nextNumber: number | undefined;
   readonly checksum: number | undefined;
@@ -134,22 +143,25 @@ export interface Batch {
   readonly sectors: number;
 }
 
-/** What stands at a sector. */
-export type Found =
+/** The result of `readBatch`. */
+export type BatchResult =
   | { readonly kind: "batch"; readonly batch: Batch }
-  /** Nothing but zeros up to the end of the segment. */
+  /** The rest of the segment is zero. */
   | { readonly kind: "end" }
-  /** A last batch that did not reach the disk whole: sectors [from, to) are to be zeroed. */
+  /** A partially written last batch. Sectors [from, to) must be zeroed. */
   | { readonly kind: "torn"; readonly from: number; readonly to: number }
   | { readonly kind: "damage"; readonly sector: number; readonly what: string };
 
-/** Reads what stands at `sector` of a whole segment. Whether a torn batch is the last of the log is the caller's to check. */
+/**
+ * Reads the batch that starts at `sector`. The caller must check that a torn batch is the last one
+ * in the log.
+ */
 export function readBatch(
   segment: Uint8Array,
   sector: number,
-  place: Place,
+  place: SegmentId,
   position: Position,
-): Found {
+): BatchResult {
   const sectors = segment.length / SECTOR_BYTES;
   if (sector >= sectors) return { kind: "end" };
   const first = readSector(segment, sector, place);
@@ -161,7 +173,11 @@ export function readBatch(
   if ("what" in extent) return { kind: "damage", ...extent };
   const expected = position.nextNumber === undefined ? extent.stamp : stampOf(position.nextNumber);
   if (extent.stamp !== expected)
-    return { kind: "damage", sector, what: `batch ${extent.stamp} where ${expected} belongs` };
+    return {
+      kind: "damage",
+      sector,
+      what: `batch ${extent.stamp} where batch ${expected} was expected`,
+    };
   if (sector + extent.count > sectors)
     return { kind: "damage", sector, what: "a batch longer than its segment" };
   return readExtent(segment, sector, extent, place, position);
@@ -180,11 +196,14 @@ function extentOf(
   return { sector, what: "the middle of a batch where one should begin" };
 }
 
-/** A zero sector: the end of the log, or the missing first sector of a torn batch whose later ones arrived. */
+/**
+ * Looks past a zero sector, which is either the end of the log or the missing start of a torn
+ * batch.
+ */
 function hiddenExtent(
   segment: Uint8Array,
   sector: number,
-  place: Place,
+  place: SegmentId,
 ): Extent | undefined | { sector: number; what: string } {
   if (isZero(segment, sector * SECTOR_BYTES, segment.length)) return undefined;
   for (let at = sector + 1; at < segment.length / SECTOR_BYTES; at++) {
@@ -201,9 +220,9 @@ function readExtent(
   segment: Uint8Array,
   sector: number,
   extent: Extent,
-  place: Place,
+  place: SegmentId,
   position: Position,
-): Found {
+): BatchResult {
   let zeros = 0;
   for (let index = 0; index < extent.count; index++) {
     const found = readSector(segment, sector + index, place);
@@ -217,7 +236,7 @@ function readExtent(
       return {
         kind: "damage",
         sector: sector + index,
-        what: "a sector that is neither zero nor the one that belongs there",
+        what: "a sector that is corrupt or belongs to another batch",
       };
     }
   }
@@ -226,7 +245,7 @@ function readExtent(
   return assemble(segment, sector, extent, position);
 }
 
-function torn(segment: Uint8Array, from: number, to: number): Found {
+function torn(segment: Uint8Array, from: number, to: number): BatchResult {
   if (isZero(segment, to * SECTOR_BYTES, segment.length)) return { kind: "torn", from, to };
   return {
     kind: "damage",
@@ -235,7 +254,12 @@ function torn(segment: Uint8Array, from: number, to: number): Found {
   };
 }
 
-function assemble(segment: Uint8Array, sector: number, extent: Extent, position: Position): Found {
+function assemble(
+  segment: Uint8Array,
+  sector: number,
+  extent: Extent,
+  position: Position,
+): BatchResult {
   const payload = new Uint8Array(extent.count * PAYLOAD_BYTES);
   for (let index = 0; index < extent.count; index++) {
     const at = (sector + index) * SECTOR_BYTES + HEADER_BYTES;

@@ -1,29 +1,34 @@
 /**
- * What a batch of the log holds: term, vote, how far the log is committed, and entries.
+ * The record in a log batch: the term, the vote, the commit index and entries. See `log-format.ts`
+ * for the layout on disk.
  *
- * Invariants: I1 every batch says term and vote, so the last one is enough. I2 the first entry of a batch takes the place
- * of whatever stands at its index and after it; with `install` the whole log before the batch is replaced by the snapshot
- * at that index. I3 what is said to be committed is in the log up to the end of the batch.
- * Leaves out: how batches lie in segments (`log-format.ts`).
+ * Invariants:
+ * - I1 Every record holds the term and vote, so the last record is enough to recover them.
+ * - I2 A record's first entry replaces all entries at or after its index. With `install`, a
+ *   snapshot replaces the whole earlier log.
+ * - I3 The commit index never exceeds the end of the log as of that record.
  */
 import type { ByteWriter } from "../../base/codec.ts";
 import { ByteReader, Malformed } from "../../base/codec.ts";
 import type { Entry, EntryKind, HardState } from "../raft/messages.ts";
 
-/** Where a log goes on. */
-export interface Place {
+/** A position in the Raft log. */
+export interface LogPosition {
   readonly index: number;
   readonly term: number;
 }
 
 export interface LogRecord {
   readonly hardState: HardState;
-  /** Up to here everything survives. */
+  /** The highest index known to be committed. */
   readonly commit: number;
-  /** The snapshot at this place takes the place of the whole log. */
-  readonly install: Place | undefined;
+  /** If set, the snapshot at this position replaces the whole earlier log. */
+  readonly install: LogPosition | undefined;
   readonly entries: readonly Entry[];
-  /** Where the log ends, in a record without entries: so that a damaged log tells it. Absent in those of an earlier version. */
+  /**
+   * The last log index. A record without entries stores it, so that the end of a corrupt log can be
+   * recovered. Earlier versions did not write it.
+   */
   readonly end?: number | undefined;
 }
 
@@ -50,19 +55,19 @@ export function encodeRecord(writer: ByteWriter, record: LogRecord): void {
   }
 }
 
-/** Bytes of an entry in a record, at most. */
+/** Returns an upper bound on an entry's encoded size. */
 export function recordedBytes(entry: Entry): number {
   return entry.data.length + ENTRY_BYTES;
 }
 const ENTRY_BYTES = 24;
-/** Bytes of a record without its entries, at most. */
+/** Upper bound on the encoded size of a record without its entries. */
 export const RECORD_BYTES = 64;
 
-/** Reads a record; the data of its entries lies in `array`. Throws `Malformed` for anything else. */
+/** Decodes a record, or throws `Malformed`. The entries' data are views into `array`. */
 export function decodeRecord(array: Uint8Array): LogRecord {
   const reader = new ByteReader(array);
   const flags = reader.u8();
-  if (flags > INSTALLS) throw new Malformed("a record of a kind that is not known");
+  if (flags > INSTALLS) throw new Malformed("a record of an unknown kind");
   const hardState = { term: reader.uint(), vote: reader.uint() };
   const commit = reader.uint();
   const install = flags === INSTALLS ? { index: reader.uint(), term: reader.uint() } : undefined;

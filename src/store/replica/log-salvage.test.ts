@@ -1,16 +1,19 @@
-/** What a damaged log still tells of itself. */
+/** Tests recovering the term, the vote and the log end from a corrupt log. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../../base/codec.ts";
 import { encodeBatch, SECTOR_BYTES } from "./log-format.ts";
 import { encodeRecord } from "./log-record.ts";
-import type { Surveyed } from "./log-salvage.ts";
+import type { SalvagedState } from "./log-salvage.ts";
 import { LogSalvage } from "./log-salvage.ts";
 
 const PLACE = { logId: 7, segment: 1 };
 const SECTORS = 16;
 
-/** A segment of one record for each of `lengths`, of an entry with that much data, and where each begins. */
+/**
+ * Builds a segment with one single-entry record per length. Returns the segment and the first
+ * sector of each record.
+ */
 function segmentOf(lengths: readonly number[]): readonly [Uint8Array, readonly number[]] {
   const bytes = new Uint8Array(SECTORS * SECTOR_BYTES);
   const begins: number[] = [];
@@ -32,13 +35,13 @@ function segmentOf(lengths: readonly number[]): readonly [Uint8Array, readonly n
   return [bytes, begins];
 }
 
-function surveyed(bytes: Uint8Array): Surveyed | undefined {
-  const survey = new LogSalvage();
-  survey.segment(bytes, PLACE, true);
-  return survey.result();
+function salvage(bytes: Uint8Array): SalvagedState | undefined {
+  const scanner = new LogSalvage();
+  scanner.addSegment(bytes, PLACE, true);
+  return scanner.result();
 }
 
-test("[REP-14] a damaged log tells term, vote and its end, whichever sectors of a torn last batch have reached the disk", () => {
+test("[REP-14] term, vote and log end are salvaged from a corrupt log, even if its last batch is torn", () => {
   for (const missing of [[], [0], [1], [2], [0, 1], [1, 2], [0, 2], [0, 1, 2]]) {
     const [bytes, begins] = segmentOf([10, 10, 10, 1_200]);
     const last = begins[3] ?? 0;
@@ -46,18 +49,18 @@ test("[REP-14] a damaged log tells term, vote and its end, whichever sectors of 
     for (const sector of missing)
       bytes.fill(0, (last + sector) * SECTOR_BYTES, (last + sector + 1) * SECTOR_BYTES);
     const end = { index: missing.length === 0 ? 4 : 3, term: 2 };
-    const found = surveyed(bytes);
+    const found = salvage(bytes);
     assert.deepEqual(found?.hardState, { term: 2, vote: 3 }, `without ${missing.join()}`);
     assert.deepEqual(found?.end, end, `without ${missing.join()}`);
   }
 });
 
-test("[REP-23] a log whose last batch is damaged tells nothing", () => {
+test("[REP-23] nothing is salvaged from a log whose last batch is corrupt", () => {
   const [bytes, begins] = segmentOf([10, 10, 10, 1_200]);
   for (const sector of [0, 1, 2]) {
     const damaged = bytes.slice();
     const at = ((begins[3] ?? 0) + sector) * SECTOR_BYTES;
     damaged.fill(0x55, at + 40, at + 60);
-    assert.equal(surveyed(damaged), undefined);
+    assert.equal(salvage(damaged), undefined);
   }
 });

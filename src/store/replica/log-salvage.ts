@@ -1,66 +1,77 @@
 /**
- * What a damaged log still tells of itself: term and vote, and where it ended. Of the entries in it nothing is taken.
+ * Recovers the term, the vote and the last position from a corrupt log. It recovers no entries.
  *
- * Invariants: I1 nothing is said unless the last batch of the log is whole: it says the term and the vote. I2 the end that
- * is told is at or after the true one, in the order by which votes are given: where the term of the last entry is lost, that
- * of the member is told, which is no earlier.
- * Source: Alagappan et al., "Protocol-Aware Recovery" (FAST 2018): a log is repaired from others, and until then its
- * member must not be taken for one that never had it.
+ * Invariants:
+ * - I1 There is a result only if the last batch is intact, because that batch holds the current
+ *   term and vote.
+ * - I2 The reported end is at least as up to date as the true end, by Raft's voting rule. If the
+ *   last entry's term is lost, the member's term is used, which is never lower.
+ *
+ * Source: Alagappan et al., "Protocol-Aware Recovery" (FAST 2018). Until its log is repaired, a
+ * member must not act as if it never had the lost entries.
  */
 import { decodeConfiguration } from "../raft/configuration.ts";
 import type { Configuration, HardState } from "../raft/messages.ts";
-import type { Place as SegmentPlace } from "./log-format.ts";
+import type { SegmentId } from "./log-format.ts";
 import { readBatch, readSector, SECTOR_BYTES, stampOf } from "./log-format.ts";
-import type { LogRecord, Place } from "./log-record.ts";
+import type { LogRecord, LogPosition } from "./log-record.ts";
 import { decodeRecord } from "./log-record.ts";
 
-export interface Surveyed {
+export interface SalvagedState {
   readonly hardState: HardState;
-  /** Where the log ended. */
-  readonly end: Place;
-  /** The newest that can be read in it. */
+  /** The last position of the log. */
+  readonly end: LogPosition;
+  /** The newest readable configuration in the log. */
   readonly config: Configuration | undefined;
 }
 
-/** Batches are taken as they come: what is missing between them shows in their numbers. */
+/**
+ * Disables the continuity checks of `readBatch`. Gaps are detected from the batch numbers instead.
+ */
 const ANYWHERE = { nextNumber: undefined, checksum: undefined };
 
 export class LogSalvage {
   #hardState: HardState | undefined;
-  /** Undefined while something between is lost that may have changed it. */
-  #end: Place | undefined;
+  /**
+   * The end of the log so far. Undefined after a gap, because the lost batches may have changed it.
+   */
+  #end: LogPosition | undefined;
   #configs: { readonly index: number; readonly config: Configuration }[] = [];
   #stamp: number | undefined;
-  /** Nothing but whole batches since the last whole one. */
-  #isSound = false;
+  /** Whether no corruption has been seen since the last intact batch. */
+  #isIntact = false;
 
-  /** Takes the next segment; `isWhole`: its file has the length that it was made with. Throws `Malformed`. */
-  segment(bytes: Uint8Array, place: SegmentPlace, isWhole: boolean): void {
+  /**
+   * Scans the next segment. `hasFullLength` says whether its file has the expected size. Throws
+   * `Malformed`.
+   */
+  addSegment(bytes: Uint8Array, place: SegmentId, hasFullLength: boolean): void {
     const sectors = bytes.length / SECTOR_BYTES;
     for (let sector = 0; sector < sectors;) {
-      // After a whole batch zeros may be the beginning of a torn one.
-      if (!this.#isSound && readSector(bytes, sector, place).kind === "zero") {
+      // Skip zeros only after corruption. After an intact batch, they may be the start of a torn
+      // batch.
+      if (!this.#isIntact && readSector(bytes, sector, place).kind === "zero") {
         sector++;
         continue;
       }
       const found = readBatch(bytes, sector, place, ANYWHERE);
       if (found.kind === "batch") {
-        this.#batch(found.batch.number, decodeRecord(found.batch.entry));
+        this.#addBatch(found.batch.number, decodeRecord(found.batch.entry));
         sector += found.batch.sectors;
-      } else if (found.kind === "end" || (found.kind === "torn" && this.#isSound)) break;
+      } else if (found.kind === "end" || (found.kind === "torn" && this.#isIntact)) break;
       else {
-        this.#isSound = false;
+        this.#isIntact = false;
         sector++;
       }
     }
-    if (!isWhole) this.#isSound = false;
+    if (!hasFullLength) this.#isIntact = false;
   }
 
-  #batch(stamp: number, record: LogRecord): void {
+  #addBatch(stamp: number, record: LogRecord): void {
     const { hardState, install, entries, end } = record;
     if (this.#stamp === undefined || stamp !== stampOf(this.#stamp + 1)) this.#end = undefined;
     this.#stamp = stamp;
-    this.#isSound = true;
+    this.#isIntact = true;
     this.#hardState = hardState;
     if (install !== undefined) this.#end = install;
     const [first, last] = [entries[0], entries.at(-1)];
@@ -75,9 +86,9 @@ export class LogSalvage {
     this.#configs = this.#configs.filter((each) => each.index < index);
   }
 
-  /** Undefined: it cannot be told. */
-  result(): Surveyed | undefined {
-    if (!this.#isSound || this.#hardState === undefined || this.#end === undefined)
+  /** Returns the salvaged state, or undefined if it cannot be determined. */
+  result(): SalvagedState | undefined {
+    if (!this.#isIntact || this.#hardState === undefined || this.#end === undefined)
       return undefined;
     return { hardState: this.#hardState, end: this.#end, config: this.#configs.at(-1)?.config };
   }

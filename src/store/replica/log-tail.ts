@@ -1,21 +1,23 @@
 /**
- * How much of what is applied stays in the Raft machine's log: a bounded end, for members that are a little behind. Who
- * is further behind gets a snapshot, which is made when it is asked for.
+ * Decides how many applied entries stay in Raft's in-memory log for lagging members. A member that
+ * lags further gets a snapshot, which is created on demand.
  *
- * Invariants: I1 who has no other member to feed keeps nothing. I2 while a snapshot is on its way the entries after it
- * stay, up to a greater bound: else the member would need another one when it has it.
+ * Invariants:
+ * - I1 A replica without other members keeps no applied entries.
+ * - I2 The limit is higher during a snapshot transfer. Otherwise the receiver would need another
+ *   snapshot right afterwards.
  */
 import type { Entry } from "../raft/messages.ts";
 import { entryBytes } from "../raft/messages.ts";
 import type { Raft } from "../raft/raft.ts";
 
-/** How many times the usual may stay while a snapshot is on its way. */
-const HELD_TIMES = 8;
+/** The size limit is multiplied by this factor during a snapshot transfer. */
+const TRANSFER_FACTOR = 8;
 
 export class LogTail {
   readonly #raft: Raft;
   readonly #bytesMax: number;
-  /** Of applied entries that are kept. */
+  /** Total size of the retained applied entries. */
   #bytes = 0;
 
   constructor(raft: Raft, bytesMax: number) {
@@ -31,20 +33,23 @@ export class LogTail {
     for (const entry of entries) this.#bytes += entryBytes(entry);
   }
 
-  /** A snapshot took the log's place. */
+  /** Call after a snapshot has replaced the log. */
   installed(): void {
     this.#bytes = 0;
   }
 
-  /** Up to where entries need not stay, now that those up to `index` are applied; undefined: all may stay. */
-  surplus(index: number): number | undefined {
+  /**
+   * Returns the index up to which entries can be dropped, or undefined to keep all. `index` is the
+   * applied index.
+   */
+  trim(index: number): number | undefined {
     const { voters, outgoing, learners } = this.#raft.config;
     if (voters.length === 1 && outgoing.length + learners.length === 0) {
       this.#bytes = 0;
       return index;
     }
-    // A quarter more than is wanted is let grow, so that dropping is cheap.
-    const bytesMax = this.#bytesMax * (this.isFeeding ? HELD_TIMES : 1);
+    // Allow 25% over the limit, so that entries are dropped in batches.
+    const bytesMax = this.#bytesMax * (this.isSendingSnapshot ? TRANSFER_FACTOR : 1);
     if (this.#bytes <= bytesMax * 1.25) return undefined;
     const { log } = this.#raft;
     let at = log.first;
@@ -56,14 +61,16 @@ export class LogTail {
     return at - 1;
   }
 
-  /** Some member gets a snapshot. */
-  get isFeeding(): boolean {
+  /** Whether a snapshot is being sent to any member. */
+  get isSendingSnapshot(): boolean {
     for (const { state } of this.#raft.progress.values()) if (state === "snapshot") return true;
     return false;
   }
 
-  /** With a snapshot at `index` to be had, nothing is dropped that was to stay. */
-  kept(index: number): number {
+  /**
+   * Returns the `dropTo` index for a snapshot at `index`, chosen so that the retained entries stay.
+   */
+  dropLimit(index: number): number {
     return Math.min(index, this.#raft.log.first - 1);
   }
 }

@@ -1,8 +1,11 @@
 /**
- * Orders about members, from being asked for to being answered.
+ * Executes membership commands and tracks them until they get a reply.
  *
- * Invariants: I1 a change is answered when the configuration that it leads to is applied and stands by itself. I2 a
- * transfer is answered when this member no longer leads, or refused when the other did not take over in time.
+ * Invariants:
+ * - I1 A membership change succeeds once its configuration is applied and joint consensus has
+ *   ended.
+ * - I2 A leadership transfer succeeds when this member steps down. It fails if the target does not
+ *   take over in time.
  */
 import { unreachable } from "../../base/assert.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -20,110 +23,113 @@ import { leaderChanged } from "./errors.ts";
 import type { MemberCommand } from "./members.ts";
 import { changeOf } from "./members.ts";
 
-interface Tell {
+interface Replier {
   reply(id: number, reply: Reply): void;
 }
 
-interface Changing {
+interface PendingChange {
   readonly id: number;
-  /** The configuration's entry. */
+  /** The log index of the configuration entry. */
   readonly index: number;
   readonly revision: number;
 }
 
-interface Transferring {
+interface PendingTransfer {
   readonly id: number;
   readonly to: MemberId;
   readonly revision: number;
 }
 
 export class MemberCommands {
-  #changing: Changing[] = [];
-  #transferring: Transferring[] = [];
+  #changing: PendingChange[] = [];
+  #transferring: PendingTransfer[] = [];
 
-  change(changing: Changing): void {
+  change(changing: PendingChange): void {
     this.#changing.push(changing);
   }
-  transfer(transferring: Transferring): void {
+  transfer(transferring: PendingTransfer): void {
     this.#transferring.push(transferring);
   }
 
-  applied(index: number, { log }: Raft, tell: Tell): void {
+  applied(index: number, { log }: Raft, replier: Replier): void {
     if (this.#changing.length === 0 || isJoint(log.config)) return;
     const done = this.#changing.filter((each) => each.index <= index);
     this.#changing = this.#changing.filter((each) => each.index > index);
-    for (const { id, revision } of done) tell.reply(id, { ok: true, response: { revision } });
+    for (const { id, revision } of done) replier.reply(id, { ok: true, response: { revision } });
   }
 
-  /** Answers transfers whose time is up. */
-  overdue(raft: Raft, tell: Tell): void {
+  /** Fails the leadership transfers that have timed out. */
+  failTimedOutTransfers(raft: Raft, replier: Replier): void {
     if (this.#transferring.length === 0 || raft.isTransferring) return;
     for (const { id, to } of this.#transferring.splice(0)) {
       const reason = failure("CONTENTION", {
         object: `member ${to}`,
         what: "did not take over in time",
-        remedy: "Look at whether it is reached and up to date; then try again.",
+        remedy: "Check that the member is reachable and up to date, then try again.",
       });
-      tell.reply(id, { ok: false, failure: reason });
+      replier.reply(id, { ok: false, failure: reason });
     }
   }
 
-  deposed(leader: LeaderHint, tell: Tell): void {
+  deposed(leader: LeaderHint, replier: Replier): void {
     for (const { id, revision } of this.#transferring.splice(0))
-      tell.reply(id, { ok: true, response: { revision } });
+      replier.reply(id, { ok: true, response: { revision } });
     for (const { id } of this.#changing.splice(0))
-      tell.reply(id, { ok: false, failure: leaderChanged(leader) });
+      replier.reply(id, { ok: false, failure: leaderChanged(leader) });
   }
 }
 
-/** What an order acts on. */
-export interface OrderPlace {
+/** The parts of the replica that a membership command uses. */
+export interface MemberCommandScope {
   readonly raft: Raft;
   readonly base: Base;
-  readonly orders: MemberCommands;
-  readonly tell: Tell;
-  /** Adds to the open entry; `reply` is told when that is committed. */
+  readonly pending: MemberCommands;
+  readonly replier: Replier;
+  /** Adds `meta` to the open entry, and sends `reply` once that entry is committed. */
   propose(meta: readonly MetaChange[], reply: Reply): void;
 }
 
-export function carryOutOrder(
-  { id, order }: { readonly id: number; readonly order: MemberCommand },
-  place: OrderPlace,
+export function executeMemberCommand(
+  { id, order: command }: { readonly id: number; readonly order: MemberCommand },
+  scope: MemberCommandScope,
 ): void {
-  const { raft, base, orders, tell } = place;
+  const { raft, base, pending, replier } = scope;
   const { revision } = base;
-  const refuse = (reason: Failure): void => tell.reply(id, { ok: false, failure: reason });
-  switch (order.kind) {
+  const refuse = (reason: Failure): void => replier.reply(id, { ok: false, failure: reason });
+  switch (command.kind) {
     case "add":
     case "promote":
     case "remove": {
-      if (order.kind === "add" && base.members.wasRemoved(order.member.id))
-        return refuse(usedUp(order.member.id));
-      const context = order.kind === "add" ? contextOf(order, base) : undefined;
-      const admitted = raft.step({ kind: "change", changes: [changeOf(order)], context });
-      if (admitted?.ok === true) orders.change({ id, index: admitted.index, revision });
+      if (command.kind === "add" && base.members.wasRemoved(command.member.id))
+        return refuse(idRemoved(command.member.id));
+      const context = command.kind === "add" ? contextOf(command, base) : undefined;
+      const admitted = raft.step({ kind: "change", changes: [changeOf(command)], context });
+      if (admitted?.ok === true) pending.change({ id, index: admitted.index, revision });
       else if (admitted !== undefined) refuse(admitted.failure);
       return;
     }
     case "update": {
-      const record = base.members.record(order.id);
-      if (record === undefined) return refuse(unknown(order.id));
-      const member = { ...record, peerUrls: order.peerUrls };
-      place.propose([{ kind: "memberSet", member }], { ok: true, response: { revision } });
+      const record = base.members.record(command.id);
+      if (record === undefined) return refuse(unknownMember(command.id));
+      const member = { ...record, peerUrls: command.peerUrls };
+      scope.propose([{ kind: "memberSet", member }], { ok: true, response: { revision } });
       return;
     }
     case "transfer": {
-      const admitted = raft.step({ kind: "transfer", to: order.to });
-      if (admitted?.ok === true) orders.transfer({ id, to: order.to, revision });
+      const admitted = raft.step({ kind: "transfer", to: command.to });
+      if (admitted?.ok === true) pending.transfer({ id, to: command.to, revision });
       else if (admitted !== undefined) refuse(admitted.failure);
       return;
     }
     default:
-      unreachable(order);
+      unreachable(command);
   }
 }
 
-/** The promise of a vote is in the log as soon as every member can read it there. */
+/**
+ * Returns the context for adding a member. It includes the pending promotion only if the cluster's
+ * format supports that.
+ */
 function contextOf(
   { member, toVote = false }: Extract<MemberCommand, { readonly kind: "add" }>,
   { members }: Base,
@@ -131,19 +137,19 @@ function contextOf(
   return memberContext(member, toVote && members.format >= REMEMBERS_MEMBERS);
 }
 
-function usedUp(id: MemberId): Failure {
+function idRemoved(id: MemberId): Failure {
   return failure("INVALID", {
     object: `member ${id}`,
-    what: "was removed, and an id is given once",
+    what: "was removed, and its id cannot be reused",
     remedy: "Add it under another id, with an empty directory.",
     details: { reason: "idRemoved" },
   });
 }
 
-function unknown(id: MemberId): Failure {
+function unknownMember(id: MemberId): Failure {
   return failure("INVALID", {
     object: `member ${id}`,
-    what: "is no member of this cluster",
-    remedy: "List the members and correct the order.",
+    what: "is not a member of this cluster",
+    remedy: "List the members and correct the id.",
   });
 }

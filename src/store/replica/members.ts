@@ -1,74 +1,85 @@
 /**
- * Changes of the members of a cluster, as orders: what they ask of the Raft machine and of the keyspace.
+ * Membership commands, and the Raft and keyspace changes that they cause.
  *
- * Invariants: I1 who is taken in comes with where it is found, in one entry. I2 of what members say of themselves the
- * leader records what is news; the identity of a directory once and for all. I3 the format is raised when everybody whom
- * the configuration names has shown that it reads the next one.
+ * Invariants:
+ * - I1 A new member and its addresses are added in the same entry.
+ * - I2 The leader records changes in the details that members report. It records a directory
+ *   identity only once.
+ * - I3 The format is raised once every member in the configuration has reported that it can read
+ *   the new format.
  */
 import type { Base } from "../keyspace/base.ts";
 import type { MetaChange } from "../keyspace/effects.ts";
 import type { MemberRecord } from "../keyspace/members.ts";
-import { namedBy } from "../keyspace/members.ts";
+import { hasMember } from "../keyspace/members.ts";
 import type { Change } from "../raft/configuration.ts";
 import type { MemberId } from "../raft/messages.ts";
 
-/** What can be asked of the cluster about its members. */
+/** A command that changes the membership or the leader. */
 export type MemberCommand =
-  /** Takes a member in, which gets the log and does not vote; `toVote`: until it has caught up. */
+  /**
+   * Adds a learner, which receives the log but does not vote. With `toVote`, it is promoted once it
+   * has caught up.
+   */
   | { readonly kind: "add"; readonly member: MemberRecord; readonly toVote?: boolean | undefined }
-  /** A member that has caught up votes from now on. */
+  /** Promotes a learner that has caught up to a voter. */
   | { readonly kind: "promote"; readonly id: MemberId }
   | { readonly kind: "remove"; readonly id: MemberId }
-  /** A member is found elsewhere. */
+  /** Changes a member's peer addresses. */
   | { readonly kind: "update"; readonly id: MemberId; readonly peerUrls: readonly string[] }
-  /** Another voter is to lead. */
+  /** Transfers leadership to another voter. */
   | { readonly kind: "transfer"; readonly to: MemberId };
 
-/** What a member says of itself when it connects. */
+/** The details that a member reports when it connects. */
 export interface MemberInfo {
   readonly identity: string;
   readonly name: string;
   readonly clientUrls: readonly string[];
-  /** Said by a member that nobody took in: who made the cluster by itself. */
+  /**
+   * Needed for a member that started standalone, because no `add` command recorded its addresses.
+   */
   readonly peerUrls?: readonly string[] | undefined;
-  /** The newest format that it reads. */
+  /** The newest format that the member can read. */
   readonly newest: number;
 }
 
-/** What an order changes of who decides. */
+/** Converts a membership command to a Raft configuration change. */
 export function changeOf(
-  order: Extract<MemberCommand, { readonly kind: "add" | "promote" | "remove" }>,
+  command: Extract<MemberCommand, { readonly kind: "add" | "promote" | "remove" }>,
 ): Change {
-  switch (order.kind) {
+  switch (command.kind) {
     case "add":
-      return { kind: "addLearner", member: order.member.id };
+      return { kind: "addLearner", member: command.member.id };
     case "promote":
-      return { kind: "promote", member: order.id };
+      return { kind: "promote", member: command.id };
     case "remove":
-      return { kind: "remove", member: order.id };
+      return { kind: "remove", member: command.id };
   }
 }
 
-/** The format that all members read, as far as they have shown; `own`: of the member that asks. */
+/**
+ * Returns the newest format that all members can read, or 0 if a member has not reported yet. `own`
+ * is this member's newest format.
+ */
 export function commonFormat(
   { members }: Base,
   own: number,
   self: MemberId,
-  shown: ReadonlyMap<MemberId, MemberInfo>,
+  reported: ReadonlyMap<MemberId, MemberInfo>,
 ): number {
   const { voters, outgoing, learners } = members.membership;
   const others = [...voters, ...outgoing, ...learners].filter((id) => id !== self);
-  return Math.min(own, ...others.map((id) => shown.get(id)?.newest ?? 0));
+  return Math.min(own, ...others.map((id) => reported.get(id)?.newest ?? 0));
 }
 
-/** What members have shown and is not on record. */
-export function unrecorded(
+/** Returns record updates for the members whose reported details differ from their records. */
+export function memberRecordUpdates(
   base: Base,
-  shown: ReadonlyMap<MemberId, MemberInfo>,
+  reported: ReadonlyMap<MemberId, MemberInfo>,
 ): readonly MetaChange[] {
   const found: MetaChange[] = [];
-  for (const [id, { identity, name, clientUrls, peerUrls }] of shown) {
-    if (!namedBy(base.members.membership, id)) continue;
+  for (const [id, { identity, name, clientUrls, peerUrls }] of reported) {
+    if (!hasMember(base.members.membership, id)) continue;
     const record = base.members.record(id);
     const isOther = record !== undefined && record.identity !== "" && record.identity !== identity;
     if (isOther) continue;

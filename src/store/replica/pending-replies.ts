@@ -1,27 +1,33 @@
 /**
- * Answers that wait until they may be told, and queries that wait until they may be answered.
+ * Holds back replies and queries until the reply rule (REP-1) releases them.
  *
- * Invariants: I1 an answer leaves when the entry that it waits for is applied and, if it wrote nothing, leadership was
- * confirmed after its evaluation. I2 what was evaluated into the open entry waits for the index under which that entry is
- * sealed. I3 answers leave in the order of evaluation, as far as they may leave. I4 lost leadership answers all: what
- * wrote may happen yet, the rest did not.
+ * Invariants:
+ * - I1 A reply is released once its entry is applied. If the command wrote nothing, leadership must
+ *   also be confirmed after the evaluation.
+ * - I2 A reply that depends on the open entry gets its index when that entry is sealed.
+ * - I3 Replies that are ready are released in evaluation order.
+ * - I4 Losing leadership fails all pending requests. The outcome is indefinite for writes and
+ *   definite for the rest.
  */
 import type { Failure } from "../../base/errors.ts";
 import type { Identity } from "../../contract/auth.ts";
 import type { Query, Reply } from "../../contract/requests.ts";
 import type { ReadConfirmed } from "../raft/inputs.ts";
 
-/** Stands where the index is not known yet. */
+/** Placeholder for the index of the open entry, which is not known yet. */
 const OPEN = Infinity;
 
 interface Waiting {
   readonly id: number;
   readonly reply: Reply;
-  /** Released once this entry is applied. */
+  /** The reply waits until the entry at this index is applied. */
   index: number;
-  /** And once this read is confirmed; 0: it wrote, so its own commit proves leadership. */
+  /**
+   * The leadership check that the reply also waits for. It is 0 for a write, whose commit proves
+   * leadership.
+   */
   readonly read: number;
-  /** It wrote, or repeats what did: without leadership it can no longer be told whether that happens. */
+  /** Set for a write or a retry of one. Its outcome is indefinite if leadership is lost. */
   readonly mayHappen: boolean;
 }
 
@@ -32,21 +38,21 @@ interface WaitingQuery {
   readonly read: number;
 }
 
-export interface Released {
+export interface ReplySink {
   reply(id: number, reply: Reply): void;
   query(id: number, request: Query, identity: Identity): void;
 }
 
 export class PendingReplies {
   #waiting: Waiting[] = [];
-  /** Of those, what waits for the open entry to be sealed. */
+  /** The replies in `#waiting` that depend on the open entry. */
   #open: Waiting[] = [];
   readonly #queries: WaitingQuery[] = [];
   /** Confirmed reads whose index is not applied yet. */
   readonly #confirmations: ReadConfirmed[] = [];
   #confirmed = 0;
 
-  /** `index` undefined: that of the open entry. */
+  /** Queues a reply. An undefined `index` means the open entry. */
   add(id: number, reply: Reply, index: number | undefined, read: number, mayHappen: boolean): void {
     const waiting = { id, reply, index: index ?? OPEN, read, mayHappen };
     this.#waiting.push(waiting);
@@ -57,7 +63,7 @@ export class PendingReplies {
     this.#queries.push({ id, request, identity, read });
   }
 
-  /** The open entry has become the one at `index`. */
+  /** Call after the open entry was sealed at `index`. */
   sealed(index: number): void {
     for (const waiting of this.#open) waiting.index = index;
     this.#open = [];
@@ -67,8 +73,8 @@ export class PendingReplies {
     this.#confirmations.push(...reads);
   }
 
-  /** Lets go of everything whose conditions hold. */
-  release(applied: number, to: Released): void {
+  /** Releases all replies and queries that are ready. */
+  release(applied: number, to: ReplySink): void {
     for (let next = this.#confirmations[0]; next !== undefined; next = this.#confirmations[0]) {
       if (next.index > applied) break;
       this.#confirmations.shift();
@@ -87,14 +93,14 @@ export class PendingReplies {
     }
   }
 
-  /** Leadership is lost. */
-  abandon(perhaps: Failure, not: Failure, to: Released): void {
+  /** Fails all pending requests. Called when leadership is lost. */
+  abandon(indefinite: Failure, definite: Failure, to: ReplySink): void {
     const waiting = this.#waiting;
     this.#waiting = [];
     this.#open = [];
     this.#confirmations.length = 0;
     for (const each of waiting)
-      to.reply(each.id, { ok: false, failure: each.mayHappen ? perhaps : not });
-    for (const { id } of this.#queries.splice(0)) to.reply(id, { ok: false, failure: not });
+      to.reply(each.id, { ok: false, failure: each.mayHappen ? indefinite : definite });
+    for (const { id } of this.#queries.splice(0)) to.reply(id, { ok: false, failure: definite });
   }
 }

@@ -1,9 +1,12 @@
-/** Which requests are answered from committed state alone, and the answers that need no slicing. */
+/**
+ * Classifies and runs queries, the requests that are served from committed state without a log
+ * entry.
+ */
 import type { Failure } from "../../base/errors.ts";
 import { failure } from "../../base/errors.ts";
 import type { Query, Request, Response } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
-import { shown } from "../keyspace/auth/show.ts";
+import { showAuth } from "../keyspace/auth/show.ts";
 import { invalid } from "../../contract/validate.ts";
 
 const QUERIES: ReadonlySet<Request["kind"]> = new Set([
@@ -20,17 +23,20 @@ export function isQuery(request: Request): request is Query {
   return QUERIES.has(request.kind);
 }
 
-/** Whether a query is answered from this member's own state, which may be behind: it asks for no more, or looks at the member. */
+/**
+ * Reports whether the query may use this member's possibly stale state. That holds for serializable
+ * ranges, and for hash and status on a non-leader.
+ */
 export function isLocal(query: Query, leads: boolean): boolean {
   if (query.kind === "range") return query.consistency === "serializable";
   return !leads && (query.kind === "hash" || query.kind === "status");
 }
 
 /**
- * The answer, a piece of long work that gives it, or why there is none. `status` is the driver's. Whether it may be given
- * has been asked before.
+ * Returns the query's response, a generator that computes it in steps, or an error. The caller must
+ * authorize the query first. The driver handles `status` itself.
  */
-export function answer(
+export function runQuery(
   base: Base,
   query: Exclude<Query, { readonly kind: "status" }>,
   nowMs: number,
@@ -42,12 +48,12 @@ export function answer(
     case "range": {
       const refused = invalid(query);
       if (refused !== undefined) return { failure: refused };
-      return worked(base.range(query));
+      return toWorkResult(base.range(query));
     }
     case "hash":
-      return worked(base.hash(query.revision, query.withAuth));
+      return toWorkResult(base.hash(query.revision, query.withAuth));
     case "authShow": {
-      const found = shown(base.users, query, base.revision);
+      const found = showAuth(base.users, query, base.revision);
       return "code" in found ? { failure: found } : { response: found };
     }
     case "leases":
@@ -64,14 +70,14 @@ export function answer(
   }
 }
 
-function worked(
+function toWorkResult(
   found: Generator<undefined, Response> | Failure,
 ): { readonly work: Generator<undefined, Response> } | { readonly failure: Failure } {
   return "code" in found ? { failure: found } : { work: found };
 }
 
-/** The failure of every request that a stopped replica gets. */
-export function stopped(reason: Failure): Failure {
+/** Returns the error for any request to a stopped replica. */
+export function stoppedError(reason: Failure): Failure {
   return failure("SHUTDOWN", {
     object: "replica",
     what: `has stopped: ${reason.code} ${reason.what}`,

@@ -1,10 +1,13 @@
 /**
- * What a member finds on its disk, made of a snapshot and the records of the log after it.
+ * Rebuilds a member's state from a snapshot and the log records after it.
  *
- * Invariants: I1 what was recorded as committed is applied once, in order, with the code that applied it first. I2 what
- * was not stays an entry of the log, and a later record may replace it. I3 who decides alone has committed whatever it has
- * written. I4 of what is applied a bounded end stays in the log, for others that catch up.
- * Source: Raft §5.2, §7: a log that does not hold the snapshot's last entry is replaced by the snapshot.
+ * Invariants:
+ * - I1 Entries recorded as committed are applied once and in order, with the normal apply code.
+ * - I2 Other entries stay in the log, and a later record may replace them.
+ * - I3 For a sole voter, every written entry is committed.
+ * - I4 A bounded tail of applied entries stays in the log for lagging members.
+ *
+ * Source: Raft §5.2, §7. A snapshot replaces a log that does not contain the snapshot's last entry.
  */
 import type { Base } from "../keyspace/base.ts";
 import type { Durable } from "../raft/core.ts";
@@ -12,7 +15,7 @@ import { decodeConfiguration } from "../raft/configuration.ts";
 import type { Configuration, Entry, HardState, MemberId, SnapshotMeta } from "../raft/messages.ts";
 import { entryBytes, NOBODY } from "../raft/messages.ts";
 import { keyspaceEntry } from "./entries.ts";
-import type { LogRecord, Place } from "./log-record.ts";
+import type { LogRecord, LogPosition } from "./log-record.ts";
 
 /** The records contradict each other or the snapshot. */
 export class Contradiction extends Error {
@@ -21,29 +24,32 @@ export class Contradiction extends Error {
 
 export interface Recovered {
   readonly durable: Durable;
-  /** The next record must say that the log goes on from here: what stood in it before does not count. */
-  readonly install: Place | undefined;
+  /**
+   * Set if the log was discarded. The next record must declare that the log restarts from this
+   * position.
+   */
+  readonly install: LogPosition | undefined;
 }
 
 export class Recovery {
   readonly #base: Base;
   readonly #self: MemberId;
   readonly #tailBytesMax: number;
-  /** Where the state that was read from the snapshot ends. */
-  readonly #start: Place;
+  /** The last log position that the snapshot covers. */
+  readonly #start: LogPosition;
   #hardState: HardState;
   #recordedTerm = 0;
-  /** The last entry of the log, also of what the snapshot covers. */
-  #last: Place | undefined;
-  /** What follows the snapshot follows it in the log too. */
-  #holdsStart = true;
+  /** The last entry read from the log, even if the snapshot covers it. */
+  #last: LogPosition | undefined;
+  /** False if the log conflicts with the snapshot's last entry. */
+  #matchesSnapshot = true;
   #pending: Entry[] = [];
   #commit: number;
   #config: Configuration;
-  /** Applied and kept, and what stands before it. */
+  /** The retained applied entries. `#before` is the position and configuration just before them. */
   #tail: Entry[] = [];
   #tailBytes = 0;
-  #before: Place & { readonly config: Configuration };
+  #before: LogPosition & { readonly config: Configuration };
 
   constructor(base: Base, self: MemberId, tailBytesMax: number) {
     this.#base = base;
@@ -56,53 +62,56 @@ export class Recovery {
     this.#before = { ...this.#start, config: this.#config };
   }
 
-  /** Takes the next record; returns the index that it ends with. */
+  /** Replays the next record and returns the last log index after it. */
   add(record: LogRecord): number {
     const { hardState } = record;
-    if (hardState.term < this.#recordedTerm) throw new Contradiction("has a term that goes back");
+    if (hardState.term < this.#recordedTerm) throw new Contradiction("has a decreasing term");
     this.#recordedTerm = hardState.term;
-    // A snapshot may be of a later term than the log that it was put beside.
+    // A received snapshot may have a later term than the local log.
     if (hardState.term >= this.#hardState.term) this.#hardState = hardState;
-    if (record.install !== undefined) this.#goOnFrom(record.install);
-    for (const entry of record.entries) this.#take(entry);
+    if (record.install !== undefined) this.#restartFrom(record.install);
+    for (const entry of record.entries) this.#addEntry(entry);
     this.#commit = Math.max(this.#commit, record.commit);
     this.#apply();
     return this.#last?.index ?? 0;
   }
 
-  #goOnFrom(place: Place): void {
-    if (place.index > this.#start.index)
-      throw new Contradiction(`goes on from a snapshot at ${place.index} that is not there`);
+  #restartFrom(position: LogPosition): void {
+    if (position.index > this.#start.index)
+      throw new Contradiction(`continues from a snapshot at ${position.index} that is missing`);
     this.#pending = [];
-    this.#last = place;
-    this.#holdsStart = place.index < this.#start.index || place.term === this.#start.term;
+    this.#last = position;
+    this.#matchesSnapshot =
+      position.index < this.#start.index || position.term === this.#start.term;
   }
 
-  #take(entry: Entry): void {
+  #addEntry(entry: Entry): void {
     const { index, term } = entry;
     const last = this.#last?.index ?? Math.min(index - 1, this.#start.index);
     if (index > last + 1)
-      throw new Contradiction(`goes on at entry ${index}, the state before it ends at ${last}`);
+      throw new Contradiction(
+        `continues at entry ${index}, but the state before it ends at ${last}`,
+      );
     this.#last = { index, term };
     if (index <= this.#start.index) {
       this.#pending = [];
-      this.#holdsStart = index < this.#start.index || term === this.#start.term;
+      this.#matchesSnapshot = index < this.#start.index || term === this.#start.term;
       return;
     }
     if (index <= this.#base.appliedIndex)
       throw new Contradiction(`replaces entry ${index}, which was committed`);
-    if (!this.#holdsStart) return;
+    if (!this.#matchesSnapshot) return;
     const keep = index - this.#base.appliedIndex - 1;
     if (this.#pending.length > keep) {
       this.#pending.length = keep;
-      this.#config = this.#newest();
+      this.#config = this.#newestConfig();
     }
     this.#pending.push(entry);
     if (entry.kind === "config") this.#config = decodeConfiguration(entry.data);
   }
 
-  /** The configuration in force: of the newest entry that has one. */
-  #newest(): Configuration {
+  /** Returns the newest configuration, committed or not. */
+  #newestConfig(): Configuration {
     const found = this.#pending.findLast(({ kind }) => kind === "config");
     return found === undefined ? this.#base.members.membership : decodeConfiguration(found.data);
   }
@@ -123,26 +132,26 @@ export class Recovery {
   }
 
   #keep(entry: Entry, bytesMax: number): void {
-    if (bytesMax === 0 && this.#tail.length === 0) return this.#pass(entry);
+    if (bytesMax === 0 && this.#tail.length === 0) return this.#advanceTailStart(entry);
     this.#tail.push(entry);
     this.#tailBytes += entryBytes(entry);
     let drop = 0;
-    // A quarter more than is wanted is let grow, so that dropping is cheap.
+    // Allow 25% over the limit, so that entries are dropped in batches.
     if (this.#tailBytes <= bytesMax * 1.25) return;
     for (; this.#tailBytes > bytesMax; drop++) {
       const first = this.#tail[drop] as Entry;
       this.#tailBytes -= entryBytes(first);
-      this.#pass(first);
+      this.#advanceTailStart(first);
     }
     this.#tail.splice(0, drop);
   }
 
-  #pass({ index, term, kind, data }: Entry): void {
+  #advanceTailStart({ index, term, kind, data }: Entry): void {
     const config = kind === "config" ? decodeConfiguration(data) : this.#before.config;
     this.#before = { index, term, config };
   }
 
-  /** What a Raft machine starts from. */
+  /** Finishes recovery and returns the initial state for Raft. */
   end(): Recovered {
     const { index, term, config } = this.#before;
     const snapshot: SnapshotMeta = { index, term, source: this.#self, config };
@@ -152,7 +161,7 @@ export class Recovery {
     const behind = (this.#last?.index ?? this.#start.index) < this.#start.index;
     return {
       durable: { hardState: this.#hardState, snapshot, entries, applied },
-      install: behind || !this.#holdsStart ? this.#start : undefined,
+      install: behind || !this.#matchesSnapshot ? this.#start : undefined,
     };
   }
 }

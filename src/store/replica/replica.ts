@@ -1,15 +1,22 @@
 /**
- * A replica: the Raft machine and the keyspace joined into one deterministic machine, `step(input, now) → outputs`. A
- * replica of one is a cluster of one.
+ * A replica combines Raft and the keyspace into one deterministic state machine,
+ * `step(input, now) → outputs`. A standalone replica is a cluster with one member. The driver
+ * provides I/O and time, and Raft handles elections.
  *
- * Invariants (the reply rule): I1 an answer is released when the newest entry that its evaluation could have read is
- * committed. I2 if it wrote nothing, leadership was also confirmed by a check begun after the evaluation. I3 a leader
- * evaluates nothing before the first entry of its own term is applied. I4 when leadership is lost, what was not
- * committed is rolled back and its commands are answered LEADER_CHANGED (they may yet commit) or NOT_LEADER.
- * And: I5 an evaluated entry is never refused by the log: it is closed before a change of members or a transfer is asked
- * for, and while leadership is being handed over nothing is evaluated. I6 what is committed is applied by the same code
- * everywhere; only who evaluated it need not read it back.
- * Source: Ongaro's dissertation §3, §6.3–6.4. Leaves out: I/O and time (the driver), who votes (the Raft machine).
+ * Invariants (I1 to I4 are the reply rule):
+ * - I1 A reply is released only after the newest entry that its evaluation could have read is
+ *   committed.
+ * - I2 If the command wrote nothing, a leadership check that started after the evaluation must also
+ *   succeed.
+ * - I3 A leader evaluates nothing until the first entry of its own term is applied.
+ * - I4 Losing leadership rolls back uncommitted effects. Pending commands fail with LEADER_CHANGED
+ *   if they may still commit, and otherwise with NOT_LEADER.
+ * - I5 Raft never refuses an evaluated entry. The entry is sealed before any membership change or
+ *   leadership transfer, and nothing is evaluated during a transfer.
+ * - I6 Every member applies committed entries with the same code. The leader only skips decoding
+ *   its own entries.
+ *
+ * Source: Ongaro's dissertation §3, §6.3–6.4.
  */
 import { assert, must } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/codec.ts";
@@ -35,8 +42,8 @@ import type { Now, ReplicaInput, ReplicaOutput, ReplicaParts } from "./inputs.ts
 import { LogTail } from "./log-tail.ts";
 import { maintain } from "./maintenance.ts";
 import type { MemberInfo } from "./members.ts";
-import { changeOf, commonFormat, unrecorded } from "./members.ts";
-import { carryOutOrder, MemberCommands } from "./member-commands.ts";
+import { changeOf, commonFormat, memberRecordUpdates } from "./members.ts";
+import { executeMemberCommand, MemberCommands } from "./member-commands.ts";
 import { LearnerPromotion } from "./learner-promotion.ts";
 import { isLocal, isQuery } from "./queries.ts";
 import type { ReplicaRules } from "./rules.ts";
@@ -44,7 +51,10 @@ import { REPLICA_RULES } from "./rules.ts";
 import { WaitingCommands } from "./waiting-commands.ts";
 
 const NO_DATA = new Uint8Array(0);
-/** Due records that go ahead of waiting commands each time that the head has room again. */
+/**
+ * Maximum number of due records fired before the waiting commands, each time the head has room
+ * again.
+ */
 const FIRED_AHEAD_MAX = 64;
 
 export class Replica {
@@ -56,27 +66,30 @@ export class Replica {
   #head: Head;
   #now: Now = { monotonicMs: 0, wallMs: 0 };
   #outputs: ReplicaOutput[] = [];
-  readonly #answers = new PendingReplies();
-  /** They wait only while the head is full. */
+  readonly #replies = new PendingReplies();
+  /** Commands that wait because the head is full. */
   readonly #waiting = new WaitingCommands();
-  readonly #orders = new MemberCommands();
-  readonly #promises = new LearnerPromotion();
+  readonly #memberCommands = new MemberCommands();
+  readonly #promotions = new LearnerPromotion();
   readonly #clocks = new Clocks();
   #due = new DueRecords();
-  /** No other member has led since this one was started: perhaps nobody has counted the time. */
-  #isCold = true;
+  /**
+   * Set while no other leader has been seen since startup. The whole cluster may have been down, so
+   * time may need a step.
+   */
+  #isColdStart = true;
   readonly #writer = new ByteWriter(64 << 10);
-  /** Evaluated here, sealed and not yet applied, oldest first. */
+  /** Entries that this leader sealed and has not applied yet, oldest first. */
   #sealed: Entry[] = [];
   /** Index of the newest entry that was sealed here or applied. */
   #newest: number;
-  /** Committed and handed over by the Raft machine, to be applied. */
+  /** Committed entries from Raft that are not applied yet. */
   #committed: readonly RaftEntry[] = [];
-  #standing: RoleState;
-  /** State that came as a snapshot and waits for the machine to put it in the log's place. */
+  #roleState: RoleState;
+  /** A received snapshot that Raft has not installed yet. */
   #incoming: { readonly index: number; readonly base: Base } | undefined;
-  readonly #shown = new Map<MemberId, MemberInfo>();
-  #toldMembers = -1;
+  readonly #memberInfo = new Map<MemberId, MemberInfo>();
+  #notifiedMembersVersion = -1;
   #reads = 0;
   #time = 0;
 
@@ -88,7 +101,7 @@ export class Replica {
     this.#head = new Head(parts.base, parts.head);
     this.#newest = parts.base.appliedIndex;
     this.#tail = new LogTail(parts.raft, parts.tailBytes);
-    this.#standing = { role: "follower", term: parts.raft.term, leader: 0 };
+    this.#roleState = { role: "follower", term: parts.raft.term, leader: 0 };
   }
 
   get base(): Base {
@@ -100,20 +113,23 @@ export class Replica {
   get procedureNames(): readonly string[] {
     return this.#head.procedureNames;
   }
-  /** It leads, and the first entry of its term is applied. */
+  /** Whether this member is the leader and has applied the first entry of its term. */
   get leading(): boolean {
-    if (this.#standing.role !== "leader") return false;
+    if (this.#roleState.role !== "leader") return false;
     return this.#base.appliedIndex >= this.#raft.termStart || !this.#rules.waitsForOwnTerm;
   }
-  /** Whether sealing would give an entry. */
+  /** Whether the leader has an open entry with transactions to seal. */
   get open(): boolean {
-    return this.#head.openCount > 0 && this.#standing.role === "leader";
+    return this.#head.openCount > 0 && this.#roleState.role === "leader";
   }
-  /** Committed entries wait to be applied: the input `apply` goes on with them. */
-  get behind(): boolean {
+  /** Whether committed entries are waiting for the `apply` input. */
+  get hasUnapplied(): boolean {
     return this.#committed.length > 0;
   }
-  /** Of a leader: the voter that has most of the log. */
+  /**
+   * The best target for a leadership transfer: the other active voter with the longest matching
+   * log.
+   */
   get successor(): MemberId | undefined {
     const { id, config, progress } = this.#raft;
     let best: { readonly id: MemberId; readonly match: number } | undefined;
@@ -123,22 +139,24 @@ export class Replica {
     }
     return best?.id;
   }
-  /** Some member gets a snapshot from here. */
-  get isFeeding(): boolean {
-    return this.#tail.isFeeding;
+  /** Whether a snapshot is being sent to any member. */
+  get isSendingSnapshot(): boolean {
+    return this.#tail.isSendingSnapshot;
   }
-  /** Who leads, as far as this member knows. */
+  /** The last known leader. */
   get leader(): LeaderHint {
-    const { leader: id, term } = this.#standing;
+    const { leader: id, term } = this.#roleState;
     return { id, term, record: this.#base.members.record(id) };
   }
 
-  /** A pass over the due index is under way: the input `fire` goes on with it. */
+  /** Whether a pass over the due index is in progress and the `fire` input can continue it. */
   get isFiring(): boolean {
     return this.#due.isFiring && this.#mayFire();
   }
 
-  /** How long after the last step the input `fire` has something to do, ms; Infinity if nothing is in sight. */
+  /**
+   * Returns the time from the last step until the next record can fire, or Infinity if none can.
+   */
   dueInMs(): number {
     const at = this.#mayFire() ? this.#due.nextAt(this.#base, this.#head) : Infinity;
     return at === Infinity ? at : at - this.#advance();
@@ -147,7 +165,7 @@ export class Replica {
   #mayFire(): boolean {
     const { dueBytesMax = Infinity } = this.#parts;
     if (this.#due.uncommittedBytes(this.#base) >= dueBytesMax) return false;
-    return this.#admits() && !this.#head.full;
+    return this.#acceptsCommands() && !this.#head.full;
   }
 
   #fire(): void {
@@ -158,25 +176,25 @@ export class Replica {
     assert(now.monotonicMs >= this.#now.monotonicMs, "step: monotonic time never decreases");
     this.#now = now;
     this.#outputs = [];
-    this.#act(input);
+    this.#dispatch(input);
     this.#evaluateWaiting();
     return this.#outputs;
   }
 
-  #act(input: ReplicaInput): void {
+  #dispatch(input: ReplicaInput): void {
     switch (input.kind) {
       case "start":
         return this.#drive({ kind: "campaign" });
       case "request":
         return this.#request(input.id, input.request, input.caller, input.identity ?? NOBODY);
       case "order":
-        return this.#order(input);
+        return this.#handleMemberCommand(input);
       case "seal":
         return this.#seal();
       case "apply":
         return this.#apply();
       case "written":
-        // What is open goes into the write that can begin now.
+        // Seal the open entry, so that the next write includes it.
         this.#seal(false);
         return this.#drive(input);
       case "maintain":
@@ -185,22 +203,25 @@ export class Replica {
         return this.#fire();
       case "message":
         if (input.message.wallMs !== undefined)
-          this.#clocks.note(input.message.from, input.message.wallMs, this.#now);
+          this.#clocks.record(input.message.from, input.message.wallMs, this.#now);
         return this.#drive(input);
       case "shown":
-        this.#shown.set(input.member, input.shown);
+        this.#memberInfo.set(input.member, input.shown);
         return;
       case "chunkWritten":
-        return this.#arrived(input);
+        return this.#onChunkWritten(input);
       case "snapshotTaken":
-        return this.#drive({ ...input, dropTo: this.#tail.kept(input.index) });
+        return this.#drive({ ...input, dropTo: this.#tail.dropLimit(input.index) });
       default:
         return this.#drive(input);
     }
   }
 
-  /** A part of a snapshot is on the disk; after the last one the machine says whether it is wanted. */
-  #arrived(input: Extract<ReplicaInput, { readonly kind: "chunkWritten" }>): void {
+  /**
+   * Handles a snapshot chunk that reached the disk. After the last chunk, Raft decides whether to
+   * install the snapshot.
+   */
+  #onChunkWritten(input: Extract<ReplicaInput, { readonly kind: "chunkWritten" }>): void {
     const { index, base } = input;
     const before = this.#incoming;
     if (base !== undefined) this.#incoming = { index, base };
@@ -210,19 +231,21 @@ export class Replica {
     if (base !== undefined && this.#incoming?.base === base && !isWanted) this.#incoming = before;
   }
 
-  /** Gives the Raft machine an input, and takes what is to be done. */
+  /** Passes an input to Raft and handles its output. */
   #drive(input: RaftInput): void {
     this.#raft.step(input);
-    this.#take(this.#raft.ready());
+    this.#handleReady(this.#raft.ready());
   }
 
-  /** What is to leave or to be written comes first: it need not wait for what is computed here. */
-  #take(ready: Ready): void {
+  /**
+   * Handles Raft's output. Writes and messages go first, so that local work does not delay them.
+   */
+  #handleReady(ready: Ready): void {
     const { write } = ready;
     if (write !== undefined) {
       const { ticket, hardState, install, entries } = write;
       const { term, vote, log } = this.#raft;
-      // The last thing that this write brings, or what was there before it.
+      // The last log index after this write.
       const end = entries.at(-1)?.index ?? install?.index ?? log.written;
       this.#outputs.push({
         kind: "write",
@@ -238,22 +261,26 @@ export class Replica {
       if (install !== undefined) this.#install(install.index);
     }
     if (ready.messages.length > 0)
-      this.#outputs.push({ kind: "send", messages: this.#stamped(ready.messages) });
+      this.#outputs.push({ kind: "send", messages: this.#withWallClock(ready.messages) });
     for (const chunk of ready.chunkReads) this.#outputs.push({ kind: "chunkRead", ...chunk });
     for (const chunk of ready.chunkWrites) this.#outputs.push({ kind: "chunkWrite", ...chunk });
-    if (ready.reads.length > 0) this.#answers.confirmed(ready.reads);
+    if (ready.reads.length > 0) this.#replies.confirmed(ready.reads);
     if (ready.apply.length > 0) this.#committed = ready.apply;
-    if (ready.standing !== undefined) {
-      // What was committed under the old standing is answered under it; a later term may have replaced it meanwhile.
-      const isOwn = ready.standing.term === this.#standing.term || !this.#rules.answersOwnTerm;
-      if (this.behind && isOwn) this.#apply();
-      this.#stand(ready.standing);
+    if (ready.roleState !== undefined) {
+      // Reply to entries committed in this term before changing role. After a term change, they may
+      // be another leader's entries.
+      const isOwn = ready.roleState.term === this.#roleState.term || !this.#rules.answersOwnTerm;
+      if (this.hasUnapplied && isOwn) this.#apply();
+      this.#changeRole(ready.roleState);
     }
     if (ready.reads.length > 0) this.#release();
   }
 
-  /** Votes and answers to heartbeats say what this member's wall clock does, once all can read that. */
-  #stamped(messages: readonly Message[]): readonly Message[] {
+  /**
+   * Adds this member's wall clock to vote replies and heartbeat replies, if the cluster's format
+   * supports it.
+   */
+  #withWallClock(messages: readonly Message[]): readonly Message[] {
     if (this.#base.members.format < TELLS_CLOCKS) return messages;
     const { wallMs } = this.#now;
     return messages.map((each) =>
@@ -261,10 +288,11 @@ export class Replica {
     );
   }
 
-  #stand(standing: RoleState): void {
-    const before = this.#standing;
-    this.#standing = standing;
-    if (standing.leader !== NO_MEMBER && standing.leader !== this.#raft.id) this.#isCold = false;
+  #changeRole(standing: RoleState): void {
+    const before = this.#roleState;
+    this.#roleState = standing;
+    if (standing.leader !== NO_MEMBER && standing.leader !== this.#raft.id)
+      this.#isColdStart = false;
     if (before.role === "leader") this.#depose();
     this.#outputs.push({ kind: "standing", standing });
   }
@@ -273,11 +301,11 @@ export class Replica {
     if (this.#rules.rollsBack) this.#head.rollback();
     this.#sealed = [];
     this.#newest = this.#base.appliedIndex;
-    this.#answers.abandon(leaderChanged(this.leader), notLeader(this.leader), this.#told);
-    this.#orders.deposed(this.leader, this.#told);
-    this.#promises.clear();
+    this.#replies.abandon(leaderChanged(this.leader), notLeader(this.leader), this.#sink);
+    this.#memberCommands.deposed(this.leader, this.#sink);
+    this.#promotions.clear();
     this.#due = new DueRecords();
-    this.#parts.time.lean(0);
+    this.#parts.time.setWallOffset(0);
   }
 
   #request(
@@ -286,13 +314,13 @@ export class Replica {
     caller: CallerStamp | undefined,
     identity: Identity,
   ): void {
-    const admits = this.#admits();
+    const admits = this.#acceptsCommands();
     if (isQuery(request) && isLocal(request, admits)) {
-      this.#told.query(id, request, identity);
+      this.#sink.query(id, request, identity);
       return;
     }
     if (!admits) {
-      this.#told.reply(id, { ok: false, failure: notLeader(this.leader) });
+      this.#sink.reply(id, { ok: false, failure: notLeader(this.leader) });
       return;
     }
     if (!isQuery(request)) {
@@ -302,14 +330,17 @@ export class Replica {
       return;
     }
     const read = this.#confirm();
-    if (typeof read !== "number") return this.#told.reply(id, read);
-    if (read === 0) return this.#told.query(id, request, identity);
-    this.#answers.addQuery(id, request, identity, read);
+    if (typeof read !== "number") return this.#sink.reply(id, read);
+    if (read === 0) return this.#sink.query(id, request, identity);
+    this.#replies.addQuery(id, request, identity, read);
     this.#release();
   }
 
-  /** Whether commands are evaluated: what is evaluated now must fit the log later. */
-  #admits(): boolean {
+  /**
+   * Reports whether commands may be evaluated now. Raft must be certain to accept their entry
+   * later.
+   */
+  #acceptsCommands(): boolean {
     if (!this.leading) return false;
     const { config, id } = this.#raft;
     return config.voters.includes(id) && this.#raft.refusal === undefined;
@@ -317,10 +348,10 @@ export class Replica {
 
   #evaluateWaiting(): void {
     if (this.#waiting.size === 0) return;
-    // The commands would fill the head again before the input `fire` comes.
+    // Fire due records first. Otherwise the waiting commands would refill the head and starve them.
     for (let left = FIRED_AHEAD_MAX; left > 0 && this.dueInMs() <= 0; left--) this.#fire();
     while (this.#waiting.size > 0 && !this.#head.full) {
-      const { id, command, caller, identity } = must(this.#waiting.take(), "one waits");
+      const { id, command, caller, identity } = must(this.#waiting.take(), "a command is waiting");
       this.#request(id, command, caller, identity);
     }
   }
@@ -334,58 +365,61 @@ export class Replica {
     const head = this.#head;
     const evaluation = head.evaluate(command, caller, this.#advance(), identity);
     const { reply, wrote, recalled } = evaluation;
-    if (!this.#rules.waitsForCommit) return this.#told.reply(id, reply);
-    // What is in the open entry may have been read even if nothing was written.
+    if (!this.#rules.waitsForCommit) return this.#sink.reply(id, reply);
+    // Even a command that wrote nothing may have read changes in the open entry.
     const index = head.openCount > 0 ? this.#openIndex() : this.#newest;
-    if (wrote) return this.#answers.add(id, reply, index, 0, true);
+    if (wrote) return this.#replies.add(id, reply, index, 0, true);
     const read = this.#rules.confirmsLeadership ? this.#confirm() : 0;
     if (typeof read !== "number") {
-      // What it repeats may yet happen, or has.
+      // For a retry, the original command may have committed or may still commit.
       const outcome = recalled === true ? "indefinite" : read.failure.outcome;
-      return this.#told.reply(id, { ok: false, failure: { ...read.failure, outcome } });
+      return this.#sink.reply(id, { ok: false, failure: { ...read.failure, outcome } });
     }
-    this.#answers.add(id, reply, index, read, recalled === true);
+    this.#replies.add(id, reply, index, read, recalled === true);
     this.#release();
   }
 
-  /** Undefined until the entry is sealed: the Raft machine may put a configuration before it. */
+  /**
+   * Returns undefined, because Raft may append a configuration before the open entry is sealed.
+   * Only an injected bug predicts the index.
+   */
   #openIndex(): number | undefined {
     return this.#rules.indexWhenSealed ? undefined : this.#raft.log.last + 1;
   }
 
   /**
-   * Begins a check of leadership; returns the id by which its confirmation will be known, 0 if it is known already, or why
-   * there is none.
+   * Starts a leadership check and returns its id. Returns 0 if no check is needed, or an error
+   * reply if Raft refuses it.
    */
   #confirm(): number | (Reply & { readonly ok: false }) {
     if (this.#raft.leadsAlone) return 0;
     const id = ++this.#reads;
     const admitted = this.#raft.step({ kind: "read", id });
     if (admitted?.ok === false) return { ok: false, failure: admitted.failure };
-    this.#take(this.#raft.ready());
+    this.#handleReady(this.#raft.ready());
     return id;
   }
 
-  #order(input: Extract<ReplicaInput, { readonly kind: "order" }>): void {
-    if (!this.#admits()) {
-      this.#told.reply(input.id, { ok: false, failure: notLeader(this.leader) });
+  #handleMemberCommand(input: Extract<ReplicaInput, { readonly kind: "order" }>): void {
+    if (!this.#acceptsCommands()) {
+      this.#sink.reply(input.id, { ok: false, failure: notLeader(this.leader) });
       return;
     }
-    // What is open gets its place before the members change.
+    // Seal the open entry, so that it precedes the membership change in the log.
     if (this.#rules.sealsFirst) this.#seal(false);
     const { order } = input;
-    if (order.kind === "add" && order.toVote === true) this.#promises.give(order.member.id);
-    carryOutOrder(input, {
+    if (order.kind === "add" && order.toVote === true) this.#promotions.add(order.member.id);
+    executeMemberCommand(input, {
       raft: this.#raft,
       base: this.#base,
-      orders: this.#orders,
-      tell: this.#told,
+      pending: this.#memberCommands,
+      replier: this.#sink,
       propose: (meta, reply) => {
         this.#head.propose(meta);
-        this.#answers.add(input.id, reply, this.#openIndex(), 0, true);
+        this.#replies.add(input.id, reply, this.#openIndex(), 0, true);
       },
     });
-    this.#take(this.#raft.ready());
+    this.#handleReady(this.#raft.ready());
   }
 
   #advance(): number {
@@ -395,21 +429,27 @@ export class Replica {
     return this.#time;
   }
 
-  /** Closes the open entry, if there is anything in it, and proposes it. `flush`: a write may begin with it. */
+  /**
+   * Seals the open entry and proposes it, unless it is empty. With `flush`, a write may start
+   * immediately.
+   */
   #seal(flush = true): void {
     if (!this.open) return;
     const index = this.#raft.log.last + 1;
     const transactions = this.#head.seal(index);
     const entry: Entry = { index, term: this.#raft.term, time: this.#advance(), transactions };
     const admitted = this.#raft.step({ kind: "propose", data: this.#bytesOf(entry) });
-    assert(admitted?.ok === true && admitted.index === index, "I5: what was evaluated is taken");
+    assert(
+      admitted?.ok === true && admitted.index === index,
+      "I5: Raft accepts every evaluated entry",
+    );
     this.#sealed.push(entry);
     this.#newest = index;
-    this.#answers.sealed(index);
-    if (flush) this.#take(this.#raft.ready());
+    this.#replies.sealed(index);
+    if (flush) this.#handleReady(this.#raft.ready());
   }
 
-  /** Of an entry that is neither written nor sent nobody needs the bytes. */
+  /** Encodes the entry, unless the store is in memory only. */
   #bytesOf(entry: Entry): Uint8Array {
     if (!this.#parts.logged) return NO_DATA;
     this.#writer.reset();
@@ -417,7 +457,7 @@ export class Replica {
     return this.#writer.take();
   }
 
-  /** Applies what has been committed, and asks for more. */
+  /** Applies the committed entries and asks Raft for more. */
   #apply(): void {
     const entries = this.#committed;
     this.#committed = [];
@@ -425,13 +465,14 @@ export class Replica {
     const index = this.#base.appliedIndex;
     this.#newest = Math.max(this.#newest, index);
     this.#outputs.push({ kind: "applied", index });
-    this.#tellMembers();
+    this.#notifyMembers();
     this.#release();
-    this.#orders.applied(index, this.#raft, this.#told);
+    this.#memberCommands.applied(index, this.#raft, this.#sink);
     this.#tail.applied(entries);
     this.#drive({ kind: "applied", index });
-    const drop = this.#tail.surplus(index);
-    // The machine is told of a snapshot that is made when somebody asks for it.
+    const drop = this.#tail.trim(index);
+    // Report a snapshot so that Raft drops the entries. The file is written only when a member
+    // needs it.
     if (drop !== undefined) this.#raft.step({ kind: "snapshotTaken", index: drop, dropTo: drop });
   }
 
@@ -441,95 +482,109 @@ export class Replica {
     if (isOwn) this.#sealed.shift();
     const entry = isOwn ? own : keyspaceEntry(raw, this.#base);
     const { monotonicMs, wallMs } = this.#now;
-    // A new leader applies the last entries of the old one an election late. Following them back would delay every deadline.
-    const hasCounted = !isOwn && this.#standing.role === "leader" && this.#base.time > 0;
+    // A new leader applies the old leader's last entries after the election. Resetting the clock to
+    // their time would delay every deadline.
+    const hasCounted = !isOwn && this.#roleState.role === "leader" && this.#base.time > 0;
     const time = hasCounted ? Math.max(entry.time, this.#advance()) : entry.time;
     this.#base.apply(entry, monotonicMs);
     this.#head.committed(entry.index);
     if (!isOwn && raw.kind === "data") this.#parts.time.follow(time, monotonicMs);
-    if (this.#standing.role !== "leader" || raw.index !== this.#raft.termStart) return;
-    // From here on this leader evaluates, on what others wrote.
+    if (this.#roleState.role !== "leader" || raw.index !== this.#raft.termStart) return;
+    // The term's first entry is applied. Reset the head, so that evaluation sees the writes of
+    // earlier leaders.
     if (this.#rules.startsFromBase) this.#head.rollback();
     if (this.#rules.extendsLeases) this.#base.leases.extendAll(monotonicMs);
     const isNew = this.#base.time === 0;
     if (isNew) this.#parts.time.begin(wallMs);
     this.#stepTime();
-    // Before anything is evaluated, so in the first entry of the store.
+    // Set the token base before any command is evaluated, so that it is in the store's first entry.
     if (isNew && this.#base.members.format >= HAS_TOKEN_BASE)
       this.#head.propose([{ kind: "tokensBegun", base: Math.floor(this.#advance() * 1_000) }]);
     this.#outputs.push({ kind: "ready" });
   }
 
-  /** Once, after all members were off: time goes on from what a majority of their clocks says, when one has told it. */
+  /**
+   * After the whole cluster was down, steps time forward to the clock that a majority agrees on.
+   * Steps at most once.
+   */
   #stepTime(): void {
-    if (!this.#isCold) return;
+    if (!this.#isColdStart) return;
     const { membership } = this.#base.members;
-    const agreed = this.#clocks.agreed(membership, this.#raft.id, this.#now);
-    if (agreed === undefined && !this.#clocks.areTold(membership, this.#raft.id, this.#now)) return;
-    this.#isCold = false;
+    const agreed = this.#clocks.majorityTime(membership, this.#raft.id, this.#now);
+    if (agreed === undefined && !this.#clocks.hasAllSamples(membership, this.#raft.id, this.#now))
+      return;
+    this.#isColdStart = false;
     this.#advance();
     if (agreed !== undefined) this.#parts.time.step(agreed);
   }
 
-  /** The state that has come as a snapshot takes the place of what is here. */
+  /** Replaces the state with the received snapshot. */
   #install(index: number): void {
-    const { base, index: at } = must(this.#incoming, "what is installed has come");
-    assert(at === index && base.appliedIndex === index, "what is installed is what has come");
+    const { base, index: at } = must(this.#incoming, "the snapshot to install was received");
+    assert(
+      at === index && base.appliedIndex === index,
+      "the received snapshot has the index to install",
+    );
     this.#incoming = undefined;
     this.#committed = [];
     this.#base = base;
     this.#head = new Head(base, this.#parts.head);
     this.#newest = index;
-    // It counts its changes anew: an equal number says nothing.
-    this.#toldMembers = -1;
+    // The new base has its own version counter, so force a notification.
+    this.#notifiedMembersVersion = -1;
     this.#tail.installed();
     this.#parts.time.follow(base.time, this.#now.monotonicMs);
     this.#outputs.push({ kind: "replaced", base });
-    this.#tellMembers();
+    this.#notifyMembers();
   }
 
-  #tellMembers(): void {
+  #notifyMembers(): void {
     const { version } = this.#base.members;
-    if (version === this.#toldMembers) return;
-    this.#toldMembers = version;
+    if (version === this.#notifiedMembersVersion) return;
+    this.#notifiedMembersVersion = version;
     this.#outputs.push({ kind: "members" });
   }
 
   #maintain(): void {
-    this.#orders.overdue(this.#raft, this.#told);
-    if (!this.#admits()) return;
+    this.#memberCommands.failTimedOutTransfers(this.#raft, this.#sink);
+    if (!this.#acceptsCommands()) return;
     this.#stepTime();
     const { time, retention } = this.#parts;
-    time.lean(this.#clocks.aheadMs(this.#base.members.membership, this.#raft.id, this.#now));
+    time.setWallOffset(
+      this.#clocks.aheadMs(this.#base.members.membership, this.#raft.id, this.#now),
+    );
     const parts = { base: this.#base, head: this.#head, time, retention };
     maintain(parts, this.#advance(), this.#now.monotonicMs, this.#outputs);
-    const news = [...unrecorded(this.#base, this.#shown), ...this.#raised()];
-    if (news.length > 0 && !this.#head.full) this.#head.propose(news);
+    const updates = [
+      ...memberRecordUpdates(this.#base, this.#memberInfo),
+      ...this.#formatUpgrade(),
+    ];
+    if (updates.length > 0 && !this.#head.full) this.#head.propose(updates);
     this.#promote();
   }
 
-  /** The next format, once every member reads it. */
-  #raised(): readonly MetaChange[] {
+  /** Returns the change that raises the format, if every member can read a newer one. */
+  #formatUpgrade(): readonly MetaChange[] {
     const { newest } = this.#parts;
     if (newest === undefined) return [];
-    const format = commonFormat(this.#base, newest, this.#raft.id, this.#shown);
+    const format = commonFormat(this.#base, newest, this.#raft.id, this.#memberInfo);
     return format > this.#base.members.format ? [{ kind: "formatRaised", format }] : [];
   }
 
-  /** Has a learner vote to whom that was promised. */
+  /** Promotes a learner that is marked for promotion and has caught up. */
   #promote(): void {
-    const id = this.#promises.due(this.#base.members, this.#raft);
+    const id = this.#promotions.due(this.#base.members, this.#raft);
     if (id === undefined) return;
     this.#seal(false);
     this.#raft.step({ kind: "change", changes: [changeOf({ kind: "promote", id })] });
-    this.#take(this.#raft.ready());
+    this.#handleReady(this.#raft.ready());
   }
 
   #release(): void {
-    this.#answers.release(this.#base.appliedIndex, this.#told);
+    this.#replies.release(this.#base.appliedIndex, this.#sink);
   }
 
-  readonly #told = {
+  readonly #sink = {
     reply: (id: number, reply: Reply): void => {
       this.#outputs.push({ kind: "reply", id, reply });
     },

@@ -1,7 +1,9 @@
 /**
- * The reply rule, checked over every schedule of small clusters of replicas on the real Raft machine.
+ * Model-checks the reply rule over every schedule of small clusters, using the real Raft
+ * implementation.
  *
- * REP-1 an answer that is released stays true. REP-2 the same check finds replicas that make known mistakes.
+ * - REP-1 A released reply is never contradicted later.
+ * - REP-2 The same check finds injected bugs.
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
@@ -15,75 +17,82 @@ import type { ReplicaRules } from "./rules.ts";
 const STATES_MAX = 20_000;
 /** Larger models are searched in long runs only. */
 const SHORT_STATES_MAX = 2_000;
-/** Two that do not hear each other, and one that hears both: it alone decides who leads. */
+/**
+ * Members 1 and 2 are partitioned from each other. Member 3 reaches both, so its vote decides
+ * elections.
+ */
 const BETWEEN = ["1>3", "3>1", "2>3", "3>2"];
 const THREE = [1, 2, 3];
 
-/** One voter whose disk takes its time. */
+/** A single voter with a slow disk. */
 const ONE: Bounds = {
   voters: [1],
   asks: { 1: ["put", "compare", "range", "put", "compare"] },
-  stands: [],
+  candidates: [],
   slow: [1],
 };
-/** A leader that may have been deposed without knowing, and the next one. */
+/** Member 2 may replace leader 1 without member 1 noticing. */
 const DEPOSED: Bounds = {
   voters: THREE,
   asks: { 1: ["put", "compare"], 2: ["put"] },
-  stands: [2],
+  candidates: [2],
   slow: [],
   links: BETWEEN,
 };
-/** The same, while the old one only reads. */
+/** Like DEPOSED, but the old leader only reads. */
 const STALE: Bounds = { ...DEPOSED, asks: { 1: ["compare", "range"], 2: ["put"] } };
-/** A leader that is followed by another and leads again. */
+/** A leader is replaced and then re-elected. */
 const AGAIN: Bounds = {
   voters: THREE,
   asks: { 1: ["put"], 3: ["put"] },
-  stands: [3, 1],
+  candidates: [3, 1],
   slow: [],
   links: ["1>3", "3>1"],
 };
-/** The next leader has what the one before it had acknowledged, and has not applied it. */
+/** The new leader has an acknowledged entry in its log but has not applied it. */
 const NEXT: Bounds = { ...AGAIN, asks: { 1: ["put"], 3: ["compare"] } };
-/** A leader that nobody hears any more, and the next one, which may begin anew with it. */
+/**
+ * The old leader's messages are lost. The new leader can reconnect to it and overwrite its entry.
+ */
 const REPLACED: Bounds = {
   voters: THREE,
   asks: { 1: ["put"] },
-  stands: [2],
+  candidates: [2],
   breaks: [[2, 1]],
   slow: [],
   links: ["2>3", "3>2", "2>1"],
 };
-/** The members change while something is open. */
+/** The membership changes while an entry is open. */
 const CHANGE: Bounds = {
   voters: [1, 2],
   asks: { 1: ["put", "range"] },
-  stands: [],
+  candidates: [],
   adds: 1,
   slow: [1],
 };
 
-const answered = (outcome: (reply: Reply) => boolean) => (world: ReplicaWorld) =>
-  world.told.some(({ reply }) => reply !== undefined && outcome(reply));
+const hasReply = (outcome: (reply: Reply) => boolean) => (world: ReplicaWorld) =>
+  world.requests.some(({ reply }) => reply !== undefined && outcome(reply));
 const SOMETIMES = {
-  "something is acknowledged": answered(({ ok }) => ok),
+  "a request succeeds": hasReply(({ ok }) => ok),
 };
 const SOMETIMES_AGAIN = {
   ...SOMETIMES,
-  "something may happen yet": answered(
+  "a request has an indefinite outcome": hasReply(
     (reply) => !reply.ok && reply.failure.code === "LEADER_CHANGED",
   ),
-  "something did not happen": answered((reply) => !reply.ok && reply.failure.code === "NOT_LEADER"),
+  "a request definitely fails": hasReply(
+    (reply) => !reply.ok && reply.failure.code === "NOT_LEADER",
+  ),
 };
 const SOMETIMES_STALE = {
   ...SOMETIMES,
-  "two believe to lead": (world: ReplicaWorld): boolean =>
-    [...world.seats.values()].filter(({ replica }) => replica.leading).length > 1,
+  "two members act as leader": (world: ReplicaWorld): boolean =>
+    [...world.members.values()].filter(({ replica }) => replica.leading).length > 1,
 };
 const SOMETIMES_REPLACED = {
-  "something may happen yet": SOMETIMES_AGAIN["something may happen yet"],
-  "two believe to lead": SOMETIMES_STALE["two believe to lead"],
+  "a request has an indefinite outcome": SOMETIMES_AGAIN["a request has an indefinite outcome"],
+  "two members act as leader": SOMETIMES_STALE["two members act as leader"],
 };
 const SOMETIMES_DEPOSED = { ...SOMETIMES_AGAIN, ...SOMETIMES_STALE };
 
@@ -91,15 +100,15 @@ describe("every schedule", () => {
   const cases: readonly (readonly [string, Bounds, object, number])[] = [
     ["one voter with a slow disk", ONE, SOMETIMES, 50],
     ["a leader that does not know that it was deposed", DEPOSED, SOMETIMES_DEPOSED, 3_706],
-    ["a leader that reads and does not know", STALE, SOMETIMES_STALE, 1_144],
-    ["a leader that leads again", AGAIN, SOMETIMES_AGAIN, 5_067],
-    ["a next leader that has not applied everything", NEXT, SOMETIMES_AGAIN, 3_661],
-    ["a leader whose entry another replaced", REPLACED, SOMETIMES_REPLACED, 376],
-    ["members that change while an entry is open", CHANGE, SOMETIMES, 5_595],
+    ["a deposed leader that only reads", STALE, SOMETIMES_STALE, 1_144],
+    ["a re-elected leader", AGAIN, SOMETIMES_AGAIN, 5_067],
+    ["a new leader that has unapplied entries", NEXT, SOMETIMES_AGAIN, 3_661],
+    ["a leader whose entry was overwritten", REPLACED, SOMETIMES_REPLACED, 376],
+    ["a membership change while an entry is open", CHANGE, SOMETIMES, 5_595],
   ];
   for (const [name, bounds, sometimes, states] of cases) {
     if (states > SHORT_STATES_MAX && !isLong) continue;
-    test(`[REP-1] [REP-3] [REP-4] ${name}: no answer that a next leader may contradict`, () => {
+    test(`[REP-1] [REP-3] [REP-4] no later leader contradicts a reply, given ${name}`, () => {
       const model = new ReplicaModel(bounds, sometimes as typeof SOMETIMES);
       const found = explore(model, STATES_MAX);
       assert.equal(found.violation, undefined);
@@ -107,28 +116,28 @@ describe("every schedule", () => {
       assert.deepEqual(
         Object.entries(found.reached).filter(([, reached]) => !reached),
         [],
-        "the model shows too little",
+        "the model does not reach every expected situation",
       );
       assert.equal(found.states, states);
     });
   }
 });
 
-describe("known mistakes", () => {
-  const mistakes: readonly (readonly [string, Bounds, Partial<ReplicaRules>])[] = [
-    ["answers before commit", ONE, { waitsForCommit: false }],
-    ["reads without asking whether it leads", STALE, { confirmsLeadership: false }],
-    ["evaluates before its own first entry", NEXT, { waitsForOwnTerm: false }],
-    ["takes the next index for its entry's", CHANGE, { indexWhenSealed: false, sealsFirst: false }],
+describe("injected bugs", () => {
+  const bugs: readonly (readonly [string, Bounds, Partial<ReplicaRules>])[] = [
+    ["replies before the commit", ONE, { waitsForCommit: false }],
+    ["reads without confirming leadership", STALE, { confirmsLeadership: false }],
+    ["evaluates before applying the first entry of its term", NEXT, { waitsForOwnTerm: false }],
+    ["predicts the index of the open entry", CHANGE, { indexWhenSealed: false, sealsFirst: false }],
     [
-      "keeps what it evaluated when it is deposed",
+      "keeps uncommitted effects after losing leadership",
       AGAIN,
       { rollsBack: false, startsFromBase: false },
     ],
-    ["takes what replaced its entry for that entry", REPLACED, { answersOwnTerm: false }],
-    ["goes on evaluating from what it knew when it last led", AGAIN, { startsFromBase: false }],
+    ["treats another leader's entry as its own", REPLACED, { answersOwnTerm: false }],
+    ["evaluates against stale state after being re-elected", AGAIN, { startsFromBase: false }],
   ];
-  for (const [name, bounds, replicaRules] of mistakes) {
+  for (const [name, bounds, replicaRules] of bugs) {
     test(`[REP-2] the check finds a replica that ${name}`, () => {
       const found = explore(new ReplicaModel({ ...bounds, replicaRules }, {}), STATES_MAX);
       assert.ok(found.violation !== undefined, `not found in ${found.states} states`);

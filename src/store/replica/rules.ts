@@ -1,25 +1,34 @@
 /**
- * The decisions on which the reply rule rests, by name: a check can replace one by a known mistake to show that it would
- * find it. Nothing else passes any but `REPLICA_RULES`.
+ * Named switches for the safeguards behind the reply rule. A test can turn one off to prove that it
+ * detects the bug. All other code uses `REPLICA_RULES`.
  */
 export interface ReplicaRules {
-  /** An answer waits for the newest entry that its evaluation could have read. */
+  /** A reply waits for the commit of the newest entry that its evaluation could have read. */
   readonly waitsForCommit: boolean;
-  /** One that wrote nothing waits for a check of leadership that began after the evaluation. */
+  /**
+   * If the command wrote nothing, its reply waits for a leadership check that started after the
+   * evaluation.
+   */
   readonly confirmsLeadership: boolean;
-  /** Nothing is evaluated before the first entry of the own term is applied. */
+  /** A leader evaluates nothing until the first entry of its term is applied. */
   readonly waitsForOwnTerm: boolean;
-  /** Where an entry stands is known when it is closed, not when it is opened: a configuration may come between. */
+  /**
+   * An entry gets its index only when it is sealed, because Raft may append a configuration while
+   * it is open.
+   */
   readonly indexWhenSealed: boolean;
-  /** The open entry is closed before the members change. */
+  /** The open entry is sealed before a membership change. */
   readonly sealsFirst: boolean;
-  /** A leader begins to evaluate on what is committed by then, not on what was when it last did. */
+  /** A new leader resets its head to the current committed state. */
   readonly startsFromBase: boolean;
-  /** A leader lets every lease begin its time anew: renewals are known to who granted them only. */
+  /** A new leader resets every lease to its full TTL, because renewals are not replicated. */
   readonly extendsLeases: boolean;
-  /** What a later term commits is no answer to what was closed in this one, though it may stand where that stood. */
+  /**
+   * An entry committed in a later term never releases this term's replies, even if it has the same
+   * index.
+   */
   readonly answersOwnTerm: boolean;
-  /** What was evaluated and not committed is dropped with the leadership. */
+  /** Uncommitted effects are dropped when leadership is lost. */
   readonly rollsBack: boolean;
 }
 

@@ -1,14 +1,15 @@
 /**
- * Commands that wait at the leader until there is room for what they change, in the order in which they came.
+ * A FIFO queue of commands that wait on the leader while the head is full.
  *
- * Invariant: I1 they take a bounded amount of memory, whatever is sent.
+ * Invariants:
+ * - I1 The queue uses a bounded amount of memory.
  */
 import type { Identity } from "../../contract/auth.ts";
 import type { CallerStamp, Command } from "../../contract/requests.ts";
 import { requestBytes } from "../../contract/validate.ts";
 
 const WAITING_BYTES_MAX: number = 64 << 20;
-/** What a command takes beside its keys and values. */
+/** Overhead per command, in addition to its keys and values. */
 const COMMAND_BYTES = 512;
 
 export interface WaitingCommand {
@@ -26,7 +27,7 @@ export class WaitingCommands {
     return this.#commands.size;
   }
 
-  /** False: too much waits already. */
+  /** Queues a command. Returns false if the queue is full. */
   add(waiting: WaitingCommand): boolean {
     const bytes = bytesOf(waiting);
     if (this.#bytes + bytes > WAITING_BYTES_MAX) return false;
@@ -35,7 +36,7 @@ export class WaitingCommands {
     return true;
   }
 
-  /** Takes out the one that came first. */
+  /** Removes and returns the oldest command. */
   take(): WaitingCommand | undefined {
     const [first] = this.#commands;
     if (first === undefined) return undefined;

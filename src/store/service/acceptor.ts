@@ -1,8 +1,10 @@
 /**
- * The native connections of one driver: those that other machines or processes opened to it.
+ * Accepts and tracks the native connections to one driver.
  *
- * Invariants: I1 `drain` tells every connection that the server goes, and ends within its bound. I2 what is in flight
- * then is answered; what comes later is refused as SHUTDOWN, which a client takes to whoever serves next.
+ * Invariants:
+ * - I1 `drain` announces the shutdown on every connection, and resolves within `DRAIN_MS`.
+ * - I2 Requests in flight during a drain get their replies. Later requests fail with SHUTDOWN, and
+ *   the client retries them on the next server.
  */
 import { failure } from "../../base/errors.ts";
 import { sleep } from "../../base/ports/clock.ts";
@@ -11,18 +13,21 @@ import type { ServiceContext } from "./connection.ts";
 import { ServiceConnection } from "./connection.ts";
 import { FairScheduler } from "./fair-scheduler.ts";
 
-/** How long a drain waits for what is in flight. */
+/** Maximum time that `drain` waits for requests in flight. */
 export const DRAIN_MS = 5_000;
 
 export class Acceptor {
   readonly #context: ServiceContext;
   readonly #label: string;
   readonly #open = new Map<ServiceConnection, ByteStream>();
-  #leaving = false;
+  #draining = false;
 
-  /** `label` names the server in what it says when it goes. */
+  /** `label` identifies the server in SHUTDOWN errors. */
   constructor(context: ServiceContext, label: string) {
-    this.#context = { ...context, turns: context.turns ?? new FairScheduler(context.clock) };
+    this.#context = {
+      ...context,
+      scheduler: context.scheduler ?? new FairScheduler(context.clock),
+    };
     this.#label = label;
   }
 
@@ -30,10 +35,13 @@ export class Acceptor {
     return this.#open.size;
   }
 
-  /** Serves `stream`, whose first bytes are the protocol's. `peerName`: of the certificate that the client has shown. */
+  /**
+   * Serves `stream`, starting with the protocol's magic bytes. `peerName` is the common name in the
+   * client's certificate.
+   */
   readonly accept = (stream: ByteStream, peerName?: string | undefined): StreamHandler => {
-    if (this.#leaving) {
-      // Unanswered, the client dials again and finds whoever serves next.
+    if (this.#draining) {
+      // Close without a reply. The client then reconnects to the next server.
       this.#context.clock.soon(() => stream.destroy());
       return { received: () => {}, drained: () => {}, closed: () => {} };
     }
@@ -50,22 +58,22 @@ export class Acceptor {
     };
   };
 
-  /** Stops admitting and answers what is in flight. Takes `DRAIN_MS` at most. */
+  /** Stops accepting requests and waits up to `DRAIN_MS` for those in flight. */
   async drain(): Promise<void> {
-    this.#leaving = true;
+    this.#draining = true;
     const reason = failure("SHUTDOWN", {
       object: this.#label,
-      what: "is shutting down and takes no more requests",
-      remedy: "Connect to another one, or wait until it is back.",
+      what: "is shutting down and no longer accepts requests",
+      remedy: "Connect to another server, or wait for this server to restart.",
     });
     const over = new AbortController();
-    const late = sleep(this.#context.clock, DRAIN_MS, over.signal);
+    const timeout = sleep(this.#context.clock, DRAIN_MS, over.signal);
     const drained = [...this.#open.keys()].map((connection) => connection.drain(reason));
-    await Promise.race([Promise.all(drained), late]);
+    await Promise.race([Promise.all(drained), timeout]);
     over.abort();
   }
 
-  /** Sends what is gathered and ends every connection. */
+  /** Flushes and ends every connection. */
   end(): void {
     for (const connection of this.#open.keys()) connection.end();
   }

@@ -1,10 +1,15 @@
 /**
- * One native connection of a server, without sockets: bytes in, bytes out, the driver in between.
+ * The server side of one native connection, without sockets. Decodes requests, submits them to the
+ * driver, and encodes the replies.
  *
- * Invariants: I1 what is read from the connection is bounded: beyond `IN_FLIGHT_MAX` requests or a full outgoing
- * buffer, reading pauses, in the middle of what has arrived if need be. Neither does what has arrived keep others waiting:
- * it is heeded in turns (`turns.ts`). I2 a watch whose client does not acknowledge costs a position, not a buffer. I3 answers of one
- * turn leave in few writes. I4 after `drain` no new request is taken and those in flight are answered.
+ * Invariants:
+ * - I1 Reading pauses at `IN_FLIGHT_MAX` requests or when the send buffer is full, even in the
+ *   middle of a chunk. Input is processed in turns (`fair-scheduler.ts`), so a burst does not delay
+ *   other clients.
+ * - I2 If a client stops acknowledging a watch, the server keeps the watch's position instead of
+ *   buffering events.
+ * - I3 The replies of one event-loop turn are batched into a few writes.
+ * - I4 After `drain`, new requests are refused, and requests in flight get their replies.
  */
 import { fromArray } from "../../base/bytes.ts";
 import { Malformed } from "../../base/codec.ts";
@@ -17,19 +22,19 @@ import type { Driver } from "../driver/api.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Meter } from "../../base/ports/meter.ts";
 import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
-import type { OrderReply } from "../../wire/native/member-commands.ts";
+import type { ClusterReply } from "../../wire/native/member-commands.ts";
 import { FrameReader, FrameWriter } from "../../wire/native/framing.ts";
 import type { ClientMessage, ServerMessage } from "../../wire/native/messages.ts";
 import { asUser } from "./auth/as-user.ts";
-import { alone } from "./cluster/command-checks.ts";
+import { standaloneError } from "./cluster/command-checks.ts";
 import type { Authenticator } from "./auth/authenticator.ts";
 import type { Cluster } from "./cluster/cluster.ts";
 import type { ClusterView } from "./cluster/cluster-view.ts";
-import { directed } from "./cluster/cluster-view.ts";
+import { withLeaderUrls } from "./cluster/cluster-view.ts";
 import type { WatchOwner } from "./open-watch.ts";
 import { OpenWatch } from "./open-watch.ts";
 import type { Turn } from "./fair-scheduler.ts";
-import { laterOfWatch, FairScheduler } from "./fair-scheduler.ts";
+import { watchCostMs, FairScheduler } from "./fair-scheduler.ts";
 import {
   clientCodec,
   MAGIC,
@@ -41,39 +46,42 @@ import {
 } from "../../wire/native/messages.ts";
 
 const IN_FLIGHT_MAX = 8_192;
-/** Watches that one connection may have open. */
+/** Maximum open watches per connection. */
 const WATCHES_MAX = 65_536;
 
 export interface ServiceContext {
   readonly driver: Driver;
   readonly clock: Clock;
   readonly meter: Meter;
-  /** Shared with whoever else is served; absent: with nobody. */
-  readonly turns?: FairScheduler | undefined;
-  /** Where clients say who they are; absent: whatever `driver` lets pass may be asked by anybody. */
-  readonly gate?: Authenticator | undefined;
-  /** The common name of the certificate with which the client has come. */
+  /** The scheduler shared with other connections. If absent, a private scheduler is created. */
+  readonly scheduler?: FairScheduler | undefined;
+  /** Authenticates clients. If absent, requests go to `driver` without an identity. */
+  readonly authenticator?: Authenticator | undefined;
+  /** The common name in the client's certificate. */
   readonly peerName?: string | undefined;
-  /** `driver`, but what this member may not decide goes to the leader; absent: there are no other members. */
+  /**
+   * Like `driver`, but forwards requests to the leader when necessary. Absent if there are no other
+   * members.
+   */
   readonly forwarding?: Driver | undefined;
-  /** Absent: nothing is said of other servers, and nothing about members is carried out. */
-  readonly cluster?: (ClusterView & Pick<Cluster, "order">) | undefined;
+  /** If absent, clients get no member list and membership commands fail. */
+  readonly cluster?: (ClusterView & Pick<Cluster, "submitCommand">) | undefined;
 }
 
-/** The connection went while something was being sent. */
-class Gone extends Error {}
+/** Thrown when the connection closes during a snapshot transfer. */
+class ConnectionClosed extends Error {}
 
-/** Serves one connection. `MAGIC` is the first thing expected in the bytes. */
+/** Serves one connection. The input must start with `MAGIC`. */
 export class ServiceConnection implements StreamHandler {
   readonly #context: ServiceContext;
-  /** As the client may see it. */
+  /** The driver, bound to the client's identity. */
   readonly #driver: Driver;
-  /** The same, for a client that cannot reach the leader. */
+  /** Like `#driver`, but forwards requests for a client that cannot reach the leader. */
   readonly #forwarding: Driver;
-  /** Whoever the client has shown to be. */
-  #known: Identity | undefined;
-  /** The client's password is being looked at: what follows waits. */
-  #proving = false;
+  /** The result of the client's password authentication, if any. */
+  #authenticated: Identity | undefined;
+  /** True while a password is being checked. Later messages wait for the result. */
+  #authenticating = false;
   readonly #stream: ByteStream;
   readonly #reader = new FrameReader<ClientMessage>(clientCodec, REQUEST_FRAME_BYTES_MAX);
   readonly #writer = new FrameWriter<ServerMessage>(serverCodec, REPLY_FRAME_BYTES_MAX);
@@ -90,23 +98,23 @@ export class ServiceConnection implements StreamHandler {
   #closed = false;
   #draining: Failure | undefined;
   #snapshots = 0;
-  /** Whoever waits for room to send. */
-  #onRoom: (() => void) | undefined;
+  /** Called when the send buffer drains or the connection closes. */
+  #onWritable: (() => void) | undefined;
   #onDrained: () => void = () => {};
   #stopObserving: () => void = () => {};
-  /** What the client was told last of the members. */
-  #told = "";
+  /** The member list last sent to the client, as JSON. */
+  #lastMembers = "";
 
   constructor(context: ServiceContext, stream: ByteStream) {
     this.#context = context;
-    const { driver, forwarding = driver, gate } = context;
-    const seen = (by: Driver): Driver =>
-      gate === undefined ? by : asUser(by, () => this.#identity(gate));
-    this.#driver = seen(driver);
-    this.#forwarding = seen(forwarding);
+    const { driver, forwarding = driver, authenticator } = context;
+    const bindIdentity = (by: Driver): Driver =>
+      authenticator === undefined ? by : asUser(by, () => this.#identity(authenticator));
+    this.#driver = bindIdentity(driver);
+    this.#forwarding = bindIdentity(forwarding);
     this.#stream = stream;
     this.#owner = this.#ownerOfWatches();
-    this.#turn = (context.turns ?? new FairScheduler(context.clock)).turn(() => this.#goOn());
+    this.#turn = (context.scheduler ?? new FairScheduler(context.clock)).turn(() => this.#resume());
     this.#requests = context.meter.counter(
       "quorate_requests_total",
       "Requests received over the native protocol.",
@@ -126,16 +134,16 @@ export class ServiceConnection implements StreamHandler {
 
   received(bytes: Uint8Array): void {
     if (this.#closed) return;
-    this.#guarded(() => {
+    this.#catchMalformed(() => {
       const rest = this.#readMagic(bytes);
       if (rest === undefined) return;
       this.#reader.push(rest);
-      this.#readOn();
+      this.#processInput();
     });
   }
 
-  /** Bytes that are no message end the connection. */
-  #guarded(read: () => void): void {
+  /** Runs `read`, and ends the connection if the input is malformed. */
+  #catchMalformed(read: () => void): void {
     try {
       read();
     } catch (error) {
@@ -144,35 +152,35 @@ export class ServiceConnection implements StreamHandler {
     }
   }
 
-  /** Heeds what has arrived, for as long as there is room for what it brings. */
-  #readOn(): void {
+  /** Processes buffered messages until a limit is reached or the turn ends. */
+  #processInput(): void {
     if (this.#reading || this.#full() || !this.#reader.ready) return;
-    if (!this.#turn.begin()) return this.#flow();
+    if (!this.#turn.begin()) return this.#updateBackpressure();
     this.#reading = true;
     try {
-      this.#reader.take((message) => this.#heed(message));
+      this.#reader.take((message) => this.#handleMessage(message));
     } finally {
       this.#reading = false;
       this.#turn.end();
     }
   }
 
-  /** The others have had their turn. */
-  #goOn(): void {
-    this.#guarded(() => this.#readOn());
-    this.#flow();
+  /** Called by the scheduler at the start of this connection's next turn. */
+  #resume(): void {
+    this.#catchMalformed(() => this.#processInput());
+    this.#updateBackpressure();
   }
 
   #full(): boolean {
-    const busy = this.#blocked || this.#proving || this.#turn.waits;
+    const busy = this.#blocked || this.#authenticating || this.#turn.waits;
     return busy || this.#closed || this.#inFlight >= IN_FLIGHT_MAX;
   }
 
   drained(): void {
     this.#blocked = false;
     for (const watch of this.#watches.values()) watch.resume();
-    this.#onRoom?.();
-    this.#flow();
+    this.#onWritable?.();
+    this.#updateBackpressure();
   }
 
   closed(): void {
@@ -181,11 +189,11 @@ export class ServiceConnection implements StreamHandler {
     this.#stopObserving();
     for (const watch of this.#watches.values()) watch.handle?.cancel();
     this.#watches.clear();
-    this.#onRoom?.();
+    this.#onWritable?.();
     this.#onDrained();
   }
 
-  /** Says that the server is going and resolves when nothing is in flight or the connection is gone. */
+  /** Announces the shutdown. Resolves when no request is in flight or the connection has closed. */
   drain(reason: Failure): Promise<void> {
     this.#draining = reason;
     this.#send({ kind: "goAway", failure: reason });
@@ -197,7 +205,7 @@ export class ServiceConnection implements StreamHandler {
     });
   }
 
-  /** Sends what is gathered and ends the connection. */
+  /** Flushes buffered output and ends the connection. */
   end(): void {
     this.#flush();
     this.#stream.end();
@@ -212,7 +220,7 @@ export class ServiceConnection implements StreamHandler {
       const version = Number.parseInt(part.charAt(at), 36);
       if (!(version > 0) || part.slice(0, at) !== expected.slice(0, at))
         throw new Malformed("another protocol");
-      this.#leave(this.#speaks(version));
+      this.#disconnect(this.#versionMismatch(version));
       return undefined;
     }
     this.#magicRead += part.length;
@@ -222,22 +230,22 @@ export class ServiceConnection implements StreamHandler {
     return bytes.subarray(part.length);
   }
 
-  /** False if nothing more can be taken for now. */
-  #heed(message: ClientMessage): boolean {
-    this.#carryOut(message);
-    // A connection that brings much at once lets the others go before the rest of it.
-    if (this.#turn.isOver()) this.#flow();
+  /** Handles one message. Returns false if reading must pause. */
+  #handleMessage(message: ClientMessage): boolean {
+    this.#dispatch(message);
+    // Pause at the end of the turn, so that a burst does not delay other connections.
+    if (this.#turn.isOver()) this.#updateBackpressure();
     return !this.#full();
   }
 
-  #carryOut(message: ClientMessage): void {
+  #dispatch(message: ClientMessage): void {
     switch (message.kind) {
       case "request":
         return this.#request(message);
       case "watchOpen":
         return this.#openWatch(message);
       case "watchTaken":
-        return this.#watches.get(message.id)?.taken(message.batches);
+        return this.#watches.get(message.id)?.acknowledge(message.batches);
       case "watchProgress":
         this.#watches.get(message.id)?.handle?.progress();
         return;
@@ -252,51 +260,53 @@ export class ServiceConnection implements StreamHandler {
       case "authenticate":
         return this.#authenticate(message.user, message.password);
       case "order":
-        return this.#order(message.id, message.order);
+        return this.#handleCommand(message.id, message.order);
       case "hello":
-        return this.#greeted(message.version);
+        return this.#handleHello(message.version);
     }
   }
 
-  /** Whoever can take it is told of the members, now and when they change. */
-  #greeted(version: string): void {
+  /** Sends the member list to a client of version 2 or later, now and after every change. */
+  #handleHello(version: string): void {
     const { cluster } = this.#context;
     if (cluster === undefined || !(Number(version) >= 2)) return;
-    const tell = (): void => {
-      const told = { urls: cluster.urls(), leaderUrls: cluster.leaderUrls() };
-      const text = JSON.stringify(told);
-      if (text === this.#told) return;
-      this.#told = text;
-      this.#send({ kind: "members", ...told });
+    const sendMembers = (): void => {
+      const payload = { urls: cluster.urls(), leaderUrls: cluster.leaderUrls() };
+      const text = JSON.stringify(payload);
+      if (text === this.#lastMembers) return;
+      this.#lastMembers = text;
+      this.#send({ kind: "members", ...payload });
     };
     this.#stopObserving();
-    this.#stopObserving = cluster.observe(tell);
-    tell();
+    this.#stopObserving = cluster.observe(sendMembers);
+    sendMembers();
   }
 
-  /** Who asks, now: a user whose password has been changed since is no longer who it was. */
-  #identity(gate: Authenticator): Identity {
-    const known = this.#known;
-    if (known === undefined) return gate.identify({ peerName: this.#context.peerName });
-    return known.kind === "user" ? gate.still(known) : known;
+  /**
+   * Returns the client's current identity. A password change invalidates an earlier authentication.
+   */
+  #identity(authenticator: Authenticator): Identity {
+    const known = this.#authenticated;
+    if (known === undefined) return authenticator.identify({ peerName: this.#context.peerName });
+    return known.kind === "user" ? authenticator.revalidate(known) : known;
   }
 
   #authenticate(user: string, password: string): void {
-    const { gate } = this.#context;
-    if (gate === undefined || this.#proving) return;
-    this.#proving = true;
-    this.#flow();
+    const { authenticator } = this.#context;
+    if (authenticator === undefined || this.#authenticating) return;
+    this.#authenticating = true;
+    this.#updateBackpressure();
     const done = (identity: Identity): void => {
-      this.#known = identity;
-      this.#proving = false;
-      this.#flow();
+      this.#authenticated = identity;
+      this.#authenticating = false;
+      this.#updateBackpressure();
     };
-    gate.recognise(user, password).then(done, (error: unknown) => {
+    authenticator.authenticate(user, password).then(done, (error: unknown) => {
       const reason = asFailure(error, `connection from ${this.#stream.peer}`);
       if (reason.code === "UNAUTHENTICATED")
         return done({ kind: "refused", reason: "badPassword" });
-      // It could not be looked at: the client comes again.
-      this.#leave(reason);
+      // The password could not be checked. Disconnect, so that the client retries.
+      this.#disconnect(reason);
     });
   }
 
@@ -315,28 +325,28 @@ export class ServiceConnection implements StreamHandler {
     driver.submit(request, caller, (reply) => {
       this.#inFlight--;
       const { cluster } = this.#context;
-      const told: Reply = reply.ok
+      const payload: Reply = reply.ok
         ? reply
-        : { ok: false, failure: directed(reply.failure, cluster) };
-      this.#send({ kind: "reply", id, of: request.kind, reply: told });
-      this.#flow();
+        : { ok: false, failure: withLeaderUrls(reply.failure, cluster) };
+      this.#send({ kind: "reply", id, of: request.kind, reply: payload });
+      this.#updateBackpressure();
       if (this.#draining !== undefined) this.#onDrained();
     });
-    this.#flow();
+    this.#updateBackpressure();
   }
 
-  #order(id: number, order: ClusterOrder): void {
+  #handleCommand(id: number, command: ClusterOrder): void {
     const { cluster } = this.#context;
-    const operation = { kind: order.kind === "list" ? "attend" : "maintain" } as const;
-    const refused = this.#draining ?? this.#driver.refuses(operation);
-    const answer = (reply: OrderReply): void => this.#send({ kind: "ordered", id, reply });
-    if (refused !== undefined) return answer({ ok: false, failure: refused });
-    if (cluster === undefined) return answer({ ok: false, failure: alone() });
+    const operation = { kind: command.kind === "list" ? "attend" : "maintain" } as const;
+    const refused = this.#draining ?? this.#driver.authorize(operation);
+    const respond = (reply: ClusterReply): void => this.#send({ kind: "ordered", id, reply });
+    if (refused !== undefined) return respond({ ok: false, failure: refused });
+    if (cluster === undefined) return respond({ ok: false, failure: standaloneError() });
     this.#inFlight++;
-    cluster.order(order, (reply) => {
+    cluster.submitCommand(command, (reply) => {
       this.#inFlight--;
-      answer(reply);
-      this.#flow();
+      respond(reply);
+      this.#updateBackpressure();
       if (this.#draining !== undefined) this.#onDrained();
     });
   }
@@ -347,13 +357,14 @@ export class ServiceConnection implements StreamHandler {
       return this.#send({ kind: "watchEnded", id, failure: this.#tooManyWatches() });
     const watch = new OpenWatch(this.#owner, id);
     this.#watches.set(id, watch);
-    this.#turn.owes(laterOfWatch(this.#watches.size));
+    this.#turn.charge(watchCostMs(this.#watches.size));
     watch.handle = this.#driver.watch(request, watch);
   }
 
-  /** Sends the present state part by part, as fast as the other side takes it; other work goes on between two parts. */
+  /** Streams a snapshot as fast as the client reads it. Other work runs between parts. */
   async #snapshot(id: number): Promise<void> {
-    const refused = this.#draining ?? (this.#snapshots > 0 ? this.#oneAtATime() : undefined);
+    const refused =
+      this.#draining ?? (this.#snapshots > 0 ? this.#snapshotInProgress() : undefined);
     if (refused !== undefined) return this.#send({ kind: "snapshotEnded", id, failure: refused });
     this.#snapshots++;
     this.#inFlight++;
@@ -361,44 +372,45 @@ export class ServiceConnection implements StreamHandler {
       await this.#driver.snapshot(async (frame) => {
         this.#send({ kind: "snapshotPart", id, bytes: fromArray(frame) });
         await new Promise<void>((resolve) => this.#context.clock.soon(resolve));
-        if (this.#blocked && !this.#closed) await this.#room();
-        if (this.#closed) throw new Gone();
+        if (this.#blocked && !this.#closed) await this.#waitUntilWritable();
+        if (this.#closed) throw new ConnectionClosed();
       });
       this.#send({ kind: "snapshotEnded", id });
     } catch (error) {
-      if (error instanceof Gone) return;
+      if (error instanceof ConnectionClosed) return;
       if (!QuorateError.is(error)) throw error;
       this.#send({ kind: "snapshotEnded", id, failure: asFailure(error, this.#stream.peer) });
     } finally {
       this.#snapshots--;
       this.#inFlight--;
-      this.#flow();
+      this.#updateBackpressure();
       if (this.#draining !== undefined) this.#onDrained();
     }
   }
 
   /** Resolves when the outgoing buffer has emptied or the connection is gone. */
-  #room(): Promise<void> {
+  #waitUntilWritable(): Promise<void> {
     return new Promise((resolve) => {
-      this.#onRoom = (): void => {
-        this.#onRoom = undefined;
+      this.#onWritable = (): void => {
+        this.#onWritable = undefined;
         resolve();
       };
     });
   }
 
-  #oneAtATime(): Failure {
+  #snapshotInProgress(): Failure {
     return failure("OVERLOADED", {
       object: `connection from ${this.#stream.peer}`,
-      what: "is being sent a snapshot already",
-      remedy: "Wait for its end, or open another connection.",
+      what: "is already receiving a snapshot",
+      remedy: "Wait for that snapshot to finish, or open another connection.",
     });
   }
 
   #send(message: ServerMessage): void {
     if (this.#closed) return;
     if (!this.#writer.add(message)) return this.#tooLong(message);
-    // The answers of a turn leave in parts, so that the client works meanwhile; a change goes to many watches at once.
+    // Flush replies early, so that the client can start processing them. Watch messages use larger
+    // batches, because one change may go to many watches.
     const { kind } = message;
     const isForMany = kind === "watchBatch" || kind === "watchStarted";
     if (isForMany ? this.#writer.large : this.#writer.full) return this.#flush();
@@ -410,12 +422,15 @@ export class ServiceConnection implements StreamHandler {
     });
   }
 
-  /** What does not fit a frame is answered with that; a watch cannot go on without what it should have given. */
+  /**
+   * Replaces an oversized reply with TOO_LARGE. An oversized watch batch ends its watch, which must
+   * not skip events.
+   */
   #tooLong(message: ServerMessage): void {
     const reason = failure("TOO_LARGE", {
       object: `connection from ${this.#stream.peer}`,
-      what: `an answer is longer than ${REPLY_FRAME_BYTES_MAX} bytes`,
-      remedy: "Ask for less at once: use a limit, or allow fragments.",
+      what: `the reply is longer than ${REPLY_FRAME_BYTES_MAX} bytes`,
+      remedy: "Request less data: set a limit, or allow fragments.",
     });
     if (message.kind === "reply")
       return this.#send({ ...message, reply: { ok: false, failure: reason } });
@@ -428,25 +443,26 @@ export class ServiceConnection implements StreamHandler {
   #flush(): void {
     if (this.#closed || this.#writer.length === 0) return;
     this.#blocked = !this.#stream.write(this.#writer.take());
-    this.#flow();
+    this.#updateBackpressure();
   }
 
-  /** Reading goes on only while there is room for what it brings. */
-  #flow(): void {
+  /** Pauses reading while the connection cannot accept messages, and resumes it otherwise. */
+  #updateBackpressure(): void {
     const pause = this.#full();
     if (pause === this.#paused || this.#closed) return;
     this.#paused = pause;
     if (pause) return this.#stream.pause();
     this.#stream.resume();
-    // What had arrived before the pause: perhaps no further bytes come to bring it along.
-    this.#context.clock.soon(() => this.#guarded(() => this.#readOn()));
+    // Process the input buffered before the pause, since no new input may arrive to trigger that.
+    this.#context.clock.soon(() => this.#catchMalformed(() => this.#processInput()));
   }
 
   #tooManyWatches(): Failure {
     return failure("OVERLOADED", {
       object: `connection from ${this.#stream.peer}`,
-      what: `has ${WATCHES_MAX} watches open, as many as one may have`,
-      remedy: "End watches, watch a range instead of keys, or open another connection.",
+      what: `has reached the limit of ${WATCHES_MAX} open watches`,
+      remedy:
+        "Close some watches, watch a range instead of single keys, or open another connection.",
     });
   }
 
@@ -454,23 +470,23 @@ export class ServiceConnection implements StreamHandler {
     const reason = failure("PROTOCOL", {
       object: `connection from ${this.#stream.peer}`,
       what: `sent ${what}`,
-      remedy: "Use a client of this protocol's version.",
+      remedy: "Use a client with the same protocol version.",
     });
-    this.#leave(reason);
+    this.#disconnect(reason);
   }
 
-  /** Why a client of another version is not served. */
-  #speaks(version: number): Failure {
+  /** Returns the error for a client with a different protocol version. */
+  #versionMismatch(version: number): Failure {
     return failure("PROTOCOL", {
       object: `connection from ${this.#stream.peer}`,
-      what: `speaks protocol ${version}, and this server protocol ${PROTOCOL}`,
+      what: `speaks protocol ${version}, but this server speaks protocol ${PROTOCOL}`,
       remedy: "Install the same version of Quorate on both sides.",
       outcome: "definite",
       details: { protocol: PROTOCOL },
     });
   }
 
-  #leave(reason: Failure): void {
+  #disconnect(reason: Failure): void {
     this.#send({ kind: "goAway", failure: reason });
     this.end();
     this.closed();

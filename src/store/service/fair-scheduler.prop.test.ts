@@ -1,4 +1,4 @@
-/** Turns of one thread under a simulated event loop: who is kept waiting, and for how long. */
+/** Tests the scheduler's fairness and latency on a simulated event loop. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
@@ -6,20 +6,20 @@ import type { Prng } from "../../base/prng.ts";
 import { prng } from "../../base/prng.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Turn } from "./fair-scheduler.ts";
-import { OneByOne, TURN_MS, FairScheduler } from "./fair-scheduler.ts";
+import { SerialQueue, TURN_MS, FairScheduler } from "./fair-scheduler.ts";
 
-/** Longest piece of work, and how many are done between two looks at the clock. */
+/** The maximum duration of a work item, and the number of items between clock checks. */
 const PIECE_MS = 0.05;
-const BETWEEN_LOOKS = 16;
-/** Share of the time that counts as little. */
-const LITTLE = 0.05;
-/** What one may work from its beginning to its end. */
-const ONE_MS: number = TURN_MS + BETWEEN_LOOKS * PIECE_MS;
+const CLOCK_CHECK_INTERVAL = 16;
+/** The share of time that a light task may use. */
+const LIGHT_SHARE = 0.05;
+/** The longest that a task can run without yielding. */
+const RUN_MAX_MS: number = TURN_MS + CLOCK_CHECK_INTERVAL * PIECE_MS;
 
-/** An event loop: sockets are read, then what was to be soon is done. */
+/** A simulated event loop. Each turn fires timers, reads input, then runs the `soon` callbacks. */
 class Loop {
   nowMs = 0;
-  /** Turns that have begun. */
+  /** Number of turns started. */
   count = 0;
   #soon: (() => void)[] = [];
   #timers: { readonly atMs: number; readonly fire: () => void }[] = [];
@@ -45,31 +45,31 @@ class Loop {
   }
 }
 
-/** One who brings work: pieces, each so long. */
-class Party {
+/** A simulated task. Each work item is represented by its duration in ms. */
+class Task {
   readonly #loop: Loop;
   readonly turn: Turn;
   readonly #pieces: number[] = [];
-  /** What a millisecond of its work causes later, ms. */
-  readonly #later: number;
-  brought = 0;
+  /** Deferred cost in ms for each millisecond of work. */
+  readonly #costFactor: number;
+  submitted = 0;
   done = 0;
   workedMs = 0;
-  /** The loop's turn at which it last went on, or brought the first it has. */
+  /** The event-loop turn in which the task last ran or received work. */
   lastAt = 0;
 
-  constructor(loop: Loop, turns: FairScheduler, later = 0) {
+  constructor(loop: Loop, scheduler: FairScheduler, costFactor = 0) {
     this.#loop = loop;
-    this.#later = later;
-    this.turn = turns.turn(() => this.#work());
+    this.#costFactor = costFactor;
+    this.turn = scheduler.turn(() => this.#work());
   }
 
-  /** As a connection does: while it waits nothing more is read of it. */
-  bring(pieces: readonly number[]): void {
+  /** Adds work, unless the task is waiting. A real connection is not read while it waits either. */
+  submit(pieces: readonly number[]): void {
     if (this.turn.waits) return;
     this.lastAt = this.#loop.count;
     this.#pieces.push(...pieces);
-    this.brought += pieces.length;
+    this.submitted += pieces.length;
     this.#work();
   }
 
@@ -80,88 +80,91 @@ class Party {
       this.#loop.nowMs += ms;
       this.workedMs += ms;
       this.done++;
-      if (this.#later > 0) this.turn.owes(ms * this.#later);
+      if (this.#costFactor > 0) this.turn.charge(ms * this.#costFactor);
       if (this.turn.isOver()) break;
     }
     this.turn.end();
   }
 }
 
-function much(random: Prng): readonly number[] {
+function randomWork(random: Prng): readonly number[] {
   return Array.from({ length: random.below(400) }, () => (PIECE_MS * random.below(100)) / 100);
 }
 
-const worked = (parties: readonly Party[]): number =>
-  parties.reduce((sum, { workedMs }) => sum + workedMs, 0);
+const totalWorkMs = (tasks: readonly Task[]): number =>
+  tasks.reduce((sum, { workedMs }) => sum + workedMs, 0);
 
-test("[TRN-1] however many bring much, the turns of all together are short, and each goes on (any number of parties)", () => {
+test("[TRN-1] with any number of heavy tasks, event-loop turns stay short and no task starves", () => {
   fc.assert(
     fc.property(fc.integer(), fc.integer({ min: 1, max: 40 }), (seed, count) => {
       const random = prng(seed);
       const loop = new Loop();
-      const turns = new FairScheduler(loop.clock);
-      const floods = Array.from({ length: count }, () => new Party(loop, turns));
+      const scheduler = new FairScheduler(loop.clock);
+      const floods = Array.from({ length: count }, () => new Task(loop, scheduler));
       for (let round = 0; round < 300; round++) {
-        const before = worked(floods);
+        const before = totalWorkMs(floods);
         loop.turn(() => {
-          for (const each of floods) if (random.chance(2, 3)) each.bring(much(random));
+          for (const each of floods) if (random.chance(2, 3)) each.submit(randomWork(random));
         });
-        // Both kinds, in what is read and in what waited.
-        assert.ok(worked(floods) - before <= 4 * ONE_MS, `${worked(floods) - before} ms`);
+        // Four budgets apply: light and heavy, each for new input and for queued tasks.
+        assert.ok(
+          totalWorkMs(floods) - before <= 4 * RUN_MAX_MS,
+          `${totalWorkMs(floods) - before} ms`,
+        );
         for (const { turn, lastAt } of floods)
-          if (turn.waits) assert.ok(loop.count - lastAt <= 2 * count + 2, "one is left waiting");
+          if (turn.waits) assert.ok(loop.count - lastAt <= 2 * count + 2, "a task is starved");
       }
       for (let rest = 0; floods.some(({ turn }) => turn.waits); rest++) {
         assert.ok(rest < 400 * count, "the work ends");
         loop.turn(() => {});
       }
-      for (const { brought, done } of floods) assert.equal(done, brought);
+      for (const { submitted: brought, done } of floods) assert.equal(done, brought);
     }),
     { numRuns: 12 },
   );
 });
 
-test("[TRN-2] one who brings little is served in the turn in which it comes or soon after, whoever brings much (any number of parties)", () => {
+test("[TRN-2] a light task runs within a few turns, regardless of the number of heavy tasks", () => {
   fc.assert(
     fc.property(fc.integer(), fc.integer({ min: 1, max: 40 }), (seed, count) => {
       const random = prng(seed);
       const loop = new Loop();
-      const turns = new FairScheduler(loop.clock);
-      const honest = new Party(loop, turns);
-      const floods = Array.from({ length: count }, () => new Party(loop, turns));
+      const scheduler = new FairScheduler(loop.clock);
+      const light = new Task(loop, scheduler);
+      const floods = Array.from({ length: count }, () => new Task(loop, scheduler));
       let dueMs = 0;
       let lateAt = 0;
       for (let round = 0; round < 200 + 20 * count; round++) {
         loop.turn(() => {
-          for (const each of floods) each.bring(much(random));
+          for (const each of floods) each.submit(randomWork(random));
           if (loop.nowMs < dueMs) return;
           dueMs = loop.nowMs + 5;
-          honest.bring([PIECE_MS]);
+          light.submit([PIECE_MS]);
         });
-        // Until they are known, each of them has its share of what is for the light.
+        // A flooding task uses the light budget until it is classified as heavy.
         const known = floods.every(({ workedMs }) => workedMs > 4);
-        lateAt = known && honest.done < honest.brought ? lateAt + 1 : 0;
+        lateAt = known && light.done < light.submitted ? lateAt + 1 : 0;
         assert.ok(lateAt <= 2 + count / 8, `round ${round}`);
       }
-      assert.ok(honest.done > 20, "it went on all the time");
+      assert.ok(light.done > 20, "the light task kept making progress");
     }),
     { numRuns: 12 },
   );
 });
 
-test("[TRN-3] turns in which those who wait are served alternate with turns in which they are not (2 parties)", () => {
+test("[TRN-3] queued heavy tasks run in every second turn", () => {
   const loop = new Loop();
-  const turns = new FairScheduler(loop.clock);
-  const floods = [new Party(loop, turns), new Party(loop, turns)];
+  const scheduler = new FairScheduler(loop.clock);
+  const floods = [new Task(loop, scheduler), new Task(loop, scheduler)];
   const pieces = Array.from({ length: 4_000 }, () => PIECE_MS);
-  loop.turn(() => floods.forEach((each) => each.bring(pieces)));
-  // Known for what they are.
+  loop.turn(() => floods.forEach((each) => each.submit(pieces)));
+  // Run until both tasks are classified as heavy.
   for (let turn = 0; turn < 40; turn++) loop.turn(() => {});
   const served: boolean[] = [];
   for (let turn = 0; turn < 20; turn++) {
-    const before = worked(floods);
+    const before = totalWorkMs(floods);
     loop.turn(() => {});
-    served.push(worked(floods) > before);
+    served.push(totalWorkMs(floods) > before);
   }
   assert.ok(floods.every(({ turn }) => turn.waits));
   const [first] = served;
@@ -171,38 +174,38 @@ test("[TRN-3] turns in which those who wait are served alternate with turns in w
   );
 });
 
-test("[TRN-5] who causes more than the time it takes rests for it, however many they are; who does not goes on (any number of parties)", () => {
+test("[TRN-5] tasks are delayed by their deferred cost, and tasks without such costs keep running", () => {
   fc.assert(
     fc.property(
       fc.integer(),
       fc.integer({ min: 1, max: 10 }),
       fc.integer({ min: 1, max: 9 }),
-      (seed, count, later) => {
+      (seed, count, costFactor) => {
         const random = prng(seed);
         const loop = new Loop();
-        const turns = new FairScheduler(loop.clock);
-        const floods = Array.from({ length: count }, () => new Party(loop, turns, later));
-        const other = new Party(loop, turns);
-        const bring = (): void => {
-          for (const each of floods) if (!each.turn.waits) each.bring(much(random));
-          // Where all rest, the loop sleeps.
+        const scheduler = new FairScheduler(loop.clock);
+        const floods = Array.from({ length: count }, () => new Task(loop, scheduler, costFactor));
+        const other = new Task(loop, scheduler);
+        const flood = (): void => {
+          for (const each of floods) if (!each.turn.waits) each.submit(randomWork(random));
+          // The event loop sleeps while all tasks are waiting.
           if (floods.every(({ turn }) => turn.waits)) loop.nowMs += 0.1;
         };
-        // Until each is known for what it is.
-        while (floods.some(({ workedMs }) => workedMs * (1 + later) < 4)) loop.turn(bring);
+        // Run until every flooding task is classified as heavy.
+        while (floods.some(({ workedMs }) => workedMs * (1 + costFactor) < 4)) loop.turn(flood);
         let lateAt = 0;
-        const [before, fromMs] = [worked(floods), loop.nowMs];
-        while (loop.nowMs - fromMs < 2_000) loop.turn(bring);
-        const alone = worked(floods) - before;
+        const [before, fromMs] = [totalWorkMs(floods), loop.nowMs];
+        while (loop.nowMs - fromMs < 2_000) loop.turn(flood);
+        const alone = totalWorkMs(floods) - before;
         const passed = loop.nowMs - fromMs;
-        // What each may do for little comes on top.
-        const share = (passed + count * LITTLE * passed) / (1 + later);
-        const told = `${alone} ms of ${share} by ${count} who owe ${later}`;
-        assert.ok(alone < 1.1 * share + count * ONE_MS, told);
-        assert.ok(alone > passed / (1 + later) / 2, told);
+        // Each task also gets its light allowance.
+        const share = (passed + count * LIGHT_SHARE * passed) / (1 + costFactor);
+        const trace = `${count} tasks with cost factor ${costFactor} ran for ${alone} ms of a ${share} ms share`;
+        assert.ok(alone < 1.1 * share + count * RUN_MAX_MS, trace);
+        assert.ok(alone > passed / (1 + costFactor) / 2, trace);
         for (let round = 0; round < 300; round++) {
           const { workedMs } = other;
-          loop.turn(() => (bring(), other.bring(much(random))));
+          loop.turn(() => (flood(), other.submit(randomWork(random))));
           lateAt = other.turn.waits && other.workedMs === workedMs ? lateAt + 1 : 0;
           assert.ok(lateAt <= 2 * count + 4, `round ${round}`);
         }
@@ -212,25 +215,29 @@ test("[TRN-5] who causes more than the time it takes rests for it, however many 
   );
 });
 
-test("[TRN-5] however many owe, and however much, none rests for longer than a client is patient (up to 100 parties)", () => {
-  const PATIENT_MS = 1_000;
+test("[TRN-5] deferred costs delay a task for less than one second, even with 100 tasks", () => {
+  const CLIENT_TIMEOUT_MS = 1_000;
   fc.assert(
     fc.property(fc.integer(), fc.integer({ min: 1, max: 100 }), (seed, count) => {
       const random = prng(seed);
       const loop = new Loop();
-      const turns = new FairScheduler(loop.clock);
-      const floods = Array.from({ length: count }, () => new Party(loop, turns, 50));
+      const scheduler = new FairScheduler(loop.clock);
+      const floods = Array.from({ length: count }, () => new Task(loop, scheduler, 50));
       const heardMs = floods.map(() => 0);
       while (loop.nowMs < 5_000) {
         const before = floods.map(({ workedMs }) => workedMs);
         loop.turn(() => {
-          for (const each of floods) if (!each.turn.waits) each.bring([...much(random), PIECE_MS]);
+          for (const each of floods)
+            if (!each.turn.waits) each.submit([...randomWork(random), PIECE_MS]);
           if (floods.every(({ turn }) => turn.waits)) loop.nowMs += 0.5;
         });
         for (const [at, { workedMs }] of floods.entries()) {
           if (workedMs !== before[at]) heardMs[at] = loop.nowMs;
           const silentMs = loop.nowMs - (heardMs[at] ?? 0);
-          assert.ok(silentMs < PATIENT_MS, `${at} of ${count} rests for ${silentMs} ms`);
+          assert.ok(
+            silentMs < CLIENT_TIMEOUT_MS,
+            `task ${at} of ${count} waited for ${silentMs} ms`,
+          );
         }
       }
     }),
@@ -238,9 +245,9 @@ test("[TRN-5] however many owe, and however much, none rests for longer than a c
   );
 });
 
-test("[TRN-4] long work is done in turns, in order, and not when nobody wants it any more", async () => {
+test("[TRN-4] a long job runs in order over many turns, and stops when cancelled", async () => {
   const loop = new Loop();
-  const turns = new FairScheduler(loop.clock);
+  const scheduler = new FairScheduler(loop.clock);
   const work = function* (): Generator<number> {
     for (let at = 0; at < 1_000; at++) {
       loop.nowMs += PIECE_MS;
@@ -248,11 +255,11 @@ test("[TRN-4] long work is done in turns, in order, and not when nobody wants it
     }
   };
   let result: readonly number[] | undefined;
-  const all = turns.run(work(), () => false).then((found) => (result = found));
-  let isUnwanted = false;
-  const none = turns.run(work(), () => isUnwanted);
+  const all = scheduler.run(work(), () => false).then((found) => (result = found));
+  let isCancelled = false;
+  const none = scheduler.run(work(), () => isCancelled);
   const failed = assert.rejects(
-    turns.run(
+    scheduler.run(
       (function* (): Generator<number> {
         yield 1;
         throw new Error("no more");
@@ -264,7 +271,7 @@ test("[TRN-4] long work is done in turns, in order, and not when nobody wants it
   let taken = 0;
   for (; result === undefined && taken < 10_000; taken++) {
     loop.turn(() => {});
-    if (taken === 3) isUnwanted = true;
+    if (taken === 3) isCancelled = true;
     await Promise.resolve();
   }
   await all;
@@ -277,15 +284,15 @@ test("[TRN-4] long work is done in turns, in order, and not when nobody wants it
   await failed;
 });
 
-test("[TRN-4] work of one kind is done one after the other, also after one that failed", async () => {
-  const line = new OneByOne();
-  const told: string[] = [];
-  const first = line.run(() => Promise.reject(new Error("first")));
-  const second = line.run(() => {
-    told.push("second begins");
+test("[TRN-4] a serial queue runs jobs one at a time, and continues after a job fails", async () => {
+  const queue = new SerialQueue();
+  const trace: string[] = [];
+  const first = queue.run(() => Promise.reject(new Error("first")));
+  const second = queue.run(() => {
+    trace.push("second begins");
     return Promise.resolve(2);
   });
-  assert.deepEqual(told, []);
+  assert.deepEqual(trace, []);
   await assert.rejects(first, /first/);
   assert.equal(await second, 2);
 });

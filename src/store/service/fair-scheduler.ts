@@ -1,83 +1,105 @@
 /**
- * The one thread, shared by all who bring it work: connections, handshakes, long answers.
+ * Shares the single thread fairly among tasks: connections, TLS handshakes and large responses.
  *
- * Who lately used little, and does not leave work undone, is *light*, the rest are *heavy*. Invariants: I1 in one turn of the event loop the heavy together
- * work for `TURN_MS`, and so do the light; what was begun before that was spent goes on for `TURN_MS` at most. I2 who has
- * more, or comes when it is spent, waits in line, the light ahead of the heavy; a heavy one waits if others do. I3 after a
- * turn in which those in line were served, there is one in which only the light are: what they brought is on its way to the
- * disk and back before the next. I4 none waits for ever: while heavy ones wait, one goes on in every second turn. I5 what
- * work causes later (`LATER_MS`) is owed: heavy ones who owe wait until as much time has passed, all of them together, and `REST_MAX_MS` at most.
- * Source: feedback queues (Corbató et al., *An Experimental Time-Sharing System*, 1962); here the queue is found from what
- * was used, not from the last turn alone. Leaves out: what finished work causes and nobody says of it.
+ * A task is *light* if it has used little time recently and finishes its work within its turn.
+ * Other tasks are *heavy*.
+ *
+ * Invariants:
+ * - I1 In each event-loop turn, heavy tasks share a budget of `TURN_MS`, and light tasks share
+ *   another. A task that starts within the budget runs for at most `TURN_MS`.
+ * - I2 A task is queued if it has work left or the budget is spent. Light tasks go first. A heavy
+ *   task never overtakes queued heavy tasks.
+ * - I3 After a turn that serves queued heavy tasks, the next turn serves only light tasks. This
+ *   gives their requests time to reach the disk and complete.
+ * - I4 No task starves. While heavy tasks are queued, at least one runs in every second turn.
+ * - I5 Deferred costs (`DEFERRED_COST_MS`) add up to a shared debt. Heavy tasks that incurred such
+ *   costs wait until that much time has passed, but at most `DEBT_MAX_MS`.
+ *
+ * Deferred costs that a task does not report are not counted.
+ *
+ * Source: feedback queues (Corbató et al., *An Experimental Time-Sharing System*, 1962). Here a
+ * task's queue depends on its recent usage, not only on its last turn.
  */
 import { LeakyBucket } from "../../base/leaky-bucket.ts";
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 
-/** What all may use of one turn of the event loop, ms. */
+/** The time budget per event-loop turn, for light and for heavy tasks. */
 export const TURN_MS = 1;
-/** Small pieces of work after which the clock is looked at. */
-const LOOKED_AFTER = 16;
-/** What counts as little: so many ms at once, and then this many of each second: some 300 requests. */
-const LITTLE_MS = 2;
-const LITTLE_MS_PER_SECOND = 50;
+/** Number of small work items between clock checks. */
+const CLOCK_CHECK_INTERVAL = 16;
 /**
- * What some work causes beyond the time that it takes, ms: the library's part, deliveries, and most of all collection, which
- * stops everybody for as long as there is to keep of what was made lately.
+ * The burst and the sustained usage allowed for a light task. This is about 300 requests per
+ * second.
  */
-export const LATER_MS = {
-  /** A watch begins: of a client with as many as programs have, and of one with more (`MANY_WATCHES`). */
+const LIGHT_BURST_MS = 2;
+const LIGHT_MS_PER_SECOND = 50;
+/**
+ * Estimates of the work that an operation causes after its turn: in Node itself, in event delivery,
+ * and mostly in garbage collection. GC pauses affect all clients, and grow with the number of
+ * surviving new objects.
+ */
+export const DEFERRED_COST_MS = {
+  /** Opening a watch. `watchOfMany` applies once the client has `MANY_WATCHES` watches. */
   watch: 0.05,
   watchOfMany: 0.2,
-  /** A TLS handshake begins. */
+  /** Starting a TLS handshake. */
   handshake: 2,
-  /** A stream that came to nothing. */
-  waste: 0.02,
+  /** Resetting or refusing an HTTP/2 stream. */
+  reset: 0.02,
 } as const;
 /**
- * Whose watches are more than so many, on one connection or stream, opens 5,000 of them in a second, not 20,000: what each
- * leaves to be kept makes collections longer for all.
+ * With this many watches, a connection or stream slows from 20,000 to 5,000 new watches per second.
+ * Each watch retains memory, which lengthens GC pauses for all clients.
  */
 const MANY_WATCHES = 10_000;
-/** Who owes rests no longer, however many owe: clients leave a server that is silent for a second (REM-12). */
-const REST_MAX_MS = 250;
-/** What took longer was hardly the work's doing: a collection, another program. */
+/**
+ * Maximum delay for deferred costs. Clients abandon a server that is silent for one second
+ * (REM-12).
+ */
+const DEBT_MAX_MS = 250;
+/** Maximum time charged per turn. Anything longer was probably a GC pause or another process. */
 const CHARGED_MS: number = TURN_MS;
 
-/** What one more watch causes, ms, of a client that has `open` already. */
-export function laterOfWatch(open: number): number {
-  return open < MANY_WATCHES ? LATER_MS.watch : LATER_MS.watchOfMany;
+/** Returns the deferred cost of a new watch for a client that already has `open` watches. */
+export function watchCostMs(open: number): number {
+  return open < MANY_WATCHES ? DEFERRED_COST_MS.watch : DEFERRED_COST_MS.watchOfMany;
 }
 
 export class FairScheduler {
   readonly #clock: Clock;
-  readonly #light = new Line();
-  readonly #heavy = new Line();
-  /** Heavy ones who owe: not in line until it is paid. */
+  readonly #light = new RunQueue();
+  readonly #heavy = new RunQueue();
+  /** Heavy tasks with deferred costs. They join the heavy queue once the debt is paid. */
   readonly #debtors = new Set<Turn>();
-  /** When all that is owed has been waited for. */
+  /** The time at which the shared debt will be paid off. */
   #paidMs = 0;
   #scheduled = false;
-  #resting = false;
-  /** The heavy were served in the last turn. */
+  #sleeping = false;
+  /** Whether the heavy queue was served in the last turn. */
   #served = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** For one who has work: `goOn` is called when it was told to wait, and need wait no more. */
-  turn(goOn: () => void): Turn {
-    return new Turn(this, goOn);
+  /**
+   * Creates the handle for a task. `resume` is called when the task may run again after waiting.
+   */
+  turn(resume: () => void): Turn {
+    return new Turn(this, resume);
   }
 
-  /** Does `work` to its end, in turns, and gives what it yielded; undefined if `isUnwanted` says in between that nobody wants it. */
-  run<T>(work: Iterable<T>, isUnwanted: () => boolean): Promise<readonly T[] | undefined> {
+  /**
+   * Iterates `work` over several turns and returns the yielded values. Returns undefined if
+   * `isCancelled` returns true between turns.
+   */
+  run<T>(work: Iterable<T>, isCancelled: () => boolean): Promise<readonly T[] | undefined> {
     return new Promise((resolve, reject) => {
       const all: T[] = [];
       const pieces = work[Symbol.iterator]();
       const turn = this.turn(() => {
-        if (isUnwanted()) return resolve(undefined);
+        if (isCancelled()) return resolve(undefined);
         if (!turn.begin()) return;
         try {
           for (let next = pieces.next(); next.done !== true; next = pieces.next()) {
@@ -91,47 +113,49 @@ export class FairScheduler {
           turn.end();
         }
       });
-      turn.goOn();
+      turn.resume();
     });
   }
 
-  /** For turns. */
+  /** Returns the monotonic time. Used only by `Turn`. */
   nowMs(): number {
     return this.#clock.monotonicMs();
   }
 
-  /** For turns: whether one who comes may begin at once. */
-  admits({ isLight, owes }: Standing, nowMs: number): boolean {
+  /** Returns whether a task may start immediately. Used only by `Turn`. */
+  admits({ isLight, hasDebt }: Priority, nowMs: number): boolean {
     if (isLight) return this.#light.hasTime;
-    if (owes && nowMs < this.#paidMs) return false;
+    if (hasDebt && nowMs < this.#paidMs) return false;
     return this.#heavy.hasTime && this.#heavy.waiting.size === 0;
   }
 
-  /** For turns: work that ends `nowMs` took so long, and causes as much as `laterMs`. */
-  spend(isLight: boolean, ms: number, laterMs: number, nowMs: number): void {
-    if (ms + laterMs === 0) return;
-    (isLight ? this.#light : this.#heavy).spentMs += ms + laterMs;
-    // While one who owes works, nobody's debt is waited for.
-    const paidMs = Math.max(this.#paidMs, nowMs - ms) + ms + laterMs;
-    if (laterMs > 0) this.#paidMs = Math.min(paidMs, nowMs + REST_MAX_MS);
+  /**
+   * Records work that ended at `nowMs`, with its duration and deferred cost. Used only by `Turn`.
+   */
+  spend(isLight: boolean, ms: number, deferredMs: number, nowMs: number): void {
+    if (ms + deferredMs === 0) return;
+    (isLight ? this.#light : this.#heavy).spentMs += ms + deferredMs;
+    // The time that a debtor spends running does not pay off the debt.
+    const paidMs = Math.max(this.#paidMs, nowMs - ms) + ms + deferredMs;
+    if (deferredMs > 0) this.#paidMs = Math.min(paidMs, nowMs + DEBT_MAX_MS);
     this.#schedule();
   }
 
-  /** For turns. */
-  wait(turn: Turn, { isLight, owes }: Standing): void {
-    const line = isLight ? this.#light.waiting : owes ? this.#debtors : this.#heavy.waiting;
-    line.add(turn);
+  /** Queues a task. Used only by `Turn`. */
+  wait(turn: Turn, { isLight, hasDebt }: Priority): void {
+    const queue = isLight ? this.#light.waiting : hasDebt ? this.#debtors : this.#heavy.waiting;
+    queue.add(turn);
     this.#schedule();
   }
 
-  /** For turns. */
+  /** Removes a task from all queues. Used only by `Turn`. */
   leave(turn: Turn): void {
     this.#light.waiting.delete(turn);
     this.#heavy.waiting.delete(turn);
     this.#debtors.delete(turn);
   }
 
-  /** As long as anything has been spent, there is an end of this turn to come. */
+  /** Schedules the next turn, which resets the budgets and serves the queues. */
   #schedule(): void {
     if (this.#scheduled) return;
     this.#scheduled = true;
@@ -142,12 +166,12 @@ export class FairScheduler {
     this.#scheduled = false;
     this.#light.serve();
     this.#heavy.spentMs = 0;
-    const restMs = this.#debtors.size === 0 ? 0 : this.#paidMs - this.nowMs();
-    if (restMs <= 0) this.#releaseDebtors();
+    const debtMs = this.#debtors.size === 0 ? 0 : this.#paidMs - this.nowMs();
+    if (debtMs <= 0) this.#releaseDebtors();
     this.#served = !this.#served && this.#heavy.waiting.size > 0;
     if (this.#served) this.#heavy.serve();
     if (this.#light.waiting.size + this.#heavy.waiting.size > 0) this.#schedule();
-    else if (this.#debtors.size > 0) this.#rest(restMs);
+    else if (this.#debtors.size > 0) this.#sleep(debtMs);
   }
 
   #releaseDebtors(): void {
@@ -155,24 +179,24 @@ export class FairScheduler {
     this.#debtors.clear();
   }
 
-  #rest(ms: number): void {
-    if (this.#resting) return;
-    this.#resting = true;
+  #sleep(ms: number): void {
+    if (this.#sleeping) return;
+    this.#sleeping = true;
     this.#clock.after(Math.max(0, ms), () => {
-      this.#resting = false;
+      this.#sleeping = false;
       this.#schedule();
     });
   }
 }
 
-/** Whose turn comes when. */
-interface Standing {
+/** Determines which queue a task joins. */
+interface Priority {
   readonly isLight: boolean;
-  readonly owes: boolean;
+  readonly hasDebt: boolean;
 }
 
-/** Those who wait, first come first served, and what their kind has used of this turn. */
-class Line {
+/** A FIFO queue of light or heavy tasks, with the time they have used in this turn. */
+class RunQueue {
   readonly waiting: Set<Turn> = new Set();
   spentMs = 0;
 
@@ -180,10 +204,10 @@ class Line {
     return this.spentMs < TURN_MS;
   }
 
-  /** Begins a turn. */
+  /** Resets the budget, then runs queued tasks until it is spent. */
   serve(): void {
     this.spentMs = 0;
-    // Who has more to do gets in line again.
+    // A task with work left queues itself again.
     for (const turn of this.waiting) {
       if (!this.hasTime) return;
       this.waiting.delete(turn);
@@ -192,41 +216,44 @@ class Line {
   }
 }
 
-/** The turns of one who has work. */
+/** A task's handle for taking turns on the scheduler. */
 export class Turn {
-  readonly #turns: FairScheduler;
-  /** Called when there need be no more waiting. */
-  readonly goOn: () => void;
-  readonly #usage = new LeakyBucket(LITTLE_MS, LITTLE_MS_PER_SECOND);
+  readonly #scheduler: FairScheduler;
+  /** Called when the task may run again after waiting. */
+  readonly resume: () => void;
+  readonly #usage = new LeakyBucket(LIGHT_BURST_MS, LIGHT_MS_PER_SECOND);
   #state: "idle" | "called" | "working" = "idle";
-  /** As it began. */
+  /** Whether the task was light when its current work began. */
   #beganLight = true;
   #isLight = true;
-  /** It is in line, also while it ends what it is at. */
+  /** Whether the task is queued. It may still be finishing its current work item. */
   #waits = false;
   #beganMs = 0;
   #pieces = 0;
-  /** What its last work causes. */
-  #laterMs = 0;
+  /** The deferred cost of the task's most recent turn. */
+  #deferredMs = 0;
 
-  constructor(turns: FairScheduler, goOn: () => void) {
-    this.#turns = turns;
-    this.goOn = goOn;
+  constructor(scheduler: FairScheduler, resume: () => void) {
+    this.#scheduler = scheduler;
+    this.resume = resume;
   }
 
-  /** In line: `goOn` will be called. */
+  /** Whether the task is queued. If so, the scheduler will call `resume`. */
   get waits(): boolean {
     return this.#waits;
   }
 
-  /** Whether work may begin now, which ends with `end`; else it waits. */
+  /**
+   * Returns true if the task may run now, in which case it must call `end` afterwards. Otherwise
+   * queues the task.
+   */
   begin(): boolean {
     assert(this.#state !== "working", "a turn begins once");
     if (this.#waits) return false;
-    this.#beganMs = this.#turns.nowMs();
+    this.#beganMs = this.#scheduler.nowMs();
     if (this.#state !== "called") {
       this.#isLight = this.#usage.spend(this.#beganMs, 0);
-      if (!this.#turns.admits(this.#standing, this.#beganMs)) {
+      if (!this.#scheduler.admits(this.#priority, this.#beganMs)) {
         this.wait();
         return false;
       }
@@ -234,66 +261,66 @@ export class Turn {
     this.#beganLight = this.#isLight;
     this.#state = "working";
     this.#pieces = 0;
-    this.#laterMs = 0;
+    this.#deferredMs = 0;
     return true;
   }
 
-  /** Asked after each piece of work: whether that was the last for now. Then it waits. */
+  /** Call after each work item. If the task must yield, queues it and returns true. */
   isOver(piece: "small" | "large" = "small"): boolean {
     if (this.#waits) return true;
     if (this.#state === "working") {
-      if (piece === "small" && ++this.#pieces % LOOKED_AFTER !== 0) return false;
-      if (this.#turns.nowMs() - this.#beganMs < TURN_MS) return false;
-      // Whatever it used lately: the rest is too much to wait ahead of others.
+      if (piece === "small" && ++this.#pieces % CLOCK_CHECK_INTERVAL !== 0) return false;
+      if (this.#scheduler.nowMs() - this.#beganMs < TURN_MS) return false;
+      // A task that uses up a full turn is heavy, regardless of its recent usage.
       this.#isLight = false;
     }
     this.wait();
     return true;
   }
 
-  /** The work causes as much beyond the time that it takes. */
-  owes(ms: number): void {
-    this.#laterMs += ms;
+  /** Adds `ms` of deferred cost to the current turn. */
+  charge(ms: number): void {
+    this.#deferredMs += ms;
   }
 
   end(): void {
-    assert(this.#state === "working", "what ends has begun");
+    assert(this.#state === "working", "end() follows begin()");
     this.#state = "idle";
-    const nowMs = this.#turns.nowMs();
+    const nowMs = this.#scheduler.nowMs();
     const tookMs = Math.min(nowMs - this.#beganMs, CHARGED_MS);
-    if (!this.#usage.spend(nowMs, tookMs + this.#laterMs)) this.#isLight = false;
-    this.#turns.spend(this.#beganLight, tookMs, this.#laterMs, nowMs);
+    if (!this.#usage.spend(nowMs, tookMs + this.#deferredMs)) this.#isLight = false;
+    this.#scheduler.spend(this.#beganLight, tookMs, this.#deferredMs, nowMs);
   }
 
-  /** Gets in line. */
+  /** Queues the task. */
   wait(): void {
     if (this.#waits) return;
     this.#waits = true;
-    this.#turns.wait(this, this.#standing);
+    this.#scheduler.wait(this, this.#priority);
   }
 
-  get #standing(): Standing {
-    return { isLight: this.#isLight, owes: this.#laterMs > 0 };
+  get #priority(): Priority {
+    return { isLight: this.#isLight, hasDebt: this.#deferredMs > 0 };
   }
 
-  /** Nothing more is to be done. */
+  /** Removes the task from the scheduler's queues. */
   leave(): void {
     this.#waits = false;
-    this.#turns.leave(this);
+    this.#scheduler.leave(this);
   }
 
-  /** For `Turns`: it is the first of its line. */
+  /** Runs the task. The scheduler calls this when the task reaches the front of its queue. */
   serve(): void {
-    assert(this.#state === "idle", "who is served has ended the last turn");
+    assert(this.#state === "idle", "the task has ended its previous turn");
     this.#waits = false;
     this.#state = "called";
-    this.goOn();
+    this.resume();
     if (this.#state === "called") this.#state = "idle";
   }
 }
 
-/** Long work of one kind, one after the other: many at once would take their turns together. */
-export class OneByOne {
+/** Runs long jobs one at a time, so that their owner gets only one share of the scheduler. */
+export class SerialQueue {
   #last: Promise<unknown> = Promise.resolve();
 
   run<T>(work: () => Promise<T>): Promise<T> {

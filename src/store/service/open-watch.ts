@@ -1,6 +1,8 @@
 /**
- * A watch that a native connection has open: what the keyspace delivers goes out as messages, as fast as the client takes
- * it. Invariant: at most `WATCH_WINDOW` batches are on their way to a client that does not acknowledge them.
+ * A watch on a native connection. Sends the keyspace's events only as fast as the client reads
+ * them.
+ *
+ * Invariant: at most `WATCH_WINDOW` batches are unacknowledged.
  */
 import type { Failure } from "../../base/errors.ts";
 import type { WatchBatch } from "../../contract/keyspace.ts";
@@ -9,20 +11,20 @@ import type { WatchSink } from "../../contract/watch-stream.ts";
 import type { ServerMessage } from "../../wire/native/messages.ts";
 import { WATCH_WINDOW } from "../../wire/native/messages.ts";
 
-/** What an open watch may ask of its connection. */
+/** The connection operations that a watch uses. */
 export interface WatchOwner {
   readonly blocked: boolean;
   send(message: ServerMessage): void;
   forget(id: number): void;
 }
 
-/** One open watch. A class, because its methods are there once: there may be very many watches. */
+/** One open watch. A class uses less memory than closures, and there may be very many watches. */
 export class OpenWatch implements WatchSink {
   readonly #owner: WatchOwner;
   readonly #id: number;
   handle: HubHandle | undefined;
   #unacknowledged = 0;
-  #held = false;
+  #paused = false;
 
   constructor(owner: WatchOwner, id: number) {
     this.#owner = owner;
@@ -34,18 +36,18 @@ export class OpenWatch implements WatchSink {
   batch(batch: WatchBatch): boolean {
     this.#owner.send({ kind: "watchBatch", id: this.#id, batch });
     this.#unacknowledged++;
-    this.#held = this.#unacknowledged >= WATCH_WINDOW || this.#owner.blocked;
-    return !this.#held;
+    this.#paused = this.#unacknowledged >= WATCH_WINDOW || this.#owner.blocked;
+    return !this.#paused;
   }
-  /** The client has taken so many batches. */
-  taken(batches: number): void {
+  /** Records that the client acknowledged `batches` batches. */
+  acknowledge(batches: number): void {
     this.#unacknowledged = Math.max(0, this.#unacknowledged - batches);
     this.resume();
   }
-  /** Goes on if it was held and neither the client nor the connection holds it any more. */
+  /** Resumes a paused watch if both its window and the send buffer have space. */
   resume(): void {
-    if (!this.#held || this.#unacknowledged >= WATCH_WINDOW || this.#owner.blocked) return;
-    this.#held = false;
+    if (!this.#paused || this.#unacknowledged >= WATCH_WINDOW || this.#owner.blocked) return;
+    this.#paused = false;
     this.handle?.resume();
   }
   ended(reason: Failure): void {

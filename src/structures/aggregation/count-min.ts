@@ -1,12 +1,15 @@
 /**
- * Count-Min: a key has one counter in each row, and the smallest of them is its estimate.
+ * Count-Min sketch. Each key maps to one counter per row, and the smallest of those counters is its
+ * estimate.
  *
  * Invariants:
- * - I1 No counter of a key is below the key's true count, also after a merge.
- * - I2 No counter is above the sum of the true counts of its keys.
+ * - I1 Each of a key's counters is at least the key's true count, even after a merge.
+ * - I2 A counter is at most the sum of the true counts of the keys that map to it.
  *
- * Sources: Cormode and Muthukrishnan, "An Improved Data Stream Summary" (2005). Conservative update: Estan and Varghese, "New
- * Directions in Traffic Measurement and Accounting" (2002). It rules out negative counts.
+ * The sketch uses conservative update, so it cannot support negative counts.
+ *
+ * Sources: Cormode and Muthukrishnan, "An Improved Data Stream Summary" (2005). Conservative
+ * update: Estan and Varghese, "New Directions in Traffic Measurement and Accounting" (2002).
  */
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { requireInteger, requireMergeable, requireNumber, requireTotal } from "../arguments.ts";
@@ -16,23 +19,23 @@ import type { Restorable } from "../stored.ts";
 import { readInteger, restorable, store } from "../stored.ts";
 
 export interface CountMinOptions {
-  /** An estimate exceeds the true count by at most this share of `total`. Default 0.001. */
+  /** An estimate exceeds the true count by at most this fraction of `total`. Default 0.001. */
   readonly error?: number | undefined;
   /** The probability that an estimate stays within `error`. Default 0.99. */
   readonly confidence?: number | undefined;
 }
 
-/** Estimates how often it has seen each key. */
+/** Estimates how often each key was added. */
 export interface CountMinSketch {
   /** Counts a key `count` times (default 1), and returns its new estimate. */
   add(key: Key, count?: number): number;
-  /** The estimate for a key. It is never below the true count. */
+  /** Returns the estimate for a key, which is never below the true count. */
   count(key: Key): number;
   /** The exact sum of all counts. */
   readonly total: number;
   /** Adds the counts of `other`. Merging twice counts twice. Throws INVALID unless both have the same size. */
   merge(other: CountMinSketch): this;
-  /** A copy that `fromBytes` restores. */
+  /** Serialises the sketch. Restore it with `fromBytes`. */
   toBytes(): Uint8Array;
 }
 
@@ -56,7 +59,7 @@ export const countMinSketch: Restorable<[options?: CountMinOptions], CountMinSke
   },
   (body) => {
     const [width, depth, total] = [readInteger(body, 1), readInteger(body, 1), body.uint()];
-    // The list grows as it is read, so a false size allocates nothing.
+    // Grow the array while reading, so that a forged size cannot cause a huge allocation.
     const counters: number[] = [];
     while (counters.length < width * depth) counters.push(readInteger(body, 0, total));
     return new CountMin(width, new Float64Array(counters), total);

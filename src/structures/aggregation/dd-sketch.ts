@@ -6,7 +6,7 @@
  * - I2 The buckets do not depend on the order of values. So merging gives the quantiles of one sketch of all values.
  *
  * Source: Masson, Rim and Lee, "DDSketch" (2019).
- * Leaves out: collapsing buckets, which would break I1. Only buckets that are in use take memory.
+ * Not implemented: collapsing buckets, which would break I1. Only buckets that are in use take memory.
  */
 import type { ByteReader } from "../../base/codec.ts";
 import { intCodec, Malformed, numberCodec } from "../../base/codec.ts";
@@ -16,7 +16,7 @@ import type { Restorable } from "../stored.ts";
 import { readInteger, readNumber, restorable, store } from "../stored.ts";
 
 export interface DdSketchOptions {
-  /** A quantile differs from the true one by at most this share of it. From 0.0001 to 0.5, default 0.01. */
+  /** The maximum relative error of a quantile. From 0.0001 to 0.5, default 0.01. */
   readonly relativeError?: number | undefined;
 }
 
@@ -24,15 +24,18 @@ export interface DdSketchOptions {
 export interface DdSketch {
   /** Records a value from −1e100 to 1e100, `count` times (default 1). Magnitudes below 1e-100 count as 0. */
   add(value: number, count?: number): void;
-  /** The value of rank ⌊q × (total − 1)⌋, or undefined if there is none. 0 gives the exact minimum, and 1 the exact maximum. */
+  /**
+   * Estimates the value of rank ⌊q × (total − 1)⌋. Returns undefined if the sketch is empty. The
+   * results for q = 0 and q = 1 are exact.
+   */
   quantile(q: number): number | undefined;
-  /** How many values it has recorded. */
+  /** The number of recorded values. */
   readonly total: number;
   /** The sum of the values. */
   readonly sum: number;
   /** Adds the values of `other`. Merging twice counts twice. Throws INVALID unless both have the same relative error. */
   merge(other: DdSketch): this;
-  /** A copy that `fromBytes` restores. */
+  /** Serialises the sketch. Restore it with `fromBytes`. */
   toBytes(): Uint8Array;
 }
 
@@ -40,10 +43,16 @@ const OBJECT = "ddSketch";
 const ERROR_MIN = 0.0001;
 const MAGNITUDE_MIN = 1e-100;
 const MAGNITUDE_MAX = 1e100;
-/** Added to i to make it positive. The id of a bucket then takes the sign of its values, and ids sort as values do. */
+/**
+ * Added to a bucket index to make it positive. A bucket id can then carry the sign of its values,
+ * so ids sort in value order.
+ */
 const BIAS = 2 ** 21;
 
-/** Creates a sketch of quantiles. At 1 %, it takes up to 116 buckets for each factor of ten between its values. */
+/**
+ * Creates a quantile sketch. At 1 % error, it uses up to 116 buckets per order of magnitude that
+ * the values span.
+ */
 export const ddSketch: Restorable<[options?: DdSketchOptions], DdSketch> = restorable(
   OBJECT,
   (options = {}) => {

@@ -4,7 +4,7 @@
  * Invariant: the registers depend only on the set of keys. So merging two sketches gives the sketch of the union.
  * Sources: Flajolet, Fusy, Gandouet and Meunier, "HyperLogLog" (2007). The estimator is from Ertl, "New Cardinality Estimation
  * Algorithms for HyperLogLog Sketches" (2017), which needs no table of corrections.
- * Leaves out: Ertl's correction for saturated registers, which matters only near 2^32 keys per register.
+ * Not implemented: Ertl's correction for saturated registers, which matters only near 2^32 keys per register.
  */
 import { Malformed } from "../../base/codec.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
@@ -19,14 +19,16 @@ export interface HyperLogLogOptions {
   readonly precision?: number | undefined;
 }
 
-/** Estimates how many different keys it has seen. */
+/** Estimates the number of distinct keys. */
 export interface HyperLogLog {
   add(key: Key): void;
-  /** The estimate, with a standard error of 1.04 / √(2^precision). It reads the whole sketch. */
+  /**
+   * Returns the estimate, with a standard error of 1.04 / √(2^precision). Scans the whole sketch.
+   */
   count(): number;
   /** Adds all keys of `other`. Merging twice does no harm. Throws INVALID unless both have the same precision. */
   merge(other: HyperLogLog): this;
-  /** A copy that `fromBytes` restores. */
+  /** Serialises the sketch. Restore it with `fromBytes`. */
   toBytes(): Uint8Array;
 }
 
@@ -35,7 +37,7 @@ const PRECISION_MIN = 6;
 const PRECISION_MAX = 18;
 const RANK_MAX = 33;
 
-/** Creates a sketch that counts different keys in constant memory. */
+/** Creates a sketch that counts distinct keys in constant memory. */
 export const hyperLogLog: Restorable<[options?: HyperLogLogOptions], HyperLogLog> = restorable(
   OBJECT,
   (options = {}) => {
@@ -97,7 +99,10 @@ class Registers implements HyperLogLog {
   }
 }
 
-/** Ertl's σ(x) = x + Σ x^(2^k) · 2^(k−1), for x below 1: what the empty registers contribute. */
+/**
+ * Returns the contribution of the empty registers: Ertl's σ(x) = x + Σ x^(2^k) · 2^(k−1), for x
+ * below 1.
+ */
 function sigma(x: number): number {
   let sum = x;
   for (let power = x * x, factor = 1; power > 0; power *= power, factor *= 2) sum += power * factor;

@@ -1,13 +1,18 @@
 /**
- * The most frequent keys, by Space-Saving: a new key takes over the smallest counter, with its count.
+ * Finds the most frequent keys with the Space-Saving algorithm. A new key takes over the smallest
+ * counter and inherits its count.
  *
- * Invariants, also after a merge:
- * - I1 The true count of a tracked key is from `count − error` to `count`.
- * - I2 No error, and no true count of an untracked key, exceeds the smallest counter.
- * - I3 The counters add up to at most `total`. So the smallest is at most `total / counters`.
+ * Invariants, which merging preserves:
+ * - I1 The true count of a tracked key is between `count − error` and `count`.
+ * - I2 The smallest counter is an upper bound on every `error`, and on the true count of every
+ *   untracked key.
+ * - I3 The counters add up to at most `total`, so the smallest is at most `total / counters`.
  *
- * Sources: Metwally, Agrawal and El Abbadi, "Efficient Computation of Frequent and Top-k Elements in Data Streams" (2005).
- * Merging: Cafaro, Pulimeno and Tempesta, "A Parallel Space Saving Algorithm" (2016). Deviation: a heap, so that counts can exceed 1.
+ * Sources: Metwally, Agrawal and El Abbadi, "Efficient Computation of Frequent and Top-k Elements
+ * in Data Streams" (2005). Merging: Cafaro, Pulimeno and Tempesta, "A Parallel Space Saving
+ * Algorithm" (2016).
+ *
+ * Deviation: the counters are kept in a heap, to support increments above 1.
  */
 import { jsonCodec, Malformed } from "../../base/codec.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
@@ -16,7 +21,10 @@ import type { Restorable } from "../stored.ts";
 import { readInteger, restorable, store } from "../stored.ts";
 
 export interface TopKOptions {
-  /** How many keys it tracks. Choose at least ten times as many as you want to list. Default 1,000. */
+  /**
+   * The number of keys to track. Choose at least ten times as many as you want to list. Default
+   * 1,000.
+   */
   readonly counters?: number | undefined;
 }
 
@@ -32,13 +40,13 @@ export interface TopKEntry {
 export interface TopK {
   /** Counts a key `count` times (default 1). Takes O(log counters). */
   add(key: string, count?: number): void;
-  /** Up to `k` keys, the most frequent first. */
+  /** Returns up to `k` keys, the most frequent first. */
   top(k: number): TopKEntry[];
   /** The exact sum of all counts. */
   readonly total: number;
   /** Adds the counts of `other`. Merging twice counts twice. Throws INVALID unless both have the same number of counters. */
   merge(other: TopK): this;
-  /** A copy that `fromBytes` restores. */
+  /** Serialises the sketch. Restore it with `fromBytes`. */
   toBytes(): Uint8Array;
 }
 
@@ -73,7 +81,7 @@ interface Counter {
   key: string;
   count: number;
   error: number;
-  /** Its index in the heap. */
+  /** The counter's index in the heap. */
   at: number;
 }
 
@@ -85,7 +93,10 @@ class SpaceSaving implements TopK {
   readonly #capacity: number;
   #total: number;
   #byKey = new Map<string, Counter>();
-  /** The smallest count first. It stays empty until all counters are in use, because only then is one taken over. */
+  /**
+   * A min-heap by count. It stays empty until all counters are in use, because no key is evicted
+   * before then.
+   */
   #heap: Counter[] = [];
 
   constructor(capacity: number, total: number, entries: TopKEntry[]) {
@@ -131,7 +142,7 @@ class SpaceSaving implements TopK {
     return store(OBJECT, (body) => {
       for (const value of [this.#capacity, this.#total, this.#byKey.size]) body.uint(value);
       for (const { key, count, error } of this.top(this.#capacity)) {
-        // Unlike UTF-8, JSON keeps a string that was cut inside a surrogate pair.
+        // Unlike UTF-8, JSON preserves a lone surrogate.
         jsonCodec.encode(body, key);
         body.uint(count);
         body.uint(error);

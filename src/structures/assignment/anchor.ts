@@ -1,11 +1,13 @@
 /**
- * AnchorHash: a key that hits a removed bucket is hashed again, among the buckets that worked right after that removal.
+ * AnchorHash. A key that hits a removed bucket is hashed again, among the buckets that remained
+ * right after that removal. A bucket that has a node is called a working bucket.
  *
  * Invariants:
  * - I1 A key moves only from a node that is removed, or to a node that is added.
- * - I2 The stack of removed buckets and the names of the others are the whole state.
+ * - I2 The stack of removed buckets and the node names of the working buckets determine the whole
+ *   state.
  *
- * Source: Mendelson et al., "AnchorHash: A Scalable Consistent Hash" (2020), algorithm 3. Its arrays are named in the comments.
+ * Source: Mendelson et al., "AnchorHash: A Scalable Consistent Hash" (2020), algorithm 3.
  */
 import { must } from "../../base/assert.ts";
 import type { ByteReader } from "../../base/codec.ts";
@@ -21,17 +23,20 @@ import type { Placement } from "./nodes.ts";
 import { NODES_MAX, parseNames } from "./nodes.ts";
 
 export interface AnchorOptions {
-  /** The most nodes that it will have at one time, up to 65,536. Changing it moves most keys. Default 1,024. */
+  /** The maximum number of nodes, up to 65,536. Changing it moves most keys. Default 1,024. */
   readonly capacity?: number | undefined;
 }
 
-/** A placement that depends on the order of its changes. Processes agree if they share `toBytes()`, or make the same changes. */
+/**
+ * A placement that depends on the order in which nodes were added and removed. To agree, processes
+ * must share `toBytes()` or make the same changes in the same order.
+ */
 export interface AnchorHash extends Placement {
   /** Adds a node. Returns false if it is already there. Throws QUOTA (definite) beyond the capacity. */
   add(node: string): boolean;
   /** Removes a node. Returns false if it is not there. Throws INVALID (definite) for the last node. */
   remove(node: string): boolean;
-  /** A copy that `fromBytes` restores. */
+  /** Serialises the placement. Restore it with `fromBytes`. */
   toBytes(): Uint8Array;
 }
 
@@ -76,20 +81,23 @@ function read(body: ByteReader): AnchorHash {
 }
 
 class Anchor implements AnchorHash {
-  /** A: how many buckets worked right after this one was removed; 0 while it works. */
+  /**
+   * The paper's A: the number of working buckets right after each bucket's removal. 0 for a working
+   * bucket.
+   */
   readonly #sizeAfter: Int32Array;
-  /** K: the bucket that took the place of a removed one. */
+  /** The paper's K: the bucket that replaced each removed bucket. */
   readonly #successor: Int32Array;
-  /** W: the working buckets, packed at the front. */
+  /** The paper's W: the working buckets, packed at the front. */
   readonly #working: Int32Array;
-  /** L: the latest place of each bucket in W. */
+  /** The paper's L: the latest index of each bucket in W. */
   readonly #place: Int32Array;
-  /** R */
+  /** The paper's R: the stack of removed buckets. */
   readonly #removed: number[] = [];
   readonly #names: string[] = [];
   readonly #buckets = new Map<string, number>();
 
-  /** `names`: those of the working buckets, in the order of the buckets. */
+  /** `names` lists the node of each working bucket, in bucket order. */
   constructor(names: readonly string[], removed: readonly number[]) {
     this.#sizeAfter = new Int32Array(names.length + removed.length);
     this.#successor = this.#sizeAfter.map((_, bucket) => bucket);

@@ -8,7 +8,10 @@ import { requireInteger } from "../arguments.ts";
 import type { Key } from "../hash.ts";
 import { hashKey } from "../hash.ts";
 
-/** The bucket of a key, from 0 to `buckets` − 1. Only the last bucket can be removed. Takes O(log buckets) and no memory. */
+/**
+ * Returns the bucket of a key, from 0 to `buckets` − 1. Only the last bucket can be removed. Takes
+ * O(log buckets) time and no memory.
+ */
 export function jumpHash(key: Key, buckets: number): number {
   requireInteger("jumpHash", "buckets", buckets, 1, 2 ** 31 - 1);
   const hash = hashKey("jumpHash", key);

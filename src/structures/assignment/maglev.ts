@@ -11,14 +11,20 @@ import type { Placement } from "./nodes.ts";
 import { parseNames } from "./nodes.ts";
 
 export interface MaglevOptions {
-  /** A prime number. At 100 times the number of nodes, loads differ by 1 %. Changing it moves most keys. Default 65,537. */
+  /**
+   * Must be prime. With 100 slots per node, loads differ by 1 %. Changing it moves most keys.
+   * Default 65,537.
+   */
   readonly tableSize?: number | undefined;
 }
 
 const OBJECT = "maglevHash";
 const FREE = -1;
 
-/** Creates a placement whose lookup takes O(1). It never changes. With other nodes, a few keys also move between nodes that stay. */
+/**
+ * Creates an immutable placement with O(1) lookups. If you recreate it with a different node list,
+ * a few keys also move between unchanged nodes.
+ */
 export function maglevHash(nodes: readonly string[], options: MaglevOptions = {}): Placement {
   requireKnownOptions(OBJECT, options, { tableSize: true });
   const names = Object.freeze(parseNames(OBJECT, nodes));

@@ -1,4 +1,4 @@
-/** What all kinds of consistent hashing share: the list of nodes, and the question which node has a key. */
+/** The types and node-list validation that all consistent hashing algorithms share. */
 import { fail } from "../../base/errors.ts";
 import { invalid, requireInteger, requireNumber, requireText } from "../arguments.ts";
 import type { Key } from "../hash.ts";
@@ -10,19 +10,22 @@ export type Nodes = readonly string[] | Readonly<Record<string, number>>;
 export interface Placement {
   /** The names of the nodes, sorted. */
   readonly nodes: readonly string[];
-  /** The node that has this key. */
+  /** Returns the node that owns the key. */
   get(key: Key): string;
 }
 
-/** A placement that also says where the copies of a key belong. */
+/** A placement that also chooses the replicas of a key. */
 export interface ReplicaPlacement extends Placement {
-  /** Up to `count` different nodes. The first is `get(key)`. Each next one gets the key if those before it leave. */
+  /**
+   * Returns up to `count` distinct nodes, starting with `get(key)`. Each node takes over the key if
+   * all nodes before it are removed.
+   */
   replicas(key: Key, count: number): string[];
 }
 
 export const NODES_MAX = 65_536;
 
-/** Weights by name, sorted by name. */
+/** Validates `nodes` and returns a map from name to weight, sorted by name. */
 export function parseNodes(object: string, nodes: Nodes): Map<string, number> {
   const isList = Array.isArray(nodes);
   if (!isList && Object.prototype.toString.call(nodes) !== "[object Object]")
@@ -43,7 +46,7 @@ export function parseNodes(object: string, nodes: Nodes): Map<string, number> {
   return new Map([...weights].sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-/** Sorted names, for an algorithm that has no weights. */
+/** Validates `nodes` and returns the sorted names, for an algorithm without weights. */
 export function parseNames(object: string, nodes: readonly string[]): string[] {
   if (!Array.isArray(nodes)) throw invalid(object, "nodes", nodes, "an array of names");
   return [...parseNodes(object, nodes).keys()];

@@ -13,7 +13,10 @@ import { parseNodes } from "./nodes.ts";
 
 const OBJECT = "rendezvousHash";
 
-/** Creates a placement with even load and exact weights. It never changes. A lookup takes O(nodes). */
+/**
+ * Creates an immutable placement whose load is proportional to the weights. A lookup takes
+ * O(nodes).
+ */
 export function rendezvousHash(nodes: Nodes): ReplicaPlacement {
   const weights = parseNodes(OBJECT, nodes);
   const isWeighted = new Set(weights.values()).size > 1;

@@ -33,17 +33,21 @@ export interface NodeLoad extends Disposable {
   release(): void;
 }
 
-/** A ring that counts the work in progress of this process, and skips nodes that are full. */
+/**
+ * A ring that tracks this process's work in progress on each node, and skips nodes that are full.
+ */
 export interface BoundedLoadRing {
-  /** Chooses the first node on the key's way that is not full, and adds 1 to its load. */
+  /** Chooses the first node clockwise from the key that is not full, and adds 1 to its load. */
   acquire(key: Key): NodeLoad;
-  /** What was acquired on `node` and is not yet released. */
+  /** Returns the number of unreleased acquisitions on `node`. */
   load(node: string): number;
   /** Replaces the nodes. Work in progress still counts. */
   setNodes(nodes: Nodes): void;
 }
 
-/** Creates a ring, which never changes: create another when the nodes change. A lookup takes O(log nodes). */
+/**
+ * Creates an immutable ring. Create a new ring when the nodes change. A lookup takes O(log nodes).
+ */
 export function hashRing(nodes: Nodes, options: HashRingOptions = {}): ReplicaPlacement {
   requireKnownOptions("hashRing", options, { virtualNodes: true });
   return new Ring("hashRing", nodes, options.virtualNodes);
@@ -90,7 +94,10 @@ class Ring implements ReplicaPlacement {
   readonly #object: string;
   readonly #weights: ReadonlyMap<string, number>;
   readonly #totalWeight: number;
-  /** Sorted. Each is position × NODES_MAX + index of the node, so equal positions are ordered by name. */
+  /**
+   * The sorted points, each encoded as position × NODES_MAX + node index. Ties are therefore
+   * ordered by node name.
+   */
   readonly #points: Float64Array;
 
   constructor(object: string, nodes: Nodes, virtualNodes = 256) {
@@ -124,7 +131,10 @@ class Ring implements ReplicaPlacement {
     this.walk(key, (node) => found.add(node).size === wanted);
     return [...found];
   }
-  /** The first node, clockwise from the key, that `accepts`. The caller ensures that there is one. */
+  /**
+   * Returns the first node clockwise from the key for which `accepts` is true. Such a node must
+   * exist.
+   */
   walk(key: Key, accepts: (node: string) => boolean): string {
     for (let at = this.#firstPoint(key); ; at++) {
       const node = this.#nodeAt(at);
@@ -132,7 +142,7 @@ class Ring implements ReplicaPlacement {
     }
   }
   shareOf(node: string, load: number): number {
-    return (load * must(this.#weights.get(node), "it is on the ring")) / this.#totalWeight;
+    return (load * must(this.#weights.get(node), "the node is on the ring")) / this.#totalWeight;
   }
 
   #firstPoint(key: Key): number {

@@ -1,14 +1,15 @@
 /**
- * Dotted version vectors: the versions of one value that many clients write through a few replicas. Each version has a dot,
- * which is the replica that took the write and a counter.
+ * Dotted version vectors track the versions of a value that many clients write through a few
+ * replicas. Each version has a dot, which pairs the replica that accepted the write with a counter.
  *
  * Invariants:
- * - I1 A version is dropped if and only if a known write had seen it.
+ * - I1 A replica drops a version if and only if it knows of a write whose context includes that
+ *   version.
  * - I2 The context has one entry per replica, however many clients write.
  * - I3 Merging is commutative, associative and idempotent.
  *
- * Source: Almeida, Baquero, Gonçalves, Preguiça and Fonte, "Scalable and Accurate Causality Tracking for Eventually Consistent
- * Stores" (2014).
+ * Source: Almeida, Baquero, Gonçalves, Preguiça and Fonte, "Scalable and Accurate Causality
+ * Tracking for Eventually Consistent Stores" (2014).
  */
 import { invalid, requireInteger, requireText } from "../arguments.ts";
 import type { Vector } from "./logical.ts";
@@ -20,19 +21,25 @@ interface Version<T> {
   readonly value: T;
 }
 
-/** What replicas store and exchange. It is plain JSON if the values are. */
+/** The state that replicas store and exchange. It is plain JSON if the values are. */
 export interface DottedState<T> {
   readonly context: Vector;
   readonly versions: readonly Version<T>[];
 }
 
-/** One replica's copy of a value. Concurrent writes are all kept, until a write that has seen them replaces them. */
+/**
+ * One replica's copy of a value. It keeps all concurrent writes until a client reads and overwrites
+ * them.
+ */
 export interface DottedVersions<T> {
-  /** The concurrent values, and the context to pass to `put`. */
+  /** Returns the concurrent values, and the context to pass to `put`. */
   get(): { readonly values: T[]; readonly context: Vector };
   /** Writes a value. It replaces the values that were read with `context`, at any replica. Without a context, it replaces none. */
   put(value: T, context?: Vector): void;
-  /** Takes in `toJSON()` of any replica. Order and repetition do not matter. If it throws INVALID, nothing changed. */
+  /**
+   * Merges the result of `toJSON()` from any replica. Order and repetition do not matter. An
+   * INVALID error leaves this copy unchanged.
+   */
   merge(state: DottedState<T>): void;
   toJSON(): DottedState<T>;
 }
@@ -63,7 +70,7 @@ export function dottedVersions<T>(replica: string): DottedVersions<T> {
   };
 }
 
-/** The context of a state, which must cover all its versions. */
+/** Returns the context of `state`, after checking that it covers all the versions. */
 function parseContext(state: DottedState<unknown>): Counters {
   if (!Array.isArray(state?.versions))
     throw invalid(OBJECT, "state", state, "the result of toJSON()");

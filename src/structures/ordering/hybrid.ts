@@ -1,13 +1,16 @@
 /**
- * A hybrid logical clock: the highest wall time that the process has seen, and a counter for events within it.
+ * A hybrid logical clock. A timestamp is the highest wall time that the process has seen, plus a
+ * counter for events at that time.
  *
  * Invariants:
- * - I1 If an event happened before another, its timestamp is lower, also if a wall clock steps back.
- * - I2 A timestamp is not behind the wall clock.
+ * - I1 If an event happened before another, its timestamp is lower, even if a wall clock steps
+ *   back.
+ * - I2 A timestamp is never behind the wall clock.
  * - I3 A message cannot move the clock more than `maxOffsetMs` ahead of the wall clock.
  *
  * Source: Kulkarni, Demirbas, Madappa, Avva and Leone, "Logical Physical Clocks" (2014).
- * Deviation: a counter that overflows carries into the time.
+ *
+ * Deviation: when the counter overflows, the time advances by 1 ms.
  */
 import { fail } from "../../base/errors.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";

@@ -1,10 +1,14 @@
 /**
- * Ids that sort by time and need no coordination: ULID and UUID version 7. Both have 48 bits of milliseconds, then a counter
- * that starts at a random value in each millisecond, then bits that are random for each id.
+ * Ids that sort by time and need no coordination: ULID and UUID version 7. Both consist of a 48-bit
+ * time in ms, a counter and random bits. The counter starts at a random value in each millisecond.
  *
- * Invariant: the ids of one process increase, also within a millisecond and when the wall clock steps back.
+ * Invariant: the ids of one process increase, even within a millisecond and when the wall clock
+ * steps back.
+ *
  * Sources: RFC 9562, §5.7 and §6.2 (method 1). The ULID specification.
- * Deviation: that specification adds 1 to the whole id within a millisecond, so that one id reveals the next.
+ *
+ * Deviation: each ULID gets new random bits. The specification adds 1 to the previous id within a
+ * millisecond, which makes ids guessable.
  */
 import type { Environment } from "../../base/ports/environment.ts";
 import { invalid } from "../arguments.ts";
@@ -14,7 +18,7 @@ const BASE32 = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 const ULID = /^[0-7][\dA-HJKMNP-TV-Z]{25}$/i;
 const UUID_V7 = /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i;
 
-/** Two digits for each value of 10 bits, and of 8 bits. */
+/** Lookup tables: two base-32 digits for each 10-bit value, and two hex digits for each byte. */
 const BASE32_PAIRS = Array.from(
   { length: 1_024 },
   (_, bits) => BASE32.charAt(bits >> 5) + BASE32.charAt(bits & 31),
@@ -43,7 +47,7 @@ class Sequence {
   advance({ clock, random }: Environment): this {
     const wallMs = Math.max(0, Math.floor(clock.wallMs()));
     if (wallMs <= this.#timeMs && ++this.counter < 1 << this.#counterBits) return this;
-    // A counter that overflows carries into the time.
+    // If the counter overflowed, advance the time by 1 ms.
     this.#timeMs = Math.max(wallMs, this.#timeMs + 1);
     this.time = this.#formatTime(this.#timeMs);
     this.counter = random.u32() >>> (32 - this.#counterBits);
@@ -76,7 +80,7 @@ export function nextUuidV7(environment: Environment): string {
   return `${time}-${withVersion}-${withVariant}-${hexOf16(random.u32())}${hexOf32(random.u32())}`;
 }
 
-/** The time in a ULID or a UUID of version 7. Throws INVALID (definite) for anything else. */
+/** Returns the time in a ULID or a version 7 UUID. Throws INVALID (definite) for anything else. */
 export function timeOfId(id: string): Date {
   if (typeof id === "string" && UUID_V7.test(id))
     return new Date(Number.parseInt(id.slice(0, 8) + id.slice(9, 13), 16));

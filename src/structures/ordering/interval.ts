@@ -6,7 +6,7 @@
  * - I2 After `commitWait(t)`, `now().latest` is above t in every process.
  *
  * Source: Corbett et al., "Spanner: Google's Globally-Distributed Database" (2012), §3 and §4.1.2.
- * Leaves out: measuring the uncertainty.
+ * Not implemented: measuring the uncertainty.
  */
 import { fail } from "../../base/errors.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
@@ -15,12 +15,15 @@ import { requireDate, requireNumber } from "../arguments.ts";
 import type { ClockOptions, CurrentEnvironment } from "../process-state.ts";
 
 export interface IntervalClockOptions extends ClockOptions {
-  /** The most by which this machine's clock differs from the true time. Quorate cannot check it: take it from your time service. */
+  /**
+   * The maximum error of this machine's clock. Quorate cannot verify this value, so get it from
+   * your time service.
+   */
   readonly uncertaintyMs: number;
 }
 
 export interface IntervalClock {
-  /** Bounds of the true time. Use `latest` as the timestamp of a commit. */
+  /** Returns bounds on the true time. Use `latest` as the timestamp of a commit. */
   now(): { readonly earliest: Date; readonly latest: Date };
   /**
    * Waits until `timestamp` is certainly in the past: about twice the uncertainty for `now().latest`. Make the commit visible
@@ -44,7 +47,7 @@ export function createIntervalClock(
   );
   const now: IntervalClock["now"] = () => {
     const wallMs = Math.floor(current().clock.wallMs());
-    // The wall clock is rounded down, so it may be up to 1 ms later.
+    // `wallMs` is rounded down, so add 1 ms to the upper bound.
     return {
       earliest: new Date(wallMs - uncertaintyMs),
       latest: new Date(wallMs + 1 + uncertaintyMs),
@@ -56,7 +59,7 @@ export function createIntervalClock(
       requireKnownOptions(OBJECT, waitOptions, { signal: true });
       const { signal } = waitOptions;
       const timeMs = requireDate(OBJECT, "timestamp", timestamp);
-      // It reads the clock again after each sleep, because the clock may have stepped back.
+      // Read the clock again after each sleep, because it may have stepped back.
       while (signal?.aborted !== true) {
         const leftMs = timeMs - now().earliest.getTime();
         if (leftMs <= 0) return;

@@ -10,15 +10,18 @@
  */
 import { invalid, requireInteger, requireText } from "../arguments.ts";
 
-/** Gives each event of a process a timestamp that is above those of its causes. */
+/** Gives each event a higher timestamp than all events that happened before it. */
 export interface LogicalClock<Timestamp> {
-  /** The timestamp of a new local event, or of a message that you send. */
+  /** Returns the timestamp for a new local event or an outgoing message. */
   tick(): Timestamp;
-  /** Takes the timestamp of a message, and returns that of its arrival. If it throws INVALID, the clock is unchanged. */
+  /**
+   * Merges the timestamp of an incoming message, and returns the timestamp of the receive event. An
+   * INVALID error leaves the clock unchanged.
+   */
   receive(timestamp: Timestamp): Timestamp;
 }
 
-/** How many events of each process are known. A missing process counts as 0. It is plain JSON. */
+/** The number of known events per process, as plain JSON. A missing process counts as 0. */
 export type Vector = Readonly<Record<string, number>>;
 
 /** A received counter must leave room for further events. */
@@ -53,14 +56,20 @@ export function vectorClock(id: string): LogicalClock<Vector> {
   };
 }
 
-/** Says whether `a` happened before or after `b`. `"concurrent"`: neither knew of the other. */
+/**
+ * Returns whether `a` happened before or after `b`. `"concurrent"` means that neither happened
+ * before the other.
+ */
 export function compareVectors(a: Vector, b: Vector): "before" | "after" | "equal" | "concurrent" {
   const [left, right] = [Counters.parse("compareVectors", a), Counters.parse("compareVectors", b)];
   if (left.covers(right)) return right.covers(left) ? "equal" : "after";
   return right.covers(left) ? "before" : "concurrent";
 }
 
-/** A vector that can change. It is a Map, because an id such as "constructor" means something to an object. */
+/**
+ * A mutable vector. Uses a Map, because an id such as "constructor" would collide with a built-in
+ * object property.
+ */
 export class Counters {
   readonly #byId = new Map<string, number>();
 

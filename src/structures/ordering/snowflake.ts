@@ -2,7 +2,7 @@
  * Snowflake ids: 41 bits of milliseconds, 10 bits of machine id and 12 bits of sequence, in a positive 64-bit integer.
  *
  * Invariants:
- * - I1 The ids of one process with the same machine id and epoch increase, also across generators.
+ * - I1 The ids of one process with the same machine id and epoch increase, even across generators.
  * - I2 The time in an id is at most one second ahead of the wall clock.
  *
  * Source: Twitter, "Announcing Snowflake" (2010). Deviation: after 4,096 ids it borrows the next millisecond, because waiting
@@ -16,8 +16,8 @@ import { perProcess } from "../process-state.ts";
 
 export interface SnowflakeOptions extends ClockOptions {
   /**
-   * From 0 to 1,023. Ids are unique only if no other process or thread uses it at the same time. Before it is used again,
-   * let one second pass, plus the difference between the clocks.
+   * From 0 to 1,023. No other process or thread may use the same machine id at the same time.
+   * Before you reuse a machine id, wait one second plus the clock difference between the machines.
    */
   readonly machineId: number;
   /** Ids last for 69 years from this time. Never change it. Default 2020-01-01T00:00:00Z. */
@@ -25,9 +25,15 @@ export interface SnowflakeOptions extends ClockOptions {
 }
 
 export interface Snowflake {
-  /** A new id. Throws UNAVAILABLE (definite), with `details.retryAfterMs`, while the clock is over a second behind the last id. */
+  /**
+   * Returns a new id. Throws UNAVAILABLE (definite), with `details.retryAfterMs`, while the clock
+   * is over a second behind the last id.
+   */
   next(): bigint;
-  /** The parts of an id with the same epoch. It also takes the decimal text of an id. */
+  /**
+   * Splits an id, given as a bigint or a decimal string, into its parts. The id must use this
+   * generator's epoch.
+   */
   parse(id: bigint | string): {
     readonly time: Date;
     readonly machineId: number;
@@ -40,7 +46,7 @@ const DEFAULT_EPOCH_MS = 1_577_836_800_000;
 const IDS_PER_MS = 4_096;
 const AHEAD_MS_MAX = 1_000;
 
-/** Time × 4,096 + sequence of the last id, by epoch and machine id. */
+/** For each epoch and machine id, the last id's time × 4,096 + sequence. */
 const lastTicks = perProcess(() => new Map<string, number>());
 
 export function createSnowflake(options: SnowflakeOptions, current: CurrentEnvironment): Snowflake {

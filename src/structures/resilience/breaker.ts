@@ -12,7 +12,10 @@ import type { Clock } from "../../base/ports/clock.ts";
 import type { BreakerSettings } from "./options.ts";
 
 export type BreakerState = "closed" | "open" | "half-open";
-/** What an attempt showed about the dependency. `unknown`: it was aborted. */
+/**
+ * The health of the dependency according to one attempt. `unknown` means that the attempt was
+ * aborted.
+ */
 export type Health = "healthy" | "failing" | "unknown";
 
 export class Breaker {
@@ -24,9 +27,9 @@ export class Breaker {
   #failures = 0;
   #openUntilMs: number | undefined;
   #isProbing = false;
-  /** How often it has opened. */
+  /** The number of times that the breaker has opened. */
   #generation = 0;
-  /** The error that opened it. */
+  /** The error that opened the breaker. */
   cause: unknown;
 
   constructor(settings: BreakerSettings, clock: Clock) {

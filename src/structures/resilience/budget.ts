@@ -1,7 +1,9 @@
 /**
- * The budget for retries and hedges: a token bucket that calls fill. Time also fills it slowly, so that rare calls can retry.
+ * The budget for retries and hedges, as a token bucket. Each call adds tokens. The bucket also
+ * refills slowly over time, so that infrequent calls can retry.
  *
  * Invariant: in any period, extra attempts ≤ burst + ratio × calls + seconds.
+ *
  * Source: Beyer et al., "Site Reliability Engineering" (2016), chapter 21.
  */
 import type { Clock } from "../../base/ports/clock.ts";

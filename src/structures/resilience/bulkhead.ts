@@ -29,11 +29,15 @@ export class Bulkhead {
     this.#running++;
     return true;
   }
-  /** Queues for a slot, or returns undefined if the queue is full. `granted` must release the slot, also if it comes too late. */
+  /**
+   * Queues for a slot, or returns undefined if the queue is full. `granted` must release the slot,
+   * even if the slot is no longer needed.
+   */
   enqueue(granted: () => void): Cancel | undefined {
     if (this.#waiters.size >= this.#settings.queue) return undefined;
     let waiter = (): void => {};
-    // A promise keeps the async context of the waiter. A direct call would run in that of another request.
+    // A promise preserves the waiter's async context. A direct call would run in the context of the
+    // request that released the slot.
     void new Promise<void>((resolve) => (waiter = resolve)).then(granted);
     this.#waiters.add(waiter);
     return () => void this.#waiters.delete(waiter);

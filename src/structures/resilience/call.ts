@@ -5,7 +5,7 @@
  * - I1 Unless the function is idempotent, an attempt starts only if all earlier ones certainly had no effect.
  * - I2 The call throws a definite QuorateError only if no attempt can have had an effect.
  * - I3 Once the call has ended, no attempt starts, the unfinished ones are aborted, and no timer or listener is left.
- * - I4 An attempt keeps its slot in the bulkhead until the function has ended, also after a timeout.
+ * - I4 An attempt keeps its slot in the bulkhead until the function has ended, even after a timeout.
  *
  * Sources: Brooker, "Exponential Backoff and Jitter" (2015). Dean and Barroso, "The Tail at Scale" (2013).
  */
@@ -18,7 +18,7 @@ import type { Budget } from "./budget.ts";
 import type { Bulkhead } from "./bulkhead.ts";
 import type { Settings, Verdict } from "./options.ts";
 
-/** What your function is given. */
+/** The argument that a policy passes to your function. */
 export interface PolicyAttempt {
   /** Aborts when the result is no longer wanted: after a timeout, when the caller aborts, or when another attempt has won. */
   readonly signal: AbortSignal;
@@ -26,7 +26,7 @@ export interface PolicyAttempt {
   readonly attempt: number;
 }
 
-/** What the calls of a policy share within a process. */
+/** The state that all calls of a policy share within a process. */
 export interface Shared extends Environment {
   readonly settings: Settings;
   readonly breaker: Breaker;
@@ -36,7 +36,10 @@ export interface Shared extends Environment {
 }
 
 interface Attempt {
-  /** Node creates the signal of a controller when it is first read, which is costly. */
+  /**
+   * Read `controller.signal` only on demand. Node creates the signal lazily, and creating it is
+   * costly.
+   */
   readonly controller: AbortController;
   readonly generation: number;
   readonly cancelTimeout: Cancel;
@@ -182,7 +185,10 @@ export class Call<T> {
     else this.#throw(error);
   }
 
-  /** If a retry is refused, the error of the last attempt is the more useful one. */
+  /**
+   * Fails a call that the breaker or bulkhead refused. A refused retry reports the last attempt's
+   * error, which is more useful.
+   */
   #refuse(refusal: (shared: Shared) => QuorateError): void {
     this.#shared.counts.refused++;
     this.#throw(this.#attempts > 0 ? this.#lastError : refusal(this.#shared));
@@ -190,7 +196,7 @@ export class Call<T> {
 
   #abort(signal: AbortSignal): void {
     const { object } = this.#shared.settings;
-    const remedy = "See the cause for the reason of the signal.";
+    const remedy = "See the error's cause for the abort reason.";
     this.#throw(
       fail(
         "ABORTED",
@@ -219,7 +225,10 @@ export class Call<T> {
     );
   }
 
-  /** Ends the call with an error, whose outcome then covers all attempts (I2). */
+  /**
+   * Ends the call with an error. Makes a definite error indefinite if any attempt may have had an
+   * effect (I2).
+   */
   #throw(error: unknown, healthOfPending: Health = "unknown"): void {
     const isUncertain = this.#mayHaveHappened || this.#pending.size > 0;
     const thrown =

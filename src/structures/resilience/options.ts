@@ -5,18 +5,30 @@ import { invalid, requireInteger, requireNumber, requireText } from "../argument
 import type { ClockOptions } from "../process-state.ts";
 
 export interface RetrySettings {
-  /** How often the function is tried, including the first time. Default 3. */
+  /** The maximum number of attempts, including the first. Default 3. */
   readonly attempts: number;
-  /** The wait before a retry is random, from 0 up to a limit (full jitter). This is the first limit. Default 100. */
+  /**
+   * The maximum delay before the first retry. Each delay is random between 0 and its maximum (full
+   * jitter). Default 100.
+   */
   readonly baseMs: number;
-  /** The limit doubles with each retry, up to this. Default 5,000, or `baseMs` if that is higher. */
+  /**
+   * The maximum delay doubles with each retry, up to this value. Default 5,000, or `baseMs` if that
+   * is higher.
+   */
   readonly maxMs: number;
 }
 
 export interface BudgetSettings {
-  /** How many extra attempts each call earns. Each second earns one more. Default 0.1. */
+  /**
+   * The number of extra attempts that each call adds to the budget. The budget also gains one
+   * attempt per second. Default 0.1.
+   */
   readonly ratio: number;
-  /** How many extra attempts can be saved up, and are available at the start. Default 10. Infinity turns the budget off. */
+  /**
+   * The initial and maximum number of extra attempts in the budget. Default 10. Infinity turns the
+   * budget off.
+   */
   readonly burst: number;
 }
 
@@ -25,14 +37,19 @@ export interface BreakerSettings {
   readonly failures: number;
   /** Default: twice `failures`. Set both to the same number to count consecutive errors. */
   readonly window: number;
-  /** How long it refuses all calls before it lets one through as a probe. Default 10,000. */
+  /**
+   * How long the breaker refuses all calls before it lets one through as a probe. Default 10,000.
+   */
   readonly openMs: number;
 }
 
 export interface BulkheadSettings {
-  /** How many attempts run at one time. */
+  /** The maximum number of concurrent attempts. */
   readonly concurrency: number;
-  /** How many more wait, in order of arrival. Default: the same as `concurrency`. */
+  /**
+   * The maximum number of calls that wait for a slot, in order of arrival. Default: the same as
+   * `concurrency`.
+   */
   readonly queue: number;
 }
 
@@ -43,16 +60,26 @@ export interface PolicyOptions extends ClockOptions {
   readonly name?: string | undefined;
   /** How long a whole call may take, with all waits and retries. Default 10,000. Infinity turns it off. */
   readonly timeoutMs?: number | undefined;
-  /** How long one attempt may take. Default: no limit of its own. Above 10,000, it requires `timeoutMs`. */
+  /**
+   * How long one attempt may take. By default only `timeoutMs` applies. A value above 10,000
+   * requires an explicit `timeoutMs`.
+   */
   readonly attemptTimeoutMs?: number | undefined;
   /**
-   * Whether the function may take effect twice without harm. Required with `retry`, and must be true with `hedge`.
-   * If false, only a definite error is retried: one that says that nothing happened.
+   * Whether the function can safely take effect twice. Required with `retry`, and must be true with
+   * `hedge`. If false, only definite errors are retried. An error is definite if the operation
+   * certainly did not happen.
    */
   readonly idempotent?: boolean | undefined;
-  /** Tries again after a transient error. If the error has a `retryAfterMs`, that is added to the wait. */
+  /**
+   * Retries after a transient error. If the error has a `retryAfterMs`, that time is added to the
+   * delay.
+   */
   readonly retry?: Optional<RetrySettings> | undefined;
-  /** Starts a second attempt beside one that has run for `afterMs`. The first value wins, and the other attempt is aborted. */
+  /**
+   * Starts a second attempt if the first is still running after `afterMs`. The first success wins,
+   * and the other attempt is aborted.
+   */
   readonly hedge?: { readonly afterMs: number } | undefined;
   /** Limits retries and hedges together. It applies by default. */
   readonly budget?: Optional<BudgetSettings> | undefined;
@@ -63,11 +90,14 @@ export interface PolicyOptions extends ClockOptions {
     | (Optional<BulkheadSettings> & Pick<BulkheadSettings, "concurrency">)
     | undefined;
   /**
-   * Whether an error of your function may go away by itself. Only such errors are retried, and counted by the breaker.
-   * Default: true. It is not called for a QuorateError, which says so in `retry`.
+   * Returns true if an error from your function is temporary. Only such errors are retried and
+   * counted by the breaker. Default: true. For a QuorateError, its `retry` field is used instead.
    */
   readonly isTransient?: ((error: unknown) => boolean) | undefined;
-  /** Whether an error proves that nothing happened. Default: false. It is not called for a QuorateError, which says so in `outcome`. */
+  /**
+   * Returns true if an error proves that the operation did not happen. Default: false. For a
+   * QuorateError, its `outcome` field is used instead.
+   */
   readonly isDefinite?: ((error: unknown) => boolean) | undefined;
 }
 
@@ -76,7 +106,7 @@ export interface Verdict {
   readonly isDefinite: boolean;
 }
 
-/** Checked options. A duration or limit that is turned off is Infinity. */
+/** Validated options. Infinity means that a timeout or limit is turned off. */
 export interface Settings {
   readonly object: string;
   readonly timeoutMs: number;
@@ -133,7 +163,7 @@ export function parseSettings(options: PolicyOptions): Settings {
     classify: (error) =>
       QuorateError.is(error)
         ? { isTransient: error.retry !== "never", isDefinite: error.outcome === "definite" }
-        : // The promise of an async function must not count as proof.
+        : // Compare with `true`, because an async predicate would return a truthy promise.
           { isTransient: isTransient(error), isDefinite: isDefinite(error) === true },
   };
 }

@@ -1,4 +1,7 @@
-/** A policy: the state that the calls to one dependency share. `call.ts` has the course of a call and its invariants. */
+/**
+ * A policy holds the state that all calls to one dependency share. See `call.ts` for how a call
+ * runs, and for its invariants.
+ */
 import { requireCallOptions } from "../../contract/call-options.ts";
 import { invalid } from "../arguments.ts";
 import type { CurrentEnvironment } from "../process-state.ts";
@@ -14,10 +17,12 @@ import { parseSettings, parseTimeout } from "./options.ts";
 
 export interface Policy {
   /**
-   * Runs `work`, and returns its value or throws its last error. `timeoutMs` replaces that of the policy.
+   * Runs `work`, and returns its value or throws its last error. `timeoutMs` overrides the policy's
+   * timeout.
    *
-   * Throws UNAVAILABLE (definite) if the breaker is open, and OVERLOADED (definite) if the bulkhead is full.
-   * Throws TIMEOUT or ABORTED, which are definite only if no attempt can have had an effect.
+   * Throws UNAVAILABLE (definite) if the breaker is open, and OVERLOADED (definite) if the bulkhead
+   * is full. Throws TIMEOUT or ABORTED, which are definite only if no attempt can have had an
+   * effect.
    */
   run<T>(
     work: (attempt: PolicyAttempt) => T | PromiseLike<T>,
@@ -26,7 +31,7 @@ export interface Policy {
       readonly timeoutMs?: number | undefined;
     },
   ): Promise<T>;
-  /** Its present state and its totals, for metrics and health checks. */
+  /** Returns the policy's current state and counters, for metrics and health checks. */
   explain(): PolicyExplanation;
 }
 
@@ -40,7 +45,7 @@ export interface PolicyExplanation {
   readonly calls: number;
   readonly retries: number;
   readonly hedges: number;
-  /** Of calls and of attempts. */
+  /** Call timeouts plus attempt timeouts. */
   readonly timeouts: number;
   /** Attempts that the breaker or the bulkhead refused. */
   readonly refused: number;

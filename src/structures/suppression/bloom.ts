@@ -17,23 +17,26 @@ import type { Restorable } from "../stored.ts";
 import { readInteger, restorable, store } from "../stored.ts";
 
 export interface FilterOptions {
-  /** How many different keys you will add. */
+  /** The number of distinct keys that you will add. */
   readonly capacity: number;
-  /** How often `has` is true for a key that was never added, once `capacity` is reached. Default 0.01. */
+  /**
+   * The probability that `has` returns true for a key that was never added, once `capacity` is
+   * reached. Default 0.01.
+   */
   readonly falsePositiveRate?: number | undefined;
 }
 
-/** A set that may report a key that was never added, but never misses one that was. */
+/** A probabilistic set with false positives but no false negatives. */
 export interface BloomFilter {
   /** Adds a key. Returns true if the key is certainly new. Beyond the capacity, false positives become more frequent. */
   add(key: Key): boolean;
-  /** False: the key was never added. True: it probably was. */
+  /** Returns true if the key was probably added, and false if it certainly was not. */
   has(key: Key): boolean;
   /** Adds all keys of `other`. Throws INVALID unless both have the same kind and size. */
   merge(other: BloomFilter): this;
-  /** The memory that its bits take. */
+  /** The size of the bit array. */
   readonly sizeBytes: number;
-  /** A copy that `fromBytes` restores. */
+  /** Serialises the filter. Restore it with `fromBytes`. */
   toBytes(): Uint8Array;
 }
 
@@ -97,13 +100,13 @@ export class ClassicBloom implements BloomFilter {
   has(key: Key): boolean {
     return this.probe(hashKey("bloomFilter", key), false);
   }
-  /** Whether all bits of the hash were set. Sets them if `isAdding`. */
+  /** Returns true if all bits for the hash were already set. Sets them if `isAdding` is true. */
   probe(hash: Hash, isAdding: boolean): boolean {
     const bits = this.#bits;
     const step = hash[1] | 1;
     let missing = 0;
     for (let left = this.#probes, next = hash[0]; left > 0; left--, next = (next + step) | 0) {
-      // Without mixing, double hashing misses low rates in small filters.
+      // Without mixing, double hashing cannot reach low false positive rates in small filters.
       const word = mix(next);
       const at = indexBelow(word, bits.length);
       const bit = 1 << ((word ^ (step >>> 29)) & 7);
@@ -132,7 +135,7 @@ export class ClassicBloom implements BloomFilter {
   }
 }
 
-/** A key chooses one block, and one bit in each of the block's eight words. */
+/** Maps each key to one block, and to one bit in each of the block's eight words. */
 class BlockedBloom implements BloomFilter {
   readonly #bits: Uint8Array;
 
@@ -172,7 +175,7 @@ class BlockedBloom implements BloomFilter {
     const block = indexBelow(hash[0], bits.length / BLOCK_BYTES) * BLOCK_BYTES;
     let missing = 0;
     for (let word = 0, choices = hash[1]; word < BLOCK_WORDS; word++, choices >>= 5) {
-      // Each word uses five bits of the hash, so 32 bits last for six words.
+      // Each word consumes five hash bits, so 32 bits cover only six words.
       if (word === 6) choices = mix(hash[0] ^ hash[1]);
       const at = block + 4 * word + ((choices >> 3) & 3);
       const bit = 1 << (choices & 7);
@@ -185,7 +188,10 @@ class BlockedBloom implements BloomFilter {
   }
 }
 
-/** The false positive rate when the number of keys in a block has a Poisson distribution with this mean. */
+/**
+ * Returns the false positive rate if the number of keys per block has a Poisson distribution with
+ * this mean.
+ */
 function blockedRate(mean: number): number {
   let rate = 0;
   let probability = Math.exp(-mean);

@@ -21,15 +21,15 @@ import { parseFilterOptions } from "./bloom.ts";
 export interface CuckooFilter {
   /** Adds one copy of a key. Throws QUOTA (definite) if the filter is full, or holds eight copies of the key. */
   add(key: Key): void;
-  /** False: the key is not in the filter. True: it probably is. */
+  /** Returns true if the key is probably in the filter, and false if it certainly is not. */
   has(key: Key): boolean;
   /** Deletes one copy, and returns whether there was one. Delete only keys that you added: otherwise another key may be lost. */
   delete(key: Key): boolean;
   /** Adds all keys of `other`, or throws QUOTA (definite). Throws INVALID unless both have the same size. */
   merge(other: CuckooFilter): this;
-  /** The memory that its table takes. */
+  /** The size of the table. */
   readonly sizeBytes: number;
-  /** A copy that `fromBytes` restores. */
+  /** Serialises the filter. Restore it with `fromBytes`. */
   toBytes(): Uint8Array;
 }
 
@@ -63,7 +63,10 @@ export const cuckooFilter: Restorable<[options: FilterOptions], CuckooFilter> = 
   },
 );
 
-/** With three bytes of padding, because each slot is read as a 32-bit word. */
+/**
+ * Returns the table size. It includes three bytes of padding, because each slot is read as a 32-bit
+ * word.
+ */
 function tableBytes(bits: number, buckets: number): number {
   return (bits * buckets * SLOTS) / 8 + 3;
 }
@@ -71,7 +74,7 @@ function tableBytes(bits: number, buckets: number): number {
 class Cuckoo implements CuckooFilter {
   readonly #bits: number;
   readonly #mask: number;
-  /** An even number. */
+  /** The number of buckets, which is always even. */
   readonly #buckets: number;
   readonly #table: Uint8Array;
   readonly #words: DataView;
@@ -155,7 +158,10 @@ class Cuckoo implements CuckooFilter {
   #fingerprint(hash: Hash): number {
     return 1 + indexBelow(hash[1], this.#mask);
   }
-  /** The sum of the two buckets is odd, so they always differ. */
+  /**
+   * Returns the alternative bucket of a fingerprint. The two indexes have an odd sum, so they
+   * always differ.
+   */
   #otherBucket(bucket: number, fingerprint: number): number {
     const other = (indexBelow(mix(fingerprint), this.#buckets) | 1) - bucket;
     return other < 0 ? other + this.#buckets : other;
@@ -169,7 +175,7 @@ class Cuckoo implements CuckooFilter {
     const bit = slot * this.#bits;
     return (this.#words.getInt32(bit >>> 3, true) >>> (bit & 7)) & this.#mask;
   }
-  /** Writes a slot and returns what it held. */
+  /** Writes a slot and returns its previous value. */
   #swap(slot: number, fingerprint: number): number {
     const before = this.#read(slot);
     const bit = slot * this.#bits;

@@ -6,7 +6,7 @@
  * - I2 The false positive rates of all layers add up to less than the rate that was asked for.
  *
  * Source: Almeida, Baquero, Preguiça and Hutchison, "Scalable Bloom Filters" (2007).
- * Leaves out: merging. The union of two full layers would break I2.
+ * Not implemented: merging. The union of two full layers would break I2.
  */
 import { must } from "../../base/assert.ts";
 import { numberCodec } from "../../base/codec.ts";
@@ -20,7 +20,9 @@ import type { BloomFilter } from "./bloom.ts";
 import { ClassicBloom } from "./bloom.ts";
 
 export interface ScalableBloomOptions {
-  /** How often `has` is at most true for a key that was never added. Default 0.01. */
+  /**
+   * The maximum probability that `has` returns true for a key that was never added. Default 0.01.
+   */
   readonly falsePositiveRate?: number | undefined;
 }
 
@@ -58,7 +60,10 @@ export const scalableBloomFilter: Restorable<
   },
 );
 
-/** Layers double from 4,096 keys, and stop doubling before one exceeds the limit of a table. */
+/**
+ * Returns the capacity of a layer. It starts at 4,096 keys and doubles, with a cap that respects
+ * the table size limit.
+ */
 function capacityOf(layer: number): number {
   return 2 ** Math.min(12 + layer, 24);
 }
@@ -66,7 +71,7 @@ function capacityOf(layer: number): number {
 class ScalableBloom implements ScalableBloomFilter {
   readonly #rate: number;
   readonly #layers: ClassicBloom[];
-  /** How many more keys the last layer takes. */
+  /** The remaining capacity of the last layer. */
   #free: number;
 
   constructor(rate: number, layers: ClassicBloom[], free: number) {

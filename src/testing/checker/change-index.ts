@@ -1,8 +1,9 @@
 /**
- * Every change of every key that is known: of the replay, and of all watches together.
+ * An index of all known changes by key, collected from the replay and from all watches.
  *
- * Invariants: I1 what the replay says wins; a change that only watches told counts as long as no replay denies it. I2 the
- * changes of a key are in ascending order of revision.
+ * Invariants:
+ * - I1 If the replay and a watch both have a change for the same key and revision, the replay wins.
+ * - I2 The changes of a key are in ascending order of revision.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { OrderedMap } from "../../base/ordered-map.ts";
@@ -10,7 +11,7 @@ import { type KeyValue, OPEN_END } from "../../contract/requests.ts";
 import type { WatchStream } from "./history/history.ts";
 import type { KeyRange, KeyspaceState } from "./keyspace-state.ts";
 
-/** A key after `revision`; `kv` is absent where it was deleted. */
+/** The state of a key after `revision`. `kv` is undefined if the key was deleted. */
 export interface KnownChange {
   readonly revision: number;
   readonly kv: KeyValue | undefined;
@@ -22,39 +23,39 @@ export class ChangeIndex {
 
   constructor(state: KeyspaceState | undefined, watches: readonly WatchStream[]) {
     for (const { revision, changes } of state?.log ?? [])
-      for (const { key, kv } of changes) this.#of(key).push({ revision, kv });
+      for (const { key, kv } of changes) this.#changesOf(key).push({ revision, kv });
     for (const { batches } of watches)
       for (const { events } of batches)
         for (const { kind, kv } of events)
           this.#insert(kv.key, { revision: kv.modRevision, kv: kind === "put" ? kv : undefined });
   }
 
-  #of(key: Bytes): KnownChange[] {
+  #changesOf(key: Bytes): KnownChange[] {
     let changes = this.#keys.get(key);
     if (changes === undefined) this.#keys.set(key, (changes = []));
     return changes;
   }
 
   #insert(key: Bytes, change: KnownChange): void {
-    const changes = this.#of(key);
+    const changes = this.#changesOf(key);
     const at = firstAt(changes, change.revision);
     if (changes[at]?.revision !== change.revision) changes.splice(at, 0, change);
   }
 
-  /** The change of a key at exactly this revision. */
+  /** Returns the change of `key` at exactly `revision`. */
   at(key: Bytes, revision: number): KnownChange | undefined {
     const changes = this.#keys.get(key) ?? [];
     const found = changes[firstAt(changes, revision)];
     return found?.revision === revision ? found : undefined;
   }
 
-  /** The key in front of `revision`. */
+  /** Returns the state of `key` just before `revision`. */
   before(key: Bytes, revision: number): KeyValue | undefined {
     const changes = this.#keys.get(key) ?? [];
     return changes[firstAt(changes, revision) - 1]?.kv;
   }
 
-  /** Changes of a range at revisions from `from` to `to`. */
+  /** Counts the changes in `range` between the revisions `from` and `to`, inclusive. */
   count(range: KeyRange, from: number, to: number, without: Without): number {
     let count = 0;
     this.#visit(range, (_, changes) => {
@@ -66,8 +67,11 @@ export class ChangeIndex {
     return count;
   }
 
-  /** The first of them that `delivered` denies. */
-  missing(
+  /**
+   * Returns the earliest change in `range` between `from` and `to` for which `delivered` returns
+   * false.
+   */
+  firstMissing(
     range: KeyRange,
     from: number,
     to: number,
@@ -105,7 +109,7 @@ function kindOf(change: KnownChange | undefined): "put" | "delete" {
   return change?.kv === undefined ? "delete" : "put";
 }
 
-/** Index of the first change at `revision` or later. */
+/** Returns the index of the first change at or after `revision`. */
 function firstAt(changes: readonly KnownChange[], revision: number): number {
   let low = 0;
   let high = changes.length;

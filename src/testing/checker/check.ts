@@ -1,11 +1,15 @@
 /**
- * Checks a recorded history: linearizability of keyspace and registers, ownership, resources, watches, leases, states.
+ * Checks a recorded history: linearizability of the keyspace and registers, and the rules for
+ * locks, resources, watches, leases and state hashes.
  *
- * Invariants: I1 the result is that of the worst check, and `unknown` is not `valid`. I2 only what the history has
- * something of is checked; a history with nothing to check is INVALID.
+ * Invariants:
+ * - I1 The overall result is the worst result of any check. `unknown` does not count as `valid`.
+ * - I2 A check runs only if the history has events for it. A history with nothing to check is
+ *   rejected with INVALID.
+ *
  * Source and rules: docs/internals/spec/history.md.
  */
-import { refusal } from "./history/fields.ts";
+import { invalidHistory } from "./history/fields.ts";
 import type { History } from "./history/history.ts";
 import { checkKeyspace } from "./keyspace.ts";
 import { checkLeases } from "./lease.ts";
@@ -18,9 +22,9 @@ import type { CheckName, Result, Verdict } from "./verdict.ts";
 import { checkWatches } from "./watch.ts";
 
 export interface CheckOptions {
-  /** Steps of search that each check may take before its verdict is unknown. */
+  /** Maximum search steps per check. Beyond this limit the verdict is unknown. */
   readonly stepsMax?: number | undefined;
-  /** Checks to make; absent: all that apply. */
+  /** The checks to run. Default: all that apply. */
   readonly only?: readonly CheckName[] | undefined;
 }
 export interface Report {
@@ -28,10 +32,13 @@ export interface Report {
   readonly verdicts: readonly Verdict[];
 }
 
-/** Beyond what an operation costs at least, this much is for search. */
+/** Default budget of search steps, in addition to a fixed amount per event. */
 const STEPS = 5_000_000;
 
-/** Errors: INVALID if there is nothing to check, or an operation outside of a declared scope. */
+/**
+ * Checks `history`. Throws INVALID if there is nothing to check or an operation is outside the
+ * declared scope.
+ */
 export function check(history: History, options: CheckOptions = {}): Report {
   const stepsMax = options.stepsMax ?? STEPS + 8 * history.events;
   const times = new LeaseTimes(history);
@@ -48,7 +55,7 @@ export function check(history: History, options: CheckOptions = {}): Report {
     checkStates(history),
   ];
   const verdicts = found.filter((each) => each !== undefined).filter((each) => wants(each.check));
-  if (verdicts.length === 0) throw refusal("history", "has nothing that could be checked");
+  if (verdicts.length === 0) throw invalidHistory("history", "has nothing that could be checked");
   return { result: worst(verdicts), verdicts };
 }
 

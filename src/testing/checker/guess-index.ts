@@ -1,8 +1,9 @@
 /**
- * Operations without an answer, by what they can have changed: so that a revision of which something was seen asks only
- * those that can have done it.
+ * Indexes indefinite operations by the keys they may have changed. To explain an observed change,
+ * the replay then tries only the operations that could have made it.
  *
- * Invariant: I1 whoever can have made a change is among those that are named for it.
+ * Invariants:
+ * - I1 A lookup returns every operation that could have made the change.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { KeyValue, TxnOperation } from "../../contract/requests.ts";
@@ -13,37 +14,40 @@ const NONE: readonly Operation[] = [];
 
 export class GuessIndex {
   readonly #all: readonly Operation[];
-  /** Puts of one value, by key and value. */
+  /** Puts with a known value, by key and value. */
   readonly #puts = new Map<string, Operation[]>();
-  /** Whatever else names single keys, by each of them. */
+  /** Other operations on individual keys, listed under each of their keys. */
   readonly #byKey = new Map<string, Operation[]>();
-  /** Deletes of ranges and ends of leases. */
-  readonly #wide: Operation[] = [];
+  /** Range deletes and lease revocations, which may change any key. */
+  readonly #anyKey: Operation[] = [];
 
   constructor(guesses: readonly Operation[]) {
     this.#all = guesses;
-    for (const guess of guesses) this.#take(guess);
+    for (const guess of guesses) this.#add(guess);
   }
 
-  #take(guess: Operation): void {
+  #add(guess: Operation): void {
     const call = guess.call as KeyspaceCall;
     if (call.kind === "put" && call.ignoreValue !== true)
-      return listed(this.#puts, putName(call.key, call.value), guess);
+      return appendTo(this.#puts, putName(call.key, call.value), guess);
     const keys = changedKeys(call);
-    if (keys === undefined) this.#wide.push(guess);
-    else for (const key of new Set(keys)) listed(this.#byKey, key, guess);
+    if (keys === undefined) this.#anyKey.push(guess);
+    else for (const key of new Set(keys)) appendTo(this.#byKey, key, guess);
   }
 
-  /** Those that can have brought a key to this; without a key all. */
-  able(seen: readonly [Bytes, KeyValue | undefined] | undefined): Iterable<Operation> {
+  /**
+   * Returns the operations that could have made the change `seen`, or all operations if no change
+   * was seen.
+   */
+  candidatesFor(seen: readonly [Bytes, KeyValue | undefined] | undefined): Iterable<Operation> {
     if (seen === undefined) return this.#all;
     const [key, kv] = seen;
     const puts = kv === undefined ? NONE : (this.#puts.get(putName(key, kv.value)) ?? NONE);
-    return [...puts, ...(this.#byKey.get(key) ?? NONE), ...this.#wide];
+    return [...puts, ...(this.#byKey.get(key) ?? NONE), ...this.#anyKey];
   }
 }
 
-function listed(lists: Map<string, Operation[]>, name: string, guess: Operation): void {
+function appendTo(lists: Map<string, Operation[]>, name: string, guess: Operation): void {
   const list = lists.get(name);
   if (list === undefined) lists.set(name, [guess]);
   else list.push(guess);
@@ -53,7 +57,7 @@ function putName(key: Bytes, value: Bytes): string {
   return `${key.length} ${key}${value}`;
 }
 
-/** Keys that a call can change; undefined: any. */
+/** Returns the keys that `call` can change, or undefined if it can change any key. */
 function changedKeys(call: KeyspaceCall): readonly Bytes[] | undefined {
   switch (call.kind) {
     case "put":

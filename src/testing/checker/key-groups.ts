@@ -1,13 +1,16 @@
 /**
- * Groups of keys that operations without an answer tie together: whatever one of them did, it did to keys of one group.
+ * Partitions keys with union-find. Two keys are in the same group if an indefinite operation uses
+ * both, so each such operation affects only one group.
  *
- * Invariant: I1 an operation that takes a range ties all keys; nothing is concluded from groups then.
+ * Invariants:
+ * - I1 An operation on a key range merges all keys into one group. The groups then give no
+ *   information.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { TxnOperation } from "../../contract/requests.ts";
 import type { KeyspaceCall } from "./history/calls.ts";
 
-/** A key, or the sign for any key. */
+/** A key, or the wildcard for any key. */
 type Member = Bytes | typeof ANY;
 const ANY = Symbol("any key");
 
@@ -22,7 +25,7 @@ export class KeyGroups {
     if (this.#parents.has(ANY)) for (const key of [...this.#parents.keys()]) this.#join(key, ANY);
   }
 
-  /** The groups that a call has to do with; undefined: any. */
+  /** Returns the groups that `call` touches, or undefined if it may touch any group. */
   of(call: KeyspaceCall): ReadonlySet<unknown> | undefined {
     const groups = new Set(membersOf(call).map((member) => this.#root(member)));
     return groups.has(this.#root(ANY)) || this.#parents.has(ANY) ? undefined : groups;

@@ -1,10 +1,12 @@
 /**
- * What may explain a revision that no answer claims: a revocation that was answered at it, an operation without an answer,
- * the end of a lease, or a change outside of the scope.
+ * Finds candidate explanations for a gap, that is, a revision that no acknowledged write produced.
+ * A candidate is a lease revocation that returned that revision, an indefinite operation, a lease
+ * expiry, or a change outside the scope.
  *
- * Invariants: I1 a candidate agrees with everything that is known of the revision. I2 none was invoked after the revision had
- * been told, nor is below what had been told before it was invoked. I3 where leases are believed to live as long as
- * they must, none ends before.
+ * Invariants:
+ * - I1 A candidate agrees with all observations of the revision.
+ * - I2 A candidate operation was invoked before any client saw this revision or a later one.
+ * - I3 If `ReplayOptions.times` is set, no candidate expires a lease before its deadline.
  */
 import type { TxnOperation } from "../../contract/requests.ts";
 import type { KeyspaceCall } from "./history/calls.ts";
@@ -12,11 +14,11 @@ import type { History, Operation } from "./history/history.ts";
 import { GuessIndex } from "./guess-index.ts";
 import type { Evidence } from "./keyspace-evidence.ts";
 import { evaluate } from "./keyspace-model.ts";
-import { type RevisionOrder, toldBy } from "./keyspace-order.ts";
+import { type RevisionOrder, firstSeenAt } from "./keyspace-order.ts";
 import type { Change, KeyspaceState } from "./keyspace-state.ts";
 import type { LeaseTimes } from "./lease-times.ts";
 
-/** What may explain a revision. */
+/** A possible explanation for a revision. */
 export interface Candidate {
   readonly changes: readonly Change[];
   readonly operation?: Operation | undefined;
@@ -26,10 +28,10 @@ export interface Candidate {
 
 export interface ReplayOptions {
   readonly since: number;
-  /** Others may write outside of the declared scope. */
+  /** Whether unrecorded clients may write outside the declared scope. */
   readonly others: boolean;
   readonly stepsMax: number;
-  /** Where leases may have ended only when their time was over. */
+  /** If set, a lease may expire only after its deadline. */
   readonly times: LeaseTimes | undefined;
 }
 
@@ -42,7 +44,7 @@ export class Candidates {
   readonly #options: ReplayOptions;
   readonly #state: KeyspaceState;
   readonly #index: GuessIndex;
-  /** Operations that were evaluated. */
+  /** The number of operations evaluated so far. */
   steps = 0;
 
   constructor(
@@ -60,15 +62,17 @@ export class Candidates {
     this.#index = new GuessIndex(order.guesses);
   }
 
-  /** Those for `revision` on the present state, but what is `used` already. */
+  /**
+   * Returns the candidates for `revision` in the current state, except the operations in `used`.
+   */
   of(revision: number, used: ReadonlySet<Operation>): readonly Candidate[] {
     const found: Candidate[] = [...this.#revokesAt(revision)];
     const [seen] = this.#evidence.at(revision) ?? [];
     if (this.#options.others && seen === undefined) found.push(OUTSIDE);
-    const told = toldBy(this.#order.told, revision);
-    for (const operation of this.#index.able(seen)) {
+    const firstSeen = firstSeenAt(this.#order.reported, revision);
+    for (const operation of this.#index.candidatesFor(seen)) {
       const floor = this.#order.floors[operation.index] ?? 0;
-      const late = operation.invoked >= told || floor >= revision;
+      const late = operation.invoked >= firstSeen || floor >= revision;
       if (late || used.has(operation)) continue;
       this.steps++;
       const changes = this.#changesOf(operation.call as KeyspaceCall, revision);
@@ -76,14 +80,17 @@ export class Candidates {
     }
     for (const lease of this.#leases(revision)) {
       const changes = this.#endOf(lease);
-      const at = this.#times[told] ?? Number.POSITIVE_INFINITY;
-      const early = this.#options.times?.forbids(lease, told, at) !== undefined;
+      const at = this.#times[firstSeen] ?? Number.POSITIVE_INFINITY;
+      const early = this.#options.times?.activeRenewal(lease, firstSeen, at) !== undefined;
       if (!early && this.#fits(revision, changes)) found.push({ changes, lease });
     }
     return found;
   }
 
-  /** Leases whose end can explain a revision: that of a key that went, else all that have keys. */
+  /**
+   * Returns the leases whose expiry could explain `revision`. If a deletion was observed, that is
+   * the deleted key's lease. If nothing was observed, it is any lease with keys.
+   */
   #leases(revision: number): readonly bigint[] {
     const [seen] = this.#evidence.at(revision) ?? [];
     if (seen === undefined) return this.#state.leases();
@@ -91,7 +98,10 @@ export class Candidates {
     return lease === 0n ? [] : [lease];
   }
 
-  /** Revocations answered at a revision wrote there, or found no key left. */
+  /**
+   * Returns candidates from the revocations that returned `revision`. Such a revocation either
+   * produced the revision or had no keys to delete.
+   */
   #revokesAt(revision: number): readonly Candidate[] {
     return (this.#order.revokes.get(revision) ?? []).flatMap((operation) => {
       const changes = this.#endOf((operation.call as { readonly id: bigint }).id);

@@ -1,147 +1,159 @@
 /**
- * What is known of a revision that no recorded answer claims: what reads and watches saw of it, and what they did not.
+ * Collects evidence from reads and watches about revisions that no acknowledged write produced.
  *
- * Invariants: I1 a key that was seen with a version at a later revision did not change in between. I2 a key that a watch
- * covers at a revision changed there if and only if the watch said so; this is believed only where watches are.
+ * Invariants:
+ * - I1 A key did not change between its `modRevision` and the revision at which it was read.
+ * - I2 If watches are trusted, a watched key changed at a revision if and only if the watch
+ *   reported the change.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { WatchEvent } from "../../contract/keyspace.ts";
 import type { KeyValue, TxnOperation, TxnOperationResponse } from "../../contract/requests.ts";
 import type { AnswerOf, KeyspaceCall } from "./history/calls.ts";
 import type { History, WatchStream } from "./history/history.ts";
-import { difference } from "./difference.ts";
+import { firstDifference } from "./difference.ts";
 import { type Change, covers } from "./keyspace-state.ts";
-import { type RevisionOrder, SINCE } from "./keyspace-order.ts";
+import { type RevisionOrder, INITIAL_REVISION } from "./keyspace-order.ts";
 
-/** The part of a watch's life in which it told everything. */
+/** The range of revisions for which a watch claims to have delivered every change. */
 interface Coverage {
-  readonly asked: WatchStream["asked"];
+  readonly requested: WatchStream["requested"];
   readonly from: number;
   readonly to: number;
 }
 
-/** Versions of one key. */
+/** The observed versions of one key. */
 interface Sightings {
-  /** By modRevision: the highest revision at which it was seen. */
+  /** Maps a version's `modRevision` to the highest revision at which that version was seen. */
   readonly until: Map<number, number>;
-  /** The modRevisions, ascending, once somebody asks. */
+  /** The keys of `until` in ascending order. Computed on first use. */
   mods: Float64Array | undefined;
 }
 
-/** Whether every revision that was told is that of an answered write: then nothing has to be explained. */
-function isClaimed({ header }: History, { writers, told, violations }: RevisionOrder): boolean {
-  const last = told.revisions.at(-1) ?? 0;
-  return violations.length === 0 && writers.size >= last - (header.since ?? SINCE);
+/** Reports whether acknowledged writes account for every revision. If so, no evidence is needed. */
+function hasNoGaps({ header }: History, { writers, reported, violations }: RevisionOrder): boolean {
+  const last = reported.revisions.at(-1) ?? 0;
+  return violations.length === 0 && writers.size >= last - (header.since ?? INITIAL_REVISION);
 }
 
 export class Evidence {
   readonly #seen = new Map<number, Map<Bytes, KeyValue | undefined>>();
   readonly #sightings = new Map<Bytes, Sightings>();
   readonly #coverage: Coverage[] = [];
-  readonly #told = new Map<number, WatchEvent[]>();
+  readonly #watchEvents = new Map<number, WatchEvent[]>();
   readonly #writers: RevisionOrder["writers"];
 
-  constructor(history: History, order: RevisionOrder, believesWatches: boolean) {
+  constructor(history: History, order: RevisionOrder, trustsWatches: boolean) {
     this.#writers = order.writers;
-    if (isClaimed(history, order)) return;
-    for (const { operation } of order.reads) this.#read(operation.call, operation.outcome);
-    for (const operation of order.writers.values()) this.#read(operation.call, operation.outcome);
+    if (hasNoGaps(history, order)) return;
+    for (const { operation } of order.reads) this.#addOperation(operation.call, operation.outcome);
+    for (const operation of order.writers.values())
+      this.#addOperation(operation.call, operation.outcome);
     const guesses = order.guesses.length > 0;
-    if (believesWatches) for (const watch of history.watches) this.#watch(watch, guesses);
+    if (trustsWatches) for (const watch of history.watches) this.#addWatch(watch, guesses);
   }
 
-  #read(call: unknown, outcome: unknown): void {
+  #addOperation(call: unknown, outcome: unknown): void {
     const { answer } = outcome as { readonly answer: TxnOperationResponse };
-    this.#answer(call as KeyspaceCall, answer, answer.revision);
+    this.#addResult(call as KeyspaceCall, answer, answer.revision);
   }
 
-  #answer(call: KeyspaceCall, answer: object, revision: number): void {
+  #addResult(call: KeyspaceCall, answer: object, revision: number): void {
     if (call.kind === "range") {
       const past = call.revision ?? 0;
       for (const kv of (answer as AnswerOf["range"]).kvs)
-        this.#sight(kv, past > 0 ? past : revision, call.keysOnly !== true);
+        this.#addSighting(kv, past > 0 ? past : revision, call.keysOnly !== true);
     } else if (call.kind === "put") {
       const { prevKv } = answer as AnswerOf["put"];
-      if (prevKv !== undefined) this.#sight(prevKv, revision - 1, true);
+      if (prevKv !== undefined) this.#addSighting(prevKv, revision - 1, true);
     } else if (call.kind === "deleteRange")
       for (const kv of (answer as AnswerOf["deleteRange"]).prevKvs)
-        this.#sight(kv, revision - 1, true);
+        this.#addSighting(kv, revision - 1, true);
     else if (call.kind === "txn") {
       const { succeeded, responses } = answer as AnswerOf["txn"];
       const taken: readonly TxnOperation[] = succeeded ? call.success : call.failure;
       for (const [at, response] of responses.entries()) {
         const operation = taken[at];
-        // Responses of the other branch are for the replay to refute.
-        if (operation?.kind === response.kind) this.#answer(operation, response, revision - 1);
+        // Skip responses that do not match the branch. The replay reports them.
+        if (operation?.kind === response.kind) this.#addResult(operation, response, revision - 1);
       }
     }
   }
 
-  #sight(kv: KeyValue, revision: number, whole: boolean): void {
+  #addSighting(kv: KeyValue, revision: number, hasValue: boolean): void {
     let sightings = this.#sightings.get(kv.key);
     if (sightings === undefined)
       this.#sightings.set(kv.key, (sightings = { until: new Map(), mods: undefined }));
     const before = sightings.until.get(kv.modRevision) ?? 0;
     sightings.until.set(kv.modRevision, Math.max(before, revision));
-    if (whole) this.#note(kv.modRevision, kv.key, kv);
+    if (hasValue) this.#addChange(kv.modRevision, kv.key, kv);
   }
 
-  #note(revision: number, key: Bytes, kv: KeyValue | undefined): void {
+  #addChange(revision: number, key: Bytes, kv: KeyValue | undefined): void {
     if (this.#writers.has(revision)) return;
     let keys = this.#seen.get(revision);
     if (keys === undefined) this.#seen.set(revision, (keys = new Map()));
     if (!keys.has(key)) keys.set(key, kv);
   }
 
-  /** What is told of every revision matters only where there is a choice. */
-  #watch({ asked, stands, batches }: WatchStream, guesses: boolean): void {
+  /**
+   * Adds the evidence from a watch. The full events are kept only if there are indefinite
+   * operations to choose between.
+   */
+  #addWatch({ requested, confirmed, batches }: WatchStream, guesses: boolean): void {
     let to = 0;
     for (const { revision, partial, events } of batches) {
       for (const event of events) {
         const { kind, kv, prevKv } = event;
-        this.#note(kv.modRevision, kv.key, kind === "put" ? kv : undefined);
+        this.#addChange(kv.modRevision, kv.key, kind === "put" ? kv : undefined);
         if (!guesses) continue;
-        if (kind === "put") this.#sight(kv, kv.modRevision, false);
-        if (prevKv !== undefined) this.#sight(prevKv, kv.modRevision - 1, true);
-        const others = this.#told.get(kv.modRevision);
-        if (others === undefined) this.#told.set(kv.modRevision, [event]);
+        if (kind === "put") this.#addSighting(kv, kv.modRevision, false);
+        if (prevKv !== undefined) this.#addSighting(prevKv, kv.modRevision - 1, true);
+        const others = this.#watchEvents.get(kv.modRevision);
+        if (others === undefined) this.#watchEvents.set(kv.modRevision, [event]);
         else others.push(event);
       }
       if (partial !== true) to = Math.max(to, revision);
     }
-    const from = asked.from ?? (stands === undefined ? to + 1 : stands.revision + 1);
-    if (to >= from) this.#coverage.push({ asked, from, to });
+    const from = requested.from ?? (confirmed === undefined ? to + 1 : confirmed.revision + 1);
+    if (to >= from) this.#coverage.push({ requested, from, to });
   }
 
-  /** Revisions of which something was seen. */
+  /** Returns the revisions at which a change was observed. */
   revisions(): Iterable<number> {
     return this.#seen.keys();
   }
 
-  /** What was seen of a revision. */
+  /** Returns the changes observed at `revision`. */
   at(revision: number): ReadonlyMap<Bytes, KeyValue | undefined> | undefined {
     return this.#seen.get(revision);
   }
 
-  /** What watches told of a revision, where an explanation has to be chosen. */
-  told(revision: number): readonly WatchEvent[] {
-    return this.#told.get(revision) ?? [];
+  /**
+   * Returns the watch events at `revision`. Always empty if the history has no indefinite writes.
+   */
+  watchEventsAt(revision: number): readonly WatchEvent[] {
+    return this.#watchEvents.get(revision) ?? [];
   }
 
-  /** Whether the changes at a revision agree with all that is known of it. */
+  /** Reports whether `changes` agree with all evidence about `revision`. */
   agrees(revision: number, changes: readonly Change[]): boolean {
     const seen = this.#seen.get(revision);
     let matched = 0;
     for (const { key, kv } of changes) {
       if (seen?.has(key) === true) {
-        if (difference(kv, seen.get(key)) !== undefined) return false;
+        if (firstDifference(kv, seen.get(key)) !== undefined) return false;
         matched++;
-      } else if (this.#unchanged(revision, key, kv === undefined ? "delete" : "put")) return false;
+      } else if (this.#isUnchanged(revision, key, kv === undefined ? "delete" : "put"))
+        return false;
     }
     return matched === (seen?.size ?? 0);
   }
 
-  /** Until when the version was seen that is the last one below `revision`. */
+  /**
+   * Finds the last known version of `key` before `revision`. Returns the highest revision at which
+   * that version was seen.
+   */
   #seenUntil(key: Bytes, revision: number): number {
     const sightings = this.#sightings.get(key);
     if (sightings === undefined) return 0;
@@ -156,11 +168,11 @@ export class Evidence {
     return low === 0 ? 0 : (sightings.until.get(mods[low - 1] as number) ?? 0);
   }
 
-  #unchanged(revision: number, key: Bytes, kind: WatchEvent["kind"]): boolean {
+  #isUnchanged(revision: number, key: Bytes, kind: WatchEvent["kind"]): boolean {
     if (this.#seenUntil(key, revision) >= revision) return true;
     return this.#coverage.some(
-      ({ asked, from, to }) =>
-        from <= revision && revision <= to && asked.without !== kind && covers(asked, key),
+      ({ requested, from, to }) =>
+        from <= revision && revision <= to && requested.without !== kind && covers(requested, key),
     );
   }
 }

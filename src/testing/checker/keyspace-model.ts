@@ -1,9 +1,11 @@
 /**
- * What an operation on the keyspace answers and changes, given the state: etcd's rules, for a state that a replay made.
+ * A model of etcd's semantics. Computes the result and the changes of an operation on a replayed
+ * state. Definite errors are not modelled, so they give no information about the state.
  *
- * Invariants: I1 compares and branches look at the state before the outermost transaction. I2 what a transaction reads
- * after its own changes includes them. I3 nothing here changes the state.
- * Leaves out: refusals; a definite failure says nothing about the state here.
+ * Invariants:
+ * - I1 All comparisons, including nested ones, see the state before the outermost transaction.
+ * - I2 A transaction reads its own earlier writes.
+ * - I3 Evaluation does not modify the state.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type {
@@ -27,7 +29,7 @@ export interface Evaluation {
   readonly changes: readonly Change[];
 }
 
-/** Evaluates on the newest state; a change gets `revision`. */
+/** Evaluates `operation` on the latest state. Its changes are assigned `revision`. */
 export function evaluate(
   state: KeyspaceState,
   operation: TxnOperation,
@@ -38,7 +40,7 @@ export function evaluate(
   return { response, changes: draft.changes() };
 }
 
-/** Evaluates what changes nothing on the state at `revision`. */
+/** Evaluates a read-only operation on the state at `revision`. */
 export function evaluateAt(
   state: KeyspaceState,
   operation: TxnOperation,
@@ -78,7 +80,7 @@ class Draft {
     }
   }
 
-  get #shown(): number {
+  get #resultRevision(): number {
     return this.#changed.size > 0 ? this.#revision : this.#revision - 1;
   }
 
@@ -99,7 +101,7 @@ class Draft {
   #range(request: RangeRequest): RangeResponse {
     const past = request.revision ?? 0;
     const kvs = past > 0 ? this.#state.range(request, past) : this.#live(request);
-    return answerRange(kvs, request, this.#shown);
+    return rangeResponse(kvs, request, this.#resultRevision);
   }
 
   #put(request: PutRequest): PutResponse {
@@ -121,24 +123,24 @@ class Draft {
     const gone = this.#live(request);
     for (const { key } of gone) this.#changed.set(key, undefined);
     const prevKvs = request.prevKv === true ? gone : [];
-    return { revision: this.#shown, deleted: gone.length, prevKvs };
+    return { revision: this.#resultRevision, deleted: gone.length, prevKvs };
   }
 
   #txn(request: TxnRequest): TxnResponse {
     const succeeded = request.compare.every((each) => this.#holds(each));
     const taken = succeeded ? request.success : request.failure;
     const responses = taken.map((operation) => this.operate(operation));
-    return { revision: this.#shown, succeeded, responses };
+    return { revision: this.#resultRevision, succeeded, responses };
   }
 
   #holds(compare: Compare): boolean {
     const found = this.#state.range(compare, this.#base);
-    if (found.length > 0) return found.every((kv) => relation(compare, kv));
-    return compare.target.kind !== "value" && relation(compare, undefined);
+    if (found.length > 0) return found.every((kv) => matches(compare, kv));
+    return compare.target.kind !== "value" && matches(compare, undefined);
   }
 }
 
-function relation({ target, result }: Compare, kv: KeyValue | undefined): boolean {
+function matches({ target, result }: Compare, kv: KeyValue | undefined): boolean {
   const left = fieldOf(target.kind, kv);
   const right = target.value;
   if (result === "equal") return left === right;
@@ -164,7 +166,7 @@ function fieldOf(
   }
 }
 
-function answerRange(
+function rangeResponse(
   kvs: readonly KeyValue[],
   request: RangeRequest,
   revision: number,
@@ -185,7 +187,7 @@ function answerRange(
   return { revision, kvs: shown, more: cut.length < sorted.length, count };
 }
 
-/** Equal ones stay in key order. */
+/** Returns the comparator for `sort`. Ties stay in key order. */
 function order(sort: NonNullable<RangeRequest["sort"]>): (a: KeyValue, b: KeyValue) => number {
   const field = (kv: KeyValue): string | number => {
     const { key, value, version, createRevision: create, modRevision: mod } = kv;

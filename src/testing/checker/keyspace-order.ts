@@ -1,21 +1,26 @@
 /**
- * What revisions say of the order of operations on the keyspace, and whether real time agrees.
+ * Orders keyspace operations by revision and checks that order against real time.
  *
- * Every change has a revision of its own and every answer names the revision at which it was given. The order by
- * revision, a write in front of the reads at its revision, is therefore the only one that can explain the answers. It
- * keeps real time if and only if nobody is given a revision below one that anybody had been given before he asked.
+ * Every write has its own revision, and every result includes the store's revision. So only one
+ * order can explain the results: by revision, with each write before the reads at its revision.
+ * That order respects real time if and only if no operation returns a revision lower than any
+ * client had seen before the invocation.
  *
- * Invariants: I1 two writes have two revisions. I2 a write's revision is above, a read's at least, every revision that was
- * told before it was invoked. I3 serializable reads and renewals of leases may be behind.
- * Source: etcd's robustness tests for checking by revision; Gibbons and Korach, "Testing Shared Memories" (1997): with the
- * order of writes known, checking is polynomial.
+ * Invariants:
+ * - I1 No two writes have the same revision.
+ * - I2 Let R be the highest revision seen before an invocation. A write returns a revision above R,
+ *   and a read at least R.
+ * - I3 Serializable reads and lease renewals may return a stale revision.
+ *
+ * Source: etcd's robustness tests, which also check by revision. Gibbons and Korach, "Testing
+ * Shared Memories" (1997), show that checking is polynomial if the order of writes is known.
  */
 import type { TxnOperation, TxnOperationResponse } from "../../contract/requests.ts";
 import { type Answer, type AnswerOf, isKeyspaceCall, type KeyspaceCall } from "./history/calls.ts";
 import type { History, Operation } from "./history/history.ts";
-import { named, type Violation } from "./verdict.ts";
+import { formatOperation, type Violation } from "./verdict.ts";
 
-/** An operation and the revision whose state it tells of. */
+/** A read operation and the revision that it read. */
 export interface Read {
   readonly revision: number;
   readonly operation: Operation;
@@ -23,24 +28,29 @@ export interface Read {
 
 export interface RevisionOrder {
   readonly writers: ReadonlyMap<number, Operation>;
-  /** By revision. */
+  /** Sorted by revision. */
   readonly reads: readonly Read[];
-  /** Answered revocations of leases by revision: whether they wrote depends on the state. */
+  /**
+   * Acknowledged lease revocations by revision. Whether they deleted any keys depends on the state.
+   */
   readonly revokes: ReadonlyMap<number, readonly Operation[]>;
-  /** May have written, at a revision that nobody was told. */
+  /** Indefinite operations that may have written at an unknown revision. */
   readonly guesses: readonly Operation[];
-  /** For each operation the highest revision that was told before it was invoked. */
+  /** For each operation, the highest revision that any client had seen before the invocation. */
   readonly floors: Float64Array;
-  /** Every revision that was told, ascending, with the first place at which it or a later one was. */
-  readonly told: { readonly revisions: Float64Array; readonly places: Float64Array };
+  /**
+   * The revisions that clients saw, ascending. For each, `places` has the index of the first event
+   * with that revision or a later one.
+   */
+  readonly reported: { readonly revisions: Float64Array; readonly places: Float64Array };
   readonly operations: number;
   readonly violations: readonly Violation[];
 }
 
 /** The revision of an empty store. */
-export const SINCE = 1;
+export const INITIAL_REVISION = 1;
 
-/** What an answered operation is in the order. */
+/** Classifies a successful operation by its role in the revision order. */
 function roleOf(
   call: KeyspaceCall,
   answer: Answer,
@@ -83,7 +93,7 @@ function isSerializable(operation: TxnOperation): boolean {
   return operation.kind === "range" && operation.consistency === "serializable";
 }
 
-/** Whether an operation without an answer may have changed keys. */
+/** Reports whether a call of this kind can change keys. */
 function mayWrite(call: KeyspaceCall): boolean {
   return ["put", "deleteRange", "txn", "leaseRevoke"].includes(call.kind);
 }
@@ -102,39 +112,39 @@ class Sweep {
   readonly #violations: Violation[] = [];
   readonly #invoked: (Operation | undefined)[];
   readonly #returned: (Operation | undefined)[];
-  /** Revision told at a place; 0: none. */
-  readonly #toldAt: Float64Array;
+  /** The revision that each event reported, or 0, by event index. */
+  readonly #seenAt: Float64Array;
   #operations = 0;
   readonly #since: number;
   #floor: number;
-  #teller = "the store when the history begins";
+  #floorSource = "the header";
 
   constructor(history: History) {
     this.#history = history;
-    this.#since = history.header.since ?? SINCE;
+    this.#since = history.header.since ?? INITIAL_REVISION;
     this.#floor = this.#since;
     this.#invoked = Array.from({ length: history.events });
     this.#returned = Array.from({ length: history.events });
-    this.#toldAt = new Float64Array(history.events);
+    this.#seenAt = new Float64Array(history.events);
     this.#floors = new Float64Array(history.operations.length);
-    for (const operation of history.operations) this.#take(operation);
-    for (const { stands, batches } of history.watches) {
-      if (stands !== undefined) this.#toldAt[stands.place] = stands.revision;
+    for (const operation of history.operations) this.#add(operation);
+    for (const { confirmed, batches } of history.watches) {
+      if (confirmed !== undefined) this.#seenAt[confirmed.place] = confirmed.revision;
       for (const { place, revision, partial, events } of batches) {
         const last = events.at(-1)?.kv.modRevision ?? 0;
-        this.#toldAt[place] = partial === true ? last : Math.max(revision, last);
+        this.#seenAt[place] = partial === true ? last : Math.max(revision, last);
       }
     }
   }
 
-  #take(operation: Operation): void {
+  #add(operation: Operation): void {
     const { call, outcome } = operation;
     if (!isKeyspaceCall(call)) return;
     this.#operations++;
     if (outcome.kind === "answer") {
       this.#invoked[operation.invoked] = operation;
       this.#returned[operation.returned] = operation;
-      this.#toldAt[operation.returned] = (outcome.answer as { readonly revision: number }).revision;
+      this.#seenAt[operation.returned] = (outcome.answer as { readonly revision: number }).revision;
     } else if (outcome.kind === "indefinite" && mayWrite(call)) {
       this.#invoked[operation.invoked] = operation;
       this.#guesses.push(operation);
@@ -147,10 +157,10 @@ class Sweep {
       if (begun !== undefined) this.#floors[begun.index] = this.#floor;
       const ended = this.#returned[place];
       if (ended !== undefined) this.#end(ended);
-      const told = this.#toldAt[place] as number;
-      if (told <= this.#floor) continue;
-      this.#floor = told;
-      this.#teller = ended === undefined ? "a watch" : named(ended);
+      const reported = this.#seenAt[place] as number;
+      if (reported <= this.#floor) continue;
+      this.#floor = reported;
+      this.#floorSource = ended === undefined ? "a watch" : formatOperation(ended);
     }
     this.#reads.sort((a, b) => a.revision - b.revision);
     return {
@@ -159,7 +169,7 @@ class Sweep {
       revokes: this.#revokes,
       guesses: this.#guesses,
       floors: this.#floors,
-      told: this.#told(),
+      reported: this.#seenRevisions(),
       operations: this.#operations,
       violations: this.#violations,
     };
@@ -172,18 +182,18 @@ class Sweep {
     const role = roleOf(call, answer);
     const floor = this.#floors[operation.index] ?? 0;
     const late = role === "write" ? revision <= floor : role !== "behind" && revision < floor;
-    if (late) this.#late(operation, revision, floor, role === "write");
+    if (late) this.#reportStale(operation, revision, floor, role === "write");
     if (role === "write") this.#write(operation, revision);
     else if (role === "revoke") {
       const others = this.#revokes.get(revision);
       if (others === undefined) this.#revokes.set(revision, [operation]);
       else others.push(operation);
     } else if (role === "read" || (role === "behind" && call.kind !== "leaseKeepAlive")) {
-      const asked = call.kind === "range" ? (call.revision ?? 0) : 0;
-      if (asked > revision) this.#ahead(operation, asked, revision);
-      const told = asked > 0 ? asked : revision;
-      // Of what was before the history began nothing is known.
-      if (told >= this.#since) this.#reads.push({ revision: told, operation });
+      const requested = call.kind === "range" ? (call.revision ?? 0) : 0;
+      if (requested > revision) this.#reportFutureRead(operation, requested, revision);
+      const reported = requested > 0 ? requested : revision;
+      // The state before the start of the history is unknown, so older reads cannot be checked.
+      if (reported >= this.#since) this.#reads.push({ revision: reported, operation });
     }
   }
 
@@ -193,14 +203,14 @@ class Sweep {
       this.#writers.set(revision, operation);
       return;
     }
-    const what = `${named(other)} and ${named(operation)} both wrote at revision ${revision}`;
+    const what = `${formatOperation(other)} and ${formatOperation(operation)} both wrote at revision ${revision}`;
     const operations = [operation.id, other.id];
     this.#violations.push({ rule: "HIST-UNIQUE", what, place: operation.returned, operations });
   }
 
-  #late(operation: Operation, revision: number, floor: number, writes: boolean): void {
-    const when = `${floor} had been told (by ${this.#tellerOf(floor)}) before it was invoked`;
-    const what = `${named(operation)} ${writes ? "wrote at" : "was answered at"} revision ${revision}, though ${when}`;
+  #reportStale(operation: Operation, revision: number, floor: number, writes: boolean): void {
+    const when = `${this.#sourceOf(floor)} had reported revision ${floor} before the call`;
+    const what = `${formatOperation(operation)} ${writes ? "wrote at" : "returned"} revision ${revision}, but ${when}`;
     this.#violations.push({
       rule: "HIST-REALTIME",
       what,
@@ -209,13 +219,16 @@ class Sweep {
     });
   }
 
-  /** Who told of the floor is known while it is the newest. */
-  #tellerOf(floor: number): string {
-    return floor === this.#floor ? this.#teller : "others";
+  /**
+   * Names the source that reported the revision `floor`. Only the source of the latest floor is
+   * tracked.
+   */
+  #sourceOf(floor: number): string {
+    return floor === this.#floor ? this.#floorSource : "an earlier event";
   }
 
-  #ahead(operation: Operation, asked: number, revision: number): void {
-    const what = `${named(operation)} read revision ${asked} while the store stood at ${revision}`;
+  #reportFutureRead(operation: Operation, requested: number, revision: number): void {
+    const what = `${formatOperation(operation)} read revision ${requested} while the store was at revision ${revision}`;
     this.#violations.push({
       rule: "HIST-REALTIME",
       what,
@@ -224,10 +237,10 @@ class Sweep {
     });
   }
 
-  /** For each revision that was told the first place from which on it certainly existed. */
-  #told(): RevisionOrder["told"] {
+  /** Finds, for each reported revision, the first event that proves that the revision existed. */
+  #seenRevisions(): RevisionOrder["reported"] {
     const first = new Map<number, number>();
-    for (const [place, revision] of this.#toldAt.entries())
+    for (const [place, revision] of this.#seenAt.entries())
       if (revision > 0 && !first.has(revision)) first.set(revision, place);
     const revisions = Float64Array.from(first.keys()).sort();
     const places = new Float64Array(revisions.length);
@@ -240,8 +253,14 @@ class Sweep {
   }
 }
 
-/** The first place at which `revision`, or a later one, was told; Infinity if it never was. */
-export function toldBy({ revisions, places }: RevisionOrder["told"], revision: number): number {
+/**
+ * Returns the index of the first event that reported `revision` or a later one, or Infinity if
+ * there is none.
+ */
+export function firstSeenAt(
+  { revisions, places }: RevisionOrder["reported"],
+  revision: number,
+): number {
   let low = 0;
   let high = revisions.length;
   while (low < high) {

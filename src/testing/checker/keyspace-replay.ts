@@ -1,30 +1,34 @@
 /**
- * Replays a history of the keyspace in the order of its revisions, and explains revisions that no answer claims.
+ * Replays a keyspace history in revision order and searches for an explanation of each gap.
  *
- * A revision without a recorded writer is one of an operation that never got its answer, the end of a lease, or, where the
- * history declares a scope, a change outside of it. Candidates are tried in turn; what is known of the revision leaves few.
- * A contradiction goes back to the nearest guess that can have to do with its keys.
+ * A gap is a revision that no acknowledged write produced. Its cause is an indefinite operation,
+ * the end of a lease, or a change outside the declared scope. The replay tries the candidates in
+ * turn, and the evidence usually leaves only a few. On a contradiction, it backtracks to the latest
+ * guess that could affect the keys involved.
  *
- * Invariants: I1 an operation explains one revision at most. I2 it explains none that was told before it was invoked.
- * I3 every answer is compared with the model's at its revision. I4 the steps are bounded; beyond it is unknown.
+ * Invariants:
+ * - I1 An operation explains at most one revision.
+ * - I2 An operation never explains a revision that was seen before its invocation.
+ * - I3 Every result is compared with the model's result at that revision.
+ * - I4 The number of steps is limited. Beyond the limit the result is unknown.
  */
 import type { TxnOperation } from "../../contract/requests.ts";
 import type { KeyspaceCall } from "./history/calls.ts";
 import type { History, Operation } from "./history/history.ts";
-import { difference, shownValue } from "./difference.ts";
+import { firstDifference, formatValue } from "./difference.ts";
 import { KeyGroups } from "./key-groups.ts";
 import { type Candidate, Candidates, OUTSIDE, type ReplayOptions } from "./keyspace-candidates.ts";
 import type { Evidence } from "./keyspace-evidence.ts";
 import { evaluate, evaluateAt } from "./keyspace-model.ts";
-import { type RevisionOrder, toldBy } from "./keyspace-order.ts";
+import { type RevisionOrder, firstSeenAt } from "./keyspace-order.ts";
 import { type Change, KeyspaceState } from "./keyspace-state.ts";
-import { named, type Violation } from "./verdict.ts";
+import { formatOperation, type Violation } from "./verdict.ts";
 
 interface Guess {
   readonly slot: number;
   readonly candidates: readonly Candidate[];
   taken: number;
-  /** Groups of keys of the contradictions below; undefined: any. */
+  /** The key groups of the contradictions found after this guess. Undefined means all groups. */
   groups: Set<unknown> | undefined;
 }
 interface Contradiction {
@@ -33,7 +37,7 @@ interface Contradiction {
   readonly groups: ReadonlySet<unknown> | undefined;
 }
 
-/** The end of a lease as the replay explains it. */
+/** A lease expiry that the replay inferred. */
 export interface LeaseEnd {
   readonly lease: bigint;
   readonly revision: number;
@@ -43,7 +47,7 @@ export interface Replay {
   readonly result: "valid" | "invalid" | "unknown";
   readonly state: KeyspaceState;
   readonly ends: readonly LeaseEnd[];
-  /** Revisions explained by operations without an answer. */
+  /** The number of revisions attributed to indefinite operations. */
   readonly guessed: number;
   readonly steps: number;
   readonly violation?: Violation | undefined;
@@ -63,7 +67,7 @@ export class Replayer {
   readonly #slots: readonly number[];
   #read = 0;
   #steps = 0;
-  #worst: Contradiction | undefined;
+  #furthest: Contradiction | undefined;
 
   constructor(history: History, order: RevisionOrder, evidence: Evidence, options: ReplayOptions) {
     this.#history = history;
@@ -75,17 +79,20 @@ export class Replayer {
     this.#slots = this.#revisions();
   }
 
-  /** Every revision that has to be explained or of which something was told, ascending. */
+  /**
+   * Returns the revisions to replay in ascending order: all observed revisions and the gaps between
+   * them.
+   */
   #revisions(): readonly number[] {
     const { since, others } = this.#options;
     const marks = new Set<number>([since, ...this.#order.writers.keys()]);
     for (const { revision } of this.#order.reads) marks.add(revision);
     for (const revision of this.#order.revokes.keys()) marks.add(revision);
-    for (const revision of this.#order.told.revisions) marks.add(revision);
+    for (const revision of this.#order.reported.revisions) marks.add(revision);
     for (const revision of this.#evidence.revisions()) marks.add(revision);
     const sorted = Float64Array.from(marks).sort();
     const slots: number[] = [];
-    // Of a run that nobody saw, only as many can be guessed as there is to guess with.
+    // Limit each run of unobserved revisions to the number of possible explanations.
     const { operations } = this.#history;
     const leases = operations.filter(({ call }) => call.kind === "leaseGrant").length;
     const guesses = this.#order.guesses.length + leases;
@@ -103,31 +110,32 @@ export class Replayer {
     let at = 0;
     let result: Replay["result"] = "valid";
     while (at < this.#slots.length) {
-      const found = this.#slot(at);
+      const found = this.#replaySlot(at);
       if (found === undefined) {
         at++;
         continue;
       }
-      if (this.#worst === undefined || found.revision > this.#worst.revision) this.#worst = found;
-      const back = this.#retreat(found);
-      if (back === undefined || this.#taken > this.#options.stepsMax) {
+      if (this.#furthest === undefined || found.revision > this.#furthest.revision)
+        this.#furthest = found;
+      const back = this.#backtrack(found);
+      if (back === undefined || this.#totalSteps > this.#options.stepsMax) {
         result = back === undefined ? "invalid" : "unknown";
         break;
       }
       at = back;
     }
-    const violation = result === "valid" ? undefined : this.#worst?.violation;
+    const violation = result === "valid" ? undefined : this.#furthest?.violation;
     return {
       result,
       violation,
       state: this.#state,
       ends: this.#ends(),
       guessed: this.#used.size,
-      steps: this.#taken,
+      steps: this.#totalSteps,
     };
   }
 
-  get #taken(): number {
+  get #totalSteps(): number {
     return this.#steps + this.#candidates.steps;
   }
 
@@ -141,47 +149,59 @@ export class Replayer {
     });
   }
 
-  /** Carries out one revision; gives what contradicts it. */
-  #slot(at: number): Contradiction | undefined {
+  /** Replays one revision. Returns the first contradiction, if any. */
+  #replaySlot(at: number): Contradiction | undefined {
     this.#steps++;
     const revision = this.#slots[at] as number;
     const writer = this.#order.writers.get(revision);
-    const found = writer === undefined ? this.#open(at, revision) : this.#written(writer, revision);
-    return found ?? this.#told(revision) ?? this.#revoked(revision) ?? this.#answers(revision);
+    const found =
+      writer === undefined ? this.#fillGap(at, revision) : this.#applyWrite(writer, revision);
+    return (
+      found ??
+      this.#checkWatchEvents(revision) ??
+      this.#checkRevocations(revision) ??
+      this.#checkReads(revision)
+    );
   }
 
-  /** An explanation must agree with what watches told of the revision, and of the values before it. */
-  #told(revision: number): Contradiction | undefined {
-    for (const { kind, kv, prevKv } of this.#evidence.told(revision)) {
+  /**
+   * Checks the replayed state against the watch events at `revision`, including their previous
+   * values.
+   */
+  #checkWatchEvents(revision: number): Contradiction | undefined {
+    for (const { kind, kv, prevKv } of this.#evidence.watchEventsAt(revision)) {
       const { key } = kv;
-      const after = difference(kind === "put" ? kv : undefined, this.#state.get(key, revision));
-      const before = prevKv && difference(prevKv, this.#state.get(key, revision - 1));
+      const after = firstDifference(
+        kind === "put" ? kv : undefined,
+        this.#state.get(key, revision),
+      );
+      const before = prevKv && firstDifference(prevKv, this.#state.get(key, revision - 1));
       const wrong = after ?? before;
       if (wrong === undefined) continue;
-      const what = `a watch told ${shownValue(key)} of revision ${revision} otherwise: ${wrong}`;
+      const what = `the watch event for ${formatValue(key)} at revision ${revision} contradicts the writes: ${wrong}`;
       const found = this.#contradiction("HIST-GAP", what, revision, undefined);
       return { ...found, groups: this.#groups.of({ kind: "deleteRange", key }) };
     }
     return undefined;
   }
 
-  #written(writer: Operation, revision: number): Contradiction | undefined {
-    if (revision <= this.#options.since) return this.#early(revision, writer);
+  #applyWrite(writer: Operation, revision: number): Contradiction | undefined {
+    if (revision <= this.#options.since) return this.#writeBeforeStart(revision, writer);
     const call = writer.call as TxnOperation;
     const { response, changes } = evaluate(this.#state, call, revision);
     const wrong =
-      this.#compare(writer, response, revision) ?? this.#dead(writer, changes, revision);
+      this.#compare(writer, response, revision) ?? this.#checkLeaseAlive(writer, changes, revision);
     this.#state.apply(revision, changes);
     return wrong;
   }
 
-  #early(revision: number, operation: Operation): Contradiction {
-    const what = `${named(operation)} wrote at revision ${revision}, where the history begins`;
+  #writeBeforeStart(revision: number, operation: Operation): Contradiction {
+    const what = `${formatOperation(operation)} wrote at revision ${revision}, which is not after the start of the history`;
     return this.#contradiction("HIST-WRITE", what, revision, operation);
   }
 
   /** A key cannot be attached to a lease that has ended. */
-  #dead(
+  #checkLeaseAlive(
     writer: Operation,
     changes: readonly Change[],
     revision: number,
@@ -189,8 +209,9 @@ export class Replayer {
     for (const { kv } of changes) {
       const lease = kv?.lease ?? 0n;
       const end = this.#ended.get(lease) ?? Number.POSITIVE_INFINITY;
-      if (lease === 0n || end >= revision || this.#options.times?.reused(lease) === true) continue;
-      const what = `${named(writer)} attached a key to lease ${shownValue(lease)}, which had ended at revision ${end}`;
+      if (lease === 0n || end >= revision || this.#options.times?.mayBeReused(lease) === true)
+        continue;
+      const what = `${formatOperation(writer)} attached a key to lease ${formatValue(lease)}, which had ended at revision ${end}`;
       return this.#contradiction("HIST-LEASE-DEAD", what, revision, writer);
     }
     return undefined;
@@ -198,9 +219,9 @@ export class Replayer {
 
   #compare(operation: Operation, wanted: object, revision: number): Contradiction | undefined {
     const { answer } = operation.outcome as { readonly answer: object };
-    const wrong = difference(answer, wanted);
+    const wrong = firstDifference(answer, wanted);
     if (wrong === undefined) return undefined;
-    const what = `${named(operation)} cannot have been answered so at revision ${revision}: ${wrong}`;
+    const what = `${formatOperation(operation)} returned an impossible result at revision ${revision}: ${wrong}`;
     const rule = this.#order.writers.get(revision) === operation ? "HIST-WRITE" : "HIST-READ";
     return this.#contradiction(rule, what, revision, operation);
   }
@@ -213,7 +234,10 @@ export class Replayer {
   ): Contradiction {
     const place =
       operation === undefined || !Number.isFinite(operation.returned)
-        ? Math.min(toldBy(this.#order.told, revision), Math.max(0, this.#history.events - 1))
+        ? Math.min(
+            firstSeenAt(this.#order.reported, revision),
+            Math.max(0, this.#history.events - 1),
+          )
         : operation.returned;
     const neighbours = [revision - 1, revision, revision + 1].flatMap(
       (each) => this.#order.writers.get(each)?.id ?? [],
@@ -226,8 +250,11 @@ export class Replayer {
     return { violation: { rule, what, place, operations }, revision, groups };
   }
 
-  /** The reads of a revision. They are by revision, so that going back is a matter of an index. */
-  #answers(revision: number): Contradiction | undefined {
+  /**
+   * Checks the reads at `revision`. Reads are sorted by revision, so backtracking only has to reset
+   * an index.
+   */
+  #checkReads(revision: number): Contradiction | undefined {
     const { reads } = this.#order;
     this.#read = firstRead(reads, revision, this.#read);
     for (; reads[this.#read]?.revision === revision; this.#read++) {
@@ -240,21 +267,21 @@ export class Replayer {
     return undefined;
   }
 
-  /** After a revocation that was answered at this revision no key is left to the lease. */
-  #revoked(revision: number): Contradiction | undefined {
+  /** Checks that the leases revoked at `revision` have no keys left. */
+  #checkRevocations(revision: number): Contradiction | undefined {
     for (const operation of this.#order.revokes.get(revision) ?? []) {
       const { id } = operation.call as { readonly id: bigint };
       this.#ended.set(id, revision);
       const left = this.#state.attached(id);
       if (left.length === 0) continue;
-      const what = `${named(operation)} left ${shownValue(left[0])} to lease ${shownValue(id)} at revision ${revision}`;
+      const what = `${formatOperation(operation)} left ${formatValue(left[0])} attached to lease ${formatValue(id)} at revision ${revision}`;
       return this.#contradiction("HIST-LEASE-ATOMIC", what, revision, operation);
     }
     return undefined;
   }
 
-  /** A revision that no answer claims. */
-  #open(at: number, revision: number): Contradiction | undefined {
+  /** Applies the current candidate for a revision that no acknowledged write produced. */
+  #fillGap(at: number, revision: number): Contradiction | undefined {
     if (revision <= this.#options.since) return undefined;
     let guess = this.#guesses.at(-1);
     if (guess?.slot !== at) {
@@ -277,7 +304,7 @@ export class Replayer {
   #unexplained(revision: number): Contradiction {
     const [seen] = this.#evidence.at(revision) ?? [];
     if (seen === undefined) {
-      const what = `revision ${revision} was made by no operation that can have made it, and nobody saw what it changed`;
+      const what = `no operation can have produced revision ${revision}, and no client saw its changes`;
       return this.#contradiction("HIST-GAP", what, revision, undefined);
     }
     const [key, kv] = seen;
@@ -287,32 +314,35 @@ export class Replayer {
       .find((each) => !this.#evidence.at(revision)?.has(each));
     const split = lease !== 0n && left !== undefined;
     const what = split
-      ? `revision ${revision} deleted ${shownValue(key)} of lease ${shownValue(lease)} and left ${shownValue(left)}`
-      : `revision ${revision}, which ${kv === undefined ? "deleted" : "wrote"} ${shownValue(key)}, was made by no operation that can have made it`;
+      ? `revision ${revision} deleted ${formatValue(key)} but not ${formatValue(left)}, although both belong to lease ${formatValue(lease)}`
+      : `no operation can have produced revision ${revision}, which ${kv === undefined ? "deleted" : "wrote"} ${formatValue(key)}`;
     const rule = split ? "HIST-LEASE-ATOMIC" : "HIST-GAP";
     const found = this.#contradiction(rule, what, revision, undefined);
     return { ...found, groups: this.#groups.of({ kind: "deleteRange", key }) };
   }
 
-  /** Goes back to the nearest guess that can have to do with the contradiction; its slot, or undefined if there is none. */
-  #retreat({ groups }: Contradiction): number | undefined {
+  /**
+   * Backtracks to the latest guess that could have caused the contradiction. Returns its slot, or
+   * undefined if there is none.
+   */
+  #backtrack({ groups }: Contradiction): number | undefined {
     let concerned = groups === undefined ? undefined : new Set(groups);
     for (let guess = this.#guesses.at(-1); guess !== undefined; guess = this.#guesses.at(-1)) {
       const revision = this.#slots[guess.slot] as number;
-      this.#state.takeBack(revision);
-      this.#forget(guess, revision);
+      this.#state.rollBack(revision);
+      this.#undoGuess(guess, revision);
       if (this.#concerns(guess, concerned)) {
         guess.groups = union(guess.groups, concerned);
         guess.taken++;
         if (guess.taken < guess.candidates.length) return guess.slot;
-        concerned = this.#all(guess, guess.groups);
+        concerned = this.#allGroups(guess, guess.groups);
       }
       this.#guesses.pop();
     }
     return undefined;
   }
 
-  #forget(guess: Guess, revision: number): void {
+  #undoGuess(guess: Guess, revision: number): void {
     const { operation } = guess.candidates[guess.taken] ?? OUTSIDE;
     if (operation !== undefined) this.#used.delete(operation);
     for (const [lease, end] of this.#ended) if (end >= revision) this.#ended.delete(lease);
@@ -327,14 +357,14 @@ export class Replayer {
     });
   }
 
-  /** The groups of a guess that is used up: those below it and those of its candidates. */
-  #all(guess: Guess, groups: Set<unknown> | undefined): Set<unknown> | undefined {
+  /** Returns `groups` plus the groups of all candidates of an exhausted guess. */
+  #allGroups(guess: Guess, groups: Set<unknown> | undefined): Set<unknown> | undefined {
     let out = groups;
     for (const candidate of guess.candidates) out = union(out, this.#groupsOf(candidate));
     return out;
   }
 
-  /** The end of a lease can have to do with any key. */
+  /** Returns the key groups that a candidate affects. The end of a lease may affect any key. */
   #groupsOf({ operation, changes }: Candidate): ReadonlySet<unknown> | undefined {
     if (operation !== undefined) return this.#groups.of(operation.call as KeyspaceCall);
     return changes.length === 0 ? new Set() : undefined;
@@ -348,7 +378,10 @@ function union(
   return a === undefined || b === undefined ? undefined : new Set([...a, ...b]);
 }
 
-/** The first read at `revision` or later, looked for from `from` on if that is not behind it. */
+/**
+ * Returns the index of the first read at or after `revision`. Tries the hint `from` before a binary
+ * search.
+ */
 function firstRead(reads: RevisionOrder["reads"], revision: number, from: number): number {
   if (
     (reads[from - 1]?.revision ?? -1) < revision &&

@@ -1,15 +1,17 @@
 /**
- * The keyspace as a replay sees it: every version of every key by revision, so that any revision can be read and the
- * newest ones taken back.
+ * The multi-version keyspace of a replay. Any revision can be read, and the latest revisions can be
+ * rolled back.
  *
- * Invariants: I1 revisions are applied in ascending order. I2 taking back what was applied leaves no trace.
+ * Invariants:
+ * - I1 Revisions are applied in ascending order.
+ * - I2 A rollback restores the earlier state exactly.
  */
 import { must } from "../../base/assert.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { OrderedMap } from "../../base/ordered-map.ts";
 import { type KeyValue, OPEN_END } from "../../contract/requests.ts";
 
-/** A key after a revision; `kv` is absent where it was deleted. */
+/** The state of a key after a revision. `kv` is undefined if the key was deleted. */
 export interface Change {
   readonly key: Bytes;
   readonly kv: KeyValue | undefined;
@@ -36,15 +38,15 @@ export function covers({ key, end }: KeyRange, wanted: Bytes): boolean {
 export class KeyspaceState {
   readonly #keys = new OrderedMap<Version[]>();
   readonly #byLease = new Map<bigint, Set<Bytes>>();
-  /** What was applied, in order. */
+  /** The applied revisions, in order. */
   readonly log: Applied[] = [];
 
-  /** The key at `revision`, by default as it is now. */
+  /** Returns the state of `key` at `revision`, by default the latest. */
   get(key: Bytes, revision: number = Number.POSITIVE_INFINITY): KeyValue | undefined {
     return versionAt(this.#keys.get(key), revision);
   }
 
-  /** Live keys of a range at `revision`, in key order. */
+  /** Returns the live keys of a range at `revision`, in key order. */
   range({ key, end }: KeyRange, revision: number = Number.POSITIVE_INFINITY): readonly KeyValue[] {
     if (end === undefined) {
       const kv = this.get(key, revision);
@@ -59,12 +61,12 @@ export class KeyspaceState {
     return found;
   }
 
-  /** Keys that are attached to the lease now. */
+  /** Returns the keys currently attached to `lease`. */
   attached(lease: bigint): readonly Bytes[] {
     return [...(this.#byLease.get(lease) ?? [])].sort();
   }
 
-  /** Leases that have keys now. */
+  /** Returns the leases that currently have keys. */
   leases(): readonly bigint[] {
     return [...this.#byLease.keys()];
   }
@@ -73,26 +75,26 @@ export class KeyspaceState {
     for (const { key, kv } of changes) {
       let versions = this.#keys.get(key);
       if (versions === undefined) this.#keys.set(key, (versions = []));
-      this.#move(key, versions.at(-1)?.kv, kv);
+      this.#updateLeaseIndex(key, versions.at(-1)?.kv, kv);
       versions.push({ revision, kv });
     }
     this.log.push({ revision, changes });
   }
 
-  /** Takes back all that was applied at `revision` or later. */
-  takeBack(revision: number): void {
+  /** Rolls back `revision` and all later revisions. */
+  rollBack(revision: number): void {
     for (let last = this.log.at(-1); last !== undefined && last.revision >= revision;) {
       for (const { key } of last.changes) {
         const versions = must(this.#keys.get(key), "a key that was changed");
         const gone = versions.pop();
-        this.#move(key, gone?.kv, versions.at(-1)?.kv);
+        this.#updateLeaseIndex(key, gone?.kv, versions.at(-1)?.kv);
       }
       this.log.pop();
       last = this.log.at(-1);
     }
   }
 
-  #move(key: Bytes, from: KeyValue | undefined, to: KeyValue | undefined): void {
+  #updateLeaseIndex(key: Bytes, from: KeyValue | undefined, to: KeyValue | undefined): void {
     const before = from?.lease ?? 0n;
     const after = to?.lease ?? 0n;
     if (before === after) return;
@@ -113,7 +115,7 @@ function versionAt(
   revision: number,
 ): KeyValue | undefined {
   if (versions === undefined) return undefined;
-  // Most questions are about the newest.
+  // Fast path: most lookups are for the latest version.
   let at = versions.length - 1;
   if (at >= 0 && (versions[at] as Version).revision <= revision) return versions[at]?.kv;
   let low = 0;

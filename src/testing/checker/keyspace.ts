@@ -1,28 +1,29 @@
 /**
- * Linearizability of the keyspace: operations with revisions are replayed in the order of these.
+ * Checks that the keyspace is linearizable by replaying its operations in revision order.
  *
- * A history of writes with revisions is checked in time n log n. Where a revision is nobody's, watches are believed
- * first, and leases to live as long as they must. If that fails, one of both is at fault or the keyspace is: the replay is
- * tried without believing them, and what then holds says who is to blame.
+ * If every write has a known revision, the check takes O(n log n) time. To explain gaps, the first
+ * replay assumes that watches are correct and that no lease expires early. If it fails, further
+ * replays drop these assumptions. The outcome shows whether a watch, a lease or the keyspace is at
+ * fault.
  *
- * Leaves out: whether refusals were right; what a compaction makes unreadable; leases of more keys than one transaction
- * deletes.
+ * Not checked: whether definite errors were justified, which revisions a compaction makes
+ * unreadable, and leases with more keys than one transaction can delete.
  */
 import { isKeyspaceCall, type KeyspaceCall } from "./history/calls.ts";
-import { refusal } from "./history/fields.ts";
+import { invalidHistory } from "./history/fields.ts";
 import type { History, Scope } from "./history/history.ts";
 import { Evidence } from "./keyspace-evidence.ts";
-import { type RevisionOrder, revisionOrder, SINCE } from "./keyspace-order.ts";
+import { type RevisionOrder, revisionOrder, INITIAL_REVISION } from "./keyspace-order.ts";
 import { type Replay, Replayer } from "./keyspace-replay.ts";
 import { covers, type KeyRange } from "./keyspace-state.ts";
 import type { LeaseTimes } from "./lease-times.ts";
-import { Findings, named, type Verdict } from "./verdict.ts";
+import { Findings, formatOperation, type Verdict } from "./verdict.ts";
 
 export interface KeyspaceVerdict {
   readonly verdict: Verdict;
   /** The replay that explains the history, if there is one. */
   readonly replay: Replay | undefined;
-  readonly told: RevisionOrder["told"];
+  readonly reported: RevisionOrder["reported"];
 }
 
 export function checkKeyspace(
@@ -36,24 +37,24 @@ export function checkKeyspace(
   const order = revisionOrder(history);
   const findings = new Findings();
   for (const violation of order.violations) findings.add(violation);
-  const since = history.header.since ?? SINCE;
+  const since = history.header.since ?? INITIAL_REVISION;
   const base = { since, others: scope !== undefined };
-  const replayed = (believes: boolean, strict: boolean, steps: number): Replay =>
-    new Replayer(history, order, new Evidence(history, order, believes), {
+  const runReplay = (trustsWatches: boolean, strict: boolean, steps: number): Replay =>
+    new Replayer(history, order, new Evidence(history, order, trustsWatches), {
       ...base,
       stepsMax: steps,
       times: strict ? times : undefined,
     }).run();
-  const first = replayed(true, true, stepsMax);
+  const first = runReplay(true, true, stepsMax);
   let best: Replay | undefined = first.result === "valid" ? first : undefined;
   let { steps } = first;
-  for (const [believes, strict] of [
+  for (const [trustsWatches, strict] of [
     [true, false],
     [false, true],
     [false, false],
   ] as const) {
     if (best !== undefined || steps >= stepsMax) break;
-    const next = replayed(believes, strict, stepsMax - steps);
+    const next = runReplay(trustsWatches, strict, stepsMax - steps);
     steps += next.steps;
     if (next.result === "valid") best = next;
   }
@@ -68,18 +69,28 @@ export function checkKeyspace(
     guessed: (best ?? first).guessed,
     steps,
   };
-  return { verdict: findings.verdict("keyspace", counts, unknown), replay: best, told: order.told };
+  return {
+    verdict: findings.verdict("keyspace", counts, unknown),
+    replay: best,
+    reported: order.reported,
+  };
 }
 
-/** Nothing can be said of keys that others change: operations must keep to the scope. */
+/**
+ * Throws INVALID if an operation uses keys outside `scope`. Unrecorded clients may change those
+ * keys, so they cannot be checked.
+ */
 function checkScope({ operations }: History, scope: readonly Scope[]): void {
   for (const operation of operations) {
     if (isKeyspaceCall(operation.call) && !isWithin(operation.call, scope))
-      throw refusal(named(operation), "names keys outside of the scope that the header declares");
+      throw invalidHistory(
+        formatOperation(operation),
+        "uses keys outside of the scope that the header declares",
+      );
   }
 }
 
-/** Whether a call names no key outside of `scope`. */
+/** Reports whether all keys of `call` are inside `scope`. */
 export function isWithin(call: KeyspaceCall, scope: readonly Scope[]): boolean {
   return rangesOf(call).every((range) => scope.some((each) => within(each, range)));
 }

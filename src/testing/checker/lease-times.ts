@@ -1,24 +1,26 @@
 /**
- * How long each lease certainly lives, as its client can know.
+ * Computes the earliest time at which each lease may expire, as seen by its client.
  *
- * Invariant: I1 a renewal that was confirmed took effect after it was sent: the lease lives at least its time from
- * the moment of sending, less the margin that the history declares for clocks.
+ * Invariants:
+ * - I1 A confirmed renewal took effect after it was sent. So the lease lasts at least its TTL from
+ *   the send time, minus the history's clock margin.
+ *
  * Source: Gray and Cheriton, "Leases" (SOSP 1989), §2; etcd's lessor.
  */
 import type { AnswerOf } from "./history/calls.ts";
 import type { History, Operation } from "./history/history.ts";
 
-/** A renewal, or the grant, that put the end off. */
+/** A grant or renewal that extended the lease's deadline. */
 interface Renewal {
   readonly operation: Operation;
-  /** ms; once it was asked for, no end before this is allowed but by revocation. */
+  /** Only a revocation may end the lease between the invocation and this time, in ms. */
   readonly deadline: number;
 }
 
 interface Times {
-  /** By invocation, and so by deadline. */
+  /** Sorted by invocation, and therefore also by deadline. */
   readonly renewals: Renewal[];
-  /** Place from which on it may be revoked. */
+  /** The event index of the first revocation that may have taken effect. */
   revocable: number;
   grants: number;
 }
@@ -28,14 +30,14 @@ export class LeaseTimes {
   renewals = 0;
 
   constructor({ operations, header }: History) {
-    for (const operation of operations) this.#take(operation, header.marginMs);
+    for (const operation of operations) this.#add(operation, header.marginMs);
   }
 
   get count(): number {
     return this.#leases.size;
   }
 
-  #take(operation: Operation, marginMs: number): void {
+  #add(operation: Operation, marginMs: number): void {
     const { call, outcome } = operation;
     if (call.kind === "leaseRevoke") {
       const times = this.#of(call.id);
@@ -44,12 +46,12 @@ export class LeaseTimes {
     } else if (call.kind === "leaseGrant") {
       if (outcome.kind === "answer") {
         const { id, ttlMs } = outcome.answer as AnswerOf["leaseGrant"];
-        this.#renewed(this.#of(id), operation, ttlMs - marginMs);
+        this.#addRenewal(this.#of(id), operation, ttlMs - marginMs);
         this.#of(id).grants++;
       } else if (outcome.kind === "indefinite" && call.id !== 0n) this.#of(call.id).grants++;
     } else if (call.kind === "leaseKeepAlive" && outcome.kind === "answer") {
       const { ttlMs } = outcome.answer as AnswerOf["leaseKeepAlive"];
-      if (ttlMs > 0) this.#renewed(this.#of(call.id), operation, ttlMs - marginMs);
+      if (ttlMs > 0) this.#addRenewal(this.#of(call.id), operation, ttlMs - marginMs);
     }
   }
 
@@ -66,7 +68,7 @@ export class LeaseTimes {
     return times;
   }
 
-  #renewed(times: Times, operation: Operation, ttlMs: number): void {
+  #addRenewal(times: Times, operation: Operation, ttlMs: number): void {
     this.renewals++;
     const deadline = operation.invokedAt + ttlMs;
     const before = times.renewals.at(-1)?.deadline ?? Number.NEGATIVE_INFINITY;
@@ -74,18 +76,24 @@ export class LeaseTimes {
   }
 
   /**
-   * The renewal that forbids that the lease ended before `place`, at time `at`; undefined if it may have. One that was asked for
-   * later says nothing: a grant without an answer may come after the lease was found missing.
+   * Returns the renewal that guarantees that the lease is alive at event index `place` and time
+   * `at`. Returns undefined if the lease may have ended.
+   *
+   * Renewals invoked later are ignored, because an indefinite grant may take effect after the lease
+   * was reported missing.
    */
-  forbids(id: bigint, place: number, at: number): Renewal | undefined {
+  activeRenewal(id: bigint, place: number, at: number): Renewal | undefined {
     const times = this.#leases.get(id);
     if (times === undefined || times.revocable < place) return undefined;
     const last = times.renewals.findLast(({ operation }) => operation.invoked < place);
     return last !== undefined && at < last.deadline ? last : undefined;
   }
 
-  /** Whether the id was given out more than once, so that an end says nothing of the next one. */
-  reused(id: bigint): boolean {
+  /**
+   * Reports whether `id` may have been granted more than once. If so, the id may be in use again
+   * after its lease ended.
+   */
+  mayBeReused(id: bigint): boolean {
     return (this.#leases.get(id)?.grants ?? 0) !== 1;
   }
 }

@@ -1,4 +1,4 @@
-/** The search for an order against the definition: every order, tried one after another. */
+/** Compares the linearizability search with a brute-force search over all orders. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng, type Prng } from "../../base/prng.ts";
@@ -7,7 +7,7 @@ import type { Operation } from "./history/history.ts";
 import { Linearization } from "./linearize.ts";
 import { REGISTER } from "./register.ts";
 
-/** Whether some order of the operations is right: by trying them all. */
+/** Reports whether the operations are linearizable, by trying every order. */
 function hasOrder(state: string, left: readonly Operation[]): boolean {
   if (left.every(({ returned }) => returned === Infinity)) return true;
   return left.some((each) => {
@@ -61,7 +61,7 @@ function randomOperations(chance: Prng): readonly Operation[] {
   return operations.sort((a, b) => a.invoked - b.invoked);
 }
 
-test("[HIST-LINEAR] the search finds an order if and only if there is one", () => {
+test("[HIST-LINEAR] the search finds a valid order if and only if one exists", () => {
   const found = { valid: 0, invalid: 0 };
   for (let seed = 1; seed <= 6_000; seed++) {
     const operations = randomOperations(prng(seed));
@@ -73,7 +73,7 @@ test("[HIST-LINEAR] the search finds an order if and only if there is one", () =
   assert.ok(found.valid > 1_000 && found.invalid > 1_000, JSON.stringify(found));
 });
 
-test("[HIST-LINEAR] the prefix that it blames is the shortest that has no order", () => {
+test("[HIST-LINEAR] the search reports the shortest prefix that is not linearizable", () => {
   let blamed = 0;
   for (let seed = 1; seed <= 2_000; seed++) {
     const operations = randomOperations(prng(seed));
@@ -85,10 +85,16 @@ test("[HIST-LINEAR] the prefix that it blames is the shortest that has no order"
     const upTo = (place: number): readonly Operation[] =>
       operations
         .filter(({ invoked }) => invoked < place)
-        // What is under way may be left out, but comes to what it came to.
+        // A pending operation may be omitted. If it is included, it keeps its recorded result.
         .map((each) => (each.returned < place ? each : { ...each, returned: Infinity }));
-    assert.ok(hasOrder(REGISTER.initial, upTo(returned)), `seed ${seed}: before`);
-    assert.ok(!hasOrder(REGISTER.initial, upTo(returned + 1)), `seed ${seed}: with it`);
+    assert.ok(
+      hasOrder(REGISTER.initial, upTo(returned)),
+      `seed ${seed}: before the blocked return`,
+    );
+    assert.ok(
+      !hasOrder(REGISTER.initial, upTo(returned + 1)),
+      `seed ${seed}: including the blocked return`,
+    );
   }
   assert.ok(blamed > 300);
 });

@@ -1,35 +1,46 @@
 /**
- * Whether the operations on one object can be put in an order that is correct one at a time and keeps real time: the
- * search of Wing and Gong with Lowe's cache.
+ * Checks whether the operations on one object are linearizable, using Wing and Gong's search with
+ * Lowe's cache.
  *
- * Invariants: I1 an operation is placed only while no other one that is not placed has returned before it was invoked.
- * I2 a set of placed operations with the state that they lead to is visited once; sets are compared exactly, never by
- * hash. I3 an operation without a known outcome may be placed anywhere after its invocation, or nowhere. I4 the search
- * can be interrupted and gone on with, so that a caller can bound it.
- * Source: Wing and Gong, "Testing and Verifying Concurrent Objects" (1993); Lowe, "Testing for Linearizability" (2017), §4;
- * Athalye's porcupine for the list of calls and returns. Deviations: operations without outcome are tried last and have
- * no return in the list, and of equal ones the eldest goes first; a set is written as its first gap and what is beyond.
+ * Invariants:
+ * - I1 An operation is placed only after all operations that returned before its invocation.
+ * - I2 Each combination of placed operations and resulting state is visited once. Sets are compared
+ *   exactly, never by hash.
+ * - I3 An indefinite operation may be placed anywhere after its invocation, or omitted.
+ * - I4 The search can be suspended and resumed, so that the caller can limit its cost.
+ *
+ * Source: Wing and Gong, "Testing and Verifying Concurrent Objects" (1993); Lowe, "Testing for
+ * Linearizability" (2017), §4. The linked list of calls and returns is from Athalye's porcupine.
+ *
+ * Differences from the sources:
+ * - Indefinite operations have no return entry and are tried last. Equivalent ones are placed
+ *   oldest first.
+ * - The set of placed operations is encoded as the index of its first gap plus a bitmap of the
+ *   rest.
  */
 import { must } from "../../base/assert.ts";
 import type { Operation } from "./history/history.ts";
 
-/** One object, one operation at a time. States are text; equal states are equal text. */
+/**
+ * The sequential specification of an object. States are strings, and equal states must be equal
+ * strings.
+ */
 export interface SequentialModel {
   readonly initial: string;
-  /** The state after the operation, or undefined where its answer cannot be given. */
+  /** Returns the state after `operation`, or undefined if its result is impossible in `state`. */
   step(state: string, operation: Operation): string | undefined;
-  /** Operations that do the same and say the same have equal text. */
+  /** Returns a key that is equal for operations with the same call and the same result. */
   classOf(operation: Operation): string;
 }
 
-/** How far the best order came. */
+/** The furthest point that a failed search reached. */
 export interface Stuck {
   /**
-   * The operation before whose return there is no order. The shortest prefix that has none ends with that return, if what
-   * is under way by then may be left out but otherwise comes to what it came to.
+   * The operation whose return ends the shortest non-linearizable prefix. Operations still pending
+   * in that prefix are either omitted or keep their recorded result.
    */
   readonly blocked: Operation;
-  /** Operations of the longest order, last one last. */
+  /** The last few operations of the longest valid order, oldest first. */
   readonly order: readonly Operation[];
   readonly state: string;
 }
@@ -40,13 +51,16 @@ const BITS = 16;
 
 export class Linearization {
   readonly #model: SequentialModel;
-  /** Those that returned come first, each kind by invocation. */
+  /** Completed operations, then indefinite operations. Each part is sorted by invocation. */
   readonly #operations: readonly Operation[];
   readonly #returned: number;
   readonly #classes: Int32Array;
-  /** For an operation without outcome: the one before it in its class, or END. */
-  readonly #elder: Int32Array;
-  /** The list: entry 2n is the call of operation n, 2n + 1 its return. `#head` is in front of the first. */
+  /** For each indefinite operation, the previous indefinite operation in its class, or END. */
+  readonly #previousInClass: Int32Array;
+  /**
+   * A doubly linked list with the sentinel `#head`. Entry 2n is the call of operation n, and entry
+   * 2n + 1 is its return.
+   */
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
   readonly #head: number;
@@ -59,30 +73,30 @@ export class Linearization {
   #state = 0;
   #high = END;
   #entry: number;
-  /** Whether operations without outcome are being tried. */
+  /** Whether the search is currently trying indefinite operations. */
   #guessing = false;
   readonly #seen = new Set<string>();
   readonly #stateIds = new Map<string, number>();
   readonly #stateTexts: string[] = [];
-  /** By state and class. */
+  /** Cached results of `model.step`, by state and operation class. */
   readonly #steps = new Map<number, number>();
   #classCount = 0;
   #stuck: Stuck | undefined;
   #stuckAt = END;
-  /** Undefined while the search goes on. */
+  /** Undefined until the search has finished. */
   result: "valid" | "invalid" | undefined;
 
   constructor(model: SequentialModel, operations: readonly Operation[]) {
     this.#model = model;
-    const sure = operations.filter((each) => Number.isFinite(each.returned));
-    const unsure = operations.filter((each) => !Number.isFinite(each.returned));
-    this.#operations = [...sure, ...unsure];
-    this.#returned = sure.length;
-    this.#left = sure.length;
+    const completed = operations.filter((each) => Number.isFinite(each.returned));
+    const indefinite = operations.filter((each) => !Number.isFinite(each.returned));
+    this.#operations = [...completed, ...indefinite];
+    this.#returned = completed.length;
+    this.#left = completed.length;
     const count = this.#operations.length;
     this.#placed = new Uint8Array(count);
     this.#classes = new Int32Array(count);
-    this.#elder = new Int32Array(count).fill(END);
+    this.#previousInClass = new Int32Array(count).fill(END);
     this.#classify();
     this.#head = 2 * count;
     this.#next = new Int32Array(2 * count + 1).fill(END);
@@ -101,7 +115,7 @@ export class Linearization {
       classes.set(text, known);
       this.#classes[at] = known;
       if (at < this.#returned) continue;
-      this.#elder[at] = last.get(known) ?? END;
+      this.#previousInClass[at] = last.get(known) ?? END;
       last.set(known, at);
     }
     this.#classCount = classes.size;
@@ -121,7 +135,7 @@ export class Linearization {
     }
   }
 
-  /** Searches on for at most `steps` steps; gives how many it took. */
+  /** Continues the search for at most `steps` steps. Returns the number of steps taken. */
   run(steps: number): number {
     let taken = 0;
     while (this.result === undefined && taken < steps) {
@@ -131,34 +145,31 @@ export class Linearization {
     return taken;
   }
 
-  /** Where an invalid search came furthest. */
+  /** The furthest point reached. Available only if the result is `invalid`. */
   get stuck(): Stuck {
-    return must(
-      this.#stuck,
-      "an order was not found, so there is a place where the search stopped",
-    );
+    return must(this.#stuck, "a failed search records where it stopped");
   }
 
-  /** One entry of the list. */
+  /** Processes one list entry. */
   #walk(): number {
     const entry = this.#entry;
     if (entry === END || (entry & 1) === 1) {
-      if (this.#guessing) this.#back(entry);
+      if (this.#guessing) this.#backtrack(entry);
       else this.#guess();
       return 1;
     }
     const at = entry >> 1;
-    const unsure = at >= this.#returned;
+    const indefinite = at >= this.#returned;
     this.#entry = this.#next[entry] as number;
-    if (unsure !== this.#guessing || !this.#eldest(at)) return 1;
+    if (indefinite !== this.#guessing || !this.#isNextInClass(at)) return 1;
     const state = this.#step(at);
-    // One without outcome that changes nothing might as well be left out.
-    if (state === END || (unsure && state === this.#state)) return 1;
+    // Placing an indefinite operation that changes nothing is the same as omitting it.
+    if (state === END || (indefinite && state === this.#state)) return 1;
     this.#place(at, state);
     return 1;
   }
 
-  /** None of those that returned fits: those without outcome are next. */
+  /** Starts trying indefinite operations, because no completed operation fits. */
   #guess(): void {
     this.#guessing = true;
     this.#entry = this.#first();
@@ -168,12 +179,12 @@ export class Linearization {
     return this.#next[this.#head] as number;
   }
 
-  #eldest(at: number): boolean {
-    const elder = this.#elder[at] as number;
-    return elder === END || this.#placed[elder] === 1;
+  #isNextInClass(at: number): boolean {
+    const previous = this.#previousInClass[at] as number;
+    return previous === END || this.#placed[previous] === 1;
   }
 
-  /** Places the operation unless what comes of it has been tried. */
+  /** Places the operation, unless the resulting configuration was already visited. */
   #place(at: number, state: number): void {
     const high = at < this.#returned ? Math.max(this.#high, at) : this.#high;
     this.#placed[at] = 1;
@@ -198,9 +209,9 @@ export class Linearization {
     this.#entry = this.#first();
   }
 
-  /** Nothing fits in front of the return at `entry`. */
-  #back(entry: number): void {
-    if (entry !== END) this.#note(entry >> 1);
+  /** Undoes the last placement, because no operation fits before the return at `entry`. */
+  #backtrack(entry: number): void {
+    if (entry !== END) this.#recordStuck(entry >> 1);
     const at = this.#stack.pop();
     if (at === undefined) {
       this.result = "invalid";
@@ -221,17 +232,20 @@ export class Linearization {
 
   #unlink(entry: number): void {
     const before = this.#previous[entry] as number;
-    const behind = this.#next[entry] as number;
-    this.#next[before] = behind;
-    if (behind !== END) this.#previous[behind] = before;
+    const next = this.#next[entry] as number;
+    this.#next[before] = next;
+    if (next !== END) this.#previous[next] = before;
   }
 
-  /** In the reverse order of `#unlink`, its neighbours are still what they were. */
+  /**
+   * Puts an entry back. Entries must be relinked in the reverse order of `#unlink`, so that their
+   * stored neighbours are still correct.
+   */
   #relink(entry: number): void {
     const before = this.#previous[entry] as number;
-    const behind = this.#next[entry] as number;
+    const next = this.#next[entry] as number;
     this.#next[before] = entry;
-    if (behind !== END) this.#previous[behind] = entry;
+    if (next !== END) this.#previous[next] = entry;
   }
 
   #step(at: number): number {
@@ -260,7 +274,10 @@ export class Linearization {
     return `${key},${this.#bits(this.#returned, this.#operations.length)}`;
   }
 
-  /** From the lowest bit up, so that the end of a range needs no mark. */
+  /**
+   * Packs a range of `#placed` into a string. The lowest bit comes first, so no end marker is
+   * needed.
+   */
   #bits(from: number, to: number): string {
     let out = "";
     for (let at = from; at < to; at += BITS) {
@@ -272,7 +289,7 @@ export class Linearization {
     return out;
   }
 
-  #note(at: number): void {
+  #recordStuck(at: number): void {
     const blocked = this.#operations[at] as Operation;
     if (blocked.returned <= this.#stuckAt) return;
     this.#stuckAt = blocked.returned;

@@ -1,10 +1,15 @@
 /**
- * Linearizability of many objects, each for itself: a history is linearizable if and only if that of each object is.
+ * Checks linearizability one object at a time. A history is linearizable if and only if each
+ * object's history is.
  *
- * Invariants: I1 the searches take turns with growing shares, so that one that is hard does not hide another that is
- * quickly refuted. I2 the steps of all together are bounded; what is undecided then is unknown.
- * Source: Herlihy and Wing (1990), theorem 1 (locality); Horn and Kroening, "Faster Linearizability Checking via
- * P-Compositionality" (2015).
+ * Invariants:
+ * - I1 The searches take turns with growing step budgets, so a slow search cannot hide an obvious
+ *   violation in another object.
+ * - I2 The total number of steps is limited. If a search is unfinished at the limit, the result is
+ *   unknown.
+ *
+ * Source: Herlihy and Wing (1990), theorem 1 (locality); Horn and Kroening, "Faster Linearizability
+ * Checking via P-Compositionality" (2015).
  */
 import type { Operation } from "./history/history.ts";
 import { Linearization, type SequentialModel, type Stuck } from "./linearize.ts";
@@ -13,9 +18,9 @@ export interface ObjectsVerdict {
   readonly result: "valid" | "invalid" | "unknown";
   readonly objects: number;
   readonly steps: number;
-  /** Where it is invalid. */
+  /** Set if the result is `invalid`. */
   readonly stuck?: Stuck | undefined;
-  /** Names of objects that are undecided. */
+  /** The names of the objects whose search did not finish. */
   readonly undecided: readonly string[];
 }
 
@@ -29,7 +34,7 @@ export function checkObjects(
   stepsMax: number,
 ): ObjectsVerdict {
   const searches = new Map<string, Linearization>();
-  for (const [name, own] of grouped(operations, nameOf))
+  for (const [name, own] of groupByObject(operations, nameOf))
     searches.set(name, new Linearization(model, own));
   const objects = searches.size;
   let steps = 0;
@@ -46,7 +51,7 @@ export function checkObjects(
   return { result: undecided.length === 0 ? "valid" : "unknown", objects, steps, undecided };
 }
 
-function grouped(
+function groupByObject(
   operations: readonly Operation[],
   nameOf: (operation: Operation) => string,
 ): ReadonlyMap<string, readonly Operation[]> {

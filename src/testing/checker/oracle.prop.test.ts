@@ -1,4 +1,7 @@
-/** The fast checks against the search for an order, on small histories that are right, or spoilt at random. */
+/**
+ * Compares the fast checks with the general linearizability search, on small histories with and
+ * without random mutations.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../base/bytes.ts";
@@ -12,47 +15,50 @@ import { ReferenceModel } from "../../../test/support/reference-model.ts";
 import { validHistory } from "../../../test/support/workload/workload.ts";
 import { type Effect, World } from "../../../test/support/workload/world.ts";
 import { check } from "./check.ts";
-import { difference } from "./difference.ts";
+import { firstDifference } from "./difference.ts";
 import type { SequentialModel } from "./linearize.ts";
 import { checkObjects } from "./objects.ts";
 import type { CheckName } from "./verdict.ts";
 
 const STEPS = 1_000_000;
 
-/** The whole keyspace as one object: its state is all that was ever in it. */
+/** Models the whole keyspace as one object whose state includes all past revisions. */
 function keyspaceModel(): SequentialModel {
-  const twins = new Map<string, ReferenceModel>([["", new ReferenceModel(1)]]);
-  const textOf = (twin: ReferenceModel): string => {
-    const text = JSON.stringify(twin.states, (_, each: unknown) =>
+  const models = new Map<string, ReferenceModel>([["", new ReferenceModel(1)]]);
+  const textOf = (model: ReferenceModel): string => {
+    const text = JSON.stringify(model.states, (_, each: unknown) =>
       typeof each === "bigint" ? String(each) : each,
     );
-    if (!twins.has(text)) twins.set(text, twin);
+    if (!models.has(text)) models.set(text, model);
     return text;
   };
   return {
     initial: "",
     step(state, { call, outcome }) {
-      const twin = (twins.get(state) as ReferenceModel).clone();
+      const model = (models.get(state) as ReferenceModel).clone();
       const command = call as Command;
-      const reply = call.kind === "range" ? twin.range(call) : twin.call(command);
+      const reply = call.kind === "range" ? model.range(call) : model.call(command);
       if (!reply.ok) return outcome.kind === "answer" ? undefined : state;
       const right = outcome.kind !== "answer" || isSame(outcome.answer, reply.response);
-      return right ? textOf(twin) : undefined;
+      return right ? textOf(model) : undefined;
     },
     classOf: ({ id }) => String(id),
   };
 }
 
-function isSame(said: unknown, wanted: Response): boolean {
-  return difference(said, wanted) === undefined && (said as Response).revision === wanted.revision;
+function isSame(actual: unknown, wanted: Response): boolean {
+  return (
+    firstDifference(actual, wanted) === undefined &&
+    (actual as Response).revision === wanted.revision
+  );
 }
 
 const KEYS = ["a", "b"].map(utf8);
 
-/** A few concurrent clients of a small keyspace. */
+/** Generates a history of three concurrent clients on two keys. */
 function keyspaceHistory(seed: number): readonly HistoryEvent[] {
   const world = new World({ seed, lossless: seed % 3 === 0 });
-  const twin = new ReferenceModel(1);
+  const model = new ReferenceModel(1);
   const { chance } = world;
   let values = 0;
   const put = (): KeyspaceCall & { kind: "put" } => ({
@@ -78,7 +84,7 @@ function keyspaceHistory(seed: number): readonly HistoryEvent[] {
       },
     ]);
     const effect = (): Effect => {
-      const reply = call.kind === "range" ? twin.range(call) : twin.call(call as Command);
+      const reply = call.kind === "range" ? model.range(call) : model.call(call as Command);
       return reply.ok ? { answer: reply.response as RangeResponse } : { code: "INVALID" };
     };
     world.call(process, call, effect, () => next(process, left - 1));
@@ -88,8 +94,8 @@ function keyspaceHistory(seed: number): readonly HistoryEvent[] {
   return world.events;
 }
 
-/** Something a careless system, or none at all, would have said. */
-function disturbed(events: readonly HistoryEvent[], chance: Prng): readonly HistoryEvent[] {
+/** Randomly alters the content or timing of a result. The history may or may not stay valid. */
+function mutate(events: readonly HistoryEvent[], chance: Prng): readonly HistoryEvent[] {
   const out = [...events];
   const answers = out.flatMap((event, at) => (event.type === "answer" ? [at] : []));
   const at = chance.pick(answers);
@@ -104,7 +110,7 @@ function disturbed(events: readonly HistoryEvent[], chance: Prng): readonly Hist
   else if (dice === 1 && answer.kvs !== undefined)
     out[at] = { ...event, answer: { ...answer, kvs: [], count: 0 } as never };
   else if (dice === 2) {
-    // Returns as early as it can.
+    // Move the return to just after its invocation.
     const from = out.findIndex((each) => each.type === "invoke" && each.op === event.op);
     out.splice(at, 1);
     out.splice(from + 1, 0, { ...event, at: (out[from] as HistoryEvent).at });
@@ -125,7 +131,7 @@ function disturbed(events: readonly HistoryEvent[], chance: Prng): readonly Hist
   return out;
 }
 
-function agreement(
+function assertAgreement(
   name: CheckName,
   count: number,
   eventsOf: (seed: number) => readonly HistoryEvent[],
@@ -138,7 +144,7 @@ function agreement(
     const chance = prng(seed);
     let events = eventsOf(seed);
     if (!events.some(({ type }) => type === "answer")) continue;
-    for (let left = chance.below(3); left > 0; left--) events = disturbed(events, chance);
+    for (let left = chance.below(3); left > 0; left--) events = mutate(events, chance);
     const history = historyOf(events);
     const { result, verdicts } = check(history, { only: [name] });
     const wanted = slow(history) ? "valid" : "invalid";
@@ -162,8 +168,8 @@ function isLinearizable(
   return result === "valid";
 }
 
-test("[HIST-WRITE] replay by revision agrees with the search for an order (small keyspaces)", () => {
-  agreement("keyspace", 3_000, keyspaceHistory, ({ operations }) =>
+test("[HIST-WRITE] the replay agrees with the linearizability search on small keyspaces", () => {
+  assertAgreement("keyspace", 3_000, keyspaceHistory, ({ operations }) =>
     isLinearizable(
       operations.filter(({ call, outcome }) => call.kind !== "range" || outcome.kind === "answer"),
       () => "",
@@ -178,16 +184,23 @@ const GUARD: SequentialModel = {
     const { token, holder } = call as GuardedCall;
     const [last = "", by = ""] = state.split(" ");
     const accepts = token > Number(last) || (token === Number(last) && holder === by);
-    const said =
+    const actual =
       outcome.kind === "answer" ? (outcome.answer as { accepted: boolean }).accepted : accepts;
-    if (said !== accepts) return undefined;
+    if (actual !== accepts) return undefined;
     return accepts ? `${token} ${holder}` : state;
   },
   classOf: ({ id }) => String(id),
 };
 
-/** Only these kinds of call, and no more than a search can do. */
-function part(seed: number, kinds: readonly string[], name: RegExp): readonly HistoryEvent[] {
+/**
+ * Generates a history small enough to search, and keeps only the calls that match `kinds` and
+ * `name`.
+ */
+function filteredHistory(
+  seed: number,
+  kinds: readonly string[],
+  name: RegExp,
+): readonly HistoryEvent[] {
   const events = validHistory({ seed, calls: 5, clients: 3 });
   const ops = new Set(
     events.flatMap((event) =>
@@ -205,22 +218,25 @@ function part(seed: number, kinds: readonly string[], name: RegExp): readonly Hi
   return events.filter((event) => "op" in event && ops.has(event.op));
 }
 
-test("[HIST-RESOURCE] the sweep over tokens agrees with the search for an order (one resource)", () => {
+test("[HIST-RESOURCE] the resource check agrees with the linearizability search", () => {
   const flipped = (seed: number): readonly HistoryEvent[] => {
     const chance = prng(seed);
-    const events = part(seed, ["guarded"], /orders/);
+    const events = filteredHistory(seed, ["guarded"], /orders/);
     return events.map((event) =>
       event.type === "answer" && chance.chance(1, 40)
         ? { ...event, answer: { accepted: !(event.answer as { accepted: boolean }).accepted } }
         : event,
     );
   };
-  agreement("resource", 2_000, flipped, ({ operations }) =>
+  assertAgreement("resource", 2_000, flipped, ({ operations }) =>
     isLinearizable(operations, () => "", GUARD),
   );
 });
 
-/** Owner and last token; an ownership without an answered release may end at any time, by an operation of its own. */
+/**
+ * A lock whose state is the holder's token and the last token issued. A hold without a confirmed
+ * release may end at any time, through a synthetic operation with a negative id.
+ */
 const LOCK: SequentialModel = {
   initial: "0 0",
   step(state, { call, outcome, id }) {
@@ -233,13 +249,13 @@ const LOCK: SequentialModel = {
   classOf: ({ id }) => String(id),
 };
 
-test("[HIST-LOCK] ownerships by token agree with the search for an order (one lock)", () => {
-  agreement(
+test("[HIST-LOCK] the lock check agrees with the linearizability search", () => {
+  assertAgreement(
     "lock",
     2_000,
-    // Without places, refusals and lost answers: these are rules of their own.
+    // Drop queue positions and refused or indefinite acquisitions. Separate rules cover them.
     (seed) => {
-      const events = part(seed, ["acquire", "release"], /orders/);
+      const events = filteredHistory(seed, ["acquire", "release"], /orders/);
       const owned = new Set(
         events.flatMap((event) => {
           if (event.type !== "answer" || !("token" in event.answer)) return [];

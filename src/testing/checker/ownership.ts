@@ -1,42 +1,48 @@
 /**
- * Locks and elections: one owner at a time, tokens that grow, and, where it is recorded, order of arrival.
+ * Checks locks and elections for mutual exclusion, increasing tokens and, if recorded, arrival
+ * order.
  *
- * Ownerships in the order of their tokens must be possible one after another: none may certainly last until after a later one
- * has certainly begun. That is mutual exclusion, growth of tokens and their agreement with real time in one.
+ * The check sorts the holds by token. No hold may be known to last past the time by which a later
+ * hold had begun. This one condition covers mutual exclusion, increasing tokens and their agreement
+ * with real time.
  *
- * Invariants: I1 an ownership certainly lasts until its release was invoked, if that was answered `held`; otherwise, after
- * a loss or a crash, no longer than it took to begin. I2 who saw an owner's token saw it own.
- * Source: Burrows, "The Chubby Lock Service" (OSDI 2006), §2.4 for sequencers; docs/internals/spec/selection.md SEL-10, SEL-11.
+ * Invariants:
+ * - I1 If a release returned `held`, the hold lasted at least until the release was invoked.
+ *   Otherwise, as after a loss or a crash, the hold may have ended immediately.
+ * - I2 An observation of a token proves that its hold had begun.
+ *
+ * Source: Burrows, "The Chubby Lock Service" (OSDI 2006), §2.4 for sequencers;
+ * docs/internals/spec/selection.md SEL-10, SEL-11.
  */
 import type { Acquired, OwnershipCall, Released } from "./history/calls.ts";
-import type { History, Observed, Operation, Placed } from "./history/history.ts";
-import { Findings, named, type Verdict } from "./verdict.ts";
+import type { History, Observed, Operation, Indexed } from "./history/history.ts";
+import { Findings, formatOperation, type Verdict } from "./verdict.ts";
 
-/** One owner of one name, as far as is certain. */
+/** The known bounds of one hold of a lock or leadership. */
 interface Ownership {
   readonly token: number;
   readonly place: number | undefined;
   readonly operation: Operation | undefined;
   readonly release: Operation | undefined;
-  /** Had begun by then. */
+  /** The hold had begun by this event index. */
   readonly begun: number;
-  /** Had not ended by then. */
+  /** The hold had not ended by this event index. */
   readonly lasted: number;
   readonly who: string;
 }
-interface Named {
+interface LockEvents {
   readonly acquired: Operation[];
   readonly refused: Operation[];
-  /** Could stand in the way of others, without being an answered owner. */
+  /** Failed or refused acquisitions, which may still have blocked other contenders. */
   readonly waiting: Operation[];
   readonly released: Map<number, Operation>;
-  /** Releases that were answered `held`. */
-  readonly gaveBack: Operation[];
-  readonly observed: Placed<Observed>[];
+  /** Releases that returned `held`. */
+  readonly heldReleases: Operation[];
+  readonly observed: Indexed<Observed>[];
 }
 
 export function checkOwnership(history: History): Verdict | undefined {
-  const names = gathered(history);
+  const names = groupByName(history);
   if (names.size === 0) return undefined;
   const findings = new Findings();
   let owners = 0;
@@ -45,7 +51,7 @@ export function checkOwnership(history: History): Verdict | undefined {
     owners += all.acquired.length;
     checkTokens(name, ownerships, findings);
     checkReleases(name, all, findings);
-    checkPlaces(name, ownerships, findings);
+    checkFifo(name, ownerships, findings);
     checkRefusals(name, all, findings);
     checkObservations(name, all, findings);
   }
@@ -57,9 +63,9 @@ export function checkOwnership(history: History): Verdict | undefined {
   return findings.verdict("lock", counts);
 }
 
-function gathered(history: History): ReadonlyMap<string, Named> {
-  const names = new Map<string, Named>();
-  const of = (name: string): Named => {
+function groupByName(history: History): ReadonlyMap<string, LockEvents> {
+  const names = new Map<string, LockEvents>();
+  const of = (name: string): LockEvents => {
     let found = names.get(name);
     if (found === undefined) {
       found = {
@@ -67,7 +73,7 @@ function gathered(history: History): ReadonlyMap<string, Named> {
         refused: [],
         waiting: [],
         released: new Map(),
-        gaveBack: [],
+        heldReleases: [],
         observed: [],
       };
       names.set(name, found);
@@ -80,8 +86,8 @@ function gathered(history: History): ReadonlyMap<string, Named> {
     const own = of(nameOf(call));
     if (call.kind === "release" || call.kind === "resign") {
       const held = outcome.kind === "answer" && (outcome.answer as Released).held;
-      if (held) own.gaveBack.push(operation);
-      // One that gave it back says more than one that came too late.
+      if (held) own.heldReleases.push(operation);
+      // Prefer a release that returned `held`, because it proves how long the hold lasted.
       if (held || !own.released.has(call.token)) own.released.set(call.token, operation);
     } else if (outcome.kind !== "answer") own.waiting.push(operation);
     else if ((outcome.answer as Acquired).token === null) {
@@ -97,13 +103,16 @@ function isOwnershipCall(call: { readonly kind: string }): call is OwnershipCall
   return ["acquire", "release", "campaign", "resign"].includes(call.kind);
 }
 
-/** A lock and an election of one name are two things. */
+/**
+ * Prefixes the name with the primitive, because a lock and an election with the same name are
+ * independent.
+ */
 function nameOf(call: OwnershipCall): string {
   const primitive = call.kind === "acquire" || call.kind === "release" ? "lock" : "election";
   return `${primitive} ${call.name}`;
 }
 
-function ownershipsOf({ acquired, released, observed }: Named): readonly Ownership[] {
+function ownershipsOf({ acquired, released, observed }: LockEvents): readonly Ownership[] {
   const own = acquired.map((operation) => {
     const { token, place } = (operation.outcome as { readonly answer: Acquired }).answer;
     const release = released.get(token as number);
@@ -118,7 +127,7 @@ function ownershipsOf({ acquired, released, observed }: Named): readonly Ownersh
       release,
       begun: operation.returned,
       lasted: Math.max(operation.invoked, held),
-      who: named(operation),
+      who: formatOperation(operation),
     };
   });
   const seen = observed.flatMap(({ token, place, process }): Ownership[] =>
@@ -132,7 +141,7 @@ function ownershipsOf({ acquired, released, observed }: Named): readonly Ownersh
             release: undefined,
             begun: place,
             lasted: Number.NEGATIVE_INFINITY,
-            who: `what ${process} observed`,
+            who: `the leader observed by ${process}`,
           },
         ],
   );
@@ -153,7 +162,7 @@ function checkTokens(name: string, ownerships: readonly Ownership[], findings: F
     if (longest !== undefined && longest.token < each.token && longest.lasted > each.begun)
       findings.add({
         rule: "HIST-LOCK-EXCLUSION",
-        what: `${name}: ${longest.who} still owned it with token ${longest.token} when ${each.who} had got token ${each.token}`,
+        what: `${name}: ${longest.who} still held token ${longest.token} after ${each.who} got token ${each.token}`,
         place: longest.lasted,
         operations: [
           ...idsOf(longest, each),
@@ -169,40 +178,42 @@ function idsOf(...ownerships: readonly Ownership[]): readonly number[] {
   return ownerships.flatMap(({ operation }) => operation?.id ?? []);
 }
 
-/** What is given back was owned by then, and is given back once. */
+/** Checks that each token is released at most once, and only after it was acquired. */
 function checkReleases(
   name: string,
-  { acquired, gaveBack, released }: Named,
+  { acquired, heldReleases, released }: LockEvents,
   findings: Findings,
 ): void {
   const owned = new Map(
     acquired.map((each) => [(each.outcome as { readonly answer: Acquired }).answer.token, each]),
   );
-  for (const release of gaveBack) {
+  for (const release of heldReleases) {
     const { token } = release.call as { readonly token: number };
     const owner = owned.get(token);
     const other = released.get(token);
     const twice = other !== undefined && other !== release;
     if (owner !== undefined && owner.invoked < release.returned && !twice) continue;
-    const why = twice ? `as ${named(other)} had` : "which nobody can have had by then";
+    const why = twice
+      ? `which ${formatOperation(other)} also released`
+      : "which had not been acquired";
     findings.add({
       rule: "HIST-LOCK-TOKEN",
-      what: `${name}: ${named(release)} gave back token ${token}, ${why}`,
+      what: `${name}: ${formatOperation(release)} released token ${token}, ${why}`,
       place: release.returned,
       operations: [release.id, ...(twice ? [other.id] : owner === undefined ? [] : [owner.id])],
     });
   }
 }
 
-/** Who came first owns first, where the create revisions of contenders are recorded. */
-function checkPlaces(name: string, ownerships: readonly Ownership[], findings: Findings): void {
+/** Checks that contenders are served in arrival order, if their create revisions are recorded. */
+function checkFifo(name: string, ownerships: readonly Ownership[], findings: Findings): void {
   let last: Ownership | undefined;
   for (const each of ownerships) {
     if (each.place === undefined) continue;
     if (last?.place !== undefined && last.place > each.place)
       findings.add({
         rule: "HIST-LOCK-FIFO",
-        what: `${name}: ${last.who}, in line since revision ${last.place}, owned before ${each.who}, in line since ${each.place}`,
+        what: `${name}: ${last.who}, queued at revision ${last.place}, was served before ${each.who}, queued at revision ${each.place}`,
         place: each.begun,
         operations: idsOf(each, last),
       });
@@ -210,10 +221,10 @@ function checkPlaces(name: string, ownerships: readonly Ownership[], findings: F
   }
 }
 
-/** Nobody is refused what nobody can have owned or waited for. */
+/** Checks that an acquisition is refused only if there may have been another holder or waiter. */
 function checkRefusals(
   name: string,
-  { acquired, waiting, refused, released }: Named,
+  { acquired, waiting, refused, released }: LockEvents,
   findings: Findings,
 ): void {
   if (refused.length === 0) return;
@@ -231,7 +242,8 @@ function checkRefusals(
     to: operation.outcome.kind === "indefinite" ? Number.POSITIVE_INFINITY : end(operation),
   }));
   const spans = ends.sort((a, b) => a.from - b.from);
-  // The two that last longest of those before: one may be the refused operation itself.
+  // Track the two earlier spans that end last, because one may belong to the refused operation
+  // itself.
   let at = 0;
   let best: (typeof spans)[number][] = [];
   for (const each of refused.toSorted((a, b) => a.returned - b.returned)) {
@@ -241,7 +253,7 @@ function checkRefusals(
     if (other !== undefined && other.to > each.invoked) continue;
     findings.add({
       rule: "HIST-LOCK-FREE",
-      what: `${name}: ${named(each)} was refused, though nobody can have owned it or waited for it`,
+      what: `${name}: ${formatOperation(each)} was refused although there was no holder or waiter`,
       place: each.returned,
       operations: [each.id],
     });
@@ -250,7 +262,7 @@ function checkRefusals(
 
 function checkObservations(
   name: string,
-  { acquired, waiting, observed }: Named,
+  { acquired, waiting, observed }: LockEvents,
   findings: Findings,
 ): void {
   const newest = new Map<string, number>();
@@ -263,7 +275,8 @@ function checkObservations(
   const first = Math.min(
     ...waiting.flatMap(({ outcome, invoked }) => (outcome.kind === "indefinite" ? invoked : [])),
   );
-  // A call that lost its session while it waited may have owned by its earlier place, until that lease ended.
+  // A waiter that lost its session may have been granted a lower token through its old contender
+  // key, before the old lease expired.
   const hadBefore = (token: number, place: number): boolean =>
     [...begun].some(([later, { invoked }]) => later > token && invoked <= place);
   for (const { stream, token, place, process } of observed) {
@@ -288,7 +301,7 @@ function checkObservations(
     )
       findings.add({
         rule: "HIST-LOCK-OBSERVED",
-        what: `${seen}, which nobody can have had by then`,
+        what: `${seen}, which had not been acquired`,
         place,
         operations,
       });

@@ -1,7 +1,8 @@
 /**
- * Registers: read, write, append, compare-and-set; each key is an object of its own.
+ * Checks registers with read, write, append and compare-and-set. Each key is a separate register.
  *
- * Invariant: I1 a read without an answer says nothing and is left out.
+ * Invariants:
+ * - I1 A read without a result gives no information and is ignored.
  */
 import { printable, utf8 } from "../../base/bytes.ts";
 import {
@@ -13,9 +14,9 @@ import {
 import type { History, Operation } from "./history/history.ts";
 import type { SequentialModel, Stuck } from "./linearize.ts";
 import { checkObjects } from "./objects.ts";
-import { Findings, named, type Verdict } from "./verdict.ts";
+import { Findings, formatOperation, type Verdict } from "./verdict.ts";
 
-/** A value as a state: null is told from every text. */
+/** Encodes a value as a model state. The prefix distinguishes the empty string from null. */
 function stateOf(value: RegisterValue): string {
   return value === null ? "" : `=${value}`;
 }
@@ -34,8 +35,8 @@ export const REGISTER: SequentialModel = {
         return stateOf(state.slice(1) + own.value);
       case "cas": {
         const holds = state === stateOf(own.from);
-        const said = answer as AnswerOf["cas"] | undefined;
-        if (said !== undefined && said.done !== holds) return undefined;
+        const actual = answer as AnswerOf["cas"] | undefined;
+        if (actual !== undefined && actual.done !== holds) return undefined;
         return holds ? stateOf(own.to) : state;
       }
     }
@@ -44,7 +45,7 @@ export const REGISTER: SequentialModel = {
     JSON.stringify([call, outcome.kind === "answer" ? outcome.answer : null]),
 };
 
-/** Linearizability of every register. */
+/** Checks that every register is linearizable. */
 export function checkRegisters(history: History, stepsMax: number): Verdict | undefined {
   const operations = history.operations.filter(
     ({ call, outcome }) =>
@@ -57,7 +58,7 @@ export function checkRegisters(history: History, stepsMax: number): Verdict | un
   if (verdict.stuck !== undefined)
     findings.add({
       rule: "HIST-LINEAR",
-      what: explanation(verdict.stuck),
+      what: describeStuck(verdict.stuck),
       place: verdict.stuck.blocked.returned,
       operations: [verdict.stuck.blocked, ...verdict.stuck.order.toReversed()].map(({ id }) => id),
     });
@@ -66,14 +67,14 @@ export function checkRegisters(history: History, stepsMax: number): Verdict | un
   return findings.verdict("register", counts, verdict.result === "unknown");
 }
 
-function explanation({ blocked, order, state }: Stuck): string {
+function describeStuck({ blocked, order, state }: Stuck): string {
   const last = order.at(-1);
   const value = state === "" ? "nothing" : `"${printable(utf8(state.slice(1)))}"`;
-  const behind = last === undefined ? "at the beginning" : `behind ${named(last)}`;
-  return `${named(blocked)}${answered(blocked)} has no place: in the longest order that there is, ${behind}, the register holds ${value}`;
+  const position = last === undefined ? "at the beginning" : `after ${formatOperation(last)}`;
+  return `${formatOperation(blocked)}${describeResult(blocked)} cannot be linearized: the longest valid order ends ${position}, where the register holds ${value}`;
 }
 
-function answered({ call, outcome }: Operation): string {
+function describeResult({ call, outcome }: Operation): string {
   if (outcome.kind !== "answer") return "";
   if (call.kind === "read") {
     const { value } = outcome.answer as AnswerOf["read"];

@@ -1,22 +1,28 @@
 /**
- * Lock safety at the resource: of the writes that it accepts, tokens never go back, and one token is one holder's.
+ * Checks fencing at a resource. The tokens of accepted writes never decrease, and each token
+ * belongs to one holder.
  *
- * A resource that checks tokens is an object whose state is the last token with its holder. Accepted writes can be put in an
- * order if and only if none was over before one with a lower token began: by token, then by time.
+ * The state of such a resource is the last token and its holder. Accepted writes are linearizable
+ * if and only if no write returned before a write with a lower token was invoked. They are then
+ * ordered by token, and within a token by time.
  *
- * Invariants: I1 a refusal needs a write with a higher token, or the same of another holder, that was accepted or may have
- * been. I2 after a refusal nothing below the least
- * token that can have caused it is accepted.
- * Source: Kleppmann, "How to do distributed locking" (2016), for fencing; docs/internals/spec/selection.md GRD-1 to GRD-3.
+ * Invariants:
+ * - I1 Every refusal has a cause: a possibly accepted write with a higher token, or with the same
+ *   token from another holder.
+ * - I2 After a refusal, the resource accepts no token below the lowest token that could have caused
+ *   the refusal.
+ *
+ * Source: Kleppmann, "How to do distributed locking" (2016), for fencing;
+ * docs/internals/spec/selection.md GRD-1 to GRD-3.
  */
 import type { GuardedCall } from "./history/calls.ts";
 import type { History, Operation } from "./history/history.ts";
-import { Findings, named, type Verdict } from "./verdict.ts";
+import { Findings, formatOperation, type Verdict } from "./verdict.ts";
 
 interface Write {
   readonly call: GuardedCall;
   readonly operation: Operation;
-  readonly came: "accepted" | "refused" | "unknown";
+  readonly status: "accepted" | "refused" | "unknown";
 }
 
 export function checkResources(history: History): Verdict | undefined {
@@ -28,10 +34,10 @@ export function checkResources(history: History): Verdict | undefined {
     writes++;
     const answer =
       outcome.kind === "answer" ? (outcome.answer as { accepted: boolean }) : undefined;
-    const came = answer === undefined ? "unknown" : answer.accepted ? "accepted" : "refused";
+    const status = answer === undefined ? "unknown" : answer.accepted ? "accepted" : "refused";
     const own = resources.get(call.resource);
-    if (own === undefined) resources.set(call.resource, [{ call, operation, came }]);
-    else own.push({ call, operation, came });
+    if (own === undefined) resources.set(call.resource, [{ call, operation, status }]);
+    else own.push({ call, operation, status });
   }
   if (writes === 0) return undefined;
   const findings = new Findings();
@@ -43,23 +49,24 @@ function checkResource(writes: readonly Write[], findings: Findings): void {
   checkHolders(writes, findings);
   const causes = checkRefusals(writes, findings);
   const returns = writes
-    .filter(({ came }) => came !== "unknown")
+    .filter(({ status }) => status !== "unknown")
     .toSorted((a, b) => a.operation.returned - b.operation.returned);
-  // The write by whose return the resource had seen the highest token, and that token.
+  // The highest token that the resource is known to have seen, and the write that proves it.
   let highest: { readonly write: Write; readonly token: number } | undefined;
   let at = 0;
   for (const each of writes.toSorted((a, b) => a.operation.invoked - b.operation.invoked)) {
     for (; (returns[at]?.operation.returned ?? Infinity) < each.operation.invoked; at++) {
       const write = returns[at] as Write;
-      const token = write.came === "accepted" ? write.call.token : (causes.get(write) ?? -Infinity);
+      const token =
+        write.status === "accepted" ? write.call.token : (causes.get(write) ?? -Infinity);
       if (highest === undefined || token > highest.token) highest = { write, token };
     }
-    if (each.came !== "accepted" || highest === undefined || each.call.token >= highest.token)
+    if (each.status !== "accepted" || highest === undefined || each.call.token >= highest.token)
       continue;
-    const { call, operation, came } = highest.write;
+    const { call, operation, status } = highest.write;
     findings.add({
       rule: "HIST-RESOURCE-TOKEN",
-      what: `${call.resource} accepted token ${each.call.token} (${named(each.operation)}) after it had ${came} ${call.token} (${named(operation)})`,
+      what: `${call.resource} accepted token ${each.call.token} (${formatOperation(each.operation)}) after it had ${status} ${call.token} (${formatOperation(operation)})`,
       place: each.operation.returned,
       operations: [each.operation.id, operation.id],
     });
@@ -69,7 +76,7 @@ function checkResource(writes: readonly Write[], findings: Findings): void {
 function checkHolders(writes: readonly Write[], findings: Findings): void {
   const accepted = new Map<number, Write>();
   for (const each of writes) {
-    if (each.came !== "accepted") continue;
+    if (each.status !== "accepted") continue;
     const other = accepted.get(each.call.token);
     if (other === undefined) accepted.set(each.call.token, each);
     else if (other.call.holder !== each.call.holder)
@@ -82,20 +89,23 @@ function checkHolders(writes: readonly Write[], findings: Findings): void {
   }
 }
 
-/** A refusal needs somebody who can have been in front: gives the least token that can have caused it. */
+/**
+ * Checks that every refusal has a possible cause. Returns the lowest token that could have caused
+ * each refusal.
+ */
 function checkRefusals(writes: readonly Write[], findings: Findings): ReadonlyMap<Write, number> {
   const causes = new Map<Write, number>();
-  const able = writes
-    .filter(({ came }) => came !== "refused")
+  const possiblyAccepted = writes
+    .filter(({ status }) => status !== "refused")
     .toSorted((a, b) => a.operation.invoked - b.operation.invoked);
   const tokens: number[] = [];
   const holders = new Map<number, Set<string>>();
   let at = 0;
   for (const each of writes
-    .filter(({ came }) => came === "refused")
+    .filter(({ status }) => status === "refused")
     .toSorted((a, b) => a.operation.returned - b.operation.returned)) {
-    for (; (able[at]?.operation.invoked ?? Infinity) < each.operation.returned; at++) {
-      const { token, holder } = (able[at] as Write).call;
+    for (; (possiblyAccepted[at]?.operation.invoked ?? Infinity) < each.operation.returned; at++) {
+      const { token, holder } = (possiblyAccepted[at] as Write).call;
       const known = holders.get(token);
       if (known !== undefined) known.add(holder);
       else {
@@ -110,7 +120,7 @@ function checkRefusals(writes: readonly Write[], findings: Findings): ReadonlyMa
     else
       findings.add({
         rule: "HIST-RESOURCE-REFUSAL",
-        what: `${resource} refused token ${token} (${named(each.operation)}), though it can have seen none above it`,
+        what: `${resource} refused token ${token} (${formatOperation(each.operation)}) although it cannot have seen a higher token`,
         place: each.operation.returned,
         operations: [each.operation.id],
       });
@@ -118,7 +128,7 @@ function checkRefusals(writes: readonly Write[], findings: Findings): ReadonlyMa
   return causes;
 }
 
-/** Index of the first of these ascending numbers that is above `least`. */
+/** Returns the index of the first number above `least`. `numbers` must be ascending. */
 function firstAbove(numbers: readonly number[], least: number): number {
   let low = 0;
   let high = numbers.length;

@@ -1,15 +1,16 @@
 /**
- * State hashes: members that have applied the same revision, with the same compacted one, have the same state.
+ * Checks that members with the same revision and the same compact revision have the same state
+ * hash.
  *
  * Source: etcd's HashKV and its corruption check.
  */
-import type { History, Placed, StateHash } from "./history/history.ts";
+import type { History, Indexed, StateHash } from "./history/history.ts";
 import { Findings, type Verdict } from "./verdict.ts";
 
 export function checkStates({ states }: History): Verdict | undefined {
   if (states.length === 0) return undefined;
   const findings = new Findings();
-  const known = new Map<string, Placed<StateHash>>();
+  const known = new Map<string, Indexed<StateHash>>();
   for (const each of states) {
     const { member, revision, compactRevision = 0, hash, place } = each;
     const at = `${revision}/${compactRevision}`;
@@ -18,7 +19,7 @@ export function checkStates({ states }: History): Verdict | undefined {
     else if (other.hash !== hash)
       findings.add({
         rule: "HIST-STATE",
-        what: `at revision ${revision} the state of ${other.member} has hash ${other.hash}, that of ${member} ${hash}`,
+        what: `at revision ${revision}, ${other.member} has state hash ${other.hash} but ${member} has ${hash}`,
         place,
         operations: [],
       });

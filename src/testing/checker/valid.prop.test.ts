@@ -1,4 +1,4 @@
-/** No false alarm: histories that are right are found valid. */
+/** Tests that the checker has no false positives. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seeds } from "../../../test/support/effort.ts";
@@ -9,7 +9,7 @@ import { CHECKS } from "./verdict.ts";
 
 const HISTORIES = 10_000;
 
-test("[HIST-VALID] right histories are valid", () => {
+test("[HIST-VALID] the checker accepts randomly generated correct histories", () => {
   const counts = new Map<string, number>();
   let done = 0;
   for (const seed of seeds({ count: HISTORIES, ms: 2_000 })) {
@@ -27,7 +27,7 @@ test("[HIST-VALID] right histories are valid", () => {
           (counts.get(`${verdict.check} ${name}`) ?? 0) + count,
         );
   }
-  // The histories have what the rules are about.
+  // Make sure that the histories exercise every check.
   for (const [what, least] of [
     ["keyspace writes", 50_000],
     ["keyspace guessed", 2_000],

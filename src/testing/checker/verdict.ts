@@ -1,8 +1,10 @@
 /**
- * What a check comes to.
+ * The result types of a check.
  *
- * Invariants: I1 `unknown` is a failure: whoever checks treats it as one. I2 an invalid verdict has a violation, which
- * names the rule and the operations that cannot stand together.
+ * Invariants:
+ * - I1 Callers treat `unknown` as a failed check.
+ * - I2 An invalid verdict has at least one violation, which names the rule and the conflicting
+ *   operations.
  */
 import type { Operation } from "./history/history.ts";
 
@@ -18,32 +20,31 @@ export const CHECKS = [
 export type CheckName = (typeof CHECKS)[number];
 export type Result = "valid" | "invalid" | "unknown";
 
-/** One breach of one rule. */
 export interface Violation {
   /** Id of the rule in docs/internals/spec/history.md. */
   readonly rule: string;
-  /** What cannot be, in a sentence without a full stop. */
+  /** A description of the violation, as a sentence without a full stop. */
   readonly what: string;
-  /** Place of the event at which it shows. */
+  /** The index of the event that reveals the violation. */
   readonly place: number;
-  /** Operations that have to do with it; the first one could not be placed. */
+  /** The ids of the operations involved, starting with the offending operation. */
   readonly operations: readonly number[];
-  /** The watch that it concerns. */
+  /** The name of the watch involved, if any. */
   readonly watch?: string | undefined;
 }
 
 export interface Verdict {
   readonly check: CheckName;
   readonly result: Result;
-  /** What was looked at, by name. */
+  /** Statistics by name, such as the number of operations checked. */
   readonly counts: Readonly<Record<string, number>>;
   readonly violations: readonly Violation[];
 }
 
-/** More would not be read; the first ones tell. */
+/** Maximum violations reported per check. The first few are enough to diagnose a bug. */
 const VIOLATIONS_MAX = 20;
 
-/** Gathers violations; the verdict is invalid if there is one. */
+/** Collects violations. Any violation makes the verdict invalid. */
 export class Findings {
   readonly #violations: Violation[] = [];
 
@@ -62,7 +63,7 @@ export class Findings {
   }
 }
 
-/** How an operation reads in a message. */
-export function named({ process, id, call }: Operation): string {
+/** Formats an operation for a message. */
+export function formatOperation({ process, id, call }: Operation): string {
   return `${call.kind} ${id} of ${process}`;
 }

@@ -1,23 +1,29 @@
 /**
- * The guarantees of watches: ordered, unique, reliable, atomic, resumable, true progress, right values and previous values.
+ * Checks that watches are ordered, unique, reliable, atomic and resumable, and that they report
+ * correct progress, values and previous values. Each watch is compared with all changes known from
+ * the replay or from any watch.
  *
- * Each watch is compared with all changes that are known: those of the replay and those that any watch told.
+ * Invariants:
+ * - I1 A watch must deliver every change in its range, from its start to the last revision it
+ *   reported as complete.
+ * - I2 An event may lack its previous value only if the key is new or a compaction may have dropped
+ *   the value.
  *
- * Invariants: I1 a watch owes every change of its range from its start to the last revision that it said was complete.
- * I2 an event without its previous value is right if the key was new, or if a compaction may have dropped it.
- * Source: etcd, "KV API guarantees", section on watch, and its robustness tests. Leaves out: how soon events come.
+ * Not checked: how soon events arrive.
+ *
+ * Source: etcd, "KV API guarantees", section on watch, and etcd's robustness tests.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { WatchEvent } from "../../contract/keyspace.ts";
-import type { Delivered, History, Placed, WatchStream } from "./history/history.ts";
+import type { Delivered, History, Indexed, WatchStream } from "./history/history.ts";
 import { ChangeIndex } from "./change-index.ts";
-import { difference, shownValue } from "./difference.ts";
+import { firstDifference, formatValue } from "./difference.ts";
 import type { KeyspaceVerdict } from "./keyspace.ts";
-import { SINCE } from "./keyspace-order.ts";
+import { INITIAL_REVISION } from "./keyspace-order.ts";
 import { covers } from "./keyspace-state.ts";
 import { Findings, type Verdict } from "./verdict.ts";
 
-/** A compaction that was asked for and not refused. */
+/** A compaction that may have taken effect. */
 interface Compaction {
   readonly invoked: number;
   readonly revision: number;
@@ -30,7 +36,7 @@ export function checkWatches(
   if (history.watches.length === 0) return undefined;
   const findings = new Findings();
   const replayed = keyspace?.replay?.state;
-  // Where others write elsewhere, the replay knows the declared scope only, and so does a watch that stays within it.
+  // If the header declares a scope, the replay knows only the changes inside that scope.
   const scope =
     replayed === undefined
       ? []
@@ -39,7 +45,7 @@ export function checkWatches(
     index: new ChangeIndex(replayed, history.watches),
     knows: (key) => scope.some((each) => covers(each, key)),
     replayed: new ChangeIndex(replayed, []),
-    since: history.header.since ?? SINCE,
+    since: history.header.since ?? INITIAL_REVISION,
     compactions: history.operations.flatMap(({ call, invoked, outcome }) =>
       call.kind === "compact" && outcome.kind !== "definite"
         ? [{ invoked, revision: call.revision }]
@@ -50,9 +56,9 @@ export function checkWatches(
   const ends = new Map<string, number>();
   let events = 0;
   for (const watch of history.watches) {
-    const checked = new WatchCheck(watch, context, ends.get(watch.asked.resumes ?? ""));
+    const checked = new WatchCheck(watch, context, ends.get(watch.requested.resumes ?? ""));
     checked.run();
-    ends.set(watch.asked.watch, checked.complete);
+    ends.set(watch.requested.watch, checked.complete);
     events += checked.events;
   }
   return findings.verdict("watch", { watches: history.watches.length, events });
@@ -71,13 +77,13 @@ interface Context {
 class WatchCheck {
   readonly #watch: WatchStream;
   readonly #context: Context;
-  /** Up to where the watch that this one goes on with had told everything. */
+  /** The last complete revision of the earlier watch that this watch resumes. */
   readonly #resumedAt: number | undefined;
-  readonly #told = new Set<string>();
+  readonly #delivered = new Set<string>();
   readonly #newest = new Map<Bytes, WatchEvent>();
   /** Revision of the last event. */
   #last = 0;
-  /** Everything up to here is said to be delivered. */
+  /** The watch claims to have delivered all changes up to this revision. */
   complete: number;
   events = 0;
 
@@ -89,20 +95,20 @@ class WatchCheck {
     this.complete = from === undefined ? 0 : from - 1;
   }
 
-  /** First revision that it owes; undefined where nobody knows. */
+  /** The first revision that the watch must deliver, if known. */
   get #from(): number | undefined {
-    const { asked, stands } = this.#watch;
-    return asked.from ?? (stands === undefined ? undefined : stands.revision + 1);
+    const { requested, confirmed } = this.#watch;
+    return requested.from ?? (confirmed === undefined ? undefined : confirmed.revision + 1);
   }
 
   run(): void {
-    this.#start();
-    for (const batch of this.#watch.batches) this.#batch(batch);
-    this.#reliable();
+    this.#checkStart();
+    for (const batch of this.#watch.batches) this.#checkBatch(batch);
+    this.#checkReliable();
   }
 
-  #breach(rule: string, what: string, place: number): void {
-    const { watch } = this.#watch.asked;
+  #report(rule: string, what: string, place: number): void {
+    const { watch } = this.#watch.requested;
     this.#context.findings.add({
       rule: `HIST-WATCH-${rule}`,
       what: `watch ${watch}: ${what}`,
@@ -112,92 +118,101 @@ class WatchCheck {
     });
   }
 
-  #start(): void {
+  #checkStart(): void {
     const from = this.#from;
-    const { asked } = this.#watch;
+    const { requested } = this.#watch;
     if (this.#resumedAt === undefined || from === undefined || from <= this.#resumedAt + 1) return;
-    const what = `goes on at revision ${from}, though ${asked.resumes} had told everything only up to ${this.#resumedAt}`;
-    this.#breach("RESUMABLE", what, asked.place);
+    const what = `resumes at revision ${from}, but ${requested.resumes} was complete only up to ${this.#resumedAt}`;
+    this.#report("RESUMABLE", what, requested.place);
   }
 
-  #batch(batch: Placed<Delivered>): void {
+  #checkBatch(batch: Indexed<Delivered>): void {
     const { revision, partial, events, place } = batch;
     const complete = this.complete;
-    for (const event of events) this.#event(event, complete, batch);
+    for (const event of events) this.#checkEvent(event, complete, batch);
     if (partial === true) {
-      if (this.#watch.asked.fragment !== true)
-        this.#breach("ATOMIC", `splits revision ${revision} without having been asked to`, place);
+      if (this.#watch.requested.fragment !== true)
+        this.#report(
+          "ATOMIC",
+          `splits revision ${revision} although fragments were not requested`,
+          place,
+        );
       return;
     }
     if (revision < this.#last)
-      this.#breach("PROGRESS", `says revision ${revision} after events of ${this.#last}`, place);
+      this.#report(
+        "PROGRESS",
+        `reports revision ${revision} after delivering events at revision ${this.#last}`,
+        place,
+      );
     else if (revision < complete)
-      this.#breach("PROGRESS", `goes back from revision ${complete} to ${revision}`, place);
+      this.#report("PROGRESS", `goes back from revision ${complete} to ${revision}`, place);
     this.complete = Math.max(complete, revision);
   }
 
-  #event(event: WatchEvent, complete: number, { place }: Placed<Delivered>): void {
+  #checkEvent(event: WatchEvent, complete: number, { place }: Indexed<Delivered>): void {
     this.events++;
     const { kv, kind } = event;
     const { key, modRevision } = kv;
-    const name = `${shownValue(key)} of revision ${modRevision}`;
+    const name = `${formatValue(key)} at revision ${modRevision}`;
     const id = `${modRevision} ${key}`;
-    const { asked } = this.#watch;
-    if (this.#told.has(id)) this.#breach("UNIQUE", `told ${name} twice`, place);
+    const { requested } = this.#watch;
+    if (this.#delivered.has(id)) this.#report("UNIQUE", `delivered ${name} twice`, place);
     else if (modRevision < this.#last)
-      this.#breach("ORDERED", `told ${name} after revision ${this.#last}`, place);
+      this.#report("ORDERED", `delivered ${name} after revision ${this.#last}`, place);
     else if (modRevision === this.#last && modRevision <= complete)
-      this.#breach("ATOMIC", `told ${name} apart from the rest of its revision`, place);
+      this.#report("ATOMIC", `delivered ${name} separately from the rest of that revision`, place);
     else if (modRevision <= complete)
-      this.#breach(
+      this.#report(
         "PROGRESS",
-        `told ${name} after it had said that ${complete} was complete`,
+        `delivered ${name} after reporting revision ${complete} as complete`,
         place,
       );
-    else if (!covers(asked, key) || kind === asked.without)
-      this.#breach("RANGE", `told ${name}, which it was not asked for`, place);
-    else this.#content(event, name, place);
-    this.#told.add(id);
+    else if (!covers(requested, key) || kind === requested.without)
+      this.#report("RANGE", `delivered ${name}, which was not requested`, place);
+    else this.#checkContent(event, name, place);
+    this.#delivered.add(id);
     this.#last = Math.max(this.#last, modRevision);
     this.#newest.set(key, event);
   }
 
-  /** Whether the event is what happened. */
-  #content(event: WatchEvent, name: string, place: number): void {
+  /** Checks that the event matches the actual change. */
+  #checkContent(event: WatchEvent, name: string, place: number): void {
     const { index, replayed, knows } = this.#context;
     const { key, modRevision } = event.kv;
     if (knows(key) && replayed.at(key, modRevision) === undefined) {
-      this.#breach("RELIABLE", `told ${name}, which did not happen`, place);
+      this.#report("RELIABLE", `delivered ${name}, but that change did not happen`, place);
       return;
     }
-    const wanted = index.at(key, modRevision)?.kv;
-    const said = event.kind === "put" ? event.kv : undefined;
-    const wrong = difference(said, wanted);
-    if (wrong !== undefined) this.#breach("VALUE", `told ${name} wrongly: ${wrong}`, place);
-    else if (this.#watch.asked.prevKv === true) this.#previous(event, name, place);
+    const expected = index.at(key, modRevision)?.kv;
+    const actual = event.kind === "put" ? event.kv : undefined;
+    const wrong = firstDifference(actual, expected);
+    if (wrong !== undefined)
+      this.#report("VALUE", `delivered ${name} with wrong content: ${wrong}`, place);
+    else if (this.#watch.requested.prevKv === true) this.#checkPrevious(event, name, place);
   }
 
-  #previous({ kv, prevKv }: WatchEvent, name: string, place: number): void {
+  #checkPrevious({ kv, prevKv }: WatchEvent, name: string, place: number): void {
     const { index, knows, compactions } = this.#context;
     const own = this.#newest.get(kv.key);
     const known = knows(kv.key);
     if (!known && own === undefined) return;
     const ownKv = own?.kind === "put" ? own.kv : undefined;
-    const wanted = known ? index.before(kv.key, kv.modRevision) : ownKv;
-    if (prevKv === undefined && wanted !== undefined) {
+    const expected = known ? index.before(kv.key, kv.modRevision) : ownKv;
+    if (prevKv === undefined && expected !== undefined) {
       const dropped = compactions.some(
         ({ invoked, revision }) => invoked < place && revision >= kv.modRevision - 1,
       );
       if (dropped) return;
     }
-    const wrong = difference(prevKv, wanted);
+    const wrong = firstDifference(prevKv, expected);
     if (wrong !== undefined)
-      this.#breach("PREVIOUS", `told ${name} with a wrong previous value: ${wrong}`, place);
+      this.#report("PREVIOUS", `delivered ${name} with a wrong previous value: ${wrong}`, place);
   }
 
-  /** Nothing is missing. */
-  #reliable(): void {
-    const { asked, batches } = this.#watch;
+  /** Checks that the watch missed no change. */
+  #checkReliable(): void {
+    const { requested, batches } = this.#watch;
     const { index, since } = this.#context;
     const from = Math.max(
       since + 1,
@@ -207,14 +222,15 @@ class WatchCheck {
     );
     const to = this.complete;
     if (to < from) return;
-    if (index.count(asked, from, to, asked.without) === this.#told.size) return;
-    const told = (key: Bytes, revision: number): boolean => this.#told.has(`${revision} ${key}`);
-    const missing = index.missing(asked, from, to, asked.without, told);
+    if (index.count(requested, from, to, requested.without) === this.#delivered.size) return;
+    const wasDelivered = (key: Bytes, revision: number): boolean =>
+      this.#delivered.has(`${revision} ${key}`);
+    const missing = index.firstMissing(requested, from, to, requested.without, wasDelivered);
     if (missing === undefined) return;
-    const what = `did not tell ${shownValue(missing.key)} of revision ${missing.revision}, though it said that ${to} was complete`;
+    const what = `did not deliver ${formatValue(missing.key)} at revision ${missing.revision}, but reported revision ${to} as complete`;
     const place = batches.find(
       ({ revision, partial }) => partial !== true && revision >= missing.revision,
     )?.place;
-    this.#breach("RELIABLE", what, place ?? asked.place);
+    this.#report("RELIABLE", what, place ?? requested.place);
   }
 }

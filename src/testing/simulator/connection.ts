@@ -1,27 +1,28 @@
 /**
- * One simulated connection: two ends, bytes that take their time, in order in each direction.
+ * A simulated TCP connection, as a program sees it.
  *
- * Model: TCP as a program sees it. Bytes are delayed, never reordered within a direction and never damaged; while a
- * direction is shut they wait, because they would be sent again; a reset loses what is under way. A write says false
- * when more is under way than fits, and the writer is told when there is room again.
+ * Bytes are delayed, but never corrupted or reordered within a direction. While a direction is
+ * blocked its bytes wait, because TCP would retransmit them. A reset drops the bytes in flight.
+ * `write` returns false when the window is full, and the writer's `drained` callback runs when
+ * there is room again.
  */
 import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
-import type { Machine, MachineLife } from "./machine.ts";
+import type { Machine, MachineIncarnation } from "./machine.ts";
 
-/** Bytes under way in one direction before a writer is asked to wait. */
+/** Maximum bytes in flight per direction before `write` signals backpressure. */
 const WINDOW_BYTES: number = 256 << 10;
 
-/** What lies between the two machines of a connection. */
-export interface Way {
+/** The network, as a connection uses it. */
+export interface Transport {
   /** Virtual time. */
   readonly nowMs: number;
-  /** How long the next bytes take from one machine to the other, ms; undefined: nothing passes for now. */
+  /** Returns the delay of the next packet in ms, or undefined if the direction is blocked. */
   delayMs(from: Machine, to: Machine): number | undefined;
-  /** Told of bytes that are taken out of the network. */
-  passed(bytes: Uint8Array): void;
+  /** Called with the bytes of each delivered packet. */
+  onDelivered(bytes: Uint8Array): void;
 }
 
-type Parcel =
+type Packet =
   | { readonly kind: "bytes"; readonly bytes: Uint8Array }
   | { readonly kind: "end" }
   | { readonly kind: "reset" };
@@ -30,24 +31,24 @@ export class Connection {
   readonly client: End;
   readonly server: End;
 
-  constructor(way: Way, client: Machine, server: Machine) {
-    this.client = new End(way, client, server);
-    this.server = new End(way, server, client);
+  constructor(transport: Transport, client: Machine, server: Machine) {
+    this.client = new End(transport, client, server);
+    this.server = new End(transport, server, client);
     this.client.other = this.server;
     this.server.other = this.client;
   }
 
-  /** Bytes that waited because nothing passed go on. */
+  /** Retries the packets that a partition held back. */
   resume(): void {
-    this.client.pass();
-    this.server.pass();
+    this.client.sendHeld();
+    this.server.sendHeld();
   }
-  /** Both sides find it broken; what is under way is lost. */
+  /** Closes both ends and drops the bytes in flight. */
   reset(): void {
-    this.client.broken();
-    this.server.broken();
+    this.client.markClosed();
+    this.server.markClosed();
   }
-  /** Nobody will hear of it any more. */
+  /** Whether both ends are closed and have nothing left to send. */
   get isDone(): boolean {
     return this.client.isDone && this.server.isDone;
   }
@@ -56,28 +57,28 @@ export class Connection {
 export class End implements ByteStream {
   readonly peer: string;
   readonly machine: Machine;
-  readonly #way: Way;
+  readonly #transport: Transport;
   readonly #peerMachine: Machine;
-  readonly #life: MachineLife | undefined;
-  readonly #peerLife: MachineLife | undefined;
+  readonly #incarnation: MachineIncarnation | undefined;
+  readonly #peerIncarnation: MachineIncarnation | undefined;
   other: End | undefined;
   handler: StreamHandler | undefined;
-  /** Written here and held back by a direction that is shut. */
-  #held: Parcel[] = [];
-  /** Arrived here and not taken yet. */
-  readonly #arrived: Parcel[] = [];
+  /** Outgoing packets held back by a partition. */
+  #held: Packet[] = [];
+  /** Incoming packets that the handler has not received yet. */
+  readonly #arrived: Packet[] = [];
   #lastArrivalMs = 0;
-  #underWay = 0;
+  #bytesInFlight = 0;
   #isFull = false;
   #paused = false;
   #ended = false;
   #over = false;
 
-  constructor(way: Way, machine: Machine, peer: Machine) {
-    this.#way = way;
+  constructor(transport: Transport, machine: Machine, peer: Machine) {
+    this.#transport = transport;
     this.machine = machine;
-    this.#life = machine.life;
-    this.#peerLife = peer.life;
+    this.#incarnation = machine.incarnation;
+    this.#peerIncarnation = peer.incarnation;
     this.peer = peer.name;
     this.#peerMachine = peer;
   }
@@ -85,16 +86,16 @@ export class End implements ByteStream {
   get isOver(): boolean {
     return this.#over;
   }
-  /** Over, with nothing left to tell the other side. */
+  /** Whether this end is closed and has nothing left to send. */
   get isDone(): boolean {
     return this.#over && this.#held.length === 0;
   }
 
   write(bytes: Uint8Array): boolean {
     if (this.#over || this.#ended) return true;
-    this.#underWay += bytes.length;
+    this.#bytesInFlight += bytes.length;
     this.#send({ kind: "bytes", bytes: bytes.slice() });
-    this.#isFull = this.#underWay > WINDOW_BYTES;
+    this.#isFull = this.#bytesInFlight > WINDOW_BYTES;
     return !this.#isFull;
   }
   pause(): void {
@@ -103,7 +104,7 @@ export class End implements ByteStream {
   resume(): void {
     if (!this.#paused) return;
     this.#paused = false;
-    this.#life?.in(0, () => this.#take());
+    this.#incarnation?.in(0, () => this.#deliver());
   }
   keepAlive(): void {}
   end(): void {
@@ -114,76 +115,77 @@ export class End implements ByteStream {
   destroy(): void {
     if (this.#over) return;
     this.#send({ kind: "reset" });
-    this.broken();
+    this.markClosed();
   }
 
-  /** This side finds the connection gone. */
-  broken(): void {
+  /** Closes this end and notifies its handler. */
+  markClosed(): void {
     if (this.#over) return;
     this.#over = true;
-    // That it is over is told, as soon as anything passes.
+    // Drop the data but keep end and reset packets. The peer gets them when the partition heals.
     this.#held = this.#held.filter(({ kind }) => kind !== "bytes");
     this.#arrived.length = 0;
     const { handler } = this;
-    this.#life?.in(0, () => handler?.closed(undefined));
+    this.#incarnation?.in(0, () => handler?.closed(undefined));
   }
 
-  /** The machine is off: nobody is told here. */
-  forsaken(): void {
+  /** Closes this end without notifying its handler, because the machine is off. */
+  closeSilently(): void {
     this.#over = true;
     this.#held.length = 0;
     this.handler = undefined;
   }
 
-  /** What was held back is sent, if it can be now. */
-  pass(): void {
-    for (const parcel of this.#held.splice(0)) this.#send(parcel);
+  /** Sends the held packets, unless the direction is still blocked. */
+  sendHeld(): void {
+    for (const packet of this.#held.splice(0)) this.#send(packet);
   }
 
-  #send(parcel: Parcel): void {
+  #send(packet: Packet): void {
     const delayMs =
-      this.#held.length > 0 ? undefined : this.#way.delayMs(this.machine, this.#peerMachine);
+      this.#held.length > 0 ? undefined : this.#transport.delayMs(this.machine, this.#peerMachine);
     if (delayMs === undefined) {
-      this.#held.push(parcel);
+      this.#held.push(packet);
       return;
     }
     const { other } = this;
-    const { nowMs } = this.#way;
-    // Never before what was sent earlier.
+    const { nowMs } = this.#transport;
+    // A packet must not overtake an earlier packet.
     const arrivalMs = Math.max(nowMs + delayMs, this.#lastArrivalMs);
     this.#lastArrivalMs = arrivalMs;
-    this.#peerLife?.in(arrivalMs - nowMs, () => other?.arrive(parcel));
+    this.#peerIncarnation?.in(arrivalMs - nowMs, () => other?.arrive(packet));
   }
 
-  arrive(parcel: Parcel): void {
+  arrive(packet: Packet): void {
     if (this.#over) return;
-    if (parcel.kind === "reset") return this.broken();
-    this.#arrived.push(parcel);
-    this.#take();
+    if (packet.kind === "reset") return this.markClosed();
+    this.#arrived.push(packet);
+    this.#deliver();
   }
 
-  #take(): void {
+  #deliver(): void {
     while (!this.#paused && !this.#over) {
-      const parcel = this.#arrived.shift();
-      if (parcel === undefined) return;
-      if (parcel.kind !== "bytes") {
-        // The other side has said all: this one has nothing to add, as streams that are not half open.
+      const packet = this.#arrived.shift();
+      if (packet === undefined) return;
+      if (packet.kind !== "bytes") {
+        // The peer has finished sending. Half-open connections are not supported, so close this end
+        // too.
         this.end();
-        this.broken();
+        this.markClosed();
         return;
       }
-      this.#way.passed(parcel.bytes);
-      this.other?.delivered(parcel.bytes.length);
-      this.handler?.received(parcel.bytes);
+      this.#transport.onDelivered(packet.bytes);
+      this.other?.delivered(packet.bytes.length);
+      this.handler?.received(packet.bytes);
     }
   }
 
-  /** So many bytes of this side's have been taken. */
+  /** Notes that the peer has received `count` bytes from this end. */
   delivered(count: number): void {
-    this.#underWay -= count;
-    if (!this.#isFull || this.#underWay > WINDOW_BYTES / 2) return;
+    this.#bytesInFlight -= count;
+    if (!this.#isFull || this.#bytesInFlight > WINDOW_BYTES / 2) return;
     this.#isFull = false;
-    this.#life?.in(0, () => {
+    this.#incarnation?.in(0, () => {
       if (!this.#over) this.handler?.drained();
     });
   }

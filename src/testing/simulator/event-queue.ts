@@ -1,24 +1,29 @@
 /**
- * The agenda of a simulated world: what is to happen, in order of virtual time.
+ * The pending events of a simulation, ordered by virtual time. The queue is a binary heap, so
+ * operations take O(log n) time.
  *
- * Invariants: I1 time never goes back. I2 of two appointments at the same time the one that was made first comes first,
- * also when one of them was put off. Cost: logarithmic in the number of appointments (a binary heap).
+ * Invariants:
+ * - I1 Time never goes backwards.
+ * - I2 Events due at the same time run in the order in which they were added, even if one was
+ *   postponed.
  */
 import { assert } from "../../base/assert.ts";
 import type { Machine } from "./machine.ts";
 
-/** One thing that is to happen. */
 export interface ScheduledEvent {
-  /** Virtual time, ms since the world began. */
+  /** The due time, in virtual ms since the simulation began. */
   atMs: number;
   readonly order: number;
-  /** Whose time it takes; it does not happen while that machine is paused, and never once it is dead. */
+  /**
+   * The machine that runs the event. The event waits while the machine is paused, and is dropped if
+   * the machine is off.
+   */
   readonly machine: Machine;
   readonly fire: () => void;
   cancelled: boolean;
 }
 
-/** Below so many cancelled appointments the heap is left as it is. */
+/** The heap is rebuilt only if it holds more cancelled events than this. */
 const SWEEP_MIN = 1_024;
 
 export class EventQueue {
@@ -26,49 +31,52 @@ export class EventQueue {
   #order = 0;
   #cancelled = 0;
   #heap: ScheduledEvent[] = [];
-  /** Told when something is entered that is due at once. */
+  /** Called when an event is added with no delay. */
   onDue: () => void = () => {};
 
-  /** Virtual time, ms since the world began. */
+  /** Virtual time since the simulation began, in ms. */
   get nowMs(): number {
     return this.#nowMs;
   }
 
-  /** Something is to happen at the present time. */
+  /** Whether an event is due now. */
   get isDue(): boolean {
     const first = this.#heap[0];
     return first !== undefined && first.atMs <= this.#nowMs;
   }
 
-  /** Enters something that happens `delayMs` from now. */
+  /** Schedules `fire` to run `delayMs` from now. */
   add(machine: Machine, delayMs: number, fire: () => void): ScheduledEvent {
-    assert(delayMs >= 0, "an appointment in the past");
-    const appointment: ScheduledEvent = {
+    assert(delayMs >= 0, "an event cannot be scheduled in the past");
+    const event: ScheduledEvent = {
       atMs: this.#nowMs + delayMs,
       order: this.#order++,
       machine,
       fire,
       cancelled: false,
     };
-    this.#enter(appointment);
+    this.#insert(event);
     if (delayMs === 0) this.onDue();
-    return appointment;
+    return event;
   }
 
-  /** Enters again what could not happen when it was due. It keeps its place among those of its new time. */
-  putOff(appointment: ScheduledEvent, atMs: number): void {
-    appointment.atMs = Math.max(atMs, this.#nowMs);
-    this.#enter(appointment);
+  /**
+   * Reschedules an event that could not run when it was due. The event keeps its original `order`
+   * for breaking ties.
+   */
+  postpone(event: ScheduledEvent, atMs: number): void {
+    event.atMs = Math.max(atMs, this.#nowMs);
+    this.#insert(event);
   }
 
-  cancel(appointment: ScheduledEvent): void {
-    if (appointment.cancelled) return;
-    appointment.cancelled = true;
+  cancel(event: ScheduledEvent): void {
+    if (event.cancelled) return;
+    event.cancelled = true;
     this.#cancelled++;
     if (this.#cancelled > SWEEP_MIN && this.#cancelled > this.#heap.length / 2) this.#sweep();
   }
 
-  /** Takes out the next appointment that is due by `untilMs` and moves time to it. */
+  /** Removes and returns the next event due by `untilMs`, and advances time to that event. */
   take(untilMs: number): ScheduledEvent | undefined {
     for (;;) {
       const first = this.#heap[0];
@@ -83,8 +91,8 @@ export class EventQueue {
     }
   }
 
-  /** Moves time on to `atMs`, where nothing is due before it. */
-  passTo(atMs: number): void {
+  /** Advances time to `atMs`. No event may be due before then. */
+  advanceTo(atMs: number): void {
     this.#nowMs = Math.max(this.#nowMs, atMs);
   }
 
@@ -95,18 +103,18 @@ export class EventQueue {
     this.#cancelled = 0;
   }
 
-  #enter(appointment: ScheduledEvent): void {
+  #insert(event: ScheduledEvent): void {
     const heap = this.#heap;
     let at = heap.length;
-    heap.push(appointment);
+    heap.push(event);
     while (at > 0) {
       const parent = (at - 1) >> 1;
       const above = heap[parent] as ScheduledEvent;
-      if (before(above, appointment)) break;
+      if (before(above, event)) break;
       heap[at] = above;
       at = parent;
     }
-    heap[at] = appointment;
+    heap[at] = event;
   }
 
   #removeFirst(): void {

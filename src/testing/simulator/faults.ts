@@ -1,8 +1,10 @@
 /**
- * Carries out faults: what each kind does to the world, and how it ends. All of them are over when the time of faults is:
- * from then on everything must be able to go on.
+ * Injects faults and schedules their end. All faults heal by the end of the fault phase, so that
+ * the system can recover.
  *
- * Invariants: I1 no fault outlasts the time of faults. I2 a fault that finds nothing to hit does nothing.
+ * Invariants:
+ * - I1 No fault outlasts the fault phase.
+ * - I2 A fault without a suitable target does nothing.
  */
 import { SYSTEM } from "../../contract/auth.ts";
 import type { Machine } from "./machine.ts";
@@ -13,41 +15,43 @@ import type { SimServer } from "./server.ts";
 import type { SimProcess } from "./supervised.ts";
 import type { SimWorld } from "./world.ts";
 
-/** Largest difference of a wall clock from the world's, ms, and of a clock's rate from 1. */
+/** Maximum wall clock skew in ms, and maximum deviation of a clock's rate from 1. */
 const SKEW_MAX_MS = 3_600_000;
 const DRIFT_MAX = 0.02;
-/** Latency that a slow network adds at most, between servers and elsewhere, and a slow disk to each operation, ms. */
+/** Maximum added latency for a server's network, a client's network and a disk operation, in ms. */
 export const SLOW_SERVERS_MS = 400;
 const SLOW_NETWORK_MS = 2_000;
 const SLOW_DISK_MS = 400;
-/** Most revisions that a compaction leaves: few, so that who lags a little has lost something. */
+/**
+ * Maximum revisions that a compaction keeps. The value is low so that even a slightly lagging watch
+ * is affected.
+ */
 const HISTORY_LEFT_MAX = 4;
 
-/** Does to `world` what `fault` says. */
-export function inflict(world: SimWorld, fault: Fault): void {
+/** Injects a planned fault into the simulation. */
+export function injectFault(world: SimWorld, fault: Fault): void {
   const { kind, target } = fault;
   const forMs = Math.min(fault.forMs, world.faultsLeftMs);
-  if (kind === "jump-clock" || kind === "drift-clock") return disturbClock(world, kind, fault);
-  if (isOfClient(kind)) {
+  if (kind === "jump-clock" || kind === "drift-clock") return injectClockFault(world, kind, fault);
+  if (isClientFault(kind)) {
     const victim = pick(world.runningProcesses, target);
-    if (victim !== undefined) hitClient(world, victim, kind, forMs, fault.way);
+    if (victim !== undefined) injectClientFault(world, victim, kind, forMs, fault.way);
     return;
   }
-  hitServer(world, serverFor(world, kind, target), kind, forMs, fault.way);
+  injectServerFault(world, serverFor(world, kind, target), kind, forMs, fault.way);
 }
 
-function isOfClient(kind: FaultKind): kind is ClientFault {
+function isClientFault(kind: FaultKind): kind is ClientFault {
   return CLIENT_FAULTS.some((each) => each === kind);
 }
 
-/** Whom a fault of servers befalls: the leader, if it is meant and there is one. */
+/** Picks the target of a server fault. `*-leader` faults target the leader if there is one. */
 function serverFor({ servers, leader }: SimWorld, kind: ServerFault, target: number): SimServer {
   const drawn = servers[target % servers.length] as SimServer;
   return kind.endsWith("-leader") ? (leader ?? drawn) : drawn;
 }
 
-/** What befalls a client. */
-function hitClient(
+function injectClientFault(
   world: SimWorld,
   victim: SimProcess,
   kind: ClientFault,
@@ -69,8 +73,8 @@ function hitClient(
   }
 }
 
-/** What befalls a server, or all of them. */
-function hitServer(
+/** Injects a fault into `victim`, or into the whole cluster for `power` and `compact`. */
+function injectServerFault(
   world: SimWorld,
   victim: SimServer,
   kind: ServerFault,
@@ -108,7 +112,7 @@ function hitServer(
   }
 }
 
-function disturbClock(
+function injectClockFault(
   world: SimWorld,
   kind: "jump-clock" | "drift-clock",
   { target, way }: Fault,
@@ -124,14 +128,17 @@ function pick<T>(all: readonly T[], target: number): T | undefined {
   return all[target % Math.max(1, all.length)];
 }
 
-/** From whom a client is cut off: all servers, or one; with them the world, in which the resources are, or not. */
-function serversFor({ servers, fate }: SimWorld, way: number): readonly Machine[] {
+/**
+ * Picks the machines that a client is partitioned from: one server or all, and sometimes also the
+ * machine that hosts the resources.
+ */
+function serversFor({ servers, control }: SimWorld, way: number): readonly Machine[] {
   const machines = servers.map(({ machine }) => machine);
   const some = (way >>> 5) % 2 === 0 ? machines : [pick(machines, way >>> 8) as Machine];
-  return (way >>> 4) % 2 === 0 ? some : [...some, fate];
+  return (way >>> 4) % 2 === 0 ? some : [...some, control];
 }
 
-/** From whom a server is cut off: all others, or one. */
+/** Picks the servers that `victim` is partitioned from: one of the others, or all of them. */
 function othersFor({ servers }: SimWorld, victim: SimServer, way: number): readonly Machine[] {
   const others = servers.filter((each) => each !== victim).map(({ machine }) => machine);
   return (way >>> 4) % 2 === 0 ? others : others.slice(0, 1);
@@ -140,10 +147,10 @@ function othersFor({ servers }: SimWorld, victim: SimServer, way: number): reado
 /** Breaks the connections of a machine. */
 export function cut(world: SimWorld, machine: Machine): void {
   const count = world.network.cut(machine);
-  if (count > 0) world.strike(machine, "loses its connections");
+  if (count > 0) world.recordFault(machine, "loses its connections");
 }
 
-/** Nothing passes between a machine and some others, one way or both, as `way` says. */
+/** Blocks traffic between `machine` and `others`. `way` selects one direction or both. */
 export function partition(
   world: SimWorld,
   machine: Machine,
@@ -152,7 +159,7 @@ export function partition(
   way: number,
 ): void {
   if (others.length === 0) return;
-  const { fate, network, timeline } = world;
+  const { control, network, timeline } = world;
   const shut = others.flatMap((other) =>
     [
       { from: machine, to: other },
@@ -160,25 +167,25 @@ export function partition(
     ].filter((_, at) => way % 3 !== at),
   );
   const text = shut.map(({ from, to }) => `${from.name} → ${to.name}`).join(", ");
-  world.strike(machine, `nothing passes for ${ms(forMs)}: ${text}`);
-  for (const { from, to } of shut) network.shut(from, to);
-  fate.in(forMs, () => {
-    for (const { from, to } of shut) network.open(from, to);
-    timeline.add(machine.name, `everything passes again: ${text}`);
+  world.recordFault(machine, `partitioned for ${formatMs(forMs)}: ${text}`);
+  for (const { from, to } of shut) network.block(from, to);
+  control.in(forMs, () => {
+    for (const { from, to } of shut) network.unblock(from, to);
+    timeline.add(machine.name, `partition healed: ${text}`);
   });
 }
 
 export function slowNetwork(world: SimWorld, machine: Machine, forMs: number, byMs: number): void {
-  world.strike(machine, `its network takes up to ${ms(byMs)} longer for ${ms(forMs)}`);
+  world.recordFault(machine, `network delayed by up to ${formatMs(byMs)} for ${formatMs(forMs)}`);
   world.network.slow(machine, byMs);
-  world.fate.in(forMs, () => world.network.slow(machine, 0));
+  world.control.in(forMs, () => world.network.slow(machine, 0));
 }
 
 export function pause(world: SimWorld, machine: Machine, forMs: number): void {
   if (!machine.isOn) return;
-  world.strike(machine, `paused for ${ms(forMs)}`);
+  world.recordFault(machine, `paused for ${formatMs(forMs)}`);
   machine.pause(forMs);
-  world.fate.in(forMs, () => world.timeline.add(machine.name, "goes on"));
+  world.control.in(forMs, () => world.timeline.add(machine.name, "resumes"));
 }
 
 export function crashProcess(
@@ -187,12 +194,12 @@ export function crashProcess(
   forMs: number,
   silent: boolean,
 ): void {
-  world.strike(
+  world.recordFault(
     victim.machine,
-    `${silent ? "loses its power" : "is killed"}, comes back after ${ms(forMs)}`,
+    `${silent ? "loses power" : "is killed"}, restarts after ${formatMs(forMs)}`,
   );
   victim.kill(silent);
-  world.fate.in(forMs, () => victim.revive());
+  world.control.in(forMs, () => victim.restart());
 }
 
 export function crashServer(
@@ -202,51 +209,57 @@ export function crashServer(
   silent: boolean,
 ): void {
   if (!server.machine.isOn) return;
-  const how = silent ? "loses its power" : "is killed";
-  world.strike(server.machine, `${how}, with what its disk had not promised, for ${ms(forMs)}`);
+  const how = silent ? "loses power" : "is killed";
+  world.recordFault(
+    server.machine,
+    `${how}, may lose unflushed writes, restarts after ${formatMs(forMs)}`,
+  );
   server.crash(silent);
-  world.fate.in(forMs, () => server.restart());
+  world.control.in(forMs, () => server.restart());
 }
 
 export function stopServer(world: SimWorld, server: SimServer, forMs: number): void {
   if (!server.serves) return;
-  world.strike(server.machine, `stops in good order, is started again after ${ms(forMs)}`);
+  world.recordFault(server.machine, `stops gracefully, restarts after ${formatMs(forMs)}`);
   server.stopAndStart(forMs);
 }
 
 export function slowDisk(world: SimWorld, server: SimServer, forMs: number, eachMs: number): void {
-  const text = `every operation of its disk takes ${ms(eachMs)} longer for ${ms(forMs)}`;
-  world.strike(server.machine, text);
+  const text = `disk operations delayed by ${formatMs(eachMs)} for ${formatMs(forMs)}`;
+  world.recordFault(server.machine, text);
   server.speed.slow(forMs, eachMs);
 }
 
-/** A write or flush of a server's disk fails, after so many that do not. */
+/** Lets `after` more disk writes or flushes succeed, then fails the next one. */
 export function failDisk(world: SimWorld, server: SimServer, after: number): void {
-  world.strike(server.machine, `a write of its disk will fail, after ${after} more`);
+  world.recordFault(server.machine, `disk will fail after ${after} more writes`);
   server.failWrite(after);
-  world.whenCalm(() => server.mendDisk());
+  world.whenCalm(() => server.healDisk());
 }
 
 export function jump(world: SimWorld, machine: Machine, skewMs: number): void {
-  world.strike(machine, `its wall clock jumps: it is ${ms(Math.round(skewMs))} off now`);
+  world.recordFault(machine, `wall clock jumps and is now off by ${formatMs(Math.round(skewMs))}`);
   machine.skew(skewMs);
 }
 
 export function drift(world: SimWorld, machine: Machine, rate: number): void {
-  world.strike(machine, `its clocks go ${rate.toFixed(4)} times as fast from now on`);
+  world.recordFault(machine, `clocks now run at ${rate.toFixed(4)} times normal speed`);
   machine.drift(rate);
 }
 
-/** Leadership is to go to a server, if another one leads. */
+/**
+ * Asks the leader to transfer leadership to the server `to`. Does nothing unless another server is
+ * the leader.
+ */
 export function transfer(world: SimWorld, to: SimServer): void {
   const { leader } = world;
   if (leader === undefined || leader === to || leader.cluster === undefined) return;
-  world.strike(leader.machine, `is to hand leadership over to ${to.name}`);
+  world.recordFault(leader.machine, `is asked to transfer leadership to ${to.name}`);
   const { cluster } = leader;
-  leader.machine.in(0, () => cluster.order({ kind: "transfer", to: to.id }, () => {}));
+  leader.machine.in(0, () => cluster.submitCommand({ kind: "transfer", to: to.id }, () => {}));
 }
 
-/** The history of the keyspace goes, up to `left` revisions ago. */
+/** Compacts the keyspace, keeping the last `left` revisions. */
 export function compact(world: SimWorld, left: number): void {
   const { leader } = world;
   const { driver } = leader ?? {};
@@ -254,11 +267,11 @@ export function compact(world: SimWorld, left: number): void {
   const { revision: newest, compactRevision } = driver.status();
   const revision = newest - left;
   if (revision <= compactRevision) return;
-  world.strike(leader.machine, `is to forget the history before revision ${revision}`);
-  const order = { kind: "compact", revision } as const;
-  leader.machine.in(0, () => driver.submit(order, undefined, () => {}, SYSTEM));
+  world.recordFault(leader.machine, `is asked to compact up to revision ${revision}`);
+  const command = { kind: "compact", revision } as const;
+  leader.machine.in(0, () => driver.submit(command, undefined, () => {}, SYSTEM));
 }
 
-function ms(value: number): string {
+function formatMs(value: number): string {
   return Math.abs(value) < 1_000 ? `${value} ms` : `${(value / 1_000).toFixed(3)} s`;
 }

@@ -1,9 +1,12 @@
 /**
- * The history of a run, kept as checkers want it: what processes asked of a part of the keyspace and were told, leases,
- * watches, who owned what, what resources took, what members hashed to, what went wrong.
+ * Records the history of a run for the checker: keyspace calls, leases, watches, holds, resource
+ * writes, state hashes and faults.
  *
- * Invariants: I1 it tells of every operation on the keys of its scope and of none on others, which procedures change. I2
- * what it is told changes nothing in the run. I3 a process that was killed leaves its operations open.
+ * Invariants:
+ * - I1 Every operation on keys inside the scope is recorded. Other keys are ignored, because
+ *   procedures change them.
+ * - I2 Recording does not affect the run.
+ * - I3 The operations of a killed process stay pending.
  */
 import type { Watch, WatchBatch, WatchRequest } from "../../contract/keyspace.ts";
 import type { Request } from "../../contract/requests.ts";
@@ -14,39 +17,44 @@ import type { Answer, Call } from "../checker/history/calls.ts";
 import { isKeyspaceCall } from "../checker/history/calls.ts";
 import { historyOf } from "../checker/history/builder.ts";
 import type { Header, History, HistoryEvent } from "../checker/history/history.ts";
-import { written } from "../checker/history/lines.ts";
+import { formatHistory } from "../checker/history/lines.ts";
 import type { Ending, Invocation, Recorder } from "./recorded.ts";
 import type { Violation } from "./violation.ts";
 
-/** Steps of search after which a run is undecided: right ones of a thousand events take some hundreds. */
+/**
+ * Maximum search steps before the verdict is unknown. A valid run of a thousand events needs a few
+ * hundred.
+ */
 const STEPS_MAX = 200_000;
 
 type Untimed<E> = E extends unknown ? Omit<E, "at"> : never;
 
-/** A watch that has ended, with which the next one of its process on that range goes on. */
-interface WatchTold {
+/**
+ * The progress of a process's latest watch on a range. Used to detect that a new watch resumes it.
+ */
+interface WatchProgress {
   readonly name: string;
-  /** Everything up to here was delivered. */
+  /** All changes up to this revision were delivered. */
   readonly revision: number;
 }
 
-export class KeptHistory implements Recorder {
+export class RunHistory implements Recorder {
   readonly header: Header;
   readonly #nowMs: () => number;
   readonly #events: HistoryEvent[] = [];
-  /** Operations by the number of their invocation. */
+  /** Maps the invocation id of each pending call to its operation id. */
   readonly #open = new Map<number, number>();
-  readonly #watches = new Map<string, WatchTold>();
+  readonly #watches = new Map<string, WatchProgress>();
   #operations = 0;
   #watchCount = 0;
 
-  /** `nowMs`: virtual time of the world. */
+  /** `nowMs` returns the virtual time. */
   constructor(header: Header, nowMs: () => number) {
     this.header = header;
     this.#nowMs = nowMs;
   }
 
-  tell(event: Untimed<HistoryEvent>): void {
+  record(event: Untimed<HistoryEvent>): void {
     this.#events.push({ ...event, at: this.#nowMs() } as HistoryEvent);
   }
 
@@ -59,21 +67,21 @@ export class KeptHistory implements Recorder {
     if (op === undefined) return;
     this.#open.delete(id);
     if (ending.kind === "ok") this.answer(op, ending.response as Answer);
-    else this.tell({ type: ending.kind, op, code: codeOf(ending.error) });
+    else this.record({ type: ending.kind, op, code: codeOf(ending.error) });
   }
 
-  /** An operation begins; returns its number. */
+  /** Records an invocation and returns the operation id. */
   begin(process: string, call: Call): number {
     const op = ++this.#operations;
-    this.tell({ type: "invoke", process, op, call });
+    this.record({ type: "invoke", process, op, call });
     return op;
   }
   answer(op: number, answer: Answer): void {
-    this.tell({ type: "answer", op, answer });
+    this.record({ type: "answer", op, answer });
   }
-  /** It ended in a way that says nothing of whether it happened. */
+  /** Records that operation `op` ended with an indefinite outcome. */
   fail(op: number, error: unknown): void {
-    this.tell({ type: "indefinite", op, code: codeOf(error) });
+    this.record({ type: "indefinite", op, code: codeOf(error) });
   }
 
   #callOf(request: Request): Call | undefined {
@@ -83,8 +91,8 @@ export class KeptHistory implements Recorder {
     return call;
   }
 
-  /** Gives each batch of `watch` to the history as the loop takes it. */
-  watched(process: string, request: WatchRequest, watch: Watch): Watch {
+  /** Wraps `watch` so that each batch is recorded when the consumer reads it. */
+  recordWatch(process: string, request: WatchRequest, watch: Watch): Watch {
     const { key, end, startRevision, prevKv, without, fragment } = request;
     const { scope } = this.header;
     if (scope !== undefined && !isWithin({ kind: "range", key, end }, scope)) return watch;
@@ -93,10 +101,10 @@ export class KeptHistory implements Recorder {
     const from = (startRevision ?? 0) > 0 ? startRevision : undefined;
     const before = this.#watches.get(range);
     const resumes = before !== undefined && before.revision + 1 === from ? before.name : undefined;
-    const asked = { process, key, end, from, prevKv, without, fragment, resumes };
-    this.tell({ type: "watch", watch: name, ...asked });
+    const fields = { process, key, end, from, prevKv, without, fragment, resumes };
+    this.record({ type: "watch", watch: name, ...fields });
     const ready = watch.ready.then((revision) => {
-      this.tell({ type: "watching", watch: name, revision });
+      this.record({ type: "watching", watch: name, revision });
       return revision;
     });
     ready.catch(() => {});
@@ -106,14 +114,17 @@ export class KeptHistory implements Recorder {
   async *#batches(name: string, range: string, watch: Watch): AsyncGenerator<WatchBatch, void> {
     for await (const batch of watch) {
       const { revision, events, partial } = batch;
-      this.tell({ type: "batch", watch: name, revision, events, partial: partial || undefined });
+      this.record({ type: "batch", watch: name, revision, events, partial: partial || undefined });
       if (!partial) this.#watches.set(range, { name, revision });
       yield batch;
     }
   }
 
-  /** What is wrong with it, if anything; unknown is wrong. */
-  judge(): Omit<Violation, "atMs"> | undefined {
+  /**
+   * Checks the history and returns the first violation, if any. An unknown verdict counts as a
+   * violation.
+   */
+  findViolation(): Omit<Violation, "atMs"> | undefined {
     const { result, verdicts } = check(this.build(), { stepsMax: STEPS_MAX });
     if (result === "valid") return undefined;
     const [first] = verdicts
@@ -121,16 +132,16 @@ export class KeptHistory implements Recorder {
       .toSorted((a, b) => a.place - b.place);
     if (first !== undefined) return { rule: first.rule, text: first.what };
     const undecided = verdicts.filter((each) => each.result === "unknown");
-    const text = `it could not be decided: ${undecided.map((each) => each.check).join(", ")}`;
+    const text = `the step limit was reached in: ${undecided.map((each) => each.check).join(", ")}`;
     return { rule: "HIST-UNKNOWN", text };
   }
 
   build(): History {
     return historyOf(this.#events, this.header);
   }
-  /** As a file. */
+  /** Formats the history as JSON lines. */
   text(): string {
-    return written(this.#events, this.header);
+    return formatHistory(this.#events, this.header);
   }
 }
 

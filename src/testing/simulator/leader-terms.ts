@@ -1,25 +1,26 @@
 /**
- * Who has led in which term, as the servers themselves say.
+ * Tracks the leader of each term, as reported by the servers. Every term with a leader, except the
+ * first, counts as a leader change.
  *
- * Rule: SIM-LEAD-1 in one term one server leads. A leader change is a term in which one leads, after the first of the run.
+ * Rule SIM-LEAD-1: a term has at most one leader.
  */
-import type { MemberStanding } from "../../store/driver/api.ts";
+import type { MemberState } from "../../store/driver/api.ts";
 
 export class LeaderTerms {
   readonly #byTerm = new Map<number, string>();
-  readonly #found: (rule: string, text: string) => void;
+  readonly #report: (rule: string, text: string) => void;
 
-  constructor(found: (rule: string, text: string) => void) {
-    this.#found = found;
+  constructor(report: (rule: string, text: string) => void) {
+    this.#report = report;
   }
 
-  /** `server` says where it stands. */
-  stands(server: string, { role, term }: MemberStanding): void {
+  /** Records the role and term that `server` reports. */
+  recordRole(server: string, { role, term }: MemberState): void {
     if (role !== "leader") return;
     const known = this.#byTerm.get(term);
     if (known === undefined) this.#byTerm.set(term, server);
     else if (known !== server)
-      this.#found("SIM-LEAD-1", `${server} leads in term ${term}, and so did ${known}`);
+      this.#report("SIM-LEAD-1", `${server} and ${known} were both leader in term ${term}`);
   }
 
   /** How often leadership has changed. */

@@ -1,35 +1,40 @@
 /**
- * One simulated computer: its clock, its randomness, and whether it runs. Whatever happens in the world happens on a
- * machine; a paused one gets it late, in order, and one that was turned off never.
+ * A simulated computer with its own clocks and random generator. Every event runs on a machine. A
+ * paused machine runs its events late but in order. A machine that is off drops them.
  *
- * Invariants: I1 the monotonic clock never goes back and goes on while the machine is paused. I2 a timer never fires
- * before its delay has passed on the machine's own clock, however that drifts. I3 what was begun in one life of the
- * machine does not happen in the next.
+ * Invariants:
+ * - I1 The monotonic clock never goes backwards, and keeps running during a pause.
+ * - I2 A timer never fires before its delay has passed on the machine's own clock, regardless of
+ *   drift.
+ * - I3 Events scheduled by one incarnation never run in the next.
  */
 import { must } from "../../base/assert.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { Cancel, Clock } from "../../base/ports/clock.ts";
 import type { EventQueue, ScheduledEvent } from "./event-queue.ts";
 
-/** What the wall clocks say when a world begins: 2026-01-01T00:00:00Z. */
+/** The wall clock time at the start of a simulation: 2026-01-01T00:00:00Z. */
 export const EPOCH_MS = 1_767_225_600_000;
 
-/** The least that a timer is put off: sums of this size are not lost in rounding. */
+/**
+ * Minimum delay when a timer is rescheduled. A smaller delay could be lost to floating-point
+ * rounding.
+ */
 const STEP_MS = 0.001;
 
 /**
- * One life of a machine: from the moment that it is turned on until it is turned off. Code of a life that is over may
- * go on computing for a while, because nobody can stop a promise; but nothing that it asks for ever happens.
+ * One run of a machine, from power-on to power-off. Promises cannot be stopped, so the code of a
+ * dead incarnation may run a little longer. The events that it schedules never fire.
  */
-export class MachineLife {
+export class MachineIncarnation {
   readonly machine: Machine;
-  /** Time as programs of this life see it. */
+  /** The clock for programs in this incarnation. */
   readonly clock: Clock;
-  readonly #agenda: EventQueue;
+  readonly #queue: EventQueue;
 
-  constructor(machine: Machine, agenda: EventQueue) {
+  constructor(machine: Machine, queue: EventQueue) {
     this.machine = machine;
-    this.#agenda = agenda;
+    this.#queue = queue;
     this.clock = {
       monotonicMs: () => machine.monotonicMs,
       wallMs: () => machine.wallMs,
@@ -42,116 +47,120 @@ export class MachineLife {
     return this.machine.random;
   }
   get isOver(): boolean {
-    return this.machine.life !== this;
+    return this.machine.incarnation !== this;
   }
 
-  /** Does `fire` on this machine, `delayMs` of virtual time from now, if it still has this life then. */
+  /** Runs `fire` after `delayMs` of virtual time, unless this incarnation has ended by then. */
   in(delayMs: number, fire: () => void): Cancel {
     if (this.isOver) return () => {};
-    const appointment: ScheduledEvent = this.#agenda.add(this.machine, delayMs, () => {
+    const event: ScheduledEvent = this.#queue.add(this.machine, delayMs, () => {
       if (!this.isOver) fire();
     });
-    return () => this.#agenda.cancel(appointment);
+    return () => this.#queue.cancel(event);
   }
 
   #after(delayMs: number, fire: () => void): Cancel {
     const { machine } = this;
     const dueMs = machine.monotonicMs + delayMs;
     let cancel: Cancel = () => {};
-    const arm = (leftMs: number): void => {
+    const schedule = (leftMs: number): void => {
       cancel = this.in(leftMs / machine.rate, () => {
         const missingMs = dueMs - machine.monotonicMs;
-        // Its clock goes slower than when the timer was set, or a sum was rounded down.
-        if (missingMs > 0) arm(Math.max(missingMs, STEP_MS));
+        // The timer is early if the clock has slowed down since it was set, or because of rounding.
+        if (missingMs > 0) schedule(Math.max(missingMs, STEP_MS));
         else fire();
       });
     };
-    arm(delayMs);
+    schedule(delayMs);
     return () => cancel();
   }
 }
 
 export class Machine {
   readonly name: string;
-  /** Its place among the machines of the world. */
+  /** The machine's index in the simulation. */
   readonly number: number;
   readonly random: Prng;
-  readonly #agenda: EventQueue;
-  #life: MachineLife | undefined;
-  #stillUntilMs = 0;
+  readonly #queue: EventQueue;
+  #incarnation: MachineIncarnation | undefined;
+  #pausedUntilMs = 0;
   #rate = 1;
   #rateSinceMs = 0;
   #localMs = 0;
   #wallOffsetMs = EPOCH_MS;
 
-  constructor(name: string, number: number, agenda: EventQueue, random: Prng) {
+  constructor(name: string, number: number, queue: EventQueue, random: Prng) {
     this.name = name;
     this.number = number;
     this.random = random;
-    this.#agenda = agenda;
-    this.#rateSinceMs = agenda.nowMs;
-    this.#localMs = agenda.nowMs;
-    this.#life = new MachineLife(this, agenda);
+    this.#queue = queue;
+    this.#rateSinceMs = queue.nowMs;
+    this.#localMs = queue.nowMs;
+    this.#incarnation = new MachineIncarnation(this, queue);
   }
 
-  /** What it lives now; undefined while it is off. */
-  get life(): MachineLife | undefined {
-    return this.#life;
+  /** The current incarnation, or undefined while the machine is off. */
+  get incarnation(): MachineIncarnation | undefined {
+    return this.#incarnation;
   }
   get isOn(): boolean {
-    return this.#life !== undefined;
+    return this.#incarnation !== undefined;
   }
-  /** The clock of the present life. */
+  /** The clock of the current incarnation. */
   get clock(): Clock {
-    return must(this.#life, `${this.name} is on`).clock;
+    return must(this.#incarnation, `${this.name} is on`).clock;
   }
-  /** Does `fire` in the present life, `delayMs` of virtual time from now, if it is not over by then. */
+  /**
+   * Runs `fire` after `delayMs` of virtual time, unless the current incarnation has ended by then.
+   */
   in(delayMs: number, fire: () => void): Cancel {
-    return this.#life?.in(delayMs, fire) ?? (() => {});
+    return this.#incarnation?.in(delayMs, fire) ?? (() => {});
   }
 
-  /** Virtual time until which it is paused. */
-  get stillUntilMs(): number {
-    return this.#stillUntilMs;
+  /** The virtual time at which the pause ends. */
+  get pausedUntilMs(): number {
+    return this.#pausedUntilMs;
   }
-  /** Stands still for so long, as under SIGSTOP or a collection of garbage: whatever is due meanwhile comes late. */
+  /**
+   * Pauses the machine, like SIGSTOP or a garbage collection. Events due during the pause run
+   * afterwards.
+   */
   pause(forMs: number): void {
-    this.#stillUntilMs = Math.max(this.#stillUntilMs, this.#agenda.nowMs + forMs);
+    this.#pausedUntilMs = Math.max(this.#pausedUntilMs, this.#queue.nowMs + forMs);
   }
 
-  /** Everything in it is gone at once. */
+  /** Ends the current incarnation immediately. */
   turnOff(): void {
-    this.#life = undefined;
+    this.#incarnation = undefined;
   }
   turnOn(): void {
-    this.#life = new MachineLife(this, this.#agenda);
-    this.#stillUntilMs = this.#agenda.nowMs;
+    this.#incarnation = new MachineIncarnation(this, this.#queue);
+    this.#pausedUntilMs = this.#queue.nowMs;
   }
 
-  /** What its clocks say, ms. */
   get monotonicMs(): number {
-    return this.#localMs + (this.#agenda.nowMs - this.#rateSinceMs) * this.#rate;
+    return this.#localMs + (this.#queue.nowMs - this.#rateSinceMs) * this.#rate;
   }
   get wallMs(): number {
     return Math.floor(this.monotonicMs + this.#wallOffsetMs);
   }
-  /** How fast its clocks go; 1: as the world. */
+  /** The speed of the machine's clocks relative to virtual time. 1 means no drift. */
   get rate(): number {
     return this.#rate;
   }
 
-  /** Sets the wall clock `skewMs` off the world's; the monotonic clock does not notice. */
+  /** Sets the wall clock to the true time plus `skewMs`. The monotonic clock is unaffected. */
   skew(skewMs: number): void {
-    this.#wallOffsetMs = EPOCH_MS + skewMs + this.#agenda.nowMs - this.monotonicMs;
+    this.#wallOffsetMs = EPOCH_MS + skewMs + this.#queue.nowMs - this.monotonicMs;
   }
-  /** Moves the wall clock by `byMs`, either way. */
+  /** Moves the wall clock by `byMs`, which may be negative. */
   jump(byMs: number): void {
     this.#wallOffsetMs += byMs;
   }
-  /** From now on its clocks go `rate` times as fast as the world's. */
+  /** Makes both clocks run at `rate` times the speed of virtual time. */
   drift(rate: number): void {
     this.#localMs = this.monotonicMs;
-    this.#rateSinceMs = this.#agenda.nowMs;
+    this.#rateSinceMs = this.#queue.nowMs;
     this.#rate = rate;
   }
 }

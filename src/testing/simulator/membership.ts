@@ -1,8 +1,8 @@
 /**
- * One life of a simulated server as a member of a cluster: the product's own connections between members and what is
- * ordered over them, on the simulated network.
+ * Makes a simulated server a cluster member. Runs the production code for peer connections and
+ * cluster commands on the simulated network.
  *
- * Invariant: everything here belongs to one life of the machine and ends with it.
+ * Invariant: a `SimMember` belongs to one incarnation of its machine and ends with it.
  */
 import { assert } from "../../base/assert.ts";
 import { FORMATS } from "../../contract/formats.ts";
@@ -11,7 +11,7 @@ import type { Driver } from "../../store/driver/api.ts";
 import type { ClusterOptions, PeerAddress } from "../../store/driver/peers.ts";
 import { silentMeter } from "../../base/ports/meter.ts";
 import type { MemberRuntime } from "../../store/service/cluster/member-runtime.ts";
-import { belong } from "../../store/service/cluster/member-runtime.ts";
+import { startMemberRuntime } from "../../store/service/cluster/member-runtime.ts";
 import type { Cluster } from "../../store/service/cluster/cluster.ts";
 import type { PeerPorts } from "../../store/service/peers/peer-dial.ts";
 import { PeerLinks } from "../../store/service/peers/peer-links.ts";
@@ -20,25 +20,24 @@ import type { Machine } from "./machine.ts";
 import type { SimNetwork } from "./network.ts";
 import { CLIENT_PORT } from "./network.ts";
 
-/** Where members are reached by each other. */
 const PEER_PORT = 2380;
 const CLUSTER_ID = 99n;
-/** How the members of a cluster are set, all of them alike. */
-export interface ClusterShape {
+/** Settings shared by all members of a cluster. */
+export interface ClusterSettings {
   readonly electionMs: number;
-  /** What decides how they catch each other up. */
+  /** These two sizes control how a lagging member catches up. */
   readonly tailBytes: number;
   readonly chunkBytes: number;
 }
-/** A leader speaks so often in the time after which it is taken for gone: the product's own. */
+/** Heartbeats per election timeout, as in production. */
 const HEARTBEATS = 6;
-/** The product's own, and longer. */
+/** The production election timeout and two longer ones. */
 const ELECTION_MS: readonly number[] = [300, 600, 1_200];
-/** Little is kept for members that are behind, so that snapshots travel. */
+/** Sizes of the log tail kept for lagging members. The small sizes force snapshot transfers. */
 const TAIL_BYTES: readonly number[] = [1, 4_000, 1 << 20];
 const CHUNK_BYTES: readonly number[] = [500, 5_000, 256 << 10];
 
-export function drawShape(random: Prng): ClusterShape {
+export function randomSettings(random: Prng): ClusterSettings {
   return {
     electionMs: random.pick(ELECTION_MS),
     tailBytes: random.pick(TAIL_BYTES),
@@ -46,25 +45,25 @@ export function drawShape(random: Prng): ClusterShape {
   };
 }
 
-/** As which member a server starts. */
-export interface Membership extends ClusterShape {
+/** The cluster configuration that a server starts with. */
+export interface Membership extends ClusterSettings {
   readonly id: number;
-  /** Those who begin the cluster, or whom it has when this one joins. */
+  /** The initial members or, if `joins` is set, the members at the time of joining. */
   readonly members: readonly PeerAddress[];
   readonly joins?: boolean | undefined;
 }
 
-/** Where the other members reach a server of this name. */
+/** Returns the peer URL of the server `name`. */
 export function peerUrlOf(name: string): string {
   return `http://${name}:${PEER_PORT}`;
 }
 
-/** The members of a cluster of servers with these names. */
+/** Returns the member list for servers with these names. */
 export function membersNamed(names: readonly string[]): readonly PeerAddress[] {
   return names.map((name, at) => memberNamed(name, at + 1));
 }
 
-/** The server `name` as a voter that nobody has seen. */
+/** Returns the member entry for the server `name`: a voter whose identity is not known yet. */
 export function memberNamed(name: string, id: number): PeerAddress {
   const clientUrls = [`quorate://${name}:${CLIENT_PORT}`];
   return { id, name, peerUrls: [peerUrlOf(name)], clientUrls, learner: false, identity: "" };
@@ -74,40 +73,40 @@ export class SimMember {
   readonly #membership: Membership;
   readonly #links: PeerLinks;
   readonly #ports: PeerPorts;
-  readonly #listens: () => void;
+  readonly #listen: () => void;
   #cluster: Cluster | undefined;
 
-  /** `turnedAway` is told when the others will not have it any more. */
+  /** `onRejected` is called if the other members permanently reject this member. */
   constructor(
     membership: Membership,
     machine: Machine,
     network: SimNetwork,
-    turnedAway: (what: string) => void,
+    onRejected: (what: string) => void,
   ) {
     this.#membership = membership;
     const { clock, random: entropy } = machine;
     const own = network.of(machine);
     const dial: PeerPorts["dial"] = (url, attach, signal) =>
-      own.dial({ kind: "tcp", ...placeOf(url) }, attach, signal);
+      own.dial({ kind: "tcp", ...parsePeerUrl(url) }, attach, signal);
     this.#ports = { dial, clock, entropy };
     this.#links = new PeerLinks({
       self: this.#self,
       ...this.#ports,
       meter: silentMeter,
-      // Told before it is so: the driver has taken the change when this turn is over.
+      // The callback runs before the driver applies the change, so wait for the next event-loop
+      // turn.
       onMembers: () => clock.soon(() => this.#cluster?.changed()),
       onRefused: (_member, { reason, what }: Refusal, by) => {
-        if (by === "them" && (reason === "removed" || reason === "identity")) turnedAway(what);
+        if (by === "them" && (reason === "removed" || reason === "identity")) onRejected(what);
       },
     });
-    this.#listens = () =>
-      network.listen(machine, (stream) => this.#links.accept(stream), PEER_PORT);
+    this.#listen = () => network.listen(machine, (stream) => this.#links.accept(stream), PEER_PORT);
   }
 
   get #own(): PeerAddress {
     const { members, id } = this.#membership;
     const own = members.find((each) => each.id === id);
-    assert(own !== undefined, "it is a member");
+    assert(own !== undefined, "the server is in its own member list");
     return own;
   }
   get #self() {
@@ -116,7 +115,7 @@ export class SimMember {
     return { id, name, peerUrls, clientUrls, cluster, formats: FORMATS };
   }
 
-  /** What the driver is told of the cluster. */
+  /** The cluster options for the driver. */
   get clusterOptions(): ClusterOptions {
     const { members, joins, electionMs, tailBytes, chunkBytes } = this.#membership;
     const { id, name, clientUrls } = this.#own;
@@ -127,15 +126,18 @@ export class SimMember {
     };
   }
 
-  /** Begins to speak with the others for `driver`. */
+  /** Starts peer communication for `driver`. */
   begin(driver: Driver): MemberRuntime {
-    const belonging = belong(driver, this.#links, this.#self, this.#ports);
-    this.#cluster = belonging.cluster;
-    this.#listens();
-    return belonging;
+    const runtime = startMemberRuntime(driver, this.#links, this.#self, this.#ports);
+    this.#cluster = runtime.cluster;
+    this.#listen();
+    return runtime;
   }
 
-  /** Before it goes: clients find the next leader while this one still says who it is. */
+  /**
+   * Hands over leadership before shutdown, while this server can still redirect clients to the new
+   * leader.
+   */
   async handOver(): Promise<void> {
     await this.#cluster?.handOver();
   }
@@ -146,7 +148,7 @@ export class SimMember {
   }
 }
 
-function placeOf(url: string): { readonly host: string; readonly port: number } {
+function parsePeerUrl(url: string): { readonly host: string; readonly port: number } {
   const [, host = "", port] = /^http:\/\/([^:]+):(\d+)$/.exec(url) ?? [];
   return { host, port: Number(port) };
 }

@@ -1,26 +1,31 @@
 /**
- * Makes a failing plan small: fewer faults, servers and clients, less time, as long as it still fails in the same way.
+ * Minimises a failing plan. Removes faults, servers, clients and time as long as the plan still
+ * fails in the same way.
  *
- * Source: Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input" (IEEE TSE 2002), ddmin over the
- * faults. It deviates in being bounded by a number of runs: what it ends with then is small, not always smallest.
+ * Source: the faults are reduced with ddmin from Zeller and Hildebrandt, "Simplifying and Isolating
+ * Failure-Inducing Input" (IEEE TSE 2002). Here the number of runs is limited, so the result is not
+ * always minimal.
  */
 import type { Fault, Plan } from "./plan.ts";
-import { keeping } from "./plan.ts";
+import { withFaults } from "./plan.ts";
 
 export interface MinimiseOptions {
-  /** Runs that may be spent on it. */
+  /** The maximum number of runs to try. */
   readonly runsMax: number;
-  /** Whether the number of clients means anything. */
+  /** Whether to try fewer clients. False if the scenario ignores the client count. */
   readonly fewerClients: boolean;
-  /** How many servers there may be. */
+  /** The allowed server counts. */
   readonly servers: readonly number[];
-  /** Whether a plan still fails in the same way, and when it did, ms of virtual time. */
+  /**
+   * Runs a plan. Resolves with the virtual time of the failure, or with undefined if the same
+   * failure did not occur.
+   */
   readonly fails: (plan: Plan) => Promise<{ readonly atMs: number } | undefined>;
 }
 
 export async function minimise(failing: Plan, options: MinimiseOptions): Promise<Plan> {
   let left = options.runsMax;
-  const tries = async (plan: Plan): Promise<boolean> => {
+  const stillFails = async (plan: Plan): Promise<boolean> => {
     if (left <= 0) return false;
     left--;
     return (await options.fails(plan)) !== undefined;
@@ -29,31 +34,36 @@ export async function minimise(failing: Plan, options: MinimiseOptions): Promise
   for (const servers of options.servers.toSorted((a, b) => a - b)) {
     if (servers >= failing.servers) break;
     const fewer = { ...plan, servers };
-    if (!(await tries(fewer))) continue;
+    if (!(await stillFails(fewer))) continue;
     plan = fewer;
     break;
   }
-  // Most often none of what comes after the failure matters, and often none of the clients but two.
+  // Two clients are often enough to reproduce a failure.
   for (let clients = 1; options.fewerClients && clients < plan.clients; clients++) {
     const fewer = { ...plan, clients };
-    if (!(await tries(fewer))) continue;
+    if (!(await stillFails(fewer))) continue;
     plan = fewer;
     break;
   }
-  plan = keeping(plan, await fewest(plan.faults, (faults) => tries(keeping(plan, faults))));
+  plan = withFaults(
+    plan,
+    await minimiseFaults(plan.faults, (faults) => stillFails(withFaults(plan, faults))),
+  );
   const last = plan.faults.reduce((end, { atMs, forMs }) => Math.max(end, atMs + forMs), 0);
   for (const faultsMs of [last + 1, last + 5_000, last + 20_000]) {
     const shorter = { ...plan, faultsMs };
     if (faultsMs >= plan.faultsMs) break;
-    if (!(await tries(shorter))) continue;
+    if (!(await stillFails(shorter))) continue;
     plan = shorter;
     break;
   }
   return plan;
 }
 
-/** The least of `faults` that still fails, by taking out ever smaller parts. */
-async function fewest(
+/**
+ * Returns a minimal subset of `faults` that still fails, by removing smaller and smaller chunks.
+ */
+async function minimiseFaults(
   faults: readonly Fault[],
   fails: (faults: readonly Fault[]) => Promise<boolean>,
 ): Promise<readonly Fault[]> {

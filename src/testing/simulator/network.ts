@@ -1,29 +1,27 @@
 /**
- * The simulated network: who listens, who dials, what passes between two machines and how long it takes.
+ * The simulated network: listeners, connections, partitions and latency.
  *
- * Model: each direction between two machines can be shut by itself, or slow. A machine that was turned off either resets
- * its connections, as a process that is killed, or leaves the others waiting, as a power cut. Reordering happens
- * between connections, not within one.
+ * Each direction between two machines can be blocked separately, and a machine's traffic can be
+ * slowed. A killed machine resets its connections. A machine that loses power leaves its peers
+ * waiting. Messages can be reordered across connections, but not within one.
  */
 import type { Prng } from "../../base/prng.ts";
 import type { ByteStream, Network, StreamHandler } from "../../base/ports/network.ts";
 import type { EventQueue } from "./event-queue.ts";
-import type { Way } from "./connection.ts";
+import type { Transport } from "./connection.ts";
 import { Connection } from "./connection.ts";
-import type { Machine, MachineLife } from "./machine.ts";
+import type { Machine, MachineIncarnation } from "./machine.ts";
 import type { Trace } from "./trace.ts";
 
-/** How long a message takes when nothing is wrong. */
+/** The latency of a message when no fault is active. */
 export interface Latency {
-  /** Least and most, ms. */
   readonly minMs: number;
   readonly maxMs: number;
 }
 
-/** Where clients are served. */
 export const CLIENT_PORT = 2379;
 
-interface Place {
+interface Endpoint {
   readonly host: string;
   readonly port: number;
 }
@@ -34,60 +32,63 @@ interface Listener {
 }
 type Attach = (stream: ByteStream) => StreamHandler;
 
-export class SimNetwork implements Way {
-  readonly #agenda: EventQueue;
+export class SimNetwork implements Transport {
+  readonly #queue: EventQueue;
   readonly #trace: Trace;
   readonly #random: Prng;
   readonly #latency: Latency;
-  /** By host and port. */
+  /** Keyed by `host:port`. */
   readonly #listeners = new Map<string, Listener>();
   #connections: Connection[] = [];
-  /** Directions in which nothing passes, as `from>to`. */
-  readonly #shut = new Set<string>();
-  /** Added to each message between a machine and any other, ms. */
+  /** The blocked directions, as `from>to`. */
+  readonly #blocked = new Set<string>();
+  /** The maximum extra latency of messages to or from each machine, in ms. */
   readonly #slow = new Map<Machine, number>();
-  /** Names of machines that do not answer at all. */
-  readonly #dark = new Set<string>();
-  /** Dials and messages that wait until something passes. */
+  /** The names of the machines without power. Dials to them hang. */
+  readonly #unpowered = new Set<string>();
+  /** Dials and messages to retry when a partition heals or a machine restarts. */
   readonly #waiting: (() => void)[] = [];
 
-  constructor(agenda: EventQueue, trace: Trace, random: Prng, latency: Latency) {
-    this.#agenda = agenda;
+  constructor(queue: EventQueue, trace: Trace, random: Prng, latency: Latency) {
+    this.#queue = queue;
     this.#trace = trace;
     this.#random = random;
     this.#latency = latency;
   }
 
-  /** Takes connections to `machine`, by its name, at `port`, until it is turned off or `hush`. */
+  /** Accepts connections on `port` until `machine` is turned off or `stopListening` is called. */
   listen(machine: Machine, accept: Accept, port: number = CLIENT_PORT): void {
     this.#listeners.set(`${machine.name}:${port}`, { machine, accept });
   }
-  hush(machine: Machine): void {
-    for (const [place, listener] of this.#listeners)
-      if (listener.machine === machine) this.#listeners.delete(place);
+  stopListening(machine: Machine): void {
+    for (const [endpoint, listener] of this.#listeners)
+      if (listener.machine === machine) this.#listeners.delete(endpoint);
   }
 
-  /** The network as programs on `machine` see it in its present life. A host is the name of a machine. */
+  /**
+   * Returns the `Network` for the current incarnation of `machine`. Host names are machine names.
+   */
   of(machine: Machine): Network {
-    const { life } = machine;
+    const { incarnation } = machine;
     return {
       dial: (address, attach, signal) =>
         new Promise((resolve, reject) => {
-          const place: Place =
+          const endpoint: Endpoint =
             address.kind === "tcp" ? address : { host: address.path, port: CLIENT_PORT };
           if (signal?.aborted === true) return reject(new Error("aborted"));
           signal?.addEventListener("abort", () => reject(new Error("aborted")), { once: true });
-          if (life !== undefined) this.#dial(life, place, attach, resolve, reject, signal);
+          if (incarnation !== undefined)
+            this.#dial(incarnation, endpoint, attach, resolve, reject, signal);
         }),
     };
   }
 
   get nowMs(): number {
-    return this.#agenda.nowMs;
+    return this.#queue.nowMs;
   }
 
   delayMs(from: Machine, to: Machine): number | undefined {
-    if (this.#shut.has(direction(from, to))) return undefined;
+    if (this.#blocked.has(direction(from, to))) return undefined;
     const { minMs, maxMs } = this.#latency;
     const slowMs = (this.#slow.get(from) ?? 0) + (this.#slow.get(to) ?? 0);
     if (maxMs + slowMs === 0) return 0;
@@ -95,78 +96,89 @@ export class SimNetwork implements Way {
     return minMs + (maxMs - minMs + slowMs) * share;
   }
 
-  passed(bytes: Uint8Array): void {
+  onDelivered(bytes: Uint8Array): void {
     this.#trace.bytes(bytes);
   }
 
-  /** Carries a message that is sent until it arrives or the sender's life is over, to what is not Quorate. */
-  carry(from: MachineLife, to: MachineLife, arrive: () => void): void {
+  /**
+   * Sends a message without a connection, for services outside Quorate. Retries until it gets
+   * through or the sender dies.
+   */
+  send(from: MachineIncarnation, to: MachineIncarnation, arrive: () => void): void {
     if (from.isOver) return;
     const delayMs = this.delayMs(from.machine, to.machine);
-    if (delayMs === undefined) this.#waiting.push(() => this.carry(from, to, arrive));
+    if (delayMs === undefined) this.#waiting.push(() => this.send(from, to, arrive));
     else to.in(delayMs, arrive);
   }
 
-  /** From now on nothing passes from one machine to the other. */
-  shut(from: Machine, to: Machine): void {
-    this.#shut.add(direction(from, to));
+  /** Blocks traffic in one direction. */
+  block(from: Machine, to: Machine): void {
+    this.#blocked.add(direction(from, to));
   }
-  open(from: Machine, to: Machine): void {
-    this.#shut.delete(direction(from, to));
-    this.#goOn();
+  unblock(from: Machine, to: Machine): void {
+    this.#blocked.delete(direction(from, to));
+    this.#retryWaiting();
   }
-  /** Messages from and to `machine` take up to `byMs` longer. */
+  /** Delays messages to and from `machine` by up to `byMs`. */
   slow(machine: Machine, byMs: number): void {
     if (byMs === 0) this.#slow.delete(machine);
     else this.#slow.set(machine, byMs);
   }
 
-  /** Breaks every connection of `machine`: both sides find out. Returns how many there were. */
+  /**
+   * Resets every connection of `machine` and notifies both ends. Returns the number of connections.
+   */
   cut(machine: Machine): number {
-    const cut = this.#of(machine);
+    const cut = this.#connectionsOf(machine);
     for (const each of cut) each.reset();
     return cut.length;
   }
 
-  /** `machine` was turned off. `silent`: nobody is told, as when the power goes; else its system resets what is open. */
-  gone(machine: Machine, silent: boolean): void {
-    this.hush(machine);
-    if (silent) this.#dark.add(machine.name);
-    for (const connection of this.#of(machine)) {
+  /**
+   * Handles a machine being turned off. Resets its connections unless `silent` is set, which models
+   * a power loss.
+   */
+  machineDown(machine: Machine, silent: boolean): void {
+    this.stopListening(machine);
+    if (silent) this.#unpowered.add(machine.name);
+    for (const connection of this.#connectionsOf(machine)) {
       const { client, server } = connection;
       const [mine, theirs] = client.machine === machine ? [client, server] : [server, client];
-      mine.forsaken();
+      mine.closeSilently();
       const delayMs = silent ? undefined : (this.delayMs(machine, theirs.machine) ?? 0);
-      if (delayMs !== undefined) theirs.machine.in(delayMs, () => theirs.broken());
+      if (delayMs !== undefined) theirs.machine.in(delayMs, () => theirs.markClosed());
     }
   }
 
-  /** `machine` is back: whoever still speaks to what it was learns that it is gone. */
-  back(machine: Machine): void {
-    this.#dark.delete(machine.name);
-    for (const { client, server } of this.#of(machine)) {
+  /**
+   * Handles a machine restart. Resets the connections that peers still have to its previous
+   * incarnation.
+   */
+  machineUp(machine: Machine): void {
+    this.#unpowered.delete(machine.name);
+    for (const { client, server } of this.#connectionsOf(machine)) {
       const [mine, theirs] = client.machine === machine ? [client, server] : [server, client];
       if (mine.isOver)
-        theirs.machine.in(this.delayMs(machine, theirs.machine) ?? 0, () => theirs.broken());
+        theirs.machine.in(this.delayMs(machine, theirs.machine) ?? 0, () => theirs.markClosed());
     }
-    this.#goOn();
+    this.#retryWaiting();
   }
 
-  #of(machine: Machine): readonly Connection[] {
+  #connectionsOf(machine: Machine): readonly Connection[] {
     this.#connections = this.#connections.filter((each) => !each.isDone);
     return this.#connections.filter(
       ({ client, server }) => client.machine === machine || server.machine === machine,
     );
   }
 
-  #goOn(): void {
+  #retryWaiting(): void {
     for (const connection of this.#connections) connection.resume();
     for (const again of this.#waiting.splice(0)) again();
   }
 
   #dial(
-    caller: MachineLife,
-    place: Place,
+    caller: MachineIncarnation,
+    endpoint: Endpoint,
     attach: Attach,
     resolve: (stream: ByteStream) => void,
     reject: (error: Error) => void,
@@ -174,12 +186,12 @@ export class SimNetwork implements Way {
   ): void {
     if (caller.isOver) return;
     const from = caller.machine;
-    const { host } = place;
-    const listening = (): Listener | undefined => this.#listeners.get(`${host}:${place.port}`);
+    const { host } = endpoint;
+    const listening = (): Listener | undefined => this.#listeners.get(`${host}:${endpoint.port}`);
     const again = (): void => {
-      if (signal?.aborted !== true) this.#dial(caller, place, attach, resolve, reject, signal);
+      if (signal?.aborted !== true) this.#dial(caller, endpoint, attach, resolve, reject, signal);
     };
-    if (this.#dark.has(host)) return void this.#waiting.push(again);
+    if (this.#unpowered.has(host)) return void this.#waiting.push(again);
     const target = listening()?.machine;
     const thereMs = target === undefined ? 0 : this.delayMs(from, target);
     if (thereMs === undefined) return void this.#waiting.push(again);

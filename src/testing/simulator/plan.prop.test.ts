@@ -1,10 +1,10 @@
-/** Plans: drawn, written as a word, read back, made smaller. */
+/** Tests generating, formatting, parsing and minimising plans. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
 import { minimise } from "./minimise.ts";
 import type { Plan, PlanSpace } from "./plan.ts";
-import { drawPlan, FAULT_KINDS, keeping, parsePlan, planText } from "./plan.ts";
+import { drawPlan, FAULT_KINDS, withFaults, parsePlan, planText } from "./plan.ts";
 
 const SPACE: PlanSpace = {
   kinds: FAULT_KINDS,
@@ -14,7 +14,7 @@ const SPACE: PlanSpace = {
 };
 const seeds = fc.integer({ min: 0, max: 0xffff_ffff });
 
-test("[SIM-SEED-2] a plan's word gives it back, whatever was left out", () => {
+test("[SIM-SEED-2] a reduced plan can be restored from its seed string", () => {
   fc.assert(
     fc.property(
       seeds,
@@ -22,10 +22,14 @@ test("[SIM-SEED-2] a plan's word gives it back, whatever was left out", () => {
       fc.option(fc.integer({ min: 1, max: 60_000 })),
       fc.option(fc.integer({ min: 1, max: 7 })),
       (seed, kept, ms, count) => {
-        const whole = drawPlan(seed, SPACE);
-        const faults = whole.faults.filter((_, at) => kept[at] !== false);
-        const servers = count ?? whole.servers;
-        const plan: Plan = { ...keeping(whole, faults), servers, faultsMs: ms ?? whole.faultsMs };
+        const original = drawPlan(seed, SPACE);
+        const faults = original.faults.filter((_, at) => kept[at] !== false);
+        const servers = count ?? original.servers;
+        const plan: Plan = {
+          ...withFaults(original, faults),
+          servers,
+          faultsMs: ms ?? original.faultsMs,
+        };
         assert.deepEqual(parsePlan(planText(plan, SPACE), SPACE), plan);
       },
     ),
@@ -34,7 +38,7 @@ test("[SIM-SEED-2] a plan's word gives it back, whatever was left out", () => {
     assert.throws(() => parsePlan(text, SPACE), { code: "INVALID" }, text);
 });
 
-test("[SIM-SEED-2] seeds switch kinds off: over many, each kind is on in about half of them, and some have none", () => {
+test("[SIM-SEED-2] each kind of fault occurs in about half of all plans, and some plans have no faults", () => {
   const plans = Array.from({ length: 2_000 }, (_, seed) => drawPlan(seed, SPACE));
   const withKind = FAULT_KINDS.map(
     (kind) => plans.filter(({ faults }) => faults.some((fault) => fault.kind === kind)).length,
@@ -46,16 +50,16 @@ test("[SIM-SEED-2] seeds switch kinds off: over many, each kind is on in about h
     for (const { atMs, forMs } of faults) assert.ok(atMs < 60_000 && forMs >= 0 && forMs <= 30_000);
 });
 
-test("[SIM-SMALL-1] what is left is enough to fail, and nothing of it can be left out", async () => {
-  const whole = Array.from({ length: 500 }, (_, seed) => drawPlan(seed, SPACE)).find(
+test("[SIM-SMALL-1] minimising keeps only the faults, clients and servers that the failure needs", async () => {
+  const original = Array.from({ length: 500 }, (_, seed) => drawPlan(seed, SPACE)).find(
     ({ faults, clients, servers }) => faults.length >= 20 && clients === 5 && servers === 5,
   );
-  assert.ok(whole !== undefined);
+  assert.ok(original !== undefined);
   const needed = [3, 11, 17];
   const fails = (plan: Plan): boolean =>
     plan.clients >= 2 && needed.every((each) => plan.faults.some(({ number }) => number === each));
   let runs = 0;
-  const smaller = await minimise(whole, {
+  const smaller = await minimise(original, {
     runsMax: 200,
     fewerClients: true,
     servers: SPACE.servers,
@@ -69,15 +73,15 @@ test("[SIM-SMALL-1] what is left is enough to fail, and nothing of it can be lef
     needed,
   );
   assert.deepEqual([smaller.servers, smaller.clients], [1, 2]);
-  assert.ok(smaller.faultsMs <= whole.faultsMs && runs <= 200);
+  assert.ok(smaller.faultsMs <= original.faultsMs && runs <= 200);
 });
 
-test("[SIM-SMALL-1] it ends with something that fails, however few runs it may spend", async () => {
-  const whole = drawPlan(7, SPACE);
+test("[SIM-SMALL-1] minimising respects the run limit and always returns a failing plan", async () => {
+  const original = drawPlan(7, SPACE);
   const fails = ({ faults }: Plan): boolean => faults.some(({ number }) => number === 5);
   for (const runsMax of [0, 1, 3, 7]) {
     let runs = 0;
-    const smaller = await minimise(whole, {
+    const smaller = await minimise(original, {
       runsMax,
       fewerClients: true,
       servers: SPACE.servers,
@@ -91,7 +95,7 @@ test("[SIM-SMALL-1] it ends with something that fails, however few runs it may s
   }
 });
 
-test("[SIM-SEED-2] one, three or five servers are drawn, three most often, and which changes nothing else of a plan", () => {
+test("[SIM-SEED-2] a seed picks 1, 3 (most often) or 5 servers, independently of the rest of the plan", () => {
   const counts = new Map<number, number>();
   for (let seed = 0; seed < 1_000; seed++) {
     const { servers, ...rest } = drawPlan(seed, { ...SPACE, servers: [1, 3, 3, 3, 5] });
@@ -103,7 +107,7 @@ test("[SIM-SEED-2] one, three or five servers are drawn, three most often, and w
   assert.ok((counts.get(3) ?? 0) > 500);
 });
 
-test("[SIM-SWARM-1] where a space asks for faults, every fourth unseats the leader, whatever kinds are switched off", () => {
+test("[SIM-SWARM-1] with faultsMin set, every fourth fault takes down the leader", () => {
   for (let seed = 0; seed < 500; seed++) {
     const { faults } = drawPlan(seed, { ...SPACE, faultsMin: 20 });
     assert.ok(faults.length >= 20);

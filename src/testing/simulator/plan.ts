@@ -1,16 +1,19 @@
 /**
- * The plan of a run: everything about it that is decided beforehand, drawn from a seed. A plan can be made smaller by
- * leaving out faults, clients or time, and written as one word that gives it back.
+ * A plan holds the random choices that are made before a run starts. It can be reduced by removing
+ * faults, clients or time. A short seed string identifies the reduced plan.
  *
- * Invariants: I1 a seed and what was left out determine the plan. I2 leaving out one fault leaves the others as they were.
- * Source: the swarm of TigerBeetle and Groce et al., "Swarm Testing" (ISSTA 2012): each seed switches off a random subset
- * of the kinds of fault, so that rare combinations come up.
+ * Invariants:
+ * - I1 The seed and the reductions determine the plan.
+ * - I2 Removing one fault does not change the others.
+ *
+ * Source: TigerBeetle's swarm testing, and Groce et al., "Swarm Testing" (ISSTA 2012). Each seed
+ * disables a random subset of the fault kinds, which makes rare combinations more likely.
  */
 import { fail } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
 import { prng } from "../../base/prng.ts";
 
-/** What can go wrong with clients and their connections. */
+/** Faults of clients and their connections. */
 export const CLIENT_FAULTS = [
   "cut",
   "partition",
@@ -18,7 +21,7 @@ export const CLIENT_FAULTS = [
   "pause-client",
   "crash-client",
 ] as const;
-/** What can go wrong with servers; those of the leader and between servers find nothing to hit where there is one. */
+/** Faults of servers. Faults that need several servers do nothing if there is only one. */
 export const SERVER_FAULTS = [
   "pause-server",
   "crash-server",
@@ -36,12 +39,12 @@ export const SERVER_FAULTS = [
   "compact",
   "power",
 ] as const;
-/** What can go wrong with any machine. */
+/** Clock faults, which can affect any machine. */
 export const CLOCK_FAULTS = ["jump-clock", "drift-clock"] as const;
 
 export type ClientFault = (typeof CLIENT_FAULTS)[number];
 export type ServerFault = (typeof SERVER_FAULTS)[number];
-/** What can go wrong. */
+/** The kinds of fault that a simulation can inject. */
 export type FaultKind = ClientFault | ServerFault | (typeof CLOCK_FAULTS)[number];
 
 export const FAULT_KINDS: readonly FaultKind[] = [
@@ -50,54 +53,58 @@ export const FAULT_KINDS: readonly FaultKind[] = [
   ...CLOCK_FAULTS,
 ];
 
-/** After these somebody else leads, or the same one anew. */
-const UNSEATING: readonly FaultKind[] = ["crash-leader", "stop-leader", "power"];
-/** Of so many faults one unseats the leader, where a space asks for a number of them. */
-const UNSEATED_EACH = 4;
+/** Faults that force a new election. */
+const ELECTION_FAULTS: readonly FaultKind[] = ["crash-leader", "stop-leader", "power"];
+/** If `faultsMin` is set, every fourth fault forces a new election. */
+const ELECTION_EVERY = 4;
 
-/** One thing that goes wrong. */
+/** A planned fault. */
 export interface Fault {
-  /** Its place in what the seed drew. */
+  /** The fault's index in the original plan. */
   readonly number: number;
   readonly kind: FaultKind;
   readonly atMs: number;
   readonly forMs: number;
-  /** Chooses whom it hits, among those that are there then. */
+  /** A random number that selects the target among the machines available at `atMs`. */
   readonly target: number;
-  /** Chooses between the ways in which it can happen. */
+  /** A random number that selects the variant, such as the direction of a partition. */
   readonly way: number;
 }
 
 export interface Plan {
   readonly seed: number;
-  /** How many servers there are. */
+  /** The number of servers. */
   readonly servers: number;
-  /** How many clients a scenario that asks is told to make. */
+  /** The value of `world.clients`. */
   readonly clients: number;
-  /** How long things go wrong, ms; then everything heals. */
+  /** The length of the fault phase, in ms. Afterwards all faults heal. */
   readonly faultsMs: number;
   readonly faults: readonly Fault[];
-  /** How many faults the seed drew; more than `faults` has, if some were left out. */
+  /** The number of faults in the original plan, before any were removed. */
   readonly drawn: number;
 }
 
-/** What plans are drawn from. */
+/** The bounds for random plans. */
 export interface PlanSpace {
   readonly kinds: readonly FaultKind[];
-  /** How many servers there may be: each seed draws one of these. */
+  /** The server counts that a seed picks from. */
   readonly servers: readonly number[];
-  /** At least so many faults, every fourth of which unseats the leader; absent: from none on, and no such order. */
+  /**
+   * The minimum number of faults. Default 0. If positive, every fourth fault forces a new election.
+   */
   readonly faultsMin?: number | undefined;
-  /** Fewest clients; default 1. */
+  /** The minimum number of clients. Default 1. */
   readonly clientsMin?: number | undefined;
-  /** Most clients. */
   readonly clientsMax: number;
-  /** How long things go wrong, ms. */
+  /** The length of the fault phase, in ms. */
   readonly faultsMs: number;
 }
 
-/** How long each kind lasts, ms: half of them less than a tenth of this, the others from three tenths on. */
-const LASTS_MS: Readonly<Record<FaultKind, number>> = {
+/**
+ * The maximum duration of each kind of fault, in ms. Half of the faults last under 10 % of the
+ * maximum, and the others at least 30 %.
+ */
+const DURATION_MAX_MS: Readonly<Record<FaultKind, number>> = {
   cut: 0,
   partition: 20_000,
   "slow-network": 15_000,
@@ -121,99 +128,103 @@ const LASTS_MS: Readonly<Record<FaultKind, number>> = {
   "jump-clock": 0,
   "drift-clock": 0,
 };
-/** On average one fault in so much time, of all kinds together, at most. */
+/** On average, a plan has at most one fault per interval of this length. */
 const EVERY_MS = 1_500;
 
-/** A generator of its own for each use, so that one use more leaves the others as they were. */
-export function stream(seed: number, use: string): Prng {
+/**
+ * Derives an independent generator for each `use`, so that adding a use does not change the others.
+ */
+export function derivePrng(seed: number, use: string): Prng {
   let mix = seed >>> 0;
   for (let at = 0; at < use.length; at++)
     mix = Math.imul(mix ^ use.charCodeAt(at), 0x01000193) >>> 0;
   return prng(mix);
 }
 
-/** What `seed` draws from `space`. */
+/** Generates the plan for `seed`. */
 export function drawPlan(seed: number, space: PlanSpace): Plan {
   const { faultsMs, clientsMax, clientsMin = 1, faultsMin = 0 } = space;
-  const random = stream(seed, "plan");
+  const random = derivePrng(seed, "plan");
   const kinds = space.kinds.filter(() => random.chance(1, 2));
   const clients = clientsMin + random.below(clientsMax - clientsMin + 1);
   const most = Math.max(faultsMin, Math.ceil(faultsMs / EVERY_MS));
   const count = kinds.length === 0 ? 0 : faultsMin + random.below(most - faultsMin + 1);
   const times = Array.from({ length: count }, () => random.below(faultsMs));
   times.sort((a, b) => a - b);
-  const unseating = space.kinds.filter((kind) => faultsMin > 0 && UNSEATING.includes(kind));
+  const unseating = space.kinds.filter((kind) => faultsMin > 0 && ELECTION_FAULTS.includes(kind));
   const faults = times.map((atMs, number) => {
-    const unseats = unseating.length > 0 && number % UNSEATED_EACH === UNSEATED_EACH - 1;
+    const unseats = unseating.length > 0 && number % ELECTION_EVERY === ELECTION_EVERY - 1;
     return drawFault(seed, number, atMs, unseats ? unseating : kinds);
   });
-  const servers = stream(seed, "servers").pick(space.servers);
+  const servers = derivePrng(seed, "servers").pick(space.servers);
   return { seed, servers, clients, faultsMs, faults, drawn: count };
 }
 
 function drawFault(seed: number, number: number, atMs: number, kinds: readonly FaultKind[]): Fault {
-  const random = stream(seed, `fault ${number}`);
+  const random = derivePrng(seed, `fault ${number}`);
   const kind = random.pick(kinds);
   const share = random.chance(1, 2) ? random.below(100) / 1_000 : 0.3 + random.below(701) / 1_000;
-  const forMs = Math.round(LASTS_MS[kind] * share);
+  const forMs = Math.round(DURATION_MAX_MS[kind] * share);
   return { number, kind, atMs, forMs, target: random.u32(), way: random.u32() };
 }
 
-/** `plan` with only these of its faults. */
-export function keeping(plan: Plan, faults: readonly Fault[]): Plan {
+/** Returns a copy of `plan` with only the given faults. */
+export function withFaults(plan: Plan, faults: readonly Fault[]): Plan {
   return { ...plan, faults };
 }
 
-/** The word that gives the plan back: the seed, and what was left out. */
+/**
+ * Formats a plan as a seed string: the seed, followed by the differences from the original plan.
+ */
 export function planText(plan: Plan, space: PlanSpace): string {
-  const whole = drawPlan(plan.seed, space);
+  const original = drawPlan(plan.seed, space);
   const parts = [String(plan.seed)];
-  if (plan.servers !== whole.servers) parts.push(`s${plan.servers}`);
-  if (plan.clients !== whole.clients) parts.push(`c${plan.clients}`);
-  if (plan.faultsMs !== whole.faultsMs) parts.push(`t${plan.faultsMs}`);
-  if (plan.faults.length !== whole.faults.length)
+  if (plan.servers !== original.servers) parts.push(`s${plan.servers}`);
+  if (plan.clients !== original.clients) parts.push(`c${plan.clients}`);
+  if (plan.faultsMs !== original.faultsMs) parts.push(`t${plan.faultsMs}`);
+  if (plan.faults.length !== original.faults.length)
     parts.push(`f${plan.faults.map(({ number }) => number).join(".")}`);
   return parts.join("-");
 }
 
-/** Most servers of a simulated world. */
+/** The maximum number of servers in a simulation. */
 export const SERVERS_MAX = 7;
-/** Most clients that the word of a plan can ask for. */
+/** The maximum number of clients in a seed string. */
 const CLIENTS_MAX = 999;
 
-/** The plan that `text` names. Throws INVALID. */
+/** Parses a seed string into a plan. Throws INVALID. */
 export function parsePlan(text: string, space: PlanSpace): Plan {
   const found = /^(\d{1,10})(?:-s(\d))?(?:-c(\d{1,3}))?(?:-t(\d{1,9}))?(?:-f([\d.]*))?$/.exec(text);
   if (found === null || Number(found[1]) > 0xffff_ffff) {
     throw fail("INVALID", {
       object: `seed ${text}`,
-      what: "is no seed of a simulation",
-      remedy: "Give a whole number from 0 to 4294967295, or what a report printed.",
+      what: "is not a valid simulation seed",
+      remedy: "Use an integer from 0 to 4294967295, or the seed from a failure report.",
     });
   }
   const [, seed, servers, clients, faultsMs, kept] = found;
-  within(text, "servers", servers, SERVERS_MAX);
-  within(text, "clients", clients, CLIENTS_MAX);
-  const whole = drawPlan(Number(seed), space);
+  checkCount(text, "servers", servers, SERVERS_MAX);
+  checkCount(text, "clients", clients, CLIENTS_MAX);
+  const original = drawPlan(Number(seed), space);
   const numbers = kept
     ?.split(".")
     .filter((each) => each !== "")
     .map(Number);
   return {
-    ...whole,
-    servers: servers === undefined ? whole.servers : Number(servers),
-    clients: clients === undefined ? whole.clients : Number(clients),
-    faultsMs: faultsMs === undefined ? whole.faultsMs : Number(faultsMs),
-    faults: whole.faults.filter(({ number }) => numbers?.includes(number) !== false),
+    ...original,
+    servers: servers === undefined ? original.servers : Number(servers),
+    clients: clients === undefined ? original.clients : Number(clients),
+    faultsMs: faultsMs === undefined ? original.faultsMs : Number(faultsMs),
+    faults: original.faults.filter(({ number }) => numbers?.includes(number) !== false),
   };
 }
 
-/** Throws INVALID if `count`, as `text` gives it, cannot be simulated. */
-function within(text: string, what: string, count: string | undefined, most: number): void {
+/** Throws INVALID if a count in the seed string `text` is out of range. */
+function checkCount(text: string, what: string, count: string | undefined, most: number): void {
   if (count === undefined || (Number(count) >= 1 && Number(count) <= most)) return;
   throw fail("INVALID", {
     object: `seed ${text}`,
     what: `asks for ${Number(count)} ${what}`,
-    remedy: `Give 1 to ${most} ${what}, or what a report printed.`,
+    remedy: `Use 1 to ${most} ${what}, or the seed from a failure report.`,
   });
 }

@@ -1,8 +1,8 @@
 /**
- * A keyspace whose calls are told to whoever keeps a history: what was asked, by whom, when, and how it ended.
+ * Wraps a keyspace to record the request, process, time and outcome of each call.
  *
- * Invariant: a call that was begun ends at most once; one without an end is still open, or its process is gone: it may
- * have happened.
+ * Invariant: a call ends at most once. A call without an end is still pending or its process died,
+ * so it may have taken effect.
  */
 import type {
   CallOptions,
@@ -14,44 +14,47 @@ import type { Procedure } from "../../contract/procedure.ts";
 import type { Request, ResponseOf } from "../../contract/requests.ts";
 import { argsText } from "../../contract/json-data.ts";
 import { QuorateError } from "../../base/errors.ts";
-import type { KeptHistory } from "./kept-history.ts";
+import type { RunHistory } from "./kept-history.ts";
 
 /** One operation of a process. */
 export interface Invocation {
-  /** Grows with every invocation of the run. */
+  /** Increases with every invocation in the run. */
   readonly id: number;
   readonly process: string;
-  /** Virtual time of the world, ms. */
+  /** The virtual time of the invocation, in ms. */
   readonly atMs: number;
   readonly request: Request;
 }
 
-/** How an operation ended. `indefinite`: it may have happened, or may still happen. */
+/** How an operation ended. `indefinite` means that it may have taken effect or may do so later. */
 export type Ending =
   | { readonly kind: "ok"; readonly response: unknown }
   | { readonly kind: "definite" | "indefinite"; readonly error: unknown };
 
-/** Whoever is told of the calls of a run, to keep a history of it. A new one is asked for each run. */
+/** Receives the start and end of every client call. Each run creates a new recorder. */
 export interface Recorder {
   invoked(invocation: Invocation): void;
-  /** `atMs`: virtual time of the world. */
+  /** Called when invocation `id` ends. `atMs` is the virtual time. */
   ended(id: number, atMs: number, ending: Ending): void;
 }
 
-/** Gives each call of `keyspace` to `histories` under the name `process`, and its watches to `kept`. */
-export function recorded(
+/**
+ * Wraps `keyspace` so that calls are reported to `recorders` and watches to `runHistory`, under the
+ * name `process`.
+ */
+export function recordCalls(
   keyspace: Keyspace,
   process: string,
   nowMs: () => number,
   nextId: () => number,
-  histories: readonly Recorder[],
-  kept?: KeptHistory | undefined,
+  recorders: readonly Recorder[],
+  runHistory?: RunHistory | undefined,
 ): Keyspace {
   const record = async <T>(request: Request, act: () => Promise<T>): Promise<T> => {
     const id = nextId();
-    for (const each of histories) each.invoked({ id, process, atMs: nowMs(), request });
+    for (const each of recorders) each.invoked({ id, process, atMs: nowMs(), request });
     const ended = (ending: Ending): void => {
-      for (const each of histories) each.ended(id, nowMs(), ending);
+      for (const each of recorders) each.ended(id, nowMs(), ending);
     };
     try {
       const response = await act();
@@ -85,14 +88,14 @@ export function recorded(
     },
     watch: (request, options) => {
       const watch = keyspace.watch(request, options);
-      return kept === undefined ? watch : kept.watched(process, request, watch);
+      return runHistory === undefined ? watch : runHistory.recordWatch(process, request, watch);
     },
     observe: (listener) => keyspace.observe(listener),
     close: () => keyspace.close(),
   };
 }
 
-/** A failure that does not say what happened may have happened. */
+/** Classifies an error. Any error that is not explicitly definite counts as indefinite. */
 function outcomeOf(error: unknown): "definite" | "indefinite" {
   return QuorateError.is(error) && error.failure.outcome === "definite" ? "definite" : "indefinite";
 }

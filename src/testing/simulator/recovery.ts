@@ -1,9 +1,10 @@
 /**
- * What must come of a world in which nothing goes wrong any more: its servers serve, something new is acknowledged soon,
- * and in the end all of them are in the same state.
+ * Checks that the cluster recovers after the faults end.
  *
- * Rules: SIM-LIVE-2 within ten election timeouts of healing something new is acknowledged. SIM-STATE-1 members that have
- * applied as much are in the same state, to the byte, and all come to apply as much.
+ * Rules:
+ * - SIM-LIVE-2 All servers come back, and a new write is acknowledged within ten election timeouts.
+ * - SIM-STATE-1 All members reach the same log index, and their states are then identical byte for
+ *   byte.
  */
 import { utf8 } from "../../base/bytes.ts";
 import { SYSTEM } from "../../contract/auth.ts";
@@ -15,13 +16,13 @@ import type { SimServer } from "./server.ts";
 import type { SimWorld } from "./world.ts";
 
 const ELECTIONS = 10;
-/** How long a server may take to be back: one that stops in good order waits for what is in flight. */
-const BACK_MS = 30_000;
-/** How long members may take to have applied as much. */
-const AGREED_MS = 30_000;
-const LOOK_MS = 10;
+/** Time allowed for the servers to restart. A graceful stop first waits for requests in flight. */
+const RESTART_MS = 30_000;
+/** Time allowed for the members to reach the same log index. */
+const CONVERGE_MS = 30_000;
+const POLL_MS = 10;
 
-/** Of a member in the end. */
+/** The checksum of a member's final state. */
 export interface StateSum {
   readonly member: string;
   readonly revision: number;
@@ -29,33 +30,39 @@ export interface StateSum {
   readonly sum: number;
 }
 
-/** Begins when nothing goes wrong any more. Resolves when something new was acknowledged, or that has been found wrong. */
+/**
+ * Waits until a new write is acknowledged, or reports a violation on timeout. Call it when the
+ * faults end.
+ */
 export async function recover(world: SimWorld): Promise<void> {
-  const { clock } = world.here;
-  const fromMs = world.agenda.nowMs;
-  // What was slowed down is still on its way.
+  const { clock } = world.controlIncarnation;
+  const fromMs = world.queue.nowMs;
+  // Wait for delayed messages that are still in flight.
   await sleep(clock, SLOW_SERVERS_MS);
   while (!world.servers.every(({ serves }) => serves)) {
-    if (world.agenda.nowMs - fromMs > BACK_MS) {
+    if (world.queue.nowMs - fromMs > RESTART_MS) {
       const away = world.servers.filter(({ serves }) => !serves).map(({ name }) => name);
-      return world.found("SIM-LIVE-2", `${BACK_MS} ms after the faults not back: ${away.join()}`);
+      return world.reportViolation(
+        "SIM-LIVE-2",
+        `still down ${RESTART_MS} ms after the faults ended: ${away.join()}`,
+      );
     }
-    await sleep(clock, LOOK_MS);
+    await sleep(clock, POLL_MS);
   }
-  const healedMs = world.agenda.nowMs;
-  const withinMs = ELECTIONS * world.shape.electionMs;
+  const healedMs = world.queue.nowMs;
+  const withinMs = ELECTIONS * world.settings.electionMs;
   let acknowledged = false;
   for (let at = 0; !acknowledged; at++) {
-    if (world.agenda.nowMs - healedMs > withinMs) {
-      const text = `nothing new is acknowledged ${withinMs} ms after healing: ${standings(world)}`;
-      return world.found("SIM-LIVE-2", text);
+    if (world.queue.nowMs - healedMs > withinMs) {
+      const text = `no write was acknowledged within ${withinMs} ms after healing: ${describeServers(world)}`;
+      return world.reportViolation("SIM-LIVE-2", text);
     }
-    ask(world.leader, at, () => (acknowledged = true));
-    await sleep(clock, LOOK_MS);
+    submitWrite(world.leader, at, () => (acknowledged = true));
+    await sleep(clock, POLL_MS);
   }
 }
 
-function ask(leader: SimServer | undefined, at: number, acknowledged: () => void): void {
+function submitWrite(leader: SimServer | undefined, at: number, acknowledged: () => void): void {
   const { driver } = leader ?? {};
   if (leader === undefined || driver === undefined) return;
   const put = { kind: "put", key: utf8("healed"), value: utf8(String(at)) } as const;
@@ -71,17 +78,23 @@ function ask(leader: SimServer | undefined, at: number, acknowledged: () => void
   );
 }
 
-/** Waits until all have applied as much, and says what they have; empty if that has been found wrong. */
-export async function agreed(world: SimWorld): Promise<readonly StateSum[]> {
-  const fromMs = world.agenda.nowMs;
+/**
+ * Waits until all members reach the same log index, then compares and returns their checksums. On
+ * timeout, reports a violation and returns an empty list.
+ */
+export async function checkConvergence(world: SimWorld): Promise<readonly StateSum[]> {
+  const fromMs = world.queue.nowMs;
   const indices = (): readonly (bigint | number | undefined)[] =>
     world.servers.map(({ driver }) => driver?.status().commitIndex);
   while (indices().some((index, _, [first]) => index === undefined || index !== first)) {
-    if (world.agenda.nowMs - fromMs > AGREED_MS) {
-      world.found("SIM-STATE-1", `no agreement in ${AGREED_MS} ms: ${standings(world)}`);
+    if (world.queue.nowMs - fromMs > CONVERGE_MS) {
+      world.reportViolation(
+        "SIM-STATE-1",
+        `the servers did not converge within ${CONVERGE_MS} ms: ${describeServers(world)}`,
+      );
       return [];
     }
-    await sleep(world.here.clock, LOOK_MS);
+    await sleep(world.controlIncarnation.clock, POLL_MS);
   }
   const sums: StateSum[] = [];
   for (const { name, driver } of world.servers)
@@ -89,9 +102,9 @@ export async function agreed(world: SimWorld): Promise<readonly StateSum[]> {
   const [first] = sums;
   const other = sums.find(({ sum }) => sum !== first?.sum);
   if (other !== undefined && first !== undefined)
-    world.found(
+    world.reportViolation(
       "SIM-STATE-1",
-      `${first.member} and ${other.member} are in different states at revision ${first.revision}: ${standings(world)}`,
+      `${first.member} and ${other.member} are in different states at revision ${first.revision}: ${describeServers(world)}`,
     );
   return sums;
 }
@@ -101,12 +114,12 @@ async function sumOf(member: string, driver: Driver): Promise<StateSum> {
   return { member, revision, compactRevision, sum: await stateSum(driver) };
 }
 
-function standings({ servers }: SimWorld): string {
+function describeServers({ servers }: SimWorld): string {
   return servers
     .map(({ name, driver }) => {
       if (driver === undefined) return `${name} is down`;
-      const { role, term } = driver.standing();
-      return `${name} ${role} of term ${term}, applied ${driver.status().commitIndex}`;
+      const { role, term } = driver.memberState();
+      return `${name} is ${role} in term ${term}, applied ${driver.status().commitIndex}`;
     })
     .join("; ");
 }

@@ -1,9 +1,11 @@
 /**
- * A server that is lost for good and replaced, as whoever runs a cluster does it: the others let go of the member and take a
- * new one in, which starts with the same name and addresses on an empty disk.
+ * Destroys a server and replaces it as an operator would: removes the old member and adds a new
+ * one. The new member starts with the same name and addresses and an empty disk.
  *
- * Invariants: I1 the next is lost only when all are there, vote, and know each other, so that a majority has kept everything.
- * I2 what was begun is brought to its end, whatever else goes wrong, and after the time of faults too.
+ * Invariants:
+ * - I1 A server is destroyed only if all members are up, are voters and know each other. So a
+ *   majority still has all data.
+ * - I2 A replacement always completes, despite other faults and even after the fault phase ends.
  */
 import { must } from "../../base/assert.ts";
 import type { ClusterOrder } from "../../contract/cluster.ts";
@@ -13,57 +15,66 @@ import { peerUrlOf } from "./membership.ts";
 import type { SimServer } from "./server.ts";
 import type { SimWorld } from "./world.ts";
 
-/** Between two attempts to order something, ms. */
-const AGAIN_MS = 200;
+/** The retry interval for a membership command, in ms. */
+const RETRY_MS = 200;
 
-/** Loses `victim` and has it replaced `afterMs` later, if the others can do without. */
+/**
+ * Destroys `victim` and replaces it after `afterMs`. Does nothing if the cluster cannot safely lose
+ * a member.
+ */
 export function replaceServer(world: SimWorld, victim: SimServer, afterMs: number): void {
-  if (world.servers.length < 3 || !world.servers.every((each) => isSound(each, world))) return;
-  world.strike(victim.machine, "is lost for good, with its disk");
+  if (world.servers.length < 3 || !world.servers.every((each) => isHealthy(each, world))) return;
+  world.recordFault(victim.machine, "is permanently lost with its disk");
   victim.lose();
-  void replaced(world, victim, afterMs);
+  void replaceMember(world, victim, afterMs);
 }
 
-/** It is up, has all that it ever had, and knows all servers as voters that have been seen. */
-function isSound({ driver }: SimServer, { servers }: SimWorld): boolean {
+/**
+ * Reports whether a server is up, is not repairing, and lists every server as a voter with a known
+ * identity.
+ */
+function isHealthy({ driver }: SimServer, { servers }: SimWorld): boolean {
   const members = driver?.members() ?? [];
-  const isWhole = members.every(
+  const allAreVoters = members.every(
     ({ id, learner, identity }) =>
       !learner && identity !== "" && servers.some((each) => each.id === id),
   );
-  const isThere = driver?.standing().isRepairing === false;
-  return isThere && isWhole && members.length === servers.length;
+  const isUp = driver?.memberState().isRepairing === false;
+  return isUp && allAreVoters && members.length === servers.length;
 }
 
-async function replaced(world: SimWorld, victim: SimServer, afterMs: number): Promise<void> {
+async function replaceMember(world: SimWorld, victim: SimServer, afterMs: number): Promise<void> {
   const { id: lost, name } = victim;
   const peerUrl = peerUrlOf(name);
-  await sleep(world.here.clock, afterMs);
-  await ordered(world, { kind: "remove", id: lost }, (members) =>
+  await sleep(world.controlIncarnation.clock, afterMs);
+  await retryCommand(world, { kind: "remove", id: lost }, (members) =>
     members.every(({ id }) => id !== lost),
   );
-  // Whoever leads next may still have to apply that the lost one was let go.
+  // A new leader may not have applied the removal yet, so exclude the old id.
   const isNew = ({ id, peerUrls }: PeerAddress): boolean => id !== lost && peerUrls[0] === peerUrl;
   const add = { kind: "add", name: "", peerUrls: [peerUrl], learner: false } as const;
-  const members = await ordered(world, add, (all) => all.some(isNew));
-  const { id } = must(members.find(isNew), "it was taken in");
+  const members = await retryCommand(world, add, (all) => all.some(isNew));
+  const { id } = must(members.find(isNew), "the new member was added");
   world.timeline.add(name, `is replaced by member ${id}, whose disk is empty`);
   const others = members.filter((each) => each.id !== id && each.id !== lost);
   victim.replace(id, others, world.disk(`${name} ${id}`));
 }
 
-/** Has whoever leads carry `order` out until it `isDone`; gives the members as they are then. */
-async function ordered(
+/**
+ * Sends `command` to the current leader until `isDone` returns true. Returns the resulting member
+ * list.
+ */
+async function retryCommand(
   world: SimWorld,
-  order: ClusterOrder,
+  command: ClusterOrder,
   isDone: (members: readonly PeerAddress[]) => boolean,
 ): Promise<readonly PeerAddress[]> {
   for (;;) {
     const { cluster, driver, machine } = world.leader ?? {};
     const members = driver?.members() ?? [];
-    // What a leader has applied is decided.
+    // A change that a leader has applied is committed.
     if (members.length > 0 && isDone(members)) return members;
-    if (cluster !== undefined) machine?.in(0, () => cluster.order(order, () => {}));
-    await sleep(world.here.clock, AGAIN_MS);
+    if (cluster !== undefined) machine?.in(0, () => cluster.submitCommand(command, () => {}));
+    await sleep(world.controlIncarnation.clock, RETRY_MS);
   }
 }

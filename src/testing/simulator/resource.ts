@@ -1,52 +1,58 @@
 /**
- * A resource outside of Quorate that owners write to, over a network of its own: what a lock is there to protect. It says
- * what it took and from whom, and whether that was right.
+ * A simulated external resource that a lock protects, such as a database. Holders write to it over
+ * the network. The resource records each write and checks these rules:
+ * - SIM-RES-1 A write from a replaced holder must not take effect.
+ * - SIM-RES-2 A holder must not write after its signal has aborted.
+ * - SIM-RES-3 Two writers must not have a valid hold at the same time.
  *
- * Rules: SIM-RES-1 a write of an owner that has been replaced must not take effect. SIM-RES-2 whoever has been told that
- * it no longer owns writes no more. SIM-RES-3 as long as one writer certainly owns, nobody else does: there is one owner
- * at a time. With `guard` the resource checks tokens itself, as GRD-1 to GRD-3 say, and
- * SIM-RES-1 holds whatever the owners do; without, it takes everything.
+ * With `guard`, the resource checks fencing tokens (GRD-1 to GRD-3), so SIM-RES-1 always holds.
+ * Without `guard`, it accepts every write.
  */
 import type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 import { accepts } from "../../mechanisms/selection/guard/guard.ts";
 import type { EventQueue } from "./event-queue.ts";
-import type { Machine, MachineLife } from "./machine.ts";
-import type { KeptHistory } from "./kept-history.ts";
+import type { Machine, MachineIncarnation } from "./machine.ts";
+import type { RunHistory } from "./kept-history.ts";
 import type { SimNetwork } from "./network.ts";
 
-/** Who writes: what a lock or an election gave. */
+/** The hold that authorises a write, as returned by a lock or an election. */
 export interface Writer {
   readonly token: number;
-  /** The contender's key; of two holders of one token only the first is let in. */
+  /** The contender's key. If two holders use the same token, only the first is accepted. */
   readonly key?: string | undefined;
-  /** Aborted when it is no longer owned. */
+  /** Aborts when the hold ends. */
   readonly signal?: AbortSignal | undefined;
-  /** For how long it is certainly still owned, ms; 0 once it was released or lost. */
+  /**
+   * Returns how long the hold is guaranteed to last, in ms. Returns 0 once it is released or lost.
+   */
   remainingMs?(): number;
 }
 
-/** What the resource says to a write. */
+/** The result of a write. */
 export type Written =
   | { readonly ok: true }
-  /** An owner with a higher token has written already. */
+  /** A holder with a higher token has already written. */
   | { readonly ok: false; readonly reason: "stale"; readonly why: string };
 
 export interface ResourceParts {
   readonly name: string;
-  readonly agenda: EventQueue;
+  readonly queue: EventQueue;
   readonly guard: boolean;
-  /** How long a writer takes between the call and the network: for a connection from its pool, say; ms. */
+  /**
+   * Returns the delay before a write is sent, in ms. It models, for example, waiting for a pooled
+   * connection.
+   */
   readonly delayMs: () => number;
   readonly network: SimNetwork;
-  /** Told when a write has been asked for and has not left. */
-  readonly writes: (machine: Machine) => void;
-  /** Where it is. */
-  readonly place: MachineLife;
-  /** Who writes now. */
-  readonly writer: () => MachineLife;
-  readonly say: (text: string) => void;
-  readonly found: (rule: string, text: string) => void;
-  readonly history?: KeptHistory | undefined;
+  /** Called after `write` is invoked and before the write is sent. */
+  readonly onWrite: (machine: Machine) => void;
+  /** The machine that hosts the resource. */
+  readonly host: MachineIncarnation;
+  /** Returns the incarnation of the calling code. */
+  readonly writer: () => MachineIncarnation;
+  readonly log: (text: string) => void;
+  readonly report: (rule: string, text: string) => void;
+  readonly history?: RunHistory | undefined;
 }
 
 /** One write that took effect. */
@@ -62,9 +68,9 @@ export class Resource {
   readonly #parts: ResourceParts;
   readonly #effects: Effect[] = [];
   #highest: (Guarded & { readonly by: string }) | undefined;
-  /** Whose write was the last that was in order. */
-  #latest: Comer | undefined;
-  /** Writes that were refused. */
+  /** The last write that had a valid token. */
+  #latest: Sender | undefined;
+  /** The number of refused writes. */
   refused = 0;
 
   constructor(parts: ResourceParts) {
@@ -72,7 +78,7 @@ export class Resource {
     this.#parts = parts;
   }
 
-  /** All that took effect, in order. */
+  /** The writes that took effect, in order. */
   get effects(): readonly Effect[] {
     return this.#effects;
   }
@@ -82,78 +88,79 @@ export class Resource {
   }
 
   /**
-   * Writes `value` as `writer`. It takes a while to leave, to arrive and to be answered: by then the writer may have lost
-   * what it held. Resolves with what the resource said; never, if the machine of the caller is turned off.
+   * Writes `value` on behalf of `writer` and resolves with the result. The write takes time, so the
+   * writer may lose its hold in the meantime. The promise never settles if the caller's machine is
+   * turned off.
    */
   write(writer: Writer, value: unknown): Promise<Written> {
-    const { place, network, writes, found, delayMs, history, guard } = this.#parts;
-    const life = this.#parts.writer();
-    const { machine } = life;
+    const { host, network, onWrite, report, delayMs, history, guard } = this.#parts;
+    const incarnation = this.#parts.writer();
+    const { machine } = incarnation;
     const { token, key = machine.name } = writer;
-    if (writer.signal?.aborted === true && !life.isOver) {
-      found(
+    if (writer.signal?.aborted === true && !incarnation.isOver) {
+      report(
         "SIM-RES-2",
-        `${machine.name} writes to ${this.name} with token ${token}, though it has been told that it no longer owns`,
+        `${machine.name} wrote to ${this.name} with token ${token} after its signal had aborted`,
       );
     }
-    // What a resource takes that compares no tokens is in no order that could be checked.
+    // Record only guarded writes. An unguarded resource promises no order that could be checked.
     const call = { kind: "guarded", resource: this.name, token, holder: key } as const;
-    const op = guard && !life.isOver ? history?.begin(machine.name, call) : undefined;
+    const op = guard && !incarnation.isOver ? history?.begin(machine.name, call) : undefined;
     return new Promise((resolve) => {
-      const told = (written: Written): void => {
+      const onReply = (written: Written): void => {
         if (op !== undefined) history?.answer(op, { accepted: written.ok });
         resolve(written);
       };
       const arrive = (): void => {
-        const written = this.#take({ writer, by: machine.name, token, key }, value);
-        network.carry(place, life, () => told(written));
+        const written = this.#apply({ writer, by: machine.name, token, key }, value);
+        network.send(host, incarnation, () => onReply(written));
       };
-      life.in(delayMs(), () => network.carry(life, place, arrive));
-      if (!life.isOver) writes(machine);
+      incarnation.in(delayMs(), () => network.send(incarnation, host, arrive));
+      if (!incarnation.isOver) onWrite(machine);
     });
   }
 
-  /** If both this one and the last one certainly own, two do. */
-  #checkAlone(comer: Comer): void {
+  /** Reports a violation if this writer and the previous writer both still have a valid hold. */
+  #checkExclusive(sender: Sender): void {
     const last = this.#latest;
-    if (last === undefined || last.writer === comer.writer || last.key === comer.key) return;
-    const [before, now] = [last, comer].map(({ writer }) => writer.remainingMs?.() ?? 0);
+    if (last === undefined || last.writer === sender.writer || last.key === sender.key) return;
+    const [before, now] = [last, sender].map(({ writer }) => writer.remainingMs?.() ?? 0);
     if ((before ?? 0) <= 0 || (now ?? 0) <= 0) return;
-    this.#parts.found(
+    this.#parts.report(
       "SIM-RES-3",
-      `${this.name} has two owners: ${last.by} with token ${last.token} certainly for ${Math.round(before ?? 0)} ms, and ${comer.by} with token ${comer.token} for ${Math.round(now ?? 0)} ms`,
+      `${this.name} has two holders: ${last.by} with token ${last.token} for another ${Math.round(before ?? 0)} ms, and ${sender.by} with token ${sender.token} for another ${Math.round(now ?? 0)} ms`,
     );
   }
 
-  #take(comer: Comer, value: unknown): Written {
-    const { by, token, key } = comer;
-    this.#checkAlone(comer);
+  #apply(sender: Sender, value: unknown): Written {
+    const { by, token, key } = sender;
+    this.#checkExclusive(sender);
     const last = this.#highest;
     const isFresh = accepts(last, token, key);
     const isRefused = !isFresh && this.#parts.guard;
-    const said = isRefused ? "refused" : "took";
-    this.#parts.say(`${said} ${textOf(value)} of ${by}, token ${token}`);
+    const action = isRefused ? "refused" : "accepted";
+    this.#parts.log(`${action} ${textOf(value)} from ${by}, token ${token}`);
     if (isRefused) {
       this.refused++;
-      const why = `token ${token} is refused, ${last?.token ?? 0} has written`;
+      const why = `token ${token} is stale: token ${last?.token ?? 0} has already written`;
       return { ok: false, reason: "stale", why };
     }
     if (!isFresh) {
-      this.#parts.found(
+      this.#parts.report(
         "SIM-RES-1",
-        `${this.name} took a write of ${by} with token ${token}, after ${last?.by ?? ""} had written with token ${last?.token ?? 0}`,
+        `${this.name} accepted a write from ${by} with token ${token}, after ${last?.by ?? ""} had written with token ${last?.token ?? 0}`,
       );
     } else {
       this.#highest = { token, holder: key, by };
-      this.#latest = comer;
+      this.#latest = sender;
     }
-    this.#effects.push({ atMs: this.#parts.agenda.nowMs, by, token, value });
+    this.#effects.push({ atMs: this.#parts.queue.nowMs, by, token, value });
     return { ok: true };
   }
 }
 
-/** Whose write arrives. */
-interface Comer {
+/** The sender of an incoming write. */
+interface Sender {
   readonly writer: Writer;
   readonly by: string;
   readonly token: number;

@@ -1,29 +1,32 @@
 /**
- * Carries out an agenda, one appointment at a time: whatever it set off in promises has come to rest before the next one,
- * as in a real process that gets its events one by one.
+ * Runs scheduled events one at a time. As in a real event loop, the microtasks of one event finish
+ * before the next event starts.
  *
- * Invariants: I1 nothing of two appointments is interleaved. I2 what a paused machine should get is put off;
- * what one should get that is off is dropped. I3 a run ends when nothing is left by its time, or when it is told to.
+ * Invariants:
+ * - I1 Two events never interleave.
+ * - I2 An event is postponed if its machine is paused, and dropped if its machine is off.
+ * - I3 A run ends when no more events are due by its time limit, or when its stop condition is
+ *   true.
  */
 import type { EventQueue, ScheduledEvent } from "./event-queue.ts";
-import type { Machine, MachineLife } from "./machine.ts";
+import type { Machine, MachineIncarnation } from "./machine.ts";
 import type { Trace } from "./trace.ts";
 
-/** What the runner needs of the process that it runs in. */
-export interface Stage {
-  /** Does `next` after everything that is ready now, and all that comes of it in promises. */
+/** The scheduling functions that the runner needs from the host process. */
+export interface Scheduler {
+  /** Calls `next` after all pending microtasks have finished. */
   turn(next: () => void): void;
-  /** Does `next` in a later macrotask. */
+  /** Calls `next` in a later macrotask. */
   rest(next: () => void): void;
-  /** Does `act` as part of `life`, and everything that comes of it. */
-  as(life: MachineLife, act: () => void): void;
+  /** Runs `act` and its asynchronous continuations in the context of the given incarnation. */
+  as(incarnation: MachineIncarnation, act: () => void): void;
 }
 
 export interface RunnerOptions {
-  readonly agenda: EventQueue;
+  readonly queue: EventQueue;
   readonly trace: Trace;
-  readonly stage: Stage;
-  /** Told of what an appointment threw, which nobody caught. */
+  readonly scheduler: Scheduler;
+  /** Called when an event throws an uncaught error. */
   readonly thrown: (machine: Machine, error: unknown) => void;
 }
 
@@ -34,45 +37,44 @@ export class Runner {
     this.#options = options;
   }
 
-  /** Lets the world go on until `untilMs`, or until `over` says so. */
+  /** Runs events until the virtual time `untilMs`, or until `over` returns true. */
   run(untilMs: number, over: () => boolean = () => false): Promise<void> {
-    const { agenda, stage } = this.#options;
+    const { queue, scheduler } = this.#options;
     return new Promise((resolve, reject) => {
       let hasRested = false;
       const step = (): void => {
         try {
           if (over()) return resolve();
-          const next = agenda.take(untilMs);
+          const next = queue.take(untilMs);
           if (next === undefined && !hasRested) {
             hasRested = true;
-            return stage.rest(step);
+            return scheduler.rest(step);
           }
           hasRested = false;
           if (next === undefined) {
-            if (untilMs !== Infinity) agenda.passTo(untilMs);
+            if (untilMs !== Infinity) queue.advanceTo(untilMs);
             return resolve();
           }
           this.#deliver(next);
-          stage.turn(step);
+          scheduler.turn(step);
         } catch (error) {
           reject(error as Error);
         }
       };
-      stage.turn(step);
+      scheduler.turn(step);
     });
   }
 
-  #deliver(appointment: ScheduledEvent): void {
-    const { agenda, trace, stage, thrown } = this.#options;
-    const { machine } = appointment;
-    const { life } = machine;
-    if (life === undefined) return;
-    if (machine.stillUntilMs > agenda.nowMs)
-      return agenda.putOff(appointment, machine.stillUntilMs);
-    trace.event(agenda.nowMs, machine.number);
-    stage.as(life, () => {
+  #deliver(event: ScheduledEvent): void {
+    const { queue, trace, scheduler, thrown } = this.#options;
+    const { machine } = event;
+    const { incarnation } = machine;
+    if (incarnation === undefined) return;
+    if (machine.pausedUntilMs > queue.nowMs) return queue.postpone(event, machine.pausedUntilMs);
+    trace.event(queue.nowMs, machine.number);
+    scheduler.as(incarnation, () => {
       try {
-        appointment.fire();
+        event.fire();
       } catch (error) {
         thrown(machine, error);
       }

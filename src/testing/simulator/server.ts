@@ -1,16 +1,16 @@
 /**
- * A simulated server: the replica and the native service on one machine, over a disk that keeps what it
- * promised when the power goes. One of several is a member of a cluster and speaks with the others by the frames and over
- * the connections of the product; only what carries the bytes is simulated.
+ * A simulated server: the production replica and native service on a simulated machine and disk. In
+ * a cluster, it uses the production peer protocol. Only the transport is simulated.
  *
- * Invariants: I1 a life of the server ends with its machine: nothing of it acts in the next one. I2 whatever the disk
- * was left with, it opens again; that it does not is a finding, as is a stop on a broken invariant, and a member that the
- * others turn away.
+ * Invariants:
+ * - I1 A server incarnation ends with its machine and does nothing after a restart.
+ * - I2 The server can open its data after any crash. Failing to open, stopping on a broken
+ *   invariant and being rejected by the other members are all violations.
  */
 import { assert } from "../../base/assert.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { procedureSet } from "../../contract/procedure.ts";
-import type { Driver, MemberStanding } from "../../store/driver/api.ts";
+import type { Driver, MemberState } from "../../store/driver/api.ts";
 import { openDriver } from "../../store/driver/driver.ts";
 import type { PeerAddress } from "../../store/driver/peers.ts";
 import { allProcedures } from "../../mechanisms/procedures.ts";
@@ -18,7 +18,7 @@ import { sleep } from "../../base/ports/clock.ts";
 import { silentMeter } from "../../base/ports/meter.ts";
 import { Acceptor } from "../../store/service/acceptor.ts";
 import type { Cluster } from "../../store/service/cluster/cluster.ts";
-import { forwarding } from "../../store/service/cluster/forwarding.ts";
+import { withForwarding } from "../../store/service/cluster/forwarding.ts";
 import type { SimDisk } from "./sim-disk.ts";
 import type { Machine } from "./machine.ts";
 import type { Membership } from "./membership.ts";
@@ -29,26 +29,26 @@ import type { DiskSpeed } from "./slow-disk.ts";
 /** Small, so that snapshots, new segments and recoveries are common. */
 const SEGMENT_BYTES = 64 * 512;
 const SNAPSHOT_LOG_BYTES = 96 * 512;
-/** Between the last answer and the end of a process that stops, ms. */
-const LAST_WORDS_MS = 10;
-/** After this long a supervisor starts a server again that has ended by itself, ms. */
-export const AGAIN_MS = 500;
+/** The delay between the last reply and the process exit in a graceful stop, in ms. */
+const EXIT_DELAY_MS = 10;
+/** The delay before the supervisor restarts a server that exited, in ms. */
+export const RESTART_DELAY_MS = 500;
 
 export interface ServerParts {
   readonly machine: Machine;
-  /** Where its supervisor is. */
+  /** The machine that runs the supervisor. */
   readonly supervisor: Machine;
   readonly network: SimNetwork;
   readonly disk: SimDisk;
   readonly speed: DiskSpeed;
-  /** As which member of which cluster it begins; absent: alone. */
+  /** The initial cluster configuration. Absent for a standalone server. */
   readonly membership?: Membership | undefined;
-  /** Told when this server sees another leader, or another term. */
-  readonly stands: (standing: MemberStanding) => void;
-  /** Told of what happened, for people. */
-  readonly say: (text: string) => void;
-  /** Told of what must not happen. */
-  readonly found: (rule: string, text: string) => void;
+  /** Called when this server sees a new leader or term. */
+  readonly onRoleChange: (standing: MemberState) => void;
+  /** Adds a line to the timeline. */
+  readonly log: (text: string) => void;
+  /** Reports a violation. */
+  readonly report: (rule: string, text: string) => void;
 }
 
 interface Incarnation {
@@ -64,12 +64,12 @@ export class SimServer {
   readonly machine: Machine;
   readonly speed: DiskSpeed;
   readonly #parts: ServerParts;
-  #life: Incarnation | undefined;
+  #incarnation: Incarnation | undefined;
   #disk: SimDisk;
   #membership: Membership | undefined;
-  /** A write fails, or has failed: that the server stops is as it should be. */
-  #fails = false;
-  /** Nothing of it comes back; another one may take its place. */
+  /** Set once a disk error is injected. The server is then allowed to stop with DISK. */
+  #expectsDiskError = false;
+  /** Set while the server is permanently lost and not yet replaced. */
   #isLost = false;
   #starts = 0;
 
@@ -84,50 +84,50 @@ export class SimServer {
   get name(): string {
     return this.machine.name;
   }
-  /** The replica, while it serves. */
+  /** The replica's driver, or undefined if the server is not serving. */
   get driver(): Driver | undefined {
-    return this.#life?.driver;
+    return this.#incarnation?.driver;
   }
   get cluster(): Cluster | undefined {
-    return this.#life?.cluster;
+    return this.#incarnation?.cluster;
   }
   get id(): number {
     return this.#membership?.id ?? 0;
   }
 
-  /** Opens the data and serves. Resolves when it does, or when it could not. */
+  /** Opens the data and starts serving. Resolves even if opening fails. */
   async #start(): Promise<void> {
-    const { machine, found } = this.#parts;
+    const { machine, report } = this.#parts;
     const membership = this.#membership;
     const { clock } = machine;
     const member =
       membership === undefined
         ? undefined
         : new SimMember(membership, machine, this.#parts.network, (what) =>
-            found("server-runs", `is turned away by the others: ${what}`),
+            report("server-runs", `was rejected by the other members: ${what}`),
           );
     let driver: Driver;
     try {
       driver = await this.#open(member);
     } catch (error) {
-      if (!this.#fails || !QuorateError.is(error, "DISK"))
-        return found("server-opens", `could not open its data: ${textOf(error)}`);
+      if (!this.#expectsDiskError || !QuorateError.is(error, "DISK"))
+        return report("server-opens", `could not open its data: ${textOf(error)}`);
       return this.#exit(error.failure.what);
     }
     this.#starts++;
     driver.onStopped(({ code, what }) => {
-      if (this.#fails && code === "DISK") this.#exit(what);
-      else found("server-runs", `stopped by itself: ${code} ${what}`);
+      if (this.#expectsDiskError && code === "DISK") this.#exit(what);
+      else report("server-runs", `stopped unexpectedly: ${code} ${what}`);
     });
-    driver.onStanding((standing) => this.#parts.stands(standing));
-    this.#parts.stands(driver.standing());
+    driver.onMemberState((standing) => this.#parts.onRoleChange(standing));
+    this.#parts.onRoleChange(driver.memberState());
     const { cluster, forwarder } = member?.begin(driver) ?? {};
-    const served = { driver, forwarding: forwarding(driver, forwarder), cluster };
+    const served = { driver, forwarding: withForwarding(driver, forwarder), cluster };
     const acceptor = new Acceptor({ ...served, clock, meter: silentMeter }, machine.name);
-    this.#life = { driver, member, cluster, acceptor };
+    this.#incarnation = { driver, member, cluster, acceptor };
     this.#parts.network.listen(machine, (stream) => acceptor.accept(stream));
     const { revision } = driver.status();
-    this.#parts.say(this.#starts === 1 ? "serves" : `serves again, at revision ${revision}`);
+    this.#parts.log(this.#starts === 1 ? "serves" : `serves again, at revision ${revision}`);
   }
 
   #open(member: SimMember | undefined): Promise<Driver> {
@@ -145,24 +145,27 @@ export class SimServer {
     });
   }
 
-  /** The power goes, or the process is killed: what was not on the disk is lost. */
+  /** Simulates a kill, or a power loss if `silent` is set. Unflushed writes may be lost. */
   crash(silent: boolean): void {
     const { machine, network } = this.#parts;
-    this.#life = undefined;
+    this.#incarnation = undefined;
     machine.turnOff();
     this.#disk.crash();
-    network.gone(machine, silent);
+    network.machineDown(machine, silent);
   }
 
-  /** It is gone for good, with all that it has written. */
+  /** Destroys the server and its data permanently. */
   lose(): void {
     this.crash(true);
     this.#isLost = true;
   }
 
-  /** Another machine takes its place and its name, with an empty disk, as the member `id` that the `others` have taken in. */
+  /**
+   * Restarts a lost server as the new member `id`, with the same name and an empty disk. `others`
+   * must already have added the member.
+   */
   replace(id: number, others: readonly PeerAddress[], disk: SimDisk): void {
-    assert(this.#isLost && this.#membership !== undefined, "who is replaced was lost");
+    assert(this.#isLost && this.#membership !== undefined, "only a lost member can be replaced");
     const members = [...others, memberNamed(this.name, id)];
     this.#membership = { ...this.#membership, id, members, joins: true };
     this.#disk = disk;
@@ -170,78 +173,81 @@ export class SimServer {
     this.restart();
   }
 
-  /** A write or flush fails, after `after` more that do not. */
+  /** Lets `after` more disk writes or flushes succeed, then fails the next one. */
   failWrite(after: number): void {
-    this.#fails = true;
+    this.#expectsDiskError = true;
     this.#disk.failAfter = after;
   }
-  mendDisk(): void {
+  healDisk(): void {
     this.#disk.failAfter = undefined;
   }
 
-  /** The process ends because a write has failed; a supervisor starts it again. What was written stays as it is. */
+  /**
+   * Exits after a disk error and schedules a restart. Unlike a crash, this keeps unflushed writes.
+   */
   #exit(what: string): void {
-    const { machine, network, supervisor, say } = this.#parts;
-    say(`ends: ${what}`);
-    this.#life = undefined;
+    const { machine, network, supervisor, log } = this.#parts;
+    log(`exits: ${what}`);
+    this.#incarnation = undefined;
     machine.turnOff();
-    network.gone(machine, false);
-    supervisor.in(AGAIN_MS, () => this.restart());
+    network.machineDown(machine, false);
+    supervisor.in(RESTART_DELAY_MS, () => this.restart());
   }
 
-  /** Comes back after a crash, unless it has already, or is lost. */
+  /** Restarts the server, unless it is already running or permanently lost. */
   restart(): void {
     const { machine, network } = this.#parts;
     if (machine.isOn || this.#isLost) return;
     machine.turnOn();
-    network.back(machine);
+    network.machineUp(machine);
     this.begin();
   }
 
-  /** Starts on its machine. */
+  /** Schedules the server's start on its machine. */
   begin(): void {
     this.machine.in(0, () => void this.#start());
   }
 
-  /** Stops in good order: answers what is in flight and closes its data. Is started again `afterMs` later. */
+  /** Finishes the requests in flight, closes the data and stops. Restarts `afterMs` later. */
   stopAndStart(afterMs: number): void {
     const { supervisor } = this.#parts;
     this.machine.in(0, () => {
       void this.#stop().then(() => {
         this.machine.turnOff();
-        this.#parts.network.gone(this.machine, false);
+        this.#parts.network.machineDown(this.machine, false);
         supervisor.in(afterMs, () => this.restart());
       });
     });
   }
 
-  /** It is up and not stopping. */
+  /** Whether the server is up and not stopping. */
   get serves(): boolean {
-    return this.#life !== undefined;
+    return this.#incarnation !== undefined;
   }
 
   async #stop(): Promise<void> {
-    const life = this.#life;
-    if (life === undefined) return;
-    this.#life = undefined;
-    const { driver, member, acceptor } = life;
-    // Of this life: if a failed write ends it meanwhile, what comes after does not happen.
+    const incarnation = this.#incarnation;
+    if (incarnation === undefined) return;
+    this.#incarnation = undefined;
+    const { driver, member, acceptor } = incarnation;
+    // Capture this incarnation's clock. If a disk error ends the incarnation, the final sleep never
+    // resolves.
     const { clock } = this.machine;
     await member?.handOver();
     await acceptor.drain();
-    // Where there are other members a client has somewhere to go at once.
+    // In a cluster, disconnect the clients now so that they can fail over immediately.
     if (member !== undefined) acceptor.end();
     try {
       await driver.close();
     } catch (error) {
-      // A failed write stops it, which has been told.
-      if (!this.#fails || !QuorateError.is(error, "DISK"))
-        this.#parts.found("server-runs", `could not close its data: ${textOf(error)}`);
+      // An injected disk error is expected, and `onStopped` has already handled it.
+      if (!this.#expectsDiskError || !QuorateError.is(error, "DISK"))
+        this.#parts.report("server-runs", `could not close its data: ${textOf(error)}`);
     }
     await member?.close();
     acceptor.end();
-    // What it said last leaves before the process does.
-    await sleep(clock, LAST_WORDS_MS);
+    // Let the last replies leave before the process exits.
+    await sleep(clock, EXIT_DELAY_MS);
   }
 }
 

@@ -1,11 +1,15 @@
 /**
- * A simulated disk: what has been promised survives a crash, everything else may or may not, sector by sector.
+ * A simulated disk. Flushed data survives a crash. Unflushed data may or may not survive.
  *
- * Model: a sector of 512 bytes is written whole or not at all. A crash keeps any subset of the sectors of writes that were
- * not flushed, and any prefix of the directory changes that were not synced. A process that ends while the machine goes on
- * leaves what it wrote in the page cache, where the next one reads it, stable or not. Faults on request: writes or flushes that
- * fail, a full disk, flipped bits. After a failed flush the cache takes for written what is not: a second one does
- * nothing. `honest: false` ignores `durable`, as a disk opened without O_DSYNC would.
+ * Model:
+ * - A 512-byte sector is written atomically.
+ * - A crash keeps a random subset of the unflushed sectors and a random prefix of the unsynced
+ *   directory changes.
+ * - If only the process exits, its writes stay in the page cache. The next process reads them even
+ *   if they are not durable.
+ * - Tests can inject failed writes and flushes, a full disk and flipped bits.
+ * - A failed flush marks the dirty sectors as clean, so a second flush does nothing.
+ * - With `honest: false` the disk ignores `durable`, as if files were opened without O_DSYNC.
  */
 import { assert } from "../../base/assert.ts";
 import type { Prng } from "../../base/prng.ts";
@@ -14,7 +18,7 @@ import type { Disk, DiskFile, OpenOptions } from "../../base/ports/disk.ts";
 
 const SECTOR = 512;
 
-/** What a file holds: in the page cache and on the platter. */
+/** The content of a file, in the page cache and on stable storage. */
 interface Content {
   cached: Uint8Array;
   stable: Uint8Array;
@@ -27,7 +31,7 @@ type DirectoryChange = { readonly name: string; readonly content: Content | unde
 
 export interface SimDiskOptions {
   readonly random: Prng;
-  /** False: durable opens promise what they do not keep. */
+  /** If false, writes to a file opened as `durable` are acknowledged without a flush. */
   readonly honest?: boolean | undefined;
 }
 
@@ -37,14 +41,17 @@ export class SimDisk {
   #names = new Map<string, Content>();
   #stableNames = new Map<string, Content>();
   #changes: DirectoryChange[] = [];
-  /** Grows at each crash: operations begun before it neither complete nor take effect. */
-  #life = 0;
-  /** The next write or flush that fails, counted down; undefined: none. */
+  /**
+   * Incremented at each crash or process exit. Operations begun earlier neither complete nor take
+   * effect.
+   */
+  #incarnation = 0;
+  /** The number of writes or flushes that succeed before one fails. If undefined, none fails. */
   failAfter: number | undefined;
   failWith = "EIO: i/o error, write";
-  /** Called once, when the next write is in the cache and not on the platter yet. */
+  /** Called once, when the next write has reached the cache but not stable storage. */
   inWrite: (() => void) | undefined;
-  /** Added to what each operation takes, ms. */
+  /** Extra latency per operation, in ms. */
   slowMs = 0;
 
   constructor(options: SimDiskOptions) {
@@ -52,32 +59,42 @@ export class SimDisk {
     this.#honest = options.honest !== false;
   }
 
-  /** Power is lost: what was not promised survives at random. Whatever was mounted before never answers again. */
+  /**
+   * Simulates a power loss. Unflushed data survives at random, and operations on earlier mounts
+   * never complete.
+   */
   crash(): void {
-    this.#life++;
+    this.#incarnation++;
     const kept = this.#random.below(this.#changes.length + 1);
     for (const change of this.#changes.slice(0, kept)) apply(this.#stableNames, change);
     this.#changes = [];
-    for (const content of this.#stableNames.values()) this.#settle(content);
+    for (const content of this.#stableNames.values()) this.#crashFile(content);
     this.#names = new Map(this.#stableNames);
   }
 
-  /** The process ends, the machine goes on: whatever was mounted before never answers again. */
+  /**
+   * Simulates a process exit. The page cache survives, but operations on earlier mounts never
+   * complete.
+   */
   end(): void {
-    this.#life++;
+    this.#incarnation++;
   }
 
-  /** The files as they stand on the platter. */
+  /** Returns the names of the files on stable storage. */
   names(): readonly string[] {
     return [...this.#stableNames.keys()].sort();
   }
-  /** The bytes of a file as they stand on the platter, to look at or to damage. */
+  /**
+   * Returns a file's bytes on stable storage, without copying. Tests may inspect or corrupt them.
+   */
   stable(name: string): Uint8Array {
     const content = this.#stableNames.get(name);
     assert(content !== undefined, `no stable file ${name}`);
     return content.stable;
   }
-  /** Changes stable bytes behind everybody's back; takes effect at the next open. */
+  /**
+   * Corrupts a file on stable storage by applying `change`. The next open sees the corrupt bytes.
+   */
   damage(name: string, change: (bytes: Uint8Array) => void): void {
     const content = this.#stableNames.get(name);
     assert(content !== undefined, `no stable file ${name}`);
@@ -93,7 +110,9 @@ export class SimDisk {
     content.stable = resized(content.stable.subarray(0, content.length), content.length);
     content.cached = content.stable.slice();
   }
-  /** A copy with the same stable content, so that many damages can be tried on one state. */
+  /**
+   * Returns a copy with the same stable content, so that a test can corrupt one state in many ways.
+   */
   clone(random: Prng): SimDisk {
     const copy = new SimDisk({ random });
     for (const [name, content] of this.#stableNames) {
@@ -110,7 +129,7 @@ export class SimDisk {
     return copy;
   }
 
-  #settle(content: Content): void {
+  #crashFile(content: Content): void {
     for (const sector of content.dirty) if (this.#random.chance(1, 2)) stabilise(content, sector);
     content.dirty.clear();
     if (this.#random.chance(1, 2))
@@ -119,10 +138,10 @@ export class SimDisk {
     content.cached = content.stable.slice();
   }
 
-  /** The disk as a process sees it until the next crash. */
+  /** Returns a `Disk` that a process can use until the next crash. */
   mount(clock: Clock): Disk {
-    const life = this.#life;
-    const soon = <T>(act: () => T): Promise<T> => this.#soon(clock, life, act);
+    const incarnation = this.#incarnation;
+    const soon = <T>(act: () => T): Promise<T> => this.#soon(clock, incarnation, act);
     return {
       label: "simulated disk",
       lock: () =>
@@ -138,7 +157,7 @@ export class SimDisk {
         soon(() => {
           const content = this.#names.get(from);
           assert(content !== undefined, `rename: no ${from}`);
-          // One change for the two names: a rename is atomic.
+          // A rename is atomic, so one change covers both names.
           this.#change({ name: `${from}\0${to}`, content });
         }),
       remove: (name) => soon(() => this.#change({ name, content: undefined })),
@@ -181,7 +200,7 @@ export class SimDisk {
         const given = data.slice();
         return soon(() => {
           if (this.#fails()) {
-            this.#half(content, offset, given);
+            this.#writePartially(content, offset, given);
             throw new Error(this.failWith);
           }
           grow(content, offset + given.length);
@@ -193,7 +212,7 @@ export class SimDisk {
           ) {
             content.dirty.add(sector);
           }
-          this.#tellWrite();
+          this.#notifyWrite();
         }).then(() =>
           soon(() => (durable && this.#honest ? flush(content, offset, given.length) : undefined)),
         );
@@ -213,10 +232,10 @@ export class SimDisk {
     };
   }
 
-  #tellWrite(): void {
-    const told = this.inWrite;
+  #notifyWrite(): void {
+    const callback = this.inWrite;
     this.inWrite = undefined;
-    told?.();
+    callback?.();
   }
 
   #fails(): boolean {
@@ -225,20 +244,20 @@ export class SimDisk {
     return true;
   }
 
-  /** A write that fails: some of it is in the cache, which takes it for written. */
-  #half(content: Content, offset: number, given: Uint8Array): void {
+  /** Simulates a failed write. A random prefix reaches the cache but is not marked dirty. */
+  #writePartially(content: Content, offset: number, given: Uint8Array): void {
     const length = this.#random.below(Math.floor(given.length / SECTOR) + 1) * SECTOR;
     if (length === 0) return;
     grow(content, offset + length);
     content.cached.set(given.subarray(0, length), offset);
   }
 
-  /** Does `act` a moment later, unless power is lost before. */
-  #soon<T>(clock: Clock, life: number, act: () => T): Promise<T> {
+  /** Runs `act` after a short random delay, unless a crash or process exit comes first. */
+  #soon<T>(clock: Clock, incarnation: number, act: () => T): Promise<T> {
     return new Promise((resolve, reject) => {
-      if (life !== this.#life) return;
+      if (incarnation !== this.#incarnation) return;
       clock.after(this.#random.below(3) + this.slowMs, () => {
-        if (life !== this.#life) return;
+        if (incarnation !== this.#incarnation) return;
         try {
           resolve(act());
         } catch (error) {

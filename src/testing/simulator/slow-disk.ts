@@ -1,32 +1,32 @@
-/** A disk's speed: SimDisk takes its time from a clock, and this is the clock of a disk that can be slow or stall. */
+/** Slows down a simulated disk by wrapping the clock that `SimDisk` uses for its delays. */
 import type { Clock } from "../../base/ports/clock.ts";
 import type { EventQueue } from "./event-queue.ts";
 
 export class DiskSpeed {
-  readonly #agenda: EventQueue;
+  readonly #queue: EventQueue;
   #untilMs = 0;
   #eachMs = 0;
 
-  constructor(agenda: EventQueue) {
-    this.#agenda = agenda;
+  constructor(queue: EventQueue) {
+    this.#queue = queue;
   }
 
-  /** For the next `forMs` every operation takes `eachMs` longer. */
+  /** Adds `eachMs` to every disk operation during the next `forMs`. */
   slow(forMs: number, eachMs: number): void {
-    this.#untilMs = this.#agenda.nowMs + forMs;
+    this.#untilMs = this.#queue.nowMs + forMs;
     this.#eachMs = eachMs;
   }
   heal(): void {
-    this.#untilMs = this.#agenda.nowMs;
+    this.#untilMs = this.#queue.nowMs;
   }
 
-  /** `clock`, by which a disk measures how long it takes. */
+  /** Wraps `clock` so that its timers include the current disk delay. */
   of(clock: Clock): Clock {
     return {
       ...clock,
       after: (delayMs, fire, options) =>
         clock.after(
-          delayMs + (this.#agenda.nowMs < this.#untilMs ? this.#eachMs : 0),
+          delayMs + (this.#queue.nowMs < this.#untilMs ? this.#eachMs : 0),
           fire,
           options,
         ),

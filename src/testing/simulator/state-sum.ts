@@ -1,10 +1,13 @@
-/** The checksum of what a replica has applied: equal for members that have applied as much. */
+/**
+ * Computes a checksum of a replica's state. Members that have applied the same entries have the
+ * same checksum.
+ */
 import type { Bytes } from "../../base/bytes.ts";
 import { fromArray, toArray } from "../../base/bytes.ts";
 import { crc32cOf } from "../../base/crc32c.ts";
 import type { Driver } from "../../store/driver/api.ts";
 
-/** Of the bytes of a snapshot. */
+/** Returns the CRC-32C of a snapshot of `driver`. */
 export async function stateSum(driver: Driver): Promise<number> {
   let sum = 0;
   await driver.snapshot((frame) => {
@@ -15,7 +18,10 @@ export async function stateSum(driver: Driver): Promise<number> {
   return sum;
 }
 
-/** The first record, without the instants by which each member trims history when it leads. */
+/**
+ * Strips the `timeline` field from the first record. The field holds timestamps for automatic
+ * compaction, which differ between members.
+ */
 function withoutTimeline(frame: Uint8Array): Uint8Array {
   const written = fromArray(frame);
   const end = written.indexOf(',"timeline"');

@@ -1,26 +1,27 @@
 /**
- * A process of the simulated world: a machine and the program that runs on it. A program that was killed, or that a
- * failure of the backend ended, is started again, as a supervisor would; one that returned is done.
+ * A supervised program on a simulated machine. The program is restarted if it is killed or throws a
+ * `QuorateError`. It is done when it returns.
  *
- * Invariant: at most one life of the program goes on at a time. What a killed life was waiting for never comes.
+ * Invariant: at most one incarnation runs at a time. The pending calls of a killed incarnation
+ * never complete.
  */
 import { QuorateError } from "../../base/errors.ts";
 import type { Machine } from "./machine.ts";
 import type { SimNetwork } from "./network.ts";
 
-/** After this long a supervisor starts a program again that has failed, ms. */
-const AGAIN_MS = 500;
+/** The delay before the supervisor restarts a failed program, in ms. */
+const RESTART_DELAY_MS = 500;
 
 export interface ProcessParts {
   readonly machine: Machine;
   readonly network: SimNetwork;
-  /** Where the supervisor is. */
+  /** The machine that runs the supervisor. */
   readonly supervisor: Machine;
-  /** One life of the program. */
+  /** Runs one incarnation of the program. */
   readonly program: () => Promise<unknown>;
-  readonly say: (text: string) => void;
-  /** The program has failed in a way that no fault excuses. */
-  readonly broken: (error: unknown) => void;
+  readonly log: (text: string) => void;
+  /** Called if the program throws anything other than a `QuorateError`. */
+  readonly onError: (error: unknown) => void;
 }
 
 export class SimProcess {
@@ -28,8 +29,8 @@ export class SimProcess {
   readonly #parts: ProcessParts;
   #resolveDone: () => void = () => {};
   /** How often the program was started. */
-  lives = 0;
-  /** The program has returned. */
+  starts = 0;
+  /** Whether the program has returned. */
   isDone = false;
   /** Resolves when the program has returned. */
   readonly done: Promise<void>;
@@ -47,48 +48,51 @@ export class SimProcess {
   }
 
   start(): void {
-    this.machine.in(0, () => this.#live());
+    this.machine.in(0, () => this.#run());
   }
 
-  /** Ends the present life at once. `silent`: with its machine, so that nobody is told. */
+  /**
+   * Kills the current incarnation. `silent` models a power loss, in which connections are not
+   * reset.
+   */
   kill(silent: boolean): void {
     const { machine, network } = this.#parts;
     if (!machine.isOn) return;
     machine.turnOff();
-    network.gone(machine, silent);
+    network.machineDown(machine, silent);
   }
 
-  /** Starts the program again, if it was killed. */
-  revive(): void {
+  /** Restarts the program if it was killed. */
+  restart(): void {
     const { machine, network } = this.#parts;
     if (machine.isOn || this.isDone) return;
     machine.turnOn();
-    network.back(machine);
+    network.machineUp(machine);
     this.start();
   }
 
-  #live(): void {
-    const { life } = this.machine;
-    const { program, say } = this.#parts;
-    if (++this.lives > 1) say(`starts again (life ${this.lives})`);
+  #run(): void {
+    const { incarnation } = this.machine;
+    const { program, log } = this.#parts;
+    if (++this.starts > 1) log(`restarts (incarnation ${this.starts})`);
     program().then(
-      () => life?.isOver === false && this.#returned(),
-      (error: unknown) => life?.isOver === false && this.#failed(error),
+      () => incarnation?.isOver === false && this.#returned(),
+      (error: unknown) => incarnation?.isOver === false && this.#failed(error),
     );
   }
 
   #returned(): void {
-    this.#parts.say("is done");
+    this.#parts.log("is done");
     this.isDone = true;
     this.kill(false);
     this.#resolveDone();
   }
 
   #failed(error: unknown): void {
-    const { say, broken, supervisor } = this.#parts;
-    if (!QuorateError.is(error)) return broken(error);
-    say(`failed: ${error.code} (${error.outcome}) ${error.object}: ${error.failure.what}`);
+    const { log, onError, supervisor } = this.#parts;
+    if (!QuorateError.is(error)) return onError(error);
+    log(`failed: ${error.code} (${error.outcome}) ${error.object}: ${error.failure.what}`);
     this.kill(false);
-    supervisor.in(AGAIN_MS, () => this.revive());
+    supervisor.in(RESTART_DELAY_MS, () => this.restart());
   }
 }

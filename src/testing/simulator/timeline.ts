@@ -1,9 +1,9 @@
-/** What happened in a run, as people read it: when, to whom, what. Bound: the last so many lines are kept. */
+/** A human-readable log of a run. Only the most recent lines are kept. */
 import type { EventQueue } from "./event-queue.ts";
 import type { Trace } from "./trace.ts";
 
 export interface Line {
-  /** Virtual time, ms since the world began. */
+  /** Virtual time since the simulation began, in ms. */
   readonly atMs: number;
   readonly who: string;
   readonly what: string;
@@ -13,28 +13,31 @@ const LINES_MAX = 4_000;
 const WIDTH_MAX = 160;
 
 export class Timeline {
-  readonly #agenda: EventQueue;
+  readonly #queue: EventQueue;
   readonly #trace: Trace;
   #lines: Line[] = [];
-  /** Lines that are not kept any more. */
+  /** The number of old lines that were discarded. */
   dropped = 0;
 
-  constructor(agenda: EventQueue, trace: Trace) {
-    this.#agenda = agenda;
+  constructor(queue: EventQueue, trace: Trace) {
+    this.#queue = queue;
     this.#trace = trace;
   }
 
-  /** Part of the run: two runs of one plan say the same. */
+  /**
+   * Adds a line and includes it in the trace hash. The text must be the same in every run of a
+   * plan.
+   */
   add(who: string, what: string): void {
     this.#trace.text(who);
     this.#trace.text(what);
     this.detail(who, what);
   }
 
-  /** For people only: may be left out of a run without making it another one. */
+  /** Adds a line without changing the trace hash. */
   detail(who: string, what: string): void {
     const shown = what.length > WIDTH_MAX ? `${what.slice(0, WIDTH_MAX - 1)}…` : what;
-    this.#lines.push({ atMs: this.#agenda.nowMs, who, what: shown });
+    this.#lines.push({ atMs: this.#queue.nowMs, who, what: shown });
     if (this.#lines.length < 2 * LINES_MAX) return;
     this.dropped += LINES_MAX;
     this.#lines = this.#lines.slice(LINES_MAX);
@@ -45,7 +48,7 @@ export class Timeline {
   }
 }
 
-/** One line each, in columns. */
+/** Formats the lines as aligned columns. */
 export function timelineText(lines: readonly Line[]): string {
   const width = lines.reduce((most, { who }) => Math.max(most, who.length), 0);
   return lines

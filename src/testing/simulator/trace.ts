@@ -1,6 +1,6 @@
 /**
- * The fingerprint of a run: everything that happens goes in, in order. Two runs with equal fingerprints were, as far as
- * anybody can tell, the same run. 64 bits in two lanes of 32-bit arithmetic, so that every runtime computes the same.
+ * A hash of all events of a run, in order. Runs with equal hashes are considered identical. The 64
+ * bits are computed in two 32-bit lanes, so every runtime gives the same result.
  */
 
 const number = new Float64Array(1);
@@ -9,7 +9,7 @@ const words = new Uint32Array(number.buffer);
 export class Trace {
   #a = 0x811c9dc5;
   #b = 0x9e3779b9;
-  /** How many things have happened. */
+  /** The number of events so far. */
   count = 0;
 
   word(value: number): void {
@@ -17,7 +17,7 @@ export class Trace {
     this.#b = (Math.imul(this.#b + value, 0x85ebca6b) ^ (this.#b >>> 13)) >>> 0;
   }
 
-  /** Any number, by its bits. */
+  /** Hashes the bits of a floating-point number. */
   number(value: number): void {
     number[0] = value;
     this.word(words[0] as number);
@@ -34,14 +34,14 @@ export class Trace {
     this.word(value.length);
   }
 
-  /** Something happened on a machine. */
+  /** Hashes the time and machine of an event. */
   event(atMs: number, machine: number): void {
     this.count++;
     this.number(atMs);
     this.word(machine);
   }
 
-  /** The fingerprint so far, 16 hexadecimal digits. */
+  /** The current hash, as 16 hexadecimal digits. */
   get hash(): string {
     return [this.#a, this.#b].map((lane) => lane.toString(16).padStart(8, "0")).join("");
   }

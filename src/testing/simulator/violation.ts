@@ -1,8 +1,10 @@
-/** What a run found wrong. */
+/** A rule violation found during a run. */
 export interface Violation {
-  /** What was broken, as a short name: two failures of one rule are taken for the same mistake. */
+  /**
+   * The short name of the rule. The minimiser treats violations of the same rule as the same bug.
+   */
   readonly rule: string;
-  /** Virtual time, ms since the world began. */
+  /** Virtual time since the simulation began, in ms. */
   readonly atMs: number;
   readonly text: string;
   readonly cause?: unknown;

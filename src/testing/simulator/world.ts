@@ -1,9 +1,12 @@
 /**
- * The simulated world: machines, the network between them, servers, processes, and what goes wrong.
+ * The state of one simulation: machines, network, servers, processes and faults. This module
+ * depends on neither the SDK nor the host. The caller supplies the programs.
  *
- * Invariants: I1 everything that happens is on the agenda and determined by the plan: the same plan gives the same
- * trace. I2 after the time of faults nothing goes wrong any more. I3 the first violation stands.
- * It leaves out what needs an SDK or a host: what programs are made of is given by whoever makes the world.
+ * Invariants:
+ * - I1 Every event goes through the event queue and is determined by the plan. The same plan gives
+ *   the same trace.
+ * - I2 No fault is injected after the fault phase.
+ * - I3 Only the first violation is kept.
  */
 import { must } from "../../base/assert.ts";
 import { fail } from "../../base/errors.ts";
@@ -11,19 +14,19 @@ import type { Prng } from "../../base/prng.ts";
 import type { Header } from "../checker/history/history.ts";
 import { SimDisk } from "./sim-disk.ts";
 import { EventQueue } from "./event-queue.ts";
-import { inflict, pause } from "./faults.ts";
-import { KeptHistory } from "./kept-history.ts";
-import type { MachineLife } from "./machine.ts";
+import { injectFault, pause } from "./faults.ts";
+import { RunHistory } from "./kept-history.ts";
+import type { MachineIncarnation } from "./machine.ts";
 import { Machine } from "./machine.ts";
 import type { Latency } from "./network.ts";
 import { SimNetwork } from "./network.ts";
 import type { FaultKind, Plan } from "./plan.ts";
-import { stream } from "./plan.ts";
+import { derivePrng } from "./plan.ts";
 import { Resource } from "./resource.ts";
-import type { Stage } from "./runner.ts";
+import type { Scheduler } from "./runner.ts";
 import { Runner } from "./runner.ts";
-import type { ClusterShape } from "./membership.ts";
-import { drawShape, membersNamed } from "./membership.ts";
+import type { ClusterSettings } from "./membership.ts";
+import { randomSettings, membersNamed } from "./membership.ts";
 import { LeaderTerms } from "./leader-terms.ts";
 import { SimServer } from "./server.ts";
 import { SimProcess } from "./supervised.ts";
@@ -32,36 +35,36 @@ import { Timeline } from "./timeline.ts";
 import { Trace } from "./trace.ts";
 import type { Violation } from "./violation.ts";
 
-/** Most of the time between a write's call and the network, ms. */
-const PREPARING_MS = 60;
+/** The maximum delay before a write to a resource is sent, in ms. */
+const WRITE_DELAY_MAX_MS = 60;
 const LATENCY: Latency = { minMs: 0.2, maxMs: 4 };
 
 export interface SimWorldOptions {
   readonly plan: Plan;
-  readonly stage: Stage;
-  /** False: the server's disk says that it has written what it has not. */
+  readonly scheduler: Scheduler;
+  /** If false, server disks acknowledge writes that are not durable. */
   readonly honestDisk: boolean;
   readonly latency?: Latency | undefined;
-  /** Keeps a history of the run under this header. */
+  /** If set, the run records a history with this header. */
   readonly history?: Header | undefined;
 }
 
 export class SimWorld {
   readonly plan: Plan;
-  readonly agenda: EventQueue = new EventQueue();
+  readonly queue: EventQueue = new EventQueue();
   readonly trace: Trace = new Trace();
-  readonly timeline: Timeline = new Timeline(this.agenda, this.trace);
+  readonly timeline: Timeline = new Timeline(this.queue, this.trace);
   readonly network: SimNetwork;
   readonly servers: readonly SimServer[];
-  /** How the servers are set, if there are several. */
-  readonly shape: ClusterShape;
-  readonly reigns: LeaderTerms;
-  /** Absent: none is kept. */
-  readonly history: KeptHistory | undefined;
+  /** The cluster settings. Unused if there is only one server. */
+  readonly settings: ClusterSettings;
+  readonly leaderTerms: LeaderTerms;
+  /** Undefined if the run records no history. */
+  readonly history: RunHistory | undefined;
   readonly runner: Runner;
-  /** Where the supervisor, the scenario and the resources are: nothing happens to it. */
-  readonly fate: Machine;
-  /** Aborts when nothing goes wrong any more. */
+  /** The fault-free machine that runs the supervisor, the scenario and the resources. */
+  readonly control: Machine;
+  /** Aborts when the fault phase ends. */
   readonly calm: AbortController = new AbortController();
   readonly #honestDisks: boolean;
   readonly #processes: SimProcess[] = [];
@@ -70,33 +73,33 @@ export class SimWorld {
   #machines = 0;
   #invocations = 0;
   violation: Violation | undefined;
-  /** Faults that hit something. */
+  /** The number of faults that took effect. */
   faultCount = 0;
-  /** How many of each kind of the plan's did. */
+  /** The number of planned faults that took effect, by kind. */
   readonly hits: Map<FaultKind, number> = new Map();
 
   constructor(options: SimWorldOptions) {
-    const { plan, stage } = options;
+    const { plan, scheduler } = options;
     this.plan = plan;
     this.network = new SimNetwork(
-      this.agenda,
+      this.queue,
       this.trace,
       this.random("network"),
       options.latency ?? LATENCY,
     );
-    this.fate = this.machine("world");
+    this.control = this.machine("world");
     const { history } = options;
-    if (history !== undefined) this.history = new KeptHistory(history, () => this.agenda.nowMs);
-    this.reigns = new LeaderTerms((rule, text) => this.found(rule, text));
-    this.shape = drawShape(this.random("shape"));
+    if (history !== undefined) this.history = new RunHistory(history, () => this.queue.nowMs);
+    this.leaderTerms = new LeaderTerms((rule, text) => this.reportViolation(rule, text));
+    this.settings = randomSettings(this.random("shape"));
     this.#honestDisks = options.honestDisk;
     this.servers = this.#makeServers();
     const thrown = (machine: Machine, error: unknown): void =>
-      this.found("error", `${machine.name} threw: ${describe(error)}`, error);
-    this.runner = new Runner({ agenda: this.agenda, trace: this.trace, stage, thrown });
+      this.reportViolation("error", `${machine.name} threw: ${describe(error)}`, error);
+    this.runner = new Runner({ queue: this.queue, trace: this.trace, scheduler, thrown });
   }
 
-  /** An empty one. */
+  /** Creates an empty disk. */
   disk(name: string): SimDisk {
     return new SimDisk({ random: this.random(`disk ${name}`), honest: this.#honestDisks });
   }
@@ -111,100 +114,101 @@ export class SimWorld {
       (name, at) =>
         new SimServer({
           machine: this.machine(name),
-          supervisor: this.fate,
+          supervisor: this.control,
           network: this.network,
           disk: this.disk(name),
-          speed: new DiskSpeed(this.agenda),
-          membership: count === 1 ? undefined : { id: at + 1, members, ...this.shape },
-          stands: (standing) => this.reigns.stands(name, standing),
-          say: (text) => this.timeline.add(name, text),
-          found: (rule, text) => this.found(rule, `${name} ${text}`),
+          speed: new DiskSpeed(this.queue),
+          membership: count === 1 ? undefined : { id: at + 1, members, ...this.settings },
+          onRoleChange: (standing) => this.leaderTerms.recordRole(name, standing),
+          log: (text) => this.timeline.add(name, text),
+          report: (rule, text) => this.reportViolation(rule, `${name} ${text}`),
         }),
     );
   }
 
-  /** Who leads the latest term, as far as it knows. */
+  /** The server that considers itself leader. If several do, the one with the highest term. */
   get leader(): SimServer | undefined {
-    const term = ({ driver }: SimServer): number => driver?.standing().term ?? 0;
+    const term = ({ driver }: SimServer): number => driver?.memberState().term ?? 0;
     return this.servers
-      .filter(({ driver }) => driver?.standing().role === "leader")
+      .filter(({ driver }) => driver?.memberState().role === "leader")
       .sort((a, b) => term(b) - term(a))[0];
   }
 
-  /** The one life of the machine to which nothing happens. */
-  get here(): MachineLife {
-    return must(this.fate.life, "the world is on");
+  /** The only incarnation of the fault-free machine. */
+  get controlIncarnation(): MachineIncarnation {
+    return must(this.control.incarnation, "the control machine is always on");
   }
   random(use: string): Prng {
-    return stream(this.plan.seed, use);
+    return derivePrng(this.plan.seed, use);
   }
   machine(name: string): Machine {
-    return new Machine(name, this.#machines++, this.agenda, this.random(`machine ${name}`));
+    return new Machine(name, this.#machines++, this.queue, this.random(`machine ${name}`));
   }
   nextInvocation(): number {
     return ++this.#invocations;
   }
-  /** Operations that processes have begun. */
+  /** The number of operations that processes have started. */
   get operations(): number {
     return this.#invocations;
   }
 
-  /** Turns everything on; what the plan says goes wrong is to come. */
+  /** Starts the servers and schedules the planned faults. */
   begin(): void {
     for (const server of this.servers) server.begin();
     for (const fault of this.plan.faults) {
       if (fault.atMs < this.plan.faultsMs)
-        this.fate.in(fault.atMs, () => {
+        this.control.in(fault.atMs, () => {
           if (this.calm.signal.aborted) return;
           const before = this.faultCount;
-          inflict(this, fault);
+          injectFault(this, fault);
           if (this.faultCount > before) this.hits.set(fault.kind, this.hitsOf(fault.kind) + 1);
         });
     }
-    this.fate.in(this.plan.faultsMs, () => this.pacify());
+    this.control.in(this.plan.faultsMs, () => this.endFaults());
   }
 
   hitsOf(kind: FaultKind): number {
     return this.hits.get(kind) ?? 0;
   }
 
-  /** From now on nothing goes wrong. */
-  pacify(): void {
+  /** Ends the fault phase. */
+  endFaults(): void {
     if (this.calm.signal.aborted) return;
-    this.timeline.add("world", "from now on nothing goes wrong");
+    this.timeline.add("world", "no more faults from now on");
     this.calm.abort();
     for (const act of this.#whenCalm.splice(0)) act();
   }
-  /** Does `act` when nothing goes wrong any more. */
+  /** Calls `act` when the fault phase ends, or immediately if it has ended. */
   whenCalm(act: () => void): void {
     if (this.calm.signal.aborted) act();
     else this.#whenCalm.push(act);
   }
-  /** How long things may still go wrong, ms. */
+  /** The time left in the fault phase, in ms. */
   get faultsLeftMs(): number {
-    return this.calm.signal.aborted ? 0 : Math.max(0, this.plan.faultsMs - this.agenda.nowMs);
+    return this.calm.signal.aborted ? 0 : Math.max(0, this.plan.faultsMs - this.queue.nowMs);
   }
 
-  /** A process that runs `program` on a machine of its own. Throws INVALID if the name is taken. */
+  /** Starts `program` on a new machine. Throws INVALID if the name is taken. */
   process(name: string, program: (process: SimProcess) => Promise<unknown>): SimProcess {
     if (
-      [...this.#processes, ...this.servers, { machine: this.fate }].some(
+      [...this.#processes, ...this.servers, { machine: this.control }].some(
         (each) => each.machine.name === name,
       )
     ) {
       throw fail("INVALID", {
         object: `process ${name}`,
-        what: "has the name of another one",
-        remedy: "Give each process of a world a name of its own.",
+        what: "has a name that is already in use",
+        remedy: "Give each process in a simulation a unique name.",
       });
     }
     const made: SimProcess = new SimProcess({
       machine: this.machine(name),
       network: this.network,
-      supervisor: this.fate,
+      supervisor: this.control,
       program: () => program(made),
-      say: (text) => this.timeline.add(name, text),
-      broken: (error) => this.found("error", `${name} failed: ${describe(error)}`, error),
+      log: (text) => this.timeline.add(name, text),
+      onError: (error) =>
+        this.reportViolation("error", `${name} failed: ${describe(error)}`, error),
     });
     this.#processes.push(made);
     made.start();
@@ -217,49 +221,52 @@ export class SimWorld {
     return this.#processes.filter(({ isDone, machine }) => !isDone && machine.isOn);
   }
 
-  /** A resource that processes write to. `writer` says on whose behalf it is asked. */
-  resource(name: string, guard: boolean, writer: () => MachineLife): Resource {
+  /**
+   * Creates a resource that processes write to. `writer` returns the incarnation of the calling
+   * code.
+   */
+  resource(name: string, guard: boolean, writer: () => MachineIncarnation): Resource {
     const random = this.random(`resource ${name}`);
     return new Resource({
       name,
       guard,
       writer,
-      agenda: this.agenda,
-      place: this.here,
+      queue: this.queue,
+      host: this.controlIncarnation,
       network: this.network,
-      writes: (machine) => this.#writes(machine),
-      delayMs: () => random.below(PREPARING_MS),
-      say: (text) => this.timeline.add(name, text),
-      found: (rule, text) => this.found(rule, text),
+      onWrite: (machine) => this.#onWrite(machine),
+      delayMs: () => random.below(WRITE_DELAY_MAX_MS),
+      log: (text) => this.timeline.add(name, text),
+      report: (rule, text) => this.reportViolation(rule, text),
       history: this.history,
     });
   }
 
-  /** Pauses `machine` the next time that it is about to write to a resource: the worst moment. */
+  /** Pauses `machine` at the worst moment: just before its next write to a resource is sent. */
   pauseInWrite(machine: Machine, forMs: number): void {
     this.#pausedInWrite.set(machine, forMs);
   }
-  #writes(machine: Machine): void {
+  #onWrite(machine: Machine): void {
     const forMs = Math.min(this.#pausedInWrite.get(machine) ?? 0, this.faultsLeftMs);
     this.#pausedInWrite.delete(machine);
     if (forMs > 0) pause(this, machine, forMs);
   }
 
-  /** Something hits a machine. */
-  strike(machine: Machine, text: string): void {
+  /** Counts a fault on `machine` and adds it to the timeline and the history. */
+  recordFault(machine: Machine, text: string): void {
     this.faultCount++;
     this.timeline.add(machine.name, `* ${text}`);
-    this.history?.tell({ type: "fault", fault: machine.name, what: text, phase: "once" });
+    this.history?.record({ type: "fault", fault: machine.name, what: text, phase: "once" });
   }
 
-  /** Something is wrong. The first one ends the run. */
-  found(rule: string, text: string, cause?: unknown): void {
+  /** Reports a violation. The first violation ends the run. */
+  reportViolation(rule: string, text: string, cause?: unknown): void {
     if (this.violation !== undefined) return;
     this.timeline.add("world", `VIOLATION ${rule}: ${text}`);
-    this.violation = { rule, atMs: this.agenda.nowMs, text, cause };
+    this.violation = { rule, atMs: this.queue.nowMs, text, cause };
   }
 
-  /** Lets the world go on until `untilMs`, a violation, or `over`. */
+  /** Runs until the virtual time is `untilMs`, a violation occurs, or `over` returns true. */
   run(untilMs: number, over: () => boolean): Promise<void> {
     return this.runner.run(untilMs, () => this.violation !== undefined || over());
   }

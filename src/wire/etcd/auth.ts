@@ -1,14 +1,16 @@
 /**
- * The messages of `etcdserverpb.Auth` and `authpb`: names and numbers of `api/etcdserverpb/rpc.proto` and
- * `api/authpb/auth.proto`. Hashes that a client offers are not read: passwords come in clear, over TLS.
+ * The messages of `etcdserverpb.Auth` and `authpb`. Field names and numbers follow
+ * `api/etcdserverpb/rpc.proto` and `api/authpb/auth.proto`.
+ *
+ * Password hashes sent by a client are ignored. Clients send plaintext passwords over TLS.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Message } from "../protobuf.ts";
 import * as pb from "../protobuf.ts";
-import type { Headed, Method } from "./messages.ts";
+import type { WithHeader, Method } from "./messages.ts";
 import { Empty, header, HeaderOnly, method } from "./messages.ts";
 
-/** `permType`: read, write, both. */
+/** `permType`: 0 read, 1 write, 2 both. */
 export interface PermissionMessage {
   readonly permType: number;
   readonly key: Bytes;
@@ -25,7 +27,7 @@ interface Login {
   readonly password: string;
 }
 const Login: Message<Login> = pb.message<Login>({ name: pb.string(1), password: pb.string(2) });
-interface LoginResponse extends Headed {
+interface LoginResponse extends WithHeader {
   readonly token: string;
 }
 const LoginResponse: Message<LoginResponse> = pb.message<LoginResponse>({
@@ -43,7 +45,7 @@ const UserAddRequest: Message<UserAddRequest> = pb.message<UserAddRequest>({
   options: pb.nested(3, () => UserAddOptions),
 });
 
-export interface AuthStatusResponse extends Headed {
+export interface AuthStatusResponse extends WithHeader {
   readonly enabled: boolean;
   readonly authRevision: number;
 }
@@ -77,14 +79,14 @@ const RevokeRoleRequest: Message<RevokeRoleRequest> = pb.message<RevokeRoleReque
   name: pb.string(1),
   role: pb.string(2),
 });
-interface RolesResponse extends Headed {
+interface RolesResponse extends WithHeader {
   readonly roles: readonly string[];
 }
 const RolesResponse: Message<RolesResponse> = pb.message<RolesResponse>({
   header,
   roles: pb.strings(2),
 });
-interface UsersResponse extends Headed {
+interface UsersResponse extends WithHeader {
   readonly users: readonly string[];
 }
 const UsersResponse: Message<UsersResponse> = pb.message<UsersResponse>({
@@ -92,7 +94,7 @@ const UsersResponse: Message<UsersResponse> = pb.message<UsersResponse>({
   users: pb.strings(2),
 });
 
-interface RoleGetResponse extends Headed {
+interface RoleGetResponse extends WithHeader {
   readonly perm: readonly PermissionMessage[];
 }
 const RoleGetResponse: Message<RoleGetResponse> = pb.message<RoleGetResponse>({
@@ -119,23 +121,23 @@ const RevokeRequest: Message<RevokeRequest> = pb.message<RevokeRequest>({
 });
 
 export const AUTH: {
-  readonly enable: Method<Empty, Headed>;
-  readonly disable: Method<Empty, Headed>;
+  readonly enable: Method<Empty, WithHeader>;
+  readonly disable: Method<Empty, WithHeader>;
   readonly status: Method<Empty, AuthStatusResponse>;
   readonly authenticate: Method<Login, LoginResponse>;
-  readonly userAdd: Method<UserAddRequest, Headed>;
+  readonly userAdd: Method<UserAddRequest, WithHeader>;
   readonly userGet: Method<Name, RolesResponse>;
   readonly userList: Method<Empty, UsersResponse>;
-  readonly userDelete: Method<Name, Headed>;
-  readonly userChangePassword: Method<Login, Headed>;
-  readonly userGrantRole: Method<GrantRoleRequest, Headed>;
-  readonly userRevokeRole: Method<RevokeRoleRequest, Headed>;
-  readonly roleAdd: Method<Name, Headed>;
+  readonly userDelete: Method<Name, WithHeader>;
+  readonly userChangePassword: Method<Login, WithHeader>;
+  readonly userGrantRole: Method<GrantRoleRequest, WithHeader>;
+  readonly userRevokeRole: Method<RevokeRoleRequest, WithHeader>;
+  readonly roleAdd: Method<Name, WithHeader>;
   readonly roleGet: Method<RoleName, RoleGetResponse>;
   readonly roleList: Method<Empty, RolesResponse>;
-  readonly roleDelete: Method<RoleName, Headed>;
-  readonly roleGrantPermission: Method<GrantRequest, Headed>;
-  readonly roleRevokePermission: Method<RevokeRequest, Headed>;
+  readonly roleDelete: Method<RoleName, WithHeader>;
+  readonly roleGrantPermission: Method<GrantRequest, WithHeader>;
+  readonly roleRevokePermission: Method<RevokeRequest, WithHeader>;
 } = {
   enable: method("Auth/AuthEnable", Empty, HeaderOnly),
   disable: method("Auth/AuthDisable", Empty, HeaderOnly),

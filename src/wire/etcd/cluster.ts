@@ -1,11 +1,12 @@
 /**
- * The messages about the cluster and its care that only a server needs: members, hashes, defragmentation, the transfer
- * of leadership; names and numbers of `api/etcdserverpb/rpc.proto`.
+ * The cluster and maintenance messages that only the server needs: membership, hashes,
+ * defragmentation and leadership transfer. Field names and numbers follow
+ * `api/etcdserverpb/rpc.proto`.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Message } from "../protobuf.ts";
 import * as pb from "../protobuf.ts";
-import type { Headed, Method } from "./messages.ts";
+import type { WithHeader, Method } from "./messages.ts";
 import { Empty, header, HeaderOnly, method } from "./messages.ts";
 
 export interface Member {
@@ -31,7 +32,7 @@ const MemberAddRequest: Message<MemberAddRequest> = pb.message<MemberAddRequest>
   peerUrls: pb.strings(1),
   isLearner: pb.bool(2),
 });
-interface MemberAddResponse extends Headed {
+interface MemberAddResponse extends WithHeader {
   readonly member: Member | undefined;
   readonly members: readonly Member[];
 }
@@ -60,7 +61,7 @@ interface MemberListRequest {
 const MemberListRequest: Message<MemberListRequest> = pb.message<MemberListRequest>({
   linearizable: pb.bool(1),
 });
-interface Members extends Headed {
+interface Members extends WithHeader {
   readonly members: readonly Member[];
 }
 const Members: Message<Members> = pb.message<Members>({
@@ -68,7 +69,7 @@ const Members: Message<Members> = pb.message<Members>({
   members: pb.list(2, () => Member),
 });
 
-interface HashResponse extends Headed {
+interface HashResponse extends WithHeader {
   readonly hash: number;
 }
 const HashResponse: Message<HashResponse> = pb.message<HashResponse>({ header, hash: pb.int32(2) });
@@ -80,7 +81,7 @@ const MoveLeaderRequest: Message<MoveLeaderRequest> = pb.message<MoveLeaderReque
   targetId: pb.big64(1),
 });
 
-/** `action`: validate, enable, cancel. */
+/** `action`: 0 validate, 1 enable, 2 cancel. */
 export interface DowngradeRequest {
   readonly action: number;
   readonly version: string;
@@ -89,7 +90,7 @@ const DowngradeRequest: Message<DowngradeRequest> = pb.message<DowngradeRequest>
   action: pb.int32(1),
   version: pb.string(2),
 });
-interface DowngradeResponse extends Headed {
+interface DowngradeResponse extends WithHeader {
   readonly version: string;
 }
 const DowngradeResponse: Message<DowngradeResponse> = pb.message<DowngradeResponse>({
@@ -97,7 +98,7 @@ const DowngradeResponse: Message<DowngradeResponse> = pb.message<DowngradeRespon
   version: pb.string(2),
 });
 
-export interface SnapshotResponse extends Headed {
+export interface SnapshotResponse extends WithHeader {
   readonly remainingBytes: number;
   readonly blob: Bytes;
 }
@@ -121,11 +122,11 @@ export const CLUSTER: {
   promote: method("Cluster/MemberPromote", MemberId, Members),
 };
 
-/** What `METHODS` has not of the service Maintenance. */
-export const CARE: {
+/** The methods of the Maintenance service that are not in `METHODS`. */
+export const MAINTENANCE: {
   readonly hash: Method<Empty, HashResponse>;
-  readonly defragment: Method<Empty, Headed>;
-  readonly moveLeader: Method<MoveLeaderRequest, Headed>;
+  readonly defragment: Method<Empty, WithHeader>;
+  readonly moveLeader: Method<MoveLeaderRequest, WithHeader>;
   readonly downgrade: Method<DowngradeRequest, DowngradeResponse>;
   readonly snapshot: Method<Empty, SnapshotResponse>;
 } = {

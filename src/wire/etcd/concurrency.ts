@@ -1,11 +1,11 @@
 /**
- * The messages of etcd's locks and elections: names and numbers of `v3lockpb/v3lock.proto` and
- * `v3electionpb/v3election.proto`.
+ * The messages of etcd's lock and election services. Field names and numbers follow
+ * `v3lockpb/v3lock.proto` and `v3electionpb/v3election.proto`.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Message } from "../protobuf.ts";
 import * as pb from "../protobuf.ts";
-import type { Headed, Method } from "./messages.ts";
+import type { WithHeader, Method } from "./messages.ts";
 import { header, HeaderOnly, KeyValue } from "./messages.ts";
 
 interface LockRequest {
@@ -16,7 +16,7 @@ const LockRequest: Message<LockRequest> = pb.message<LockRequest>({
   name: pb.bytes(1),
   lease: pb.big64(2),
 });
-interface LockResponse extends Headed {
+interface LockResponse extends WithHeader {
   readonly key: Bytes;
 }
 const LockResponse: Message<LockResponse> = pb.message<LockResponse>({ header, key: pb.bytes(2) });
@@ -26,7 +26,7 @@ interface UnlockRequest {
 }
 const UnlockRequest: Message<UnlockRequest> = pb.message<UnlockRequest>({ key: pb.bytes(1) });
 
-/** Who leads: the key, and the revision that created it. */
+/** Identifies an election's leader by its key and the key's create revision. */
 export interface LeaderKey {
   readonly name: Bytes;
   readonly key: Bytes;
@@ -50,7 +50,7 @@ const CampaignRequest: Message<CampaignRequest> = pb.message<CampaignRequest>({
   lease: pb.big64(2),
   value: pb.bytes(3),
 });
-interface CampaignResponse extends Headed {
+interface CampaignResponse extends WithHeader {
   readonly leader: LeaderKey | undefined;
 }
 const CampaignResponse: Message<CampaignResponse> = pb.message<CampaignResponse>({
@@ -71,7 +71,7 @@ interface LeaderRequest {
   readonly name: Bytes;
 }
 const LeaderRequest: Message<LeaderRequest> = pb.message<LeaderRequest>({ name: pb.bytes(1) });
-export interface LeaderResponse extends Headed {
+export interface LeaderResponse extends WithHeader {
   readonly kv: KeyValue | undefined;
 }
 const LeaderResponse: Message<LeaderResponse> = pb.message<LeaderResponse>({
@@ -88,7 +88,7 @@ const ResignRequest: Message<ResignRequest> = pb.message<ResignRequest>({
 
 export const LOCK: {
   readonly lock: Method<LockRequest, LockResponse>;
-  readonly unlock: Method<UnlockRequest, Headed>;
+  readonly unlock: Method<UnlockRequest, WithHeader>;
 } = {
   lock: { path: "/v3lockpb.Lock/Lock", request: LockRequest, response: LockResponse },
   unlock: { path: "/v3lockpb.Lock/Unlock", request: UnlockRequest, response: HeaderOnly },
@@ -102,10 +102,10 @@ const election = <Q extends object, S extends object>(
 
 export const ELECTION: {
   readonly campaign: Method<CampaignRequest, CampaignResponse>;
-  readonly proclaim: Method<ProclaimRequest, Headed>;
+  readonly proclaim: Method<ProclaimRequest, WithHeader>;
   readonly leader: Method<LeaderRequest, LeaderResponse>;
   readonly observe: Method<LeaderRequest, LeaderResponse>;
-  readonly resign: Method<ResignRequest, Headed>;
+  readonly resign: Method<ResignRequest, WithHeader>;
 } = {
   campaign: election("Campaign", CampaignRequest, CampaignResponse),
   proclaim: election("Proclaim", ProclaimRequest, HeaderOnly),

@@ -1,8 +1,9 @@
 /**
- * The messages of etcd's v3 API that carry keys, leases and watches, as `api/etcdserverpb/rpc.proto`, `mvccpb/kv.proto`
- * and `v3lockpb` declare them: the same names (in camel case) and numbers.
+ * The key-value, lease and watch messages of the etcd v3 API. Field names (in camel case) and
+ * numbers follow `api/etcdserverpb/rpc.proto`, `mvccpb/kv.proto` and `v3lockpb`.
  *
- * Revisions, counts and TTLs are numbers (beyond 2^53: Malformed); lease, member and cluster ids are bigints.
+ * Revisions, counts and TTLs are numbers, and decoding throws `Malformed` beyond 2^53. Lease,
+ * member and cluster ids are bigints.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Message } from "../protobuf.ts";
@@ -15,19 +16,19 @@ export interface Header {
   readonly raftTerm: number;
 }
 export const Header: Message<Header> = pb.message<Header>({
-  // The same in every answer.
-  clusterId: pb.shared(pb.big64(1)),
-  memberId: pb.shared(pb.big64(2)),
+  // These ids are the same in every response, so their encoding is cached.
+  clusterId: pb.memoized(pb.big64(1)),
+  memberId: pb.memoized(pb.big64(2)),
   revision: pb.int64(3),
   raftTerm: pb.int64(4),
 });
 
-/** What every response begins with. */
-export interface Headed {
+/** The base type of all responses. */
+export interface WithHeader {
   readonly header: Header | undefined;
 }
-export const header: pb.Field<Header | undefined> = pb.shared(pb.nested(1, () => Header));
-export const HeaderOnly: Message<Headed> = pb.message<Headed>({ header });
+export const header: pb.Field<Header | undefined> = pb.memoized(pb.nested(1, () => Header));
+export const HeaderOnly: Message<WithHeader> = pb.message<WithHeader>({ header });
 
 export interface KeyValue {
   readonly key: Bytes;
@@ -58,7 +59,11 @@ export const Event: Message<Event> = pb.message<Event>({
   prevKv: pb.nested(3, () => KeyValue),
 });
 
-/** `sortOrder`: none, ascend, descend. `sortTarget`: key, version, create, mod, value. */
+/**
+ * Enum values:
+ * - `sortOrder`: 0 none, 1 ascend, 2 descend.
+ * - `sortTarget`: 0 key, 1 version, 2 create, 3 mod, 4 value.
+ */
 export interface RangeRequest {
   readonly key: Bytes;
   readonly rangeEnd: Bytes;
@@ -90,7 +95,7 @@ export const RangeRequest: Message<RangeRequest> = pb.message<RangeRequest>({
   maxCreateRevision: pb.int64(13),
 });
 
-export interface RangeResponse extends Headed {
+export interface RangeResponse extends WithHeader {
   readonly kvs: readonly KeyValue[];
   readonly more: boolean;
   readonly count: number;
@@ -119,7 +124,7 @@ export const PutRequest: Message<PutRequest> = pb.message<PutRequest>({
   ignoreLease: pb.bool(6),
 });
 
-export interface PutResponse extends Headed {
+export interface PutResponse extends WithHeader {
   readonly prevKv: KeyValue | undefined;
 }
 export const PutResponse: Message<PutResponse> = pb.message<PutResponse>({
@@ -138,7 +143,7 @@ export const DeleteRangeRequest: Message<DeleteRangeRequest> = pb.message<Delete
   prevKv: pb.bool(3),
 });
 
-export interface DeleteRangeResponse extends Headed {
+export interface DeleteRangeResponse extends WithHeader {
   readonly deleted: number;
   readonly prevKvs: readonly KeyValue[];
 }
@@ -148,7 +153,11 @@ export const DeleteRangeResponse: Message<DeleteRangeResponse> = pb.message<Dele
   prevKvs: pb.list(3, () => KeyValue),
 });
 
-/** `result`: equal, greater, less, not equal. `target`: version, create, mod, value, lease; its arm holds the operand. */
+/**
+ * A transaction condition. The operand is in the field that `target` selects.
+ * - `result`: 0 equal, 1 greater, 2 less, 3 not equal.
+ * - `target`: 0 version, 1 create, 2 mod, 3 value, 4 lease.
+ */
 export interface Compare {
   readonly result: number;
   readonly target: number;
@@ -209,7 +218,7 @@ export const ResponseOp: Message<ResponseOp> = pb.message<ResponseOp>({
   txn: pb.nested(4, () => TxnResponse),
 });
 
-export interface TxnResponse extends Headed {
+export interface TxnResponse extends WithHeader {
   readonly succeeded: boolean;
   readonly responses: readonly ResponseOp[];
 }
@@ -272,7 +281,7 @@ export const WatchRequest: Message<WatchRequest> = pb.message<WatchRequest>({
   progress: pb.nested(3, () => WatchProgressRequest),
 });
 
-export interface WatchResponse extends Headed {
+export interface WatchResponse extends WithHeader {
   readonly watchId: number;
   readonly created: boolean;
   readonly canceled: boolean;
@@ -289,11 +298,11 @@ export const WatchResponse: Message<WatchResponse> = pb.message<WatchResponse>({
   compactRevision: pb.int64(5),
   cancelReason: pb.string(6),
   fragment: pb.bool(7),
-  // One change goes to many watches.
-  events: pb.shared(pb.list(11, () => Event)),
+  // The same events go to many watches, so their encoding is cached.
+  events: pb.memoized(pb.list(11, () => Event)),
 });
 
-/** Times are in seconds. */
+/** `ttl` is in seconds. */
 export interface LeaseGrantRequest {
   readonly ttl: number;
   readonly id: bigint;
@@ -302,7 +311,7 @@ export const LeaseGrantRequest: Message<LeaseGrantRequest> = pb.message<LeaseGra
   ttl: pb.int64(1),
   id: pb.big64(2),
 });
-export interface LeaseGrantResponse extends Headed {
+export interface LeaseGrantResponse extends WithHeader {
   readonly id: bigint;
   readonly ttl: number;
   readonly error: string;
@@ -319,7 +328,7 @@ export interface LeaseId {
 }
 export const LeaseId: Message<LeaseId> = pb.message<LeaseId>({ id: pb.big64(1) });
 
-export interface LeaseKeepAliveResponse extends Headed {
+export interface LeaseKeepAliveResponse extends WithHeader {
   readonly id: bigint;
   readonly ttl: number;
 }
@@ -332,7 +341,7 @@ export interface LeaseTimeToLiveRequest {
 }
 export const LeaseTimeToLiveRequest: Message<LeaseTimeToLiveRequest> =
   pb.message<LeaseTimeToLiveRequest>({ id: pb.big64(1), keys: pb.bool(2) });
-export interface LeaseTimeToLiveResponse extends Headed {
+export interface LeaseTimeToLiveResponse extends WithHeader {
   readonly id: bigint;
   readonly ttl: number;
   readonly grantedTtl: number;
@@ -347,7 +356,7 @@ export const LeaseTimeToLiveResponse: Message<LeaseTimeToLiveResponse> =
     keys: pb.byteStrings(5),
   });
 
-export interface LeaseLeasesResponse extends Headed {
+export interface LeaseLeasesResponse extends WithHeader {
   readonly leases: readonly LeaseId[];
 }
 export const LeaseLeasesResponse: Message<LeaseLeasesResponse> = pb.message<LeaseLeasesResponse>({
@@ -355,7 +364,11 @@ export const LeaseLeasesResponse: Message<LeaseLeasesResponse> = pb.message<Leas
   leases: pb.list(2, () => LeaseId),
 });
 
-/** `action`: get, activate, deactivate. `alarm`: none, NOSPACE, CORRUPT. */
+/**
+ * Enum values:
+ * - `action`: 0 get, 1 activate, 2 deactivate.
+ * - `alarm`: 0 none, 1 NOSPACE, 2 CORRUPT.
+ */
 export interface AlarmRequest {
   readonly action: number;
   readonly memberId: bigint;
@@ -374,7 +387,7 @@ export const AlarmMember: Message<AlarmMember> = pb.message<AlarmMember>({
   memberId: pb.big64(1),
   alarm: pb.int32(2),
 });
-export interface AlarmResponse extends Headed {
+export interface AlarmResponse extends WithHeader {
   readonly alarms: readonly AlarmMember[];
 }
 export const AlarmResponse: Message<AlarmResponse> = pb.message<AlarmResponse>({
@@ -382,7 +395,7 @@ export const AlarmResponse: Message<AlarmResponse> = pb.message<AlarmResponse>({
   alarms: pb.list(2, () => AlarmMember),
 });
 
-export interface StatusResponse extends Headed {
+export interface StatusResponse extends WithHeader {
   readonly version: string;
   readonly dbSize: number;
   readonly leader: bigint;
@@ -412,7 +425,7 @@ export interface HashKvRequest {
 export const HashKvRequest: Message<HashKvRequest> = pb.message<HashKvRequest>({
   revision: pb.int64(1),
 });
-export interface HashKvResponse extends Headed {
+export interface HashKvResponse extends WithHeader {
   readonly hash: number;
   readonly compactRevision: number;
 }
@@ -426,13 +439,13 @@ export const HashKvResponse: Message<HashKvResponse> = pb.message<HashKvResponse
 export type Empty = Readonly<Record<never, never>>;
 export const Empty: Message<Empty> = pb.message<Empty>({});
 
-/** A method: full name, request and response. */
+/** A gRPC method's full path and its message codecs. */
 export interface Method<Q extends object, S extends object> {
   readonly path: string;
   readonly request: Message<Q>;
   readonly response: Message<S>;
 }
-/** `path` without its package. */
+/** Defines a method in package `etcdserverpb`. `path` has the form `Service/Method`. */
 export function method<Q extends object, S extends object>(
   path: string,
   request: Message<Q>,
@@ -446,10 +459,10 @@ export const METHODS: {
   readonly put: Method<PutRequest, PutResponse>;
   readonly deleteRange: Method<DeleteRangeRequest, DeleteRangeResponse>;
   readonly txn: Method<TxnRequest, TxnResponse>;
-  readonly compact: Method<CompactionRequest, Headed>;
+  readonly compact: Method<CompactionRequest, WithHeader>;
   readonly watch: Method<WatchRequest, WatchResponse>;
   readonly leaseGrant: Method<LeaseGrantRequest, LeaseGrantResponse>;
-  readonly leaseRevoke: Method<LeaseId, Headed>;
+  readonly leaseRevoke: Method<LeaseId, WithHeader>;
   readonly leaseKeepAlive: Method<LeaseId, LeaseKeepAliveResponse>;
   readonly leaseTimeToLive: Method<LeaseTimeToLiveRequest, LeaseTimeToLiveResponse>;
   readonly leaseLeases: Method<Empty, LeaseLeasesResponse>;

@@ -1,19 +1,23 @@
 /**
- * Frames: a 32-bit big-endian length, then that many bytes. Many messages are written into one buffer and leave in one
- * write; incoming chunks are read in place where they hold whole frames.
+ * Framing for the native protocol. A frame is a 32-bit big-endian length followed by that many
+ * bytes.
+ *
+ * Outgoing messages are batched into one write. An incoming chunk is decoded without copying if it
+ * holds complete frames.
  */
 import type { Codec } from "../../base/codec.ts";
 import { ByteReader, ByteWriter, Malformed, u32At } from "../../base/codec.ts";
 
 const LENGTH_BYTES = 4;
 /**
- * What leaves in one write. A part of a turn's messages leaves before the rest is made, so that the other side works
- * meanwhile: with all of 64 in one write, client, server and disk took turns, and a quarter less got through.
+ * The size limits of one write. Sending a batch before the event-loop turn ends lets the peer work
+ * in parallel. With 64 messages per write, the client, server and disk waited for each other, and
+ * throughput fell by a quarter.
  */
-const GATHERED_MAX = 32;
-const GATHERED_BYTES: number = 64 << 10;
+const BATCH_MESSAGES_MAX = 32;
+const BATCH_BYTES_MAX: number = 64 << 10;
 
-/** Gathers messages until they are taken. */
+/** Buffers framed messages until `take` is called. */
 export class FrameWriter<T> {
   readonly #codec: Codec<T>;
   readonly #bytesMax: number;
@@ -27,22 +31,22 @@ export class FrameWriter<T> {
   get length(): number {
     return this.#writer.length;
   }
-  /** As many bytes have been gathered as leave in one write. */
+  /** Whether the batch has reached the byte limit for one write. */
   get large(): boolean {
-    return this.#writer.length >= GATHERED_BYTES;
+    return this.#writer.length >= BATCH_BYTES_MAX;
   }
-  /** As many messages or bytes have been gathered as leave in one write. */
+  /** Whether the batch has reached the message limit or the byte limit for one write. */
   get full(): boolean {
-    return this.#count >= GATHERED_MAX || this.large;
+    return this.#count >= BATCH_MESSAGES_MAX || this.large;
   }
-  /** Adds `message`; false, and nothing is added, if it is longer than the other side takes. */
+  /** Appends `message`. Returns false and appends nothing if it exceeds the maximum frame size. */
   add(message: T): boolean {
     const start = this.#writer.length;
     this.#writer.u32(0);
     try {
       this.#codec.encode(this.#writer, message);
     } catch (error) {
-      // Half a frame would spoil those that follow.
+      // A partial frame would corrupt the frames after it.
       this.#writer.truncate(start);
       throw error;
     }
@@ -55,7 +59,7 @@ export class FrameWriter<T> {
     this.#count++;
     return true;
   }
-  /** What has been gathered; the writer is empty afterwards. */
+  /** Returns the buffered frames and empties the writer. */
   take(): Uint8Array {
     const gathered = this.#writer.take();
     this.#writer.reset();
@@ -64,14 +68,16 @@ export class FrameWriter<T> {
   }
 }
 
-/** Cuts incoming bytes into messages, for as long as whoever takes them wants more. */
+/**
+ * Splits incoming bytes into messages. The consumer can stop after any message and resume later.
+ */
 export class FrameReader<T> {
   readonly #codec: Codec<T>;
   readonly #bytesMax: number;
-  /** The front of a frame whose rest has not arrived. */
+  /** Bytes that have been received but not yet decoded. */
   #rest: Uint8Array[] = [];
   #restBytes = 0;
-  /** Bytes needed before the rest can be looked at again. */
+  /** The number of bytes that must be buffered before decoding can continue. */
   #needed = LENGTH_BYTES;
 
   constructor(codec: Codec<T>, bytesMax: number) {
@@ -79,48 +85,51 @@ export class FrameReader<T> {
     this.#bytesMax = bytesMax;
   }
 
-  /** Whether there may be a whole message to take. */
+  /** Whether a complete message may be available. */
   get ready(): boolean {
     return this.#restBytes >= this.#needed;
   }
 
-  /** Takes bytes in; `take` gives the messages. */
+  /** Buffers `chunk`. Call `take` to decode the messages. */
   push(chunk: Uint8Array): void {
     this.#rest.push(chunk);
     this.#restBytes += chunk.length;
   }
 
-  /** Hands each whole message to `each` until that returns false; throws `Malformed` for what is none. */
+  /**
+   * Passes each complete message to `each`, until `each` returns false. Throws `Malformed` for an
+   * invalid frame.
+   */
   take(each: (message: T) => boolean): void {
     if (!this.ready) return;
-    const array = this.#joined();
+    const array = this.#concatenate();
     let at = 0;
     this.#needed = LENGTH_BYTES;
     while (array.length - at >= LENGTH_BYTES) {
       const length = u32At(array, at);
       if (length > this.#bytesMax)
-        throw new Malformed(`a frame of ${length} bytes, at most ${this.#bytesMax} are taken`);
+        throw new Malformed(`a frame of ${length} bytes exceeds the limit of ${this.#bytesMax}`);
       const end = at + LENGTH_BYTES + length;
       if (end > array.length) {
         this.#needed = LENGTH_BYTES + length;
         break;
       }
-      const goesOn = each(this.#message(array, at + LENGTH_BYTES, end));
+      const wantsMore = each(this.#decode(array, at + LENGTH_BYTES, end));
       at = end;
-      if (!goesOn) break;
+      if (!wantsMore) break;
     }
     this.#rest = at === array.length ? [] : [array.subarray(at)];
     this.#restBytes = array.length - at;
   }
 
-  #message(array: Uint8Array, start: number, end: number): T {
+  #decode(array: Uint8Array, start: number, end: number): T {
     const reader = new ByteReader(array, start, end);
     const message = this.#codec.decode(reader);
     if (!reader.done) throw new Malformed("bytes after the message");
     return message;
   }
 
-  #joined(): Uint8Array {
+  #concatenate(): Uint8Array {
     if (this.#rest.length === 1) return this.#rest[0] as Uint8Array;
     const array = new Uint8Array(this.#restBytes);
     let at = 0;

@@ -1,4 +1,4 @@
-/** Orders about the members of a cluster, and what they come to, as bytes. */
+/** Codecs for cluster membership commands and their replies. */
 import type { Codec } from "../../base/codec.ts";
 import {
   booleanCodec,
@@ -13,7 +13,7 @@ import type { Failure } from "../../base/errors.ts";
 import type { ClusterAnswer, ClusterOrder, MemberShown } from "../../contract/cluster.ts";
 import { failureCodec } from "../../contract/request-codec.ts";
 
-export type OrderReply =
+export type ClusterReply =
   | { readonly ok: true; readonly answer: ClusterAnswer }
   | { readonly ok: false; readonly failure: Failure };
 
@@ -29,7 +29,7 @@ export const memberCodec: Codec<MemberShown> = struct<MemberShown>({
   learner: booleanCodec,
 });
 
-export const orderCodec: Codec<ClusterOrder> = union<ClusterOrder>({
+export const clusterCommandCodec: Codec<ClusterOrder> = union<ClusterOrder>({
   list: empty,
   add: struct({ name: textCodec, peerUrls: urls, learner: booleanCodec }),
   promote: byId,
@@ -38,30 +38,30 @@ export const orderCodec: Codec<ClusterOrder> = union<ClusterOrder>({
   transfer: struct({ to: uintCodec }),
 } as Parameters<typeof union<ClusterOrder>>[0]);
 
-const answerCodec: Codec<ClusterAnswer> = struct<ClusterAnswer>({
+const clusterResultCodec: Codec<ClusterAnswer> = struct<ClusterAnswer>({
   members: listOf(memberCodec),
   leader: uintCodec,
   term: uintCodec,
   added: uintCodec,
 });
 
-interface OrderReplyShape {
+interface ClusterReplyShape {
   readonly answer?: ClusterAnswer | undefined;
   readonly failure?: Failure | undefined;
 }
-const orderReplyShape: Codec<OrderReplyShape> = struct<OrderReplyShape>({
-  answer: optional(answerCodec),
+const clusterReplyShape: Codec<ClusterReplyShape> = struct<ClusterReplyShape>({
+  answer: optional(clusterResultCodec),
   failure: optional(failureCodec),
 });
 
-export const orderReplyCodec: Codec<OrderReply> = {
+export const clusterReplyCodec: Codec<ClusterReply> = {
   encode: (writer, reply) =>
-    orderReplyShape.encode(
+    clusterReplyShape.encode(
       writer,
       reply.ok ? { answer: reply.answer } : { failure: reply.failure },
     ),
   decode: (reader) => {
-    const { answer, failure } = orderReplyShape.decode(reader);
+    const { answer, failure } = clusterReplyShape.decode(reader);
     if (failure !== undefined) return { ok: false, failure };
     return { ok: true, answer: answer ?? { members: [], leader: 0, term: 0, added: 0 } };
   },

@@ -1,4 +1,7 @@
-/** What is written out by hand for speed has the bytes that a struct of the same fields has, and comes back as it was. */
+/**
+ * Tests that the hand-optimised codecs round-trip and produce the same bytes as the generic
+ * `struct` codec.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
@@ -30,7 +33,7 @@ const REQUEST = 1;
 const bytes = fc.uint8Array({ maxLength: 40 }).map((array) => fromArray(array));
 const int64 = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n });
 const uint = fc.maxSafeNat();
-/** The fields of `T` in any combination, as plain objects; those outside `required` may be absent. */
+/** Generates plain objects with the `required` fields and any subset of the other fields. */
 function records<T>(fields: Record<string, fc.Arbitrary<unknown>>, required: readonly string[]) {
   return fc
     .record(fields, { requiredKeys: required as never[] })
@@ -78,11 +81,11 @@ const kvs = records<NonNullable<PutResponse["prevKv"]>>(
   },
   ["key", "value", "createRevision", "modRevision", "version", "lease"],
 );
-const answerOfFields = struct<PutResponse>({
+const responseOfFields = struct<PutResponse>({
   revision: uintCodec,
   prevKv: optional(keyValueCodec),
 });
-const answers = records<PutResponse>({ revision: uint, prevKv: kvs }, ["revision"]);
+const responses = records<PutResponse>({ revision: uint, prevKv: kvs }, ["revision"]);
 
 interface Frame {
   readonly id: number;
@@ -112,26 +115,41 @@ function bytesOf<T>(codec: Codec<T>, value: T): Uint8Array {
   return writer.take();
 }
 
-/** `written` writes and reads what `codec` does, behind a byte that says the kind where there is one. */
-function same<T>(codec: Codec<T>, value: T, written: Codec<never>, kind?: string, code?: number) {
-  const whole = kind === undefined ? value : { ...value, kind };
+/**
+ * Asserts that `handWritten` encodes and decodes like `codec`. For a union case, the tag byte
+ * `code` comes first.
+ */
+function assertSameEncoding<T>(
+  codec: Codec<T>,
+  value: T,
+  handWritten: Codec<never>,
+  kind?: string,
+  code?: number,
+) {
+  const tagged = kind === undefined ? value : { ...value, kind };
   const expected = [...(code === undefined ? [] : [code]), ...bytesOf(codec, value)];
-  const found = bytesOf(written, whole as never);
+  const found = bytesOf(handWritten, tagged as never);
   assert.deepEqual([...found], expected);
   const reader = new ByteReader(found);
-  assert.deepEqual(written.decode(reader), whole);
+  assert.deepEqual(handWritten.decode(reader), tagged);
   assert.ok(reader.done);
   for (let end = 0; end < found.length; end++)
-    assert.throws(() => written.decode(new ByteReader(found, 0, end)), Malformed);
+    assert.throws(() => handWritten.decode(new ByteReader(found, 0, end)), Malformed);
 }
 
-test("[NAT-12] what is written out by hand is what a struct writes and reads (any)", () => {
+test("[NAT-12] hand-written codecs use the same encoding as the generic struct codec", () => {
   const any = <T>(values: fc.Arbitrary<T>, check: (value: T) => void): void =>
     fc.assert(fc.property(values, check));
-  any(puts, (put) => same(putOfFields, put, requestCodec as Codec<never>, "put", PUT));
-  any(stamps, (stamp) => same(stampOfFields, stamp, callerStampCodec as Codec<never>));
-  any(answers, (answer) => same(answerOfFields, answer, responseCodecs.put as Codec<never>));
+  any(puts, (put) =>
+    assertSameEncoding(putOfFields, put, requestCodec as Codec<never>, "put", PUT),
+  );
+  any(stamps, (stamp) =>
+    assertSameEncoding(stampOfFields, stamp, callerStampCodec as Codec<never>),
+  );
+  any(responses, (response) =>
+    assertSameEncoding(responseOfFields, response, responseCodecs.put as Codec<never>),
+  );
   any(frames, (frame) =>
-    same(frameOfFields, frame, clientCodec as Codec<never>, "request", REQUEST),
+    assertSameEncoding(frameOfFields, frame, clientCodec as Codec<never>, "request", REQUEST),
   );
 });

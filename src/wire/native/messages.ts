@@ -1,10 +1,12 @@
 /**
- * The messages of the native protocol and their binary form. A connection starts with `MAGIC` from the client; then
- * both sides send frames: a 32-bit length, then one message.
+ * The messages of the native protocol and their codecs. The client starts a connection by sending
+ * `MAGIC`. After that, both sides send frames, each with a 32-bit length and one message.
  *
- * Rules: NAT-1 a frame longer than the limit, or bytes that are no message, end the connection with PROTOCOL. NAT-2 ids
- * are the client's; each request gets one reply, each watch one `watchEnded` at most. NAT-3 a server sends at most
- * `WATCH_WINDOW` batches of a watch that the client has not acknowledged.
+ * Rules:
+ * - NAT-1 An oversized or malformed frame closes the connection with PROTOCOL.
+ * - NAT-2 The client chooses the ids. Each request gets one reply, and each watch gets at most one
+ *   `watchEnded`.
+ * - NAT-3 The server sends at most `WATCH_WINDOW` unacknowledged batches per watch.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Codec } from "../../base/codec.ts";
@@ -15,7 +17,7 @@ import {
   listOf,
   oneOf,
   optional,
-  shared,
+  memoized,
   struct,
   textCodec,
   uintCodec,
@@ -34,15 +36,16 @@ import {
 } from "../../contract/request-codec.ts";
 import type { ClusterOrder } from "../../contract/cluster.ts";
 import type { CallerStamp, Reply, Request } from "../../contract/requests.ts";
-import type { OrderReply } from "./member-commands.ts";
-import { orderCodec, orderReplyCodec } from "./member-commands.ts";
+import type { ClusterReply } from "./member-commands.ts";
+import { clusterCommandCodec, clusterReplyCodec } from "./member-commands.ts";
 
 /**
- * The version of the protocol, 1 to 35. Raise it whenever a message changes: then both sides name their versions instead of misreading
- * bytes. What a server answers to another version, `goAway` with a failure, keeps its form for ever.
+ * The protocol version, from 1 to 35. Increment it whenever a message changes, so that mismatched
+ * peers report their versions instead of misreading bytes. The server replies to a mismatch with
+ * `goAway`, so the format of that message must never change.
  */
 export const PROTOCOL = 2;
-/** Where the version stands in `MAGIC`. */
+/** The offset of the version in `MAGIC`. */
 export const PROTOCOL_AT = 6;
 /** First bytes of a native connection. No HTTP request starts with a zero byte. */
 export const MAGIC: Bytes = `\0QUORA${PROTOCOL.toString(36)}\n` as Bytes;
@@ -50,7 +53,7 @@ export const MAGIC: Bytes = `\0QUORA${PROTOCOL.toString(36)}\n` as Bytes;
 export const REQUEST_FRAME_BYTES_MAX: number = 4 << 20;
 /** The longest frame a server may send. */
 export const REPLY_FRAME_BYTES_MAX: number = 256 << 20;
-/** Batches of one watch that may be on their way unacknowledged. */
+/** The maximum number of unacknowledged batches per watch. */
 export const WATCH_WINDOW = 64;
 
 export type ClientMessage =
@@ -60,20 +63,20 @@ export type ClientMessage =
       readonly id: number;
       readonly request: Request;
       readonly caller?: CallerStamp | undefined;
-      /** The client cannot reach the leader: a member that does not lead forwards the request to it. */
+      /** Asks a follower to forward the request. Set when the client cannot reach the leader. */
       readonly forward?: true | undefined;
     }
   | { readonly kind: "watchOpen"; readonly id: number; readonly request: WatchRequest }
-  /** This many more batches of the watch have been taken. */
+  /** Acknowledges that the client has consumed `batches` more batches. */
   | { readonly kind: "watchTaken"; readonly id: number; readonly batches: number }
   | { readonly kind: "watchProgress"; readonly id: number }
   | { readonly kind: "watchCancel"; readonly id: number }
   | { readonly kind: "ping" }
-  /** Asks for the whole present state, to be kept as a file. */
+  /** Requests a snapshot of the current state, which the client can save as a file. */
   | { readonly kind: "snapshotOpen"; readonly id: number }
-  /** Who this is. What is sent after it is asked by that user, or refused if the password is not theirs. */
+  /** Logs in. Later requests run as this user, or are rejected if the password is wrong. */
   | { readonly kind: "authenticate"; readonly user: string; readonly password: string }
-  /** Something about the members of the cluster. */
+  /** A cluster membership command. */
   | { readonly kind: "order"; readonly id: number; readonly order: ClusterOrder };
 
 export type ServerMessage =
@@ -93,21 +96,27 @@ export type ServerMessage =
   | { readonly kind: "watchBatch"; readonly id: number; readonly batch: WatchBatch }
   | { readonly kind: "watchEnded"; readonly id: number; readonly failure: Failure }
   | { readonly kind: "pong" }
-  /** The server is going: no new requests; those in flight are still answered. */
+  /**
+   * The server is closing the connection. It accepts no new requests but still replies to those in
+   * flight.
+   */
   | { readonly kind: "goAway"; readonly failure: Failure }
-  /** Framed records of a snapshot as they lie in a file, in order. */
+  /** The next part of a snapshot, as framed records in the snapshot file format. */
   | { readonly kind: "snapshotPart"; readonly id: number; readonly bytes: Bytes }
-  /** All of it has been sent, or no more comes. */
+  /** Ends a snapshot. `failure` is set if the snapshot is incomplete. */
   | { readonly kind: "snapshotEnded"; readonly id: number; readonly failure?: Failure | undefined }
-  /** Where clients reach the members, and the one that leads, if there is one: after a hello of version 2 and whenever it changes. */
+  /**
+   * The client URLs of all members and of the leader, if any. Sent after a version 2 `hello` and on
+   * every change.
+   */
   | {
       readonly kind: "members";
       readonly urls: readonly string[];
       readonly leaderUrls: readonly string[];
     }
-  | { readonly kind: "ordered"; readonly id: number; readonly reply: OrderReply };
+  | { readonly kind: "ordered"; readonly id: number; readonly reply: ClusterReply };
 
-/** What a client says of itself that takes every message that is here. */
+/** The version that a client sends in `hello` if it supports every message in this file. */
 export const CLIENT_VERSION = "2";
 
 const watchRequestCodec: Codec<WatchRequest> = struct<WatchRequest>({
@@ -124,7 +133,7 @@ const watchEventCodec: Codec<WatchEvent> = struct<WatchEvent>({
   kv: keyValueCodec,
   prevKv: optional(keyValueCodec),
 });
-const watchBatchCodec: Codec<WatchBatch> = shared(
+const watchBatchCodec: Codec<WatchBatch> = memoized(
   struct<WatchBatch>({
     revision: uintCodec,
     events: listOf(watchEventCodec),
@@ -137,8 +146,9 @@ const empty: Codec<object> = struct<object>({});
 
 type RequestFrame = Omit<Extract<ClientMessage, { readonly kind: "request" }>, "kind">;
 /**
- * A struct, written out as `request-codec.ts` does it. `forward` is a bit without a value: a server that does not know it
- * refuses the request as if it were not there.
+ * A hand-written struct codec, like those in `request-codec.ts`. `forward` is only a bit in the
+ * presence bitmap. An older server ignores the bit and rejects the request instead of forwarding
+ * it.
  */
 const requestFrame: Codec<RequestFrame> = {
   encode: (writer, { id, request, caller, forward }) => {
@@ -170,7 +180,7 @@ export const clientCodec: Codec<ClientMessage> = union<ClientMessage>({
   ping: empty,
   snapshotOpen: idOnly,
   authenticate: struct({ user: textCodec, password: textCodec }),
-  order: struct({ id: uintCodec, order: orderCodec }),
+  order: struct({ id: uintCodec, order: clusterCommandCodec }),
 } as Parameters<typeof union<ClientMessage>>[0]);
 
 export const replyCodec: Codec<{
@@ -204,5 +214,5 @@ export const serverCodec: Codec<ServerMessage> = union<ServerMessage>({
     failure: optional(failureCodec),
   }),
   members: struct({ urls: listOf(textCodec), leaderUrls: listOf(textCodec) }),
-  ordered: struct({ id: uintCodec, reply: orderReplyCodec }),
+  ordered: struct({ id: uintCodec, reply: clusterReplyCodec }),
 } as Parameters<typeof union<ServerMessage>>[0]);

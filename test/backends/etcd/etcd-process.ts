@@ -1,6 +1,6 @@
 /**
- * An etcd for one test file, the real one or `quorate etcd`, which takes the same flags: one member on free ports, data in a
- * temporary directory, killed at the end.
+ * Runs a single-member etcd for a test file, on free ports and with a temporary data directory. The
+ * program is either the real etcd or `quorate etcd`, which takes the same flags.
  */
 import { spawn, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -10,25 +10,25 @@ import { fileURLToPath } from "node:url";
 import { freePorts } from "../../support/free-ports.ts";
 
 export interface EtcdProcess {
-  /** `host:port` of its client side. */
+  /** The client address, as `host:port`. */
   readonly endpoint: string;
-  /** SIGKILL; the data stays. */
+  /** Sends SIGKILL and keeps the data directory. */
   kill(): Promise<void>;
   restart(): Promise<void>;
   stop(): Promise<void>;
 }
 
-/** Why etcd cannot be run here; false where it can. */
+/** The reason to skip tests that need etcd, or false if etcd is installed. */
 export const etcdMissing: string | false =
   spawnSync("etcd", ["--version"]).error === undefined ? false : "etcd is not installed";
 
-/** The same for `etcdctl`. */
+/** The reason to skip tests that need both etcd and `etcdctl`, or false if both are installed. */
 export const etcdctlMissing: string | false =
   etcdMissing !== false || spawnSync("etcdctl", ["version"]).error === undefined
     ? etcdMissing
     : "etcdctl is not installed";
 
-/** What starts etcd, before its flags. */
+/** The command that starts etcd, without flags. */
 export type EtcdCommand = readonly [string, ...string[]];
 export const ETCD: EtcdCommand = ["etcd"];
 export const QUORATE_ETCD: EtcdCommand = [
@@ -37,7 +37,7 @@ export const QUORATE_ETCD: EtcdCommand = [
   "etcd",
 ];
 
-/** Starts it with its data below `parent`, where it also runs, and resolves when it serves. */
+/** Starts etcd in a new directory under `parent`. Resolves when etcd is ready for clients. */
 export async function startEtcd(
   command: EtcdCommand = ETCD,
   parent: string = tmpdir(),
@@ -76,16 +76,16 @@ async function launch(
 ): Promise<{ kill(): Promise<void> }> {
   const child = spawn(program, [...args, ...flags], { cwd, stdio: ["ignore", "ignore", "pipe"] });
   const exited = new Promise<void>((resolve) => child.once("exit", () => resolve()));
-  // A test process that dies takes its etcd along.
+  // Kill etcd if the test process exits first.
   const kill = (): void => void child.kill("SIGKILL");
   process.once("exit", kill);
-  let said = "";
+  let log = "";
   await new Promise<void>((resolve, reject) => {
     child.stderr.on("data", (chunk: Buffer) => {
-      said = (said + chunk.toString()).slice(-20_000);
-      if (said.includes("ready to serve client requests")) resolve();
+      log = (log + chunk.toString()).slice(-20_000);
+      if (log.includes("ready to serve client requests")) resolve();
     });
-    void exited.then(() => reject(new Error(`etcd ended before it served:\n${said}`)));
+    void exited.then(() => reject(new Error(`etcd exited before it was ready:\n${log}`)));
   });
   return {
     kill: async () => {

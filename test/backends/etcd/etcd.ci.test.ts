@@ -1,4 +1,4 @@
-/** A real etcd as the backend, and etcd's own programs beside ours. */
+/** Tests the etcd backend against a real etcd, including interoperation with `etcdctl`. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
@@ -26,7 +26,7 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     await server.stop();
   });
 
-  test("[OPT-2] deletes inside a validated range are seen (two clients)", async () => {
+  test("[OPT-2] a procedure sees that another client deleted a key from a cached range", async () => {
     const other = await connect(etcd({ endpoints: [server.endpoint] }));
     const { keyspace } = q.commitment;
     const key = (name: string): Bytes => utf8(`validated/${name}`);
@@ -42,14 +42,15 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
       },
       () => "validated",
     );
-    // The first run leaves the range in the client's cache; the other client deletes a key behind its back.
+    // The first run caches the range. The other client then deletes a key, which makes the cache
+    // stale.
     assert.equal((await keyspace.run(count, null)).result, 2);
     await other.commitment.keyspace.call({ kind: "deleteRange", key: key("a") });
     assert.equal((await keyspace.run(count, null)).result, 1);
     await other.close();
   });
 
-  test("[SEL-6] tokens are above those of an earlier store, in namespaces too; with etcdName they are revisions (2 clients)", async () => {
+  test("[SEL-6] tokens increase from the token base across clients and namespaces, except with etcdName", async () => {
     const { keyspace } = q.commitment;
     const { kvs } = await keyspace.call({ kind: "range", key: utf8("quorate/token-base") });
     const base = Number(kvs[0]?.value);
@@ -66,7 +67,7 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     await other.close();
   });
 
-  test("[ETCD-1] etcdctl lock waits for ours, and ours for etcdctl's (one name)", async (t) => {
+  test("[ETCD-1] etcdctl lock and a lock with etcdName exclude each other", async (t) => {
     if (etcdctlMissing !== false) return t.skip(etcdctlMissing);
     const lock = q.lock("shared", { etcdName: true });
     const held = await lock.acquire();
@@ -75,7 +76,7 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
       const { waiters } = await lock.explain();
       if (waiters.length === 1) break;
     }
-    assert.equal(waiting.said, "", "it waits");
+    assert.equal(waiting.stdout, "", "etcdctl is still waiting");
     await held.release();
     await waiting.until(/^shared\//m);
     const refused = await lock.tryAcquire();
@@ -90,7 +91,7 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     await (await next).release();
   });
 
-  test("[ETCD-1] etcdctl elect and our election exclude each other (one name)", async (t) => {
+  test("[ETCD-1] etcdctl elect and an election with etcdName exclude each other", async (t) => {
     if (etcdctlMissing !== false) return t.skip(etcdctlMissing);
     const election = q.election("chief", { etcdName: true });
     const theirs = new Ctl(server.endpoint, "elect", "chief", "them");
@@ -110,7 +111,7 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     await leadership.resign();
   });
 
-  test("[ETCD-1] what we store elsewhere does not hold up etcdctl lock (same name)", async (t) => {
+  test("[ETCD-1] a lock or semaphore without etcdName does not block etcdctl lock on the same name", async (t) => {
     if (etcdctlMissing !== false) return t.skip(etcdctlMissing);
     const held = await q.lock("apart").acquire();
     const permit = await q.semaphore("apart", { permits: 2 }).tryAcquire();
@@ -121,7 +122,7 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     await permit.release();
   });
 
-  test("[ETCD-3] a watch goes on over a restart, without gap or repeat (SIGKILL)", async () => {
+  test("[ETCD-3] a watch resumes after an etcd restart without missing or repeating events", async () => {
     const { keyspace } = q.commitment;
     const put = (value: number): Promise<unknown> =>
       keyspace.call({ kind: "put", key: utf8("restarted"), value: utf8(String(value)) });
@@ -143,12 +144,13 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     assert.deepEqual(seen, ["1", "2", "3", "4"]);
   });
 
-  test("[ETCD-2] a call made while etcd is away waits for it, and is definite if it ends first (SIGKILL)", async () => {
+  test("[ETCD-2] a call made while etcd is down waits for the restart, or times out as definite", async () => {
     const { keyspace } = q.commitment;
     await server.kill();
     const put = (key: string, timeoutMs?: number): Promise<unknown> =>
       keyspace.call({ kind: "put", key: utf8(key), value: utf8("1") }, { timeoutMs });
-    // The first call may meet the connection as it breaks: its outcome is then unknown.
+    // The first call may be sent before the client notices the broken connection, so its outcome is
+    // unknown.
     await put("away/0", 300).catch(() => {});
     await assert.rejects(put("away/1", 300), (error) => {
       assert.ok(QuorateError.is(error, "TIMEOUT"));
@@ -162,10 +164,10 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     assert.equal(count, 0);
   });
 
-  test("[ETCD-4] a hold that ends is acted on by another session (its maker is gone)", async () => {
+  test("[ETCD-4] another client expires a lock lease after its holder has disconnected", async () => {
     const maker = await connect(`etcd://${server.endpoint}`, { sessionTtlMs: 2_000 });
     const keeper = await connect(`etcd://${server.endpoint}`, { sessionTtlMs: 2_000 });
-    // A session takes part in acting on deadlines.
+    // Open a session on the client that must fire the deadline.
     await (await keeper.lock("any").acquire()).release();
     const lease = await maker.lock("deadline").lease({ ttlMs: 1_500 });
     assert.equal(lease.ok, true);
@@ -177,17 +179,17 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     await keeper.close();
   });
 
-  test("[ETCD-5] an etcd that is not there is UNAVAILABLE, definite, with a remedy (no server)", async () => {
+  test("[ETCD-5] connecting to an unreachable etcd fails with a definite UNAVAILABLE error and a remedy", async () => {
     await assert.rejects(connect("etcd://127.0.0.1:1"), (error) => {
       assert.ok(QuorateError.is(error, "UNAVAILABLE"));
       assert.equal(error.outcome, "definite");
-      assert.match(error.failure.remedy, /etcd runs/);
+      assert.match(error.failure.remedy, /etcd is running/);
       return true;
     });
     await assert.rejects(connect("etcd://"), (error) => QuorateError.is(error, "CONFIG"));
   });
 
-  test("[ETCD-7] a program that does not close its connection ends all the same (one lock)", () => {
+  test("[ETCD-7] a program that holds no lock exits without closing its connection", () => {
     const sdk = join(import.meta.dirname, "../../../src/sdk/index.js");
     const program = `
       const { connect } = await import(${JSON.stringify(sdk)});

@@ -1,57 +1,63 @@
-/** Etcd's own command line: runs that end, and runs that go on. */
+/** Runs `etcdctl` in tests, either to completion or in the background. */
 import type { ChildProcessWithoutNullStreams } from "node:child_process";
 import { spawn } from "node:child_process";
 
 const RUN_MS = 80_000;
 
-/** An `etcdctl` that goes on: its output, and its end. */
+/** An `etcdctl` process that runs in the background, with its output captured. */
 export class Ctl {
   readonly child: ChildProcessWithoutNullStreams;
-  /** Its exit code; null if a signal ended it. */
+  /** Resolves to the exit code, or to null if a signal killed the process. */
   readonly ended: Promise<number | null>;
-  #said = "";
-  #complained = "";
-  #tell: () => void = () => {};
+  #stdout = "";
+  #stderr = "";
+  #wake: () => void = () => {};
   constructor(endpoint: string, ...args: readonly string[]) {
     this.child = spawn("etcdctl", ["--endpoints", endpoint, ...args], {
       env: { ...process.env, ETCDCTL_COMMAND_TIMEOUT: "60s", ETCDCTL_API: "3" },
       timeout: RUN_MS,
     });
     this.child.stdout.on("data", (chunk: Buffer) => {
-      this.#said += chunk.toString();
-      this.#tell();
+      this.#stdout += chunk.toString();
+      this.#wake();
     });
-    // Who has ended reads no more.
+    // Ignore EPIPE if the process exits before it reads its input.
     this.child.stdin.on("error", () => {});
-    this.child.stderr.on("data", (chunk: Buffer) => (this.#complained += chunk.toString()));
+    this.child.stderr.on("data", (chunk: Buffer) => (this.#stderr += chunk.toString()));
     this.ended = new Promise((resolve) => this.child.once("close", (code) => resolve(code)));
-    void this.ended.then(() => this.#tell());
+    void this.ended.then(() => this.#wake());
   }
   async until(pattern: RegExp): Promise<void> {
-    while (!pattern.test(this.#said)) {
+    while (!pattern.test(this.#stdout)) {
       if (this.child.exitCode !== null || this.child.signalCode !== null)
-        throw new Error(`etcdctl ended first: ${this.#said}${this.#complained}`);
-      await new Promise<void>((told) => (this.#tell = told));
+        throw new Error(
+          `etcdctl exited before printing the expected output: ${this.#stdout}${this.#stderr}`,
+        );
+      await new Promise<void>((resolve) => (this.#wake = resolve));
     }
   }
-  get said(): string {
-    return this.#said;
+  get stdout(): string {
+    return this.#stdout;
   }
-  get complained(): string {
-    return this.#complained;
+  get stderr(): string {
+    return this.#stderr;
   }
 }
 
-/** What a run came to. */
-export interface Ran {
+/** The exit code and output of a finished `etcdctl` process. */
+export interface EtcdctlResult {
   readonly code: number | null;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-export async function etcdctl(endpoint: string, args: readonly string[], stdin = ""): Promise<Ran> {
+export async function etcdctl(
+  endpoint: string,
+  args: readonly string[],
+  stdin = "",
+): Promise<EtcdctlResult> {
   const run = new Ctl(endpoint, ...args);
   run.child.stdin.end(stdin);
   const code = await run.ended;
-  return { code, stdout: run.said, stderr: run.complained };
+  return { code, stdout: run.stdout, stderr: run.stderr };
 }

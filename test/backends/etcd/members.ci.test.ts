@@ -1,4 +1,4 @@
-/** Several members of an etcd that a test plays, over real gRPC. */
+/** Tests how the etcd backend chooses a member, using fake etcd members over real gRPC. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { sendUnaryData } from "@grpc/grpc-js";
@@ -13,8 +13,8 @@ interface Member {
   readonly server: Server;
 }
 
-/** A member that answers ranges as `answer` does. */
-async function member(answer: (done: sendUnaryData<Buffer>) => void): Promise<Member> {
+/** Starts a fake member that handles range requests with `onRange`. */
+async function startMember(onRange: (done: sendUnaryData<Buffer>) => void): Promise<Member> {
   const same = (bytes: Buffer): Buffer => bytes;
   const server = new Server();
   const range = {
@@ -28,7 +28,7 @@ async function member(answer: (done: sendUnaryData<Buffer>) => void): Promise<Me
   };
   server.addService(
     { range },
-    { range: (_call: unknown, done: sendUnaryData<Buffer>) => answer(done) },
+    { range: (_call: unknown, done: sendUnaryData<Buffer>) => onRange(done) },
   );
   const port = await new Promise<number>((resolve, reject) => {
     server.bindAsync("127.0.0.1:0", ServerCredentials.createInsecure(), (error, bound) =>
@@ -38,19 +38,19 @@ async function member(answer: (done: sendUnaryData<Buffer>) => void): Promise<Me
   return { server, endpoint: `127.0.0.1:${port}` };
 }
 
-test("[ETCD-9] a member that has no leader is left for another, though it can be reached (2 members)", async (t) => {
+test("[ETCD-9] the client switches to another member if its member is reachable but has no leader", async (t) => {
   const counted = Buffer.from(METHODS.range.response.encode({ count: 7 }));
-  /** How often each member was asked before and after one of them was cut off from the others. */
+  /** The number of requests to each member, before and after the partition. */
   const before = [0, 0];
   const after = [0, 0];
-  let cut = -1;
+  let partitioned = -1;
   const members = await Promise.all(
     before.map((_none, at) =>
-      member((done) => {
-        const asked = cut < 0 ? before : after;
-        asked[at] = (asked[at] ?? 0) + 1;
-        if (at !== cut) return done(null, counted);
-        if (asked[at] === 1)
+      startMember((done) => {
+        const requests = partitioned < 0 ? before : after;
+        requests[at] = (requests[at] ?? 0) + 1;
+        if (at !== partitioned) return done(null, counted);
+        if (requests[at] === 1)
           return done({ code: status.UNAVAILABLE, details: "etcdserver: no leader" });
         done({ code: status.INVALID_ARGUMENT, details: "asked again" });
       }),
@@ -65,13 +65,13 @@ test("[ETCD-9] a member that has no leader is left for another, though it can be
     (await q.commitment.keyspace.call({ kind: "range", key: utf8("a") }, { timeoutMs: 60_000 }))
       .count;
   await count();
-  cut = before.findIndex((asked) => asked > 0);
+  partitioned = before.findIndex((requests) => requests > 0);
   assert.equal(await count(), 7);
-  assert.deepEqual([after[cut], after[1 - cut]], [1, 1]);
+  assert.deepEqual([after[partitioned], after[1 - partitioned]], [1, 1]);
 });
 
-test("[ETCD-10] an etcd on this machine is reached directly, whatever proxy the environment names (1 member)", async (t) => {
-  const { server, endpoint } = await member((done) => done(null, Buffer.of()));
+test("[ETCD-10] the client ignores http_proxy when etcd is on the local machine", async (t) => {
+  const { server, endpoint } = await startMember((done) => done(null, Buffer.of()));
   const { http_proxy: before } = process.env;
   t.after(() => {
     server.forceShutdown();

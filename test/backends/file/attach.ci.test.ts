@@ -1,4 +1,7 @@
-/** Several connections on one data directory, in one process and in several: attaching, handing over, being refused. */
+/**
+ * Tests connections that share one data directory, within a process and across processes:
+ * attaching, takeover and errors.
+ */
 import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { spawn } from "node:child_process";
@@ -18,7 +21,10 @@ import { until } from "../../support/until.ts";
 import { holderPid } from "./processes.ts";
 
 const SDK = join(import.meta.dirname, "../../../src/sdk/index.js");
-/** Less than any time-out that a hand-over could be waiting for: 5 s to greet, 8 s of silence. */
+/**
+ * Shorter than the handshake timeout (5 s) and the silence timeout (8 s), to show that a handover
+ * waits for neither.
+ */
 const PROMPT_MS = 4_000;
 
 async function put(q: Quorate, key: string, value: string): Promise<void> {
@@ -45,14 +51,14 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  async function member(options: Parameters<typeof connect>[1] = {}): Promise<Quorate> {
+  async function attach(options: Parameters<typeof connect>[1] = {}): Promise<Quorate> {
     const q = await connect(`file:${directory}`, options);
     open.push(q);
     return q;
   }
 
-  /** A process that runs `body` with `q` connected to the directory. */
-  function program(body: string, options: Parameters<typeof connect>[1] = {}): ChildProcess {
+  /** Starts a process that runs `body` with `q` connected to the directory. */
+  function spawnProgram(body: string, options: Parameters<typeof connect>[1] = {}): ChildProcess {
     const lines = [
       `import { connect } from ${JSON.stringify(SDK)};`,
       `const q = await connect(${JSON.stringify(`file:${directory}`)}, ${JSON.stringify(options)});`,
@@ -66,9 +72,9 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     return child;
   }
 
-  test("[ATT-1] the second connection attaches: the same locks, keys and watches (one process)", async () => {
-    const first = await member({ service: "first" });
-    const second = await member({ service: "second" });
+  test("[ATT-1] a second connection attaches to the first and shares its locks and keys", async () => {
+    const first = await attach({ service: "first" });
+    const second = await attach({ service: "second" });
     const held = await first.lock("deploy").acquire();
     const refused = await second.lock("deploy").tryAcquire();
     assert.ok(!refused.ok);
@@ -80,8 +86,8 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     assert.equal(await get(first, "key"), "from second");
   });
 
-  test("[ATT-4] [ATT-5] [ATT-6] closing hands over at once; what is held, waited for and watched goes on (three connections)", async () => {
-    const [first, second, third] = [await member(), await member(), await member()];
+  test("[ATT-4] [ATT-5] [ATT-6] locks, waiters and watches survive a prompt handover when the serving connection closes", async () => {
+    const [first, second, third] = [await attach(), await attach(), await attach()];
     const held = await second.lock("second").acquire();
     const seen: string[] = [];
     const seeing = (async (): Promise<void> => {
@@ -113,9 +119,9 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     assert.ok((await waiting).token > held.token);
   });
 
-  test("[ATT-2] [ATT-3] one after the other closes and each command happens once (six connections)", async (t) => {
+  test("[ATT-2] [ATT-3] each command is executed exactly once while five connections close in turn", async (t) => {
     const all: Quorate[] = [];
-    for (let n = 0; n < 6; n++) all.push(await member());
+    for (let n = 0; n < 6; n++) all.push(await attach());
     const last = all.at(-1) ?? assert.fail();
     const from = performance.now();
     let going = true;
@@ -150,16 +156,16 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     t.diagnostic(`5 hand-overs, ${sent} commands in ${(performance.now() - from).toFixed(0)} ms`);
   });
 
-  test("[ATT-7] neither serving nor being attached keeps a process alive (three processes)", async () => {
+  test("[ATT-7] neither serving a directory nor attaching to it keeps a process alive", async () => {
     const untilSignal =
       "const t = setTimeout(() => {}, 600_000); process.once('SIGUSR2', () => clearTimeout(t));";
-    const serving = program(`${untilSignal} await put('a'); console.log('ready');`);
+    const serving = spawnProgram(`${untilSignal} await put('a'); console.log('ready');`);
     await once(serving.stdout ?? assert.fail(), "data");
-    const attached = program("await put('b');");
+    const attached = spawnProgram("await put('b');");
     const [code] = (await once(attached, "exit")) as [number];
     assert.equal(code, 0);
-    // Attached while the other ends by itself, without closing: this one takes over.
-    const q = await member();
+    // The serving process exits without calling `close`, and the test process takes over.
+    const q = await attach();
     assert.equal(holderPid(directory), serving.pid);
     serving.kill("SIGUSR2");
     const [ended] = (await once(serving, "exit")) as [number];
@@ -169,35 +175,39 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     assert.equal(holderPid(directory), process.pid);
   });
 
-  test("[EXC-2] [ATT-2] a stopped process keeps the directory; what was asked meanwhile is answered when it goes on (two processes)", async () => {
-    const serving = program("await put('a'); console.log('ready'); setTimeout(() => {}, 60_000);");
+  test("[EXC-2] [ATT-2] a paused process keeps the directory, and replies to pending requests when it resumes", async () => {
+    const serving = spawnProgram(
+      "await put('a'); console.log('ready'); setTimeout(() => {}, 60_000);",
+    );
     await once(serving.stdout ?? assert.fail(), "data");
-    const q = await member();
+    const q = await attach();
     serving.kill("SIGSTOP");
     let answered = false;
-    const asked = put(q, "asked", "1").then(() => {
+    const call = put(q, "asked", "1").then(() => {
       answered = true;
     });
     const other = connect(`file:${directory}`);
-    // That nothing happens cannot be waited for; an answer, or a take-over, would come within this time.
+    // There is no event to wait for. A wrong reply or takeover would happen within this delay.
     await new Promise((resolve) => setTimeout(resolve, 300));
     assert.equal(answered, false);
     assert.equal(holderPid(directory), serving.pid);
     serving.kill("SIGCONT");
-    await asked;
+    await call;
     open.push(await other);
     assert.equal(await get(q, "asked"), "1");
     assert.equal(holderPid(directory), serving.pid);
   });
 
-  test("[ATT-11] a call that a paused process does not answer names that process (two processes)", async () => {
-    const serving = program("await put('a'); console.log('ready'); setTimeout(() => {}, 60_000);");
+  test("[ATT-11] if the serving process is paused, the timeout error names its pid", async () => {
+    const serving = spawnProgram(
+      "await put('a'); console.log('ready'); setTimeout(() => {}, 60_000);",
+    );
     await once(serving.stdout ?? assert.fail(), "data");
-    const q = await member();
+    const q = await attach();
     await put(q, "b", "1");
     serving.kill("SIGSTOP");
-    const asked = q.commitment.keyspace.call({ kind: "status" }, { timeoutMs: 100 });
-    await assert.rejects(asked, (error: unknown) => {
+    const call = q.commitment.keyspace.call({ kind: "status" }, { timeoutMs: 100 });
+    await assert.rejects(call, (error: unknown) => {
       assert.ok(QuorateError.is(error, "TIMEOUT"), String(error));
       assert.match(error.message, new RegExp(`pid ${serving.pid} \\(.*does not answer`));
       return true;
@@ -205,7 +215,7 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     serving.kill("SIGKILL");
   });
 
-  test("[ATT-8] a process of another protocol, or one that does not answer, is named (one process)", async () => {
+  test("[ATT-8] attaching to an incompatible or unresponsive process fails with an error that names its pid", async () => {
     const lock = await lockDirectory(directory);
     assert.ok("release" in lock);
     await lock.announce("quorate://127.0.0.1:1");
@@ -219,37 +229,39 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
       assert.equal(error.details["url"], "quorate://127.0.0.1:1");
       assert.equal(error.retry, retry);
     };
-    let says = "\0\0\0\u0004????";
+    let greeting = "\0\0\0\u0004????";
     lock.accept((stream) => {
-      if (says !== "") stream.write(Buffer.from(says));
+      if (greeting !== "") stream.write(Buffer.from(greeting));
       return silent;
     });
-    await refused(/cannot be attached to: it answers in another protocol/, "never");
-    says = "";
+    await refused(/cannot be attached to: it replied in another protocol/, "never");
+    greeting = "";
     const silence = /which has not answered for \d+ s\. It may be paused: continue or end it\./;
     await refused(silence, "backoff");
     await lock.release();
   });
 
-  test("[ATT-6] processes that are told to end all at once do, and let go of what they hold (four processes)", async () => {
+  test("[ATT-6] processes that all receive SIGTERM at once release their locks and exit", async () => {
     const names = ["a", "b", "c", "d"];
-    const crew = names.map((name) =>
-      program(`const held = await q.lock("own/${name}").acquire(); console.log("holds");`, {
+    const processes = names.map((name) =>
+      spawnProgram(`const held = await q.lock("own/${name}").acquire(); console.log("holds");`, {
         closeOn: ["SIGTERM"],
       }),
     );
-    await Promise.all(crew.map((child) => once(child.stdout ?? assert.fail(), "data")));
-    const ended = crew.map(async (child): Promise<unknown> => (await once(child, "exit"))[1]);
-    for (const child of crew) child.kill("SIGTERM");
+    await Promise.all(processes.map((child) => once(child.stdout ?? assert.fail(), "data")));
+    const ended = processes.map(async (child): Promise<unknown> => (await once(child, "exit"))[1]);
+    for (const child of processes) child.kill("SIGTERM");
     assert.deepEqual(await Promise.all(ended), Array(4).fill("SIGTERM"));
-    const q = await member();
+    const q = await attach();
     for (const name of names) assert.ok((await q.lock(`own/${name}`).tryAcquire()).ok, name);
   });
 
-  test("[ATT-9] what keeps everybody from taking over is told to those who wait (two processes)", async () => {
-    const serving = program("await put('a'); console.log('ready'); setTimeout(() => {}, 60_000);");
+  test("[ATT-9] if a corrupt log prevents a takeover, a waiting call reports the corruption as its cause", async () => {
+    const serving = spawnProgram(
+      "await put('a'); console.log('ready'); setTimeout(() => {}, 60_000);",
+    );
     await once(serving.stdout ?? assert.fail(), "data");
-    const q = await member();
+    const q = await attach();
     for (let n = 0; n < 3; n++) await put(q, "b", String(n));
     const segment = readdirSync(directory).find((name) => name.startsWith("log-"));
     const path = join(directory, segment ?? assert.fail("no log"));
@@ -267,30 +279,30 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     assert.ok(QuorateError.is(error.cause, "DAMAGED"));
   });
 
-  test("[ATT-9] a directory that was deleted does not come back as an empty store (two connections)", async () => {
-    const [first, second] = [await member(), await member()];
+  test("[ATT-9] a takeover does not recreate a deleted directory as an empty store", async () => {
+    const [first, second] = [await attach(), await attach()];
     await put(second, "a", "1");
     rmSync(directory, { recursive: true });
     await assert.rejects(first.close(), (error: unknown) => QuorateError.is(error, "DISK"));
     open.splice(open.indexOf(first), 1);
     const request = { kind: "put", key: utf8("b"), value: utf8("1") } as const;
-    const asked = second.commitment.keyspace.call(request, { timeoutMs: 1_000 });
-    await assert.rejects(asked, /TIMEOUT .*opening it here failed: DISK .*deleted or replaced/);
+    const call = second.commitment.keyspace.call(request, { timeoutMs: 1_000 });
+    await assert.rejects(call, /TIMEOUT .*opening it here failed: DISK .*deleted or replaced/);
     assert.equal(existsSync(directory), false);
   });
 
-  test("[ATT-1] [ATT-2] quorate serve serves programs on its directory, and a program a command (three processes)", async () => {
+  test("[ATT-1] [ATT-2] a program attaches to quorate serve, takes over when it exits, and then serves the CLI", async () => {
     const shell = new Shell();
     try {
       const server = await shell.serve(`--data-dir ${directory}`);
-      const q = await member();
+      const q = await attach();
       const held = await q.lock("own").acquire();
       assert.equal((await shell.run("quorate put over-tcp 1")).code, 0);
       assert.equal((await shell.run(`quorate put over-file 2 --url file:${directory}`)).code, 0);
       assert.equal(await get(q, "over-tcp"), "1");
       server.signal("SIGTERM");
       assert.equal((await server.ended).code, 0);
-      // Now this process serves, and the command attaches to it.
+      // The test process now serves the directory, and the CLI attaches to it.
       const got = await shell.run(`quorate get over-file --raw --url file:${directory}`);
       assert.equal(got.stdout, "2", got.stderr);
       const taken = await shell.run(`quorate lock own --wait-ms 0 --url file:${directory} -- true`);
@@ -303,35 +315,36 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     }
   });
 
-  test("[ATT-10] users are for who comes over a network: programs on the directory are not asked (a server, a program)", async () => {
+  test("[ATT-10] authentication applies to network clients, but not to programs that open the directory", async () => {
     const shell = new Shell();
     try {
       await shell.serve(`--data-dir ${directory}`);
-      const attached = await member();
-      const order = async (...words: readonly string[]): Promise<void> => {
+      const attached = await attach();
+      const runAuth = async (...words: readonly string[]): Promise<void> => {
         const done = await shell.run(`quorate auth ${words.join(" ")}`, "secret\n");
         assert.equal(done.code, 0, done.stderr);
       };
-      await order("user add root");
-      await order("role add root");
-      await order("user grant root root");
-      await order("enable");
+      await runAuth("user add root");
+      await runAuth("role add root");
+      await runAuth("user grant root root");
+      await runAuth("enable");
       await put(attached, "inside", "1");
       assert.equal(await get(attached, "inside"), "1");
       const refused = await shell.run("quorate get inside");
       assert.equal(refused.code, 3, refused.stdout);
       assert.match(refused.stderr, /^(UNAUTHENTICATED|PERMISSION_DENIED) /);
-      const asked = await shell.run("quorate get inside --raw --user root:secret");
-      assert.equal(asked.stdout, "1", asked.stderr);
+      const call = await shell.run("quorate get inside --raw --user root:secret");
+      assert.equal(call.stdout, "1", call.stderr);
     } finally {
       await shell.close();
     }
-    // Now this process serves: users are enabled still, and it may do everything.
-    const alone = await member();
+    // The test process now serves the directory. It has full access although authentication is
+    // still enabled.
+    const alone = await attach();
     await put(alone, "inside", "2");
   });
 
-  test("[EXC-7] [ATT-2] workers of node:cluster share a directory, also when the serving one is killed (five processes)", async () => {
+  test("[EXC-7] [ATT-2] node:cluster workers share a directory and continue after the serving worker is killed", async () => {
     const worker = join(import.meta.dirname, "worker.js");
     const child = spawn(process.execPath, [worker, directory, "4", "15"], {
       stdio: ["ignore", "pipe", "inherit"],
@@ -340,7 +353,10 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     const [printed] = (await once(child.stdout, "data")) as [Buffer];
     const { heard, count } = JSON.parse(printed.toString()) as { heard: number; count: number };
     assert.ok(heard >= 45, `the surviving three counted 15 each: ${heard}`);
-    // The killed one may have written its last count without having said so.
-    assert.ok(count === heard || count === heard + 1, `${count} counted, ${heard} heard`);
+    // The killed worker may have written its last increment without reporting it.
+    assert.ok(
+      count === heard || count === heard + 1,
+      `${count} increments stored, ${heard} reported`,
+    );
   });
 });

@@ -1,8 +1,8 @@
-/** Where members write what they did. */
+/** The keys under which the processes of the kill test record their commands. */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 
-/** Sorts behind every number. */
+/** Sorts after every number. */
 export const END = "~";
 
 export function listKey(name: string, number: number | string): Bytes {

@@ -1,6 +1,8 @@
 /**
- * One of several processes on one data directory: `member.js DIRECTORY NAME TTL_MS`. It holds a lock of its own, takes a
- * shared one in turn, and sends commands that must happen once: each creates a key of its own number.
+ * A child process of the kill test. Usage: `member.js DIRECTORY NAME TTL_MS`.
+ *
+ * The process holds a private lock and competes for a shared lock. It also writes numbered keys, so
+ * the test can check that each command is executed once.
  */
 import { writeSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
@@ -10,12 +12,14 @@ import { END, listKey } from "./layout.ts";
 import type { FromMember, ToMember } from "./messages.ts";
 
 const IN_FLIGHT = 4;
-/** Shorter than the time between two kills: a take-over gives every lease its time again. */
+/**
+ * Must be shorter than the time between kills, because each takeover resets the TTL of every lease.
+ */
 const SHARED_TTL_MS = 1_000;
-/** Keeps the store of a long run small: it is read at every take-over. */
+/** The delay between commands. It limits the size of the store, which every takeover must load. */
 const PACE_MS = 40;
-/** A command may take as long as it takes to find whoever serves. */
-const PATIENT = { timeoutMs: 60_000 };
+/** A long timeout, so that calls outlast a takeover. */
+const LONG_TIMEOUT = { timeoutMs: 60_000 };
 const [directory = "", name = "", ttlMs = "10000"] = process.argv.slice(2);
 
 let ending = false;
@@ -29,29 +33,29 @@ process.on("uncaughtException", (error) => {
   process.exit(1);
 });
 
-function say(message: FromMember): void {
+function report(message: FromMember): void {
   if (process.connected) process.send?.(message);
 }
 
 type Held = { readonly token: number; readonly signal: AbortSignal };
-let asked = 0;
-function ask(kind: "enter" | "leave", { token, signal }: Held): Promise<void> {
-  const id = ++asked;
-  say({ kind, id, token, lost: signal.aborted });
+let lastId = 0;
+function reportAndWait(kind: "enter" | "leave", { token, signal }: Held): Promise<void> {
+  const id = ++lastId;
+  report({ kind, id, token, lost: signal.aborted });
   return new Promise((resolve) => waiting.set(id, resolve));
 }
 
 const q = await connect(`file:${directory}`, { service: name, sessionTtlMs: Number(ttlMs) });
 const { keyspace } = q.commitment;
-const own = await q.lock(`own/${name}`).acquire(PATIENT);
-say({ kind: "held", token: own.token });
+const own = await q.lock(`own/${name}`).acquire(LONG_TIMEOUT);
+report({ kind: "held", token: own.token });
 
 let sent = 0;
 async function command(): Promise<void> {
   const number = ++sent;
   const from = performance.now();
-  await keyspace.call({ kind: "put", key: listKey(name, number), value: utf8(name) }, PATIENT);
-  say({ kind: "done", number, tookMs: performance.now() - from });
+  await keyspace.call({ kind: "put", key: listKey(name, number), value: utf8(name) }, LONG_TIMEOUT);
+  report({ kind: "done", number, tookMs: performance.now() - from });
 }
 
 async function work(): Promise<void> {
@@ -61,15 +65,18 @@ async function work(): Promise<void> {
   }
 }
 
-/** By a session of its own that a killed owner does not keep for long; it may end while nobody serves. */
-async function take(): Promise<void> {
+/**
+ * Repeatedly acquires the shared lock. Uses a separate session with a short TTL, so that a killed
+ * holder soon loses the lock. That session may expire during a takeover.
+ */
+async function contendForLock(): Promise<void> {
   const quick = await connect(`file:${directory}`, { service: name, sessionTtlMs: SHARED_TTL_MS });
   while (!ending) {
     try {
-      const held = await quick.lock("shared").tryAcquire({ waitMs: 500, ...PATIENT });
+      const held = await quick.lock("shared").tryAcquire({ waitMs: 500, ...LONG_TIMEOUT });
       if (!held.ok) continue;
-      await ask("enter", held);
-      await ask("leave", held);
+      await reportAndWait("enter", held);
+      await reportAndWait("leave", held);
       await held.release();
     } catch (error) {
       if (!QuorateError.is(error, "LOST") && !QuorateError.is(error, "EXPIRED")) throw error;
@@ -81,7 +88,7 @@ async function take(): Promise<void> {
 
 const seen: number[] = [];
 let last = Infinity;
-async function see(): Promise<void> {
+async function watchOwnKeys(): Promise<void> {
   const range = { key: listKey(name, ""), end: listKey(name, END) };
   for await (const { events } of keyspace.watch({ ...range, startRevision: 1 }))
     for (const { kv } of events) {
@@ -90,11 +97,11 @@ async function see(): Promise<void> {
     }
 }
 
-const seeing = see();
-await Promise.all([take(), ...Array.from({ length: IN_FLIGHT }, work)]);
+const watching = watchOwnKeys();
+await Promise.all([contendForLock(), ...Array.from({ length: IN_FLIGHT }, work)]);
 last = sent + 1;
 await command();
-await seeing;
-say({ kind: "ended", sent, seen, lost: own.signal.aborted });
+await watching;
+report({ kind: "ended", sent, seen, lost: own.signal.aborted });
 await q.close();
 process.disconnect();

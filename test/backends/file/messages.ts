@@ -1,19 +1,22 @@
-/** What a member of the test says to its parent, and what it is told. */
+/** The IPC messages between the kill test and its child processes, called members. */
 
 export type FromMember =
-  /** It is connected and holds a lock of its own. */
+  /** The member is connected and holds its private lock. */
   | { readonly kind: "held"; readonly token: number }
   /** Command `number` was acknowledged after `tookMs`. */
   | { readonly kind: "done"; readonly number: number; readonly tookMs: number }
-  /** It is inside or about to leave what the shared lock guards; it waits for an answer. */
+  /** The member has entered, or is about to leave, the critical section. It waits for `go`. */
   | {
       readonly kind: "enter" | "leave";
       readonly id: number;
       readonly token: number;
-      /** It knows that it is the owner no more. */
+      /** True if the member knows that it has lost the shared lock. */
       readonly lost: boolean;
     }
-  /** Its end: what it sent, what its watch saw, whether its own lock was lost. */
+  /**
+   * The final report: the number of commands sent, the events watched, and whether the private lock
+   * was lost.
+   */
   | {
       readonly kind: "ended";
       readonly sent: number;

@@ -1,4 +1,7 @@
-/** The processes of a test on one data directory, and the resource that their shared lock guards. */
+/**
+ * Manages the child processes of the kill test, and checks mutual exclusion under their shared
+ * lock.
+ */
 import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { fork } from "node:child_process";
@@ -13,9 +16,9 @@ export class Member {
   readonly name: string;
   readonly child: ChildProcess;
   readonly acknowledged = new Set<number>();
-  /** Of its own lock; 0 until it has it. */
+  /** The fencing token of the member's private lock. 0 until the lock is acquired. */
   token = 0;
-  /** The highest token that anybody had before it started. */
+  /** The highest token of any private lock when this member started. */
   readonly floor: number;
   slowestMs = 0;
   ended: (FromMember & { readonly kind: "ended" }) | undefined;
@@ -32,21 +35,21 @@ export class Member {
     return this.child.pid ?? assert.fail(`${this.name} did not start`);
   }
 
-  tell(message: ToMember): void {
-    // It may have been killed since it asked; then there is nobody to tell.
+  send(message: ToMember): void {
+    // The process may already have been killed.
     if (this.child.connected) this.child.send(message, () => {});
   }
 }
 
-export class Crew {
+export class ProcessGroup {
   readonly directory: string;
   readonly #ttlMs: number;
   readonly alive = new Set<Member>();
-  /** Who is inside what the shared lock guards. */
+  /** The member that is in the critical section. */
   inside: Member | undefined;
   readonly #overtaken = new Map<Member, Member>();
   readonly faults: string[] = [];
-  /** How often somebody was inside. */
+  /** The number of times that a member entered the critical section. */
   entered = 0;
   readonly #resource = guard("resource");
   #count = 0;
@@ -66,11 +69,11 @@ export class Crew {
       this.#highest,
     );
     this.alive.add(member);
-    member.child.on("message", (message: FromMember) => this.#heed(member, message));
+    member.child.on("message", (message: FromMember) => this.#handleMessage(member, message));
     return member;
   }
 
-  /** Kills `member` and waits until it is gone. */
+  /** Kills `member` and waits for it to exit. */
   async kill(member: Member): Promise<void> {
     this.alive.delete(member);
     member.child.kill("SIGKILL");
@@ -78,28 +81,28 @@ export class Crew {
     if (this.inside === member) this.inside = undefined;
   }
 
-  /** The member that the directory says is serving. */
+  /** Returns the member that serves the directory, according to `holder.json`. */
   async serving(): Promise<Member> {
     const found = (): Member | undefined => {
       const pid = holderPid(this.directory);
       return [...this.alive].find((member) => member.pid === pid);
     };
-    return await until(found, () => "no member serves");
+    return await until(found, () => "no member serves the directory");
   }
 
-  /** Waits until each member has had `count` more acknowledgements, all of which it asked for after now. */
+  /** Waits until each member has had `count` more commands acknowledged. */
   async progress(count: number): Promise<void> {
     const goals = [...this.alive].map((member) => [member, member.acknowledged.size + count]);
     for (const [member, goal] of goals as [Member, number][]) {
-      const goesOn = (): boolean => {
-        assert.equal(member.child.exitCode, null, `${member.name} ended`);
+      const hasProgressed = (): boolean => {
+        assert.equal(member.child.exitCode, null, `${member.name} exited`);
         return member.token > 0 && member.acknowledged.size >= goal;
       };
-      await until(goesOn, () => `${member.name} does not go on`);
+      await until(hasProgressed, () => `${member.name} makes no progress`);
     }
   }
 
-  #heed(member: Member, message: FromMember): void {
+  #handleMessage(member: Member, message: FromMember): void {
     switch (message.kind) {
       case "held":
         member.token = message.token;
@@ -113,19 +116,20 @@ export class Crew {
         member.ended = message;
         return;
       case "enter":
-        // A message that was under way when its sender was killed.
+        // Ignore a message that was in flight when its sender was killed.
         if (!this.alive.has(member)) return;
-        // Then the one inside must have known that it was the owner no more.
+        // If another member is still in the critical section, it must report a lost lock when it
+        // leaves.
         if (this.inside !== undefined) this.#overtaken.set(this.inside, member);
         try {
           this.#resource.admit(message.token, member.name);
         } catch {
-          // Refused by its token: it must know by the time it leaves.
+          // The token is stale, so this member must report a lost lock when it leaves.
           this.#overtaken.set(member, member);
         }
         this.inside = member;
         this.entered++;
-        return member.tell({ kind: "go", id: message.id });
+        return member.send({ kind: "go", id: message.id });
       case "leave":
         if (this.#overtaken.has(member) && !message.lost)
           this.faults.push(
@@ -133,7 +137,7 @@ export class Crew {
           );
         this.#overtaken.delete(member);
         if (this.inside === member) this.inside = undefined;
-        return member.tell({ kind: "go", id: message.id });
+        return member.send({ kind: "go", id: message.id });
     }
   }
 }

@@ -1,6 +1,9 @@
 /**
- * A program under `node:cluster`, as PM2 starts it: `worker.js DIRECTORY WORKERS ROUNDS`. Each worker counts under a lock,
- * reading and writing in two steps; the primary kills the one that serves once, and prints where the count ends.
+ * A test program that uses `node:cluster`, as PM2 does. Usage:
+ * `worker.js DIRECTORY WORKERS ROUNDS`.
+ *
+ * Each worker increments a counter under a lock, with a separate read and write. The primary kills
+ * the serving worker once, and prints the final count.
  */
 import cluster from "node:cluster";
 import { once } from "node:events";
@@ -36,11 +39,11 @@ async function lead(): Promise<void> {
   }
   await until(
     () => heard > Number(workers),
-    () => `${heard} counts`,
+    () => `only ${heard} increments were reported`,
   );
   const pid = await until(
     () => holderPid(directory) || undefined,
-    () => "no worker serves",
+    () => "no worker serves the directory",
   );
   process.kill(pid, "SIGKILL");
   await Promise.all(exits);

@@ -1,4 +1,7 @@
-/** The PostgreSQL backend beyond the conformance suites: against the model, under load, and what calls cost. */
+/**
+ * Tests the PostgreSQL backend beyond the conformance suites: against the reference model, under
+ * load, and for round-trip counts.
+ */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { join } from "node:path";
@@ -17,12 +20,12 @@ import { postgres } from "../../../src/sdk/postgres.ts";
 import { ReferenceModel } from "../../support/reference-model.ts";
 import { randomCommand } from "../../store/keyspace/keyspace-plan.ts";
 import { until } from "../../support/until.ts";
-import { startCrowd } from "./crowd.ts";
+import { startLoadGenerator } from "./crowd.ts";
 import { onPostgres } from "./fixture.ts";
 
 const CLI = join(import.meta.dirname, "../../../src/cli/main.js");
 
-/** Every event from revision 2 on, as it arrives. */
+/** Watches all keys from revision 2. Returns an array that grows as events arrive. */
 function eventsOf(keyspace: Keyspace, prevKv = false): readonly WatchEvent[] {
   const events: WatchEvent[] = [];
   const follow = async (): Promise<void> => {
@@ -33,7 +36,9 @@ function eventsOf(keyspace: Keyspace, prevKv = false): readonly WatchEvent[] {
   return events;
 }
 
-/** Without the revisions of responses: those inside a transaction are a declared difference. */
+/**
+ * Removes all `revision` fields. Inside a transaction, they are documented to differ from etcd's.
+ */
 const comparable = (value: unknown): unknown =>
   JSON.parse(
     JSON.stringify(value, (name, each: unknown) =>
@@ -50,49 +55,52 @@ async function quorate(
 }
 
 onPostgres("the PostgreSQL backend", 2, (test) => {
-  test(`[PG-1] random commands answer as the model does, while commits are cut (seed ${SEED})`, async ({
+  test(`[PG-1] random commands match the reference model while connections are cut during commits (seed ${SEED})`, async ({
     client,
     proxy,
   }) => {
     const { keyspace } = (await client(proxy.url)).commitment;
-    const [twin, random, events] = [new ReferenceModel(1), prng(SEED), eventsOf(keyspace, true)];
+    const [model, random, events] = [new ReferenceModel(1), prng(SEED), eventsOf(keyspace, true)];
     proxy.cutCommits(0.05);
     for (const _ of rounds({ count: 600, ms: 1_000 })) {
       for (let step = 0; step < 10; step++) {
-        let command = randomCommand(random, twin.revision);
+        let command = randomCommand(random, model.revision);
         if (command.kind === "leaseGrant") command = { ...command, ttlMs: 3_600_000 };
         if (command.kind === "compact")
           await until(
-            () => events.length >= twin.events.length,
+            () => events.length >= model.events.length,
             () => "events are missing",
           );
-        const expected = twin.call(command);
+        const expected = model.call(command);
         const got = await keyspace.call(command).catch((error: QuorateError) => error.code);
-        const said = JSON.stringify(comparable({ command, got, expected }));
-        if (typeof got === "string") assert.ok(!expected.ok && expected.codes.includes(got), said);
+        const message = JSON.stringify(comparable({ command, got, expected }));
+        if (typeof got === "string")
+          assert.ok(!expected.ok && expected.codes.includes(got), message);
         else
           assert.deepEqual(
             [got.revision, comparable(got)],
-            [twin.revision, expected.ok && comparable(expected.response)],
-            said,
+            [model.revision, expected.ok && comparable(expected.response)],
+            message,
           );
       }
     }
     await until(
-      () => events.length >= twin.events.length,
+      () => events.length >= model.events.length,
       () => "events are missing",
     );
-    assert.deepEqual(comparable(events), comparable(twin.events));
+    assert.deepEqual(comparable(events), comparable(model.events));
   });
 
-  test("[PG-3] a watcher misses nothing of 64 committers", async ({ client }) => {
+  test("[PG-3] a watch sees every change of 64 concurrent writers, in order", async ({
+    client,
+  }) => {
     const events = eventsOf((await client()).commitment.keyspace);
     const clients = await Promise.all(Array.from({ length: isLong ? 64 : 16 }, () => client()));
     const written: string[] = [];
     const committers = Array.from({ length: 64 }, async (_, at) => {
       const { keyspace } = clients[at % clients.length]?.commitment ?? assert.fail();
       for (const round of rounds({ count: 100, ms: 500 })) {
-        // Some notices cannot hold their keys.
+        // Make some keys too long to fit into a notification.
         const key = utf8(`${at}/${round}`.padEnd(at % 9 === 0 ? 1_000 : 0, "é"));
         written[(await keyspace.call({ kind: "put", key, value: key })).revision] = `put ${key}`;
         written[(await keyspace.call({ kind: "deleteRange", key })).revision] = `delete ${key}`;
@@ -109,14 +117,14 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     );
   });
 
-  test("[OPT-17] 8 processes with 8 callers each get no error from one lock, limit or queue", async ({
+  test("[OPT-17] 64 callers in 8 processes contend for one lock, rate limit or queue without errors", async ({
     url,
   }) => {
-    const crowd = await startCrowd(url);
+    const generator = await startLoadGenerator(url);
     try {
       let added = 0;
       for (const load of ["lock", "limit", "queue"] as const) {
-        const tallies = await crowd.run({ load, ms: isLong ? 15_000 : 600 });
+        const tallies = await generator.run({ load, ms: isLong ? 15_000 : 600 });
         assert.deepEqual(
           tallies.flatMap(({ errors }) => errors),
           [],
@@ -124,16 +132,19 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
         added = tallies.reduce((sum, { operations }) => sum + operations, 0);
       }
       await until(
-        async () => (await crowd.worked()) >= added,
+        async () => (await generator.worked()) >= added,
         () => "jobs are left",
       );
-      assert.equal(await crowd.worked(), added);
+      assert.equal(await generator.worked(), added);
     } finally {
-      crowd.end();
+      generator.end();
     }
   });
 
-  test("[PG-9] a free lock takes 2 round trips, and its release 1", async ({ client, proxy }) => {
+  test("[PG-9] acquiring a free lock takes 2 round trips, and releasing it takes 1", async ({
+    client,
+    proxy,
+  }) => {
     const q = await client(proxy.url);
     let trips = 0;
     proxy.onSent = (text) => void (trips += Number(text.includes("invoices")));
@@ -147,7 +158,7 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     assert.deepEqual(counted, [2, 3, 5, 6]);
   });
 
-  test("[OPT-16] a worker takes and completes 200 jobs in less than 60 round trips", async ({
+  test("[OPT-16] a worker claims and completes 200 jobs in fewer than 60 round trips", async ({
     client,
     proxy,
   }) => {
@@ -165,7 +176,7 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     assert.ok(trips < 60, `${trips} round trips`);
   });
 
-  test("[PG-8] it works while the user holds all other connections of the pool, and leaves the pool open", async ({
+  test("[PG-8] the client works when the application's pool is exhausted, and close() leaves the pool open", async ({
     server,
     schema,
   }) => {
@@ -185,7 +196,7 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     await pool.end();
   });
 
-  test("[PG-8] what cannot work is refused with its reason, and no message shows a password", async ({
+  test("[PG-8] a bad configuration is rejected with a specific error that does not reveal the password", async ({
     client,
     url,
     pool,
@@ -237,7 +248,7 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     assert.equal((await keyspace.call({ kind: "range", key })).count, 0);
   });
 
-  test("[PG-10] old history and replies are deleted, and revisions go on", async ({
+  test("[PG-10] old history and replies are deleted without resetting the revision", async ({
     client,
     pool,
     schema,
@@ -256,7 +267,7 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     assert.equal((await commitment.keyspace.call({ kind: "put", key, value: key })).revision, 7);
   });
 
-  test("[PG-11] init creates the schema, its printed script repairs it, and doctor tells which is needed", async ({
+  test("[PG-11] doctor detects a missing or incomplete schema, and init or its printed script fixes it", async ({
     url,
     pool,
     schema,

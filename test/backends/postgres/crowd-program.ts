@@ -1,7 +1,10 @@
-/** One process of a crowd. The loads that begin with `row` are plain SQL on the table `plain`. */
+/**
+ * A child process of the load generator. Loads whose names start with `row` use plain SQL on the
+ * table `plain`, for comparison.
+ */
 import pg from "pg";
 import { connect } from "../../../src/sdk/index.ts";
-import type { Load, Order, Tally } from "./crowd.ts";
+import type { Load, LoadRequest, Tally } from "./crowd.ts";
 import { CALLERS } from "./crowd.ts";
 
 const [url, number] = process.argv.slice(2);
@@ -12,7 +15,10 @@ const queue = q.queue("crowd");
 let worker: unknown;
 let worked = 0;
 
-/** Like `q.lock`, it gives a fencing token that survives a crash. */
+/**
+ * Takes a row lock and increments the row. Like `q.lock`, this produces a fencing token that
+ * survives a crash.
+ */
 async function rowLock(id: number): Promise<void> {
   const client = await pool.connect();
   await client.query("begin");
@@ -25,8 +31,8 @@ const LOADS: Readonly<Record<Load, (caller: number) => Promise<unknown>>> = {
   lock: () => q.lock("crowd").run(() => {}),
   locks: (caller) => q.lock(`crowd-${caller}`).run(() => {}),
   limit: async () => {
-    const answer = await limit.allow("all", { timeoutMs: 10_000 });
-    if (!answer.ok) throw new Error(JSON.stringify(answer));
+    const result = await limit.allow("all", { timeoutMs: 10_000 });
+    if (!result.ok) throw new Error(JSON.stringify(result));
   },
   queue: (caller) => {
     worker ??= queue.work(() => void worked++, { concurrency: 64 });
@@ -37,7 +43,7 @@ const LOADS: Readonly<Record<Load, (caller: number) => Promise<unknown>>> = {
   "row limit": () => pool.query("update plain set n = n + 1 where id = 0 returning n"),
 };
 
-async function run({ load, ms }: Order): Promise<Tally> {
+async function run({ load, ms }: LoadRequest): Promise<Tally> {
   const end = performance.now() + ms;
   const errors: string[] = [];
   let operations = 0;
@@ -53,8 +59,8 @@ async function run({ load, ms }: Order): Promise<Tally> {
   return { operations, errors };
 }
 
-process.on("message", async (order: Order | "worked") => {
-  process.send?.(order === "worked" ? worked : await run(order));
+process.on("message", async (request: LoadRequest | "worked") => {
+  process.send?.(request === "worked" ? worked : await run(request));
 });
 process.once("disconnect", () => process.exit());
 process.send?.("ready");

@@ -1,4 +1,4 @@
-/** 8 processes with 8 callers each, which all use one object. For a test and for the benchmark. */
+/** A load generator for tests and benchmarks: 8 processes with 8 concurrent callers each. */
 import { fork } from "node:child_process";
 import { join } from "node:path";
 
@@ -7,9 +7,9 @@ export const CALLERS = 8;
 
 export type Load = "lock" | "locks" | "limit" | "queue" | "row lock" | "row locks" | "row limit";
 
-export interface Order {
+export interface LoadRequest {
   readonly load: Load;
-  /** Each caller goes on for so long, and does at least one operation. */
+  /** The duration of the run. Each caller performs at least one operation. */
   readonly ms: number;
 }
 
@@ -18,32 +18,34 @@ export interface Tally {
   readonly errors: readonly string[];
 }
 
-export interface Crowd {
-  /** The tally of each process. */
-  run(order: Order): Promise<readonly Tally[]>;
-  /** How many jobs the workers have been given so far. */
+export interface LoadGenerator {
+  /** Runs a load and returns the tally of each process. */
+  run(request: LoadRequest): Promise<readonly Tally[]>;
+  /** Returns the number of jobs that the workers have received so far. */
   worked(): Promise<number>;
   end(): void;
 }
 
-export async function startCrowd(url: string): Promise<Crowd> {
+export async function startLoadGenerator(url: string): Promise<LoadGenerator> {
   const program = join(import.meta.dirname, "crowd-program.js");
   const children = Array.from({ length: PROCESSES }, (_, at) => fork(program, [url, `${at}`]));
-  const ask = <T>(message?: Order | "worked"): Promise<T[]> => {
+  const broadcast = <T>(message?: LoadRequest | "worked"): Promise<T[]> => {
     const replies = children.map(
       (child) =>
         new Promise<T>((resolve, reject) => {
-          child.removeAllListeners("exit").once("exit", () => reject(new Error("a process ended")));
+          child
+            .removeAllListeners("exit")
+            .once("exit", () => reject(new Error("a load process exited")));
           child.once("message", resolve);
           if (message !== undefined) child.send(message);
         }),
     );
     return Promise.all(replies);
   };
-  await ask();
+  await broadcast();
   return {
-    run: (order) => ask(order),
-    worked: async () => (await ask<number>("worked")).reduce((sum, each) => sum + each),
+    run: (request) => broadcast(request),
+    worked: async () => (await broadcast<number>("worked")).reduce((sum, each) => sum + each),
     end: () => children.forEach((child) => child.kill("SIGKILL")),
   };
 }

@@ -1,4 +1,4 @@
-/** The README's program on all five backends, and the guide for PostgreSQL. */
+/** Runs the README's example on all five backends, and the example of the PostgreSQL guide. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -14,17 +14,20 @@ const root = join(import.meta.dirname, "../../../..");
 const read = (path: string): string => readFileSync(join(root, path), "utf8");
 
 /** Runs the first program of `page`, and compares what it prints with the text below it. */
-async function runs(page: string, environment: Readonly<Record<string, string>>): Promise<void> {
+async function assertExampleOutput(
+  page: string,
+  environment: Readonly<Record<string, string>>,
+): Promise<void> {
   const [, program = "", output] = /```ts\n(.*?)```\s*```text\n(.*?)```/s.exec(page) ?? [];
   const options = { cwd: root, env: { ...process.env, ...environment }, timeout: 60_000 };
   const args = ["--input-type=module", "--eval", program];
   assert.equal((await promisify(execFile)(process.execPath, args, options)).stdout, output);
 }
 
-onPostgres("the documents about backends", 3, (test) => {
+onPostgres("backend documentation", 3, (test) => {
   const [, section = ""] = read("README.md").split("## Where the state lives");
 
-  test("[DOC-1] one program runs on five backends, and each has the levels that its row shows", async (fixture) => {
+  test("[DOC-1] the README example runs on five backends, and their guarantees match the reference table", async (fixture) => {
     const directory = mkdtempSync(join(tmpdir(), "quorate-five-"));
     const [server, etcd] = await Promise.all([startServer({ listen: "127.0.0.1:0" }), startEtcd()]);
     try {
@@ -35,7 +38,7 @@ onPostgres("the documents about backends", 3, (test) => {
         fixture.url,
         `etcd://${etcd.endpoint}`,
       ]) {
-        await runs(section, { QUORATE_URL: url });
+        await assertExampleOutput(section, { QUORATE_URL: url });
         const q = await connect(url);
         const { consistency, durability, time, fencing, watch } = q.commitment.keyspace.guarantee;
         await q.close();
@@ -55,9 +58,9 @@ onPostgres("the documents about backends", 3, (test) => {
     }
   });
 
-  test("[PG-8] the guide's program prints what stands below it", ({ server }) =>
-    runs(read("docs/guide/postgres.md"), { DATABASE_URL: server.url }));
+  test("[PG-8] the guide's example prints its documented output", ({ server }) =>
+    assertExampleOutput(read("docs/guide/postgres.md"), { DATABASE_URL: server.url }));
 
-  test("[PG-8] a program that holds nothing ends without close()", ({ url }) =>
-    runs(section.replace("await q.close();", ""), { QUORATE_URL: url }));
+  test("[PG-8] a program that holds no lock exits without calling close()", ({ url }) =>
+    assertExampleOutput(section.replace("await q.close();", ""), { QUORATE_URL: url }));
 });

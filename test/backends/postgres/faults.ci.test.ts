@@ -1,4 +1,7 @@
-/** The PostgreSQL backend with connections that break or fall silent, a pooler, restarts and a fail-over. */
+/**
+ * Tests the PostgreSQL backend with broken and unresponsive connections, a pooler, restarts and a
+ * failover.
+ */
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -17,7 +20,10 @@ import { onPostgres } from "./fixture.ts";
 
 const CLI = join(import.meta.dirname, "../../../src/cli/main.js");
 
-/** Starts a worker. The result adds a job and says how long it took to start, ms. */
+/**
+ * Starts a worker. Returns a function that adds a job and measures how long the job takes to start,
+ * in ms.
+ */
 function jobTimer(producer: Quorate, consumer: Quorate): () => Promise<number> {
   let started = (): void => {};
   consumer.queue("jobs").work(() => started());
@@ -31,7 +37,10 @@ function jobTimer(producer: Quorate, consumer: Quorate): () => Promise<number> {
   };
 }
 
-/** Waits until three jobs in a row start at an idle worker much sooner than the poll of each second would bring them. */
+/**
+ * Waits until three consecutive jobs start within 250 ms, which shows that the worker does not
+ * depend on the 1 s poll.
+ */
 async function untilPrompt(timeJob: () => Promise<number>): Promise<void> {
   let inRow = 0;
   await until(
@@ -50,7 +59,10 @@ const advisoryLocks = ({ count, schema }: Fixture): Promise<number> =>
     `select count(*) from pg_locks join pg_stat_activity using (pid) where locktype = 'advisory' and application_name = '${schema}'`,
   );
 
-/** Adds to one counter from all `clients` until `isEnough`. Returns how often. */
+/**
+ * Increments one counter from all `clients` until `isEnough` returns true. Returns the number of
+ * increments.
+ */
 async function contend(
   clients: readonly Quorate[],
   isEnough: (added: number) => boolean,
@@ -64,7 +76,7 @@ async function contend(
 }
 
 onPostgres("connections to PostgreSQL", 12, (test) => {
-  test("[PG-2] a commit whose connection is cut happens once, and its caller gets the answer", async ({
+  test("[PG-2] a commit whose connection is cut is executed once and still returns its result", async ({
     client,
     proxy,
     count,
@@ -80,12 +92,12 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
     const connections = `select count(*) from pg_stat_activity where application_name = '${schema}'`;
     await until(
       async () => (await count(connections)) <= 3,
-      () => "a late copy is on its way",
+      () => "a delayed duplicate is still in flight",
     );
     assert.equal((await keyspace.call({ kind: "range", key })).kvs[0]?.version, cuts.length);
   });
 
-  test("[PG-2] contending clients count exactly while their commits are cut", async ({
+  test("[PG-2] a contended counter stays exact while connections are cut during commits", async ({
     client,
     proxy,
   }) => {
@@ -95,7 +107,7 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
     assert.equal(await clients[0]?.counter("n").get(), added);
   });
 
-  test("[PG-2] a commit whose answer never comes is indefinite; one that waits behind it is definite and does not happen", async ({
+  test("[PG-2] a commit with no reply fails as indefinite, and a write queued behind it fails as definite", async ({
     client,
     proxy,
   }) => {
@@ -105,7 +117,7 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
     const first = kv.put("first", "1", { signal: stop.signal });
     await until(
       () => other.kv.get("first"),
-      () => "it was not committed",
+      () => "the first put was not committed",
     );
     await assert.rejects(kv.put("second", "2", { timeoutMs: 50 }), { outcome: "definite" });
     stop.abort();
@@ -115,26 +127,26 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
   });
 
   for (const which of ["listeners", "all"] as const) {
-    test(`[PG-4] connections that swallow packets are replaced, and jobs start at once again (${which})`, async ({
+    test(`[PG-4] connections that drop packets are replaced, and jobs start promptly again (${which})`, async ({
       client,
       proxy,
     }) => {
       const timeJob = jobTimer(await client(), await client(proxy.url));
       await until(
         () => proxy.listeners === 1,
-        () => "it does not listen",
+        () => "the client is not listening",
       );
       proxy.swallow(which);
       await timeJob();
       await until(
         () => proxy.listeners === 1,
-        () => "it does not listen again",
+        () => "the client has not resumed listening",
       );
       await untilPrompt(timeJob);
     });
   }
 
-  test("[PG-4] after pg_terminate_backend locks are still held, and jobs start at once again", async ({
+  test("[PG-4] after pg_terminate_backend, locks are still held and jobs start promptly again", async ({
     client,
     proxy,
     pool,
@@ -150,12 +162,12 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
     await untilPrompt(timeJob);
     await until(
       () => proxy.listeners === 1,
-      () => "it does not listen again",
+      () => "the client has not resumed listening",
     );
     assert.equal((await a.lock("kept").tryAcquire()).ok, false);
   });
 
-  test("[OPT-17] a client that falls silent with the commit lock loses it, and nothing is counted twice", async ({
+  test("[OPT-17] a client that stalls while holding the commit lock loses it, and no write is applied twice", async ({
     client,
     proxy,
   }) => {
@@ -170,9 +182,10 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
     assert.equal(await clients[0]?.counter("n").get(), added);
   });
 
-  test("[PG-5] five processes create the schema through a pooler, one is killed, and no lock stays", (fixture) =>
+  test("[PG-5] concurrent schema creation through a pooler leaks no lock, even if a process is killed", (fixture) =>
     withPooler(fixture.url, async (url) => {
-      // All five are in the middle of it when one is killed.
+      // Hold the commit lock, so that all five processes are still creating the schema when one is
+      // killed.
       const gate = await fixture.pool.connect();
       await gate.query(`begin; select ${lockSql(fixture.schema)}`);
       const put = [CLI, "put", "k", "v", "--url", url, "--timeout-ms", "60000"];
@@ -182,19 +195,19 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
       const ends = others.map(async (child) => (await once(child, "exit"))[0] as number);
       await until(
         async () => (await advisoryLocks(fixture)) >= 5,
-        () => "not all of them wait",
+        () => "not all processes are waiting for the commit lock",
       );
       victim?.kill("SIGKILL");
       gate.release(true);
       assert.deepEqual(await Promise.all(ends), [0, 0, 0, 0]);
       await until(
         async () => (await advisoryLocks(fixture)) === 0,
-        () => "a lock stays",
+        () => "an advisory lock has leaked",
         5_000,
       );
     }));
 
-  test("[PG-5] through a pooler jobs start at once, and neither a setting nor a lock stays in a session", (fixture) =>
+  test("[PG-5] through a pooler, jobs start promptly and no setting or lock leaks into a session", (fixture) =>
     withPooler(fixture.url, async (url) => {
       const [a, b] = [await fixture.client(url), await fixture.client(url)];
       await untilPrompt(jobTimer(a, b));
@@ -211,7 +224,7 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
       await pool.end();
     }));
 
-  test("[OPT-18] a client without a session takes over the deadlines of one that is gone", async ({
+  test("[OPT-18] a client without a session fires the deadlines of a disconnected client", async ({
     client,
     proxy,
     count,
@@ -225,22 +238,23 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
     const deleted = `select max(at) from ${schema}.history where after is null and key like '%night%'`;
     const at = await until(
       async () => (await count(deleted)) || false,
-      () => "nobody fires it",
+      () => "no client has fired the deadline",
     );
-    // The bound is 900 ms. The rest is for a slow machine.
+    // The specified bound is 900 ms. The extra margin is for slow machines.
     assert.ok(at >= Number(lease.expiresAt) && at < Number(lease.expiresAt) + 4_000);
   });
 });
 
 onPostgres("the PostgreSQL server", 1, (test) => {
-  test("[OPT-19] a deadline that passed while nobody was connected is fired before the first call", async ({
+  test("[OPT-19] connect fires a deadline that passed while no client was connected", async ({
     client,
   }) => {
     const program = async (name: string): Promise<boolean> => {
       await using q = await client();
       return (await q.lock(name).lease({ ttlMs: 200 })).ok;
     };
-    // `connect` waits at most a second for that, and a busy machine may need longer. So there are a few tries.
+    // Try several times. `connect` spends at most a second on overdue deadlines, and a busy machine
+    // may need longer.
     for (const name of ["a", "b", "c", "d"]) {
       await program(name);
       await sleep(400);
@@ -249,7 +263,7 @@ onPostgres("the PostgreSQL server", 1, (test) => {
     assert.fail("the first call found the expired lease");
   });
 
-  test("[PG-6] a crash loses nothing, calls go on, and leases are counted anew", async ({
+  test("[PG-6] after a server crash, no write is lost, calls resume, and leases get their full TTL again", async ({
     client,
     server,
   }) => {
@@ -272,7 +286,7 @@ onPostgres("the PostgreSQL server", 1, (test) => {
     assert.ok(Date.now() + ttlMs >= startedAt + 60_000);
   });
 
-  test("[PG-10] under a long transaction the table of keys is written anew, and readers never find it empty", async ({
+  test("[PG-10] the keys table is rewritten during a long transaction, and readers never see it empty", async ({
     client,
     pool,
     schema,
@@ -295,7 +309,7 @@ onPostgres("the PostgreSQL server", 1, (test) => {
     await Promise.all([writing(), reading()]).finally(() => long.release(true));
   });
 
-  test("[PG-7] a standby is refused; once it is promoted, its tokens are above those that it never got", async ({
+  test("[PG-7] a standby is refused, and after promotion it issues tokens above those lost in the failover", async ({
     client,
     server,
     pool,

@@ -1,4 +1,4 @@
-/** One PostgreSQL for a test file, and for each test a store of its own. */
+/** A fixture that starts one PostgreSQL server per suite and gives each test its own schema. */
 import { after, before, describe, test } from "node:test";
 import pg from "pg";
 import type { ConnectOptions, Quorate } from "../../../src/sdk/index.ts";
@@ -11,39 +11,39 @@ export interface Fixture {
   readonly server: PostgresProcess;
   readonly schema: string;
   readonly url: string;
-  /** In front of `url`. */
+  /** A fault-injecting proxy in front of `url`. */
   readonly proxy: PostgresProxy;
   readonly pool: pg.Pool;
-  /** Connects, by default to `url`. It is closed after the test. */
+  /** Connects a client, by default to `url`. The client is closed after the test. */
   readonly client: (url?: string, options?: ConnectOptions) => Promise<Quorate>;
-  /** The first value that a statement selects, as a number. */
+  /** Runs a query and returns its first value as a number. */
   readonly count: (sql: string) => Promise<number>;
 }
 
-type StagedTest = (title: string, body: (fixture: Fixture) => Promise<void>) => void;
+type FixtureTest = (title: string, body: (fixture: Fixture) => Promise<void>) => void;
 
-/** `concurrency`: tests that run beside each other. */
+/** Defines a suite that runs against PostgreSQL, with up to `concurrency` tests at a time. */
 export function onPostgres(
   title: string,
   concurrency: number,
-  suite: (test: StagedTest) => void,
+  suite: (test: FixtureTest) => void,
 ): void {
   describe(title, { skip: postgresMissing, timeout: 240_000, concurrency }, () => {
     let server: PostgresProcess;
     let stores = 0;
     before(async () => void (server = await startPostgres()));
     after(() => server.stop());
-    suite((name, body) => void test(name, () => staged(server, `store_${stores++}`, body)));
+    suite((name, body) => void test(name, () => withFixture(server, `store_${stores++}`, body)));
   });
 }
 
-async function staged(
+async function withFixture(
   server: PostgresProcess,
   schema: string,
   body: (fixture: Fixture) => Promise<void>,
 ): Promise<void> {
   const url = `${server.url}?quorate_schema=${schema}&application_name=${schema}`;
-  const proxy = await PostgresProxy.before(url);
+  const proxy = await PostgresProxy.start(url);
   const pool = new pg.Pool({ connectionString: server.url }).on("error", () => {});
   const clients: Quorate[] = [];
   const client: Fixture["client"] = async (to = url, options = {}) => {

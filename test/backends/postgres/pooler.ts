@@ -1,4 +1,7 @@
-/** A PgBouncer in transaction mode. It hands out its few server connections in turn, so nothing that a session keeps can work. */
+/**
+ * Runs PgBouncer in transaction mode. It assigns its few server connections round-robin, which
+ * breaks any code that relies on session state.
+ */
 import { spawn } from "node:child_process";
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -6,7 +9,7 @@ import { freePort } from "../../support/free-ports.ts";
 import { until } from "../../support/until.ts";
 import { ownedDirectory, owner } from "./postgres-process.ts";
 
-/** Runs `use` with the url of a pooler in front of `url`. */
+/** Starts a pooler in front of `url`, and calls `use` with the pooler's URL. */
 export async function withPooler(url: string, use: (url: string) => Promise<void>): Promise<void> {
   const [target, port, directory] = [new URL(url), await freePort(), ownedDirectory()];
   const file = join(directory, "pgbouncer.ini");

@@ -1,4 +1,4 @@
-/** A PostgreSQL for one test file: on a free port, its data in a temporary directory, killed at the end. */
+/** Runs a PostgreSQL server for tests, on a free port and with a temporary data directory. */
 import { execFile, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import {
@@ -28,11 +28,14 @@ function newestBin(): string | undefined {
 }
 
 const bin = newestBin();
-/** Why PostgreSQL cannot be run here; false where it can. */
+/** The reason to skip tests that need PostgreSQL, or false if it is installed. */
 export const postgresMissing: string | false =
   bin === undefined ? "PostgreSQL is not installed" : false;
 
-/** PostgreSQL refuses to run as root: there it runs as the user that its package has made. */
+/**
+ * Returns the ids of the `postgres` user if the tests run as root, because PostgreSQL refuses to
+ * run as root.
+ */
 export function owner(): { readonly uid?: number; readonly gid?: number } {
   if (process.getuid?.() !== 0) return {};
   const id = (flag: string): number =>
@@ -46,12 +49,15 @@ export interface PostgresProcess {
   readonly port: number;
   /** The data directory. */
   readonly data: string;
-  /** Ends the server as a crash would, runs `meanwhile`, and starts it again. */
+  /** Crashes the server, runs `meanwhile`, and starts the server again. */
   restart(meanwhile?: () => unknown): Promise<void>;
   stop(): Promise<void>;
 }
 
-/** A data directory to copy: `initdb` takes a second, so it runs once for each machine, version and user. */
+/**
+ * Returns a template data directory. `initdb` takes a second, so it runs only once per machine,
+ * version and user.
+ */
 async function template(): Promise<string> {
   const name = `quorate-initdb-${basename(dirname(bin ?? ""))}-${process.getuid?.() ?? 0}`;
   const path = join(tmpdir(), name);
@@ -62,13 +68,13 @@ async function template(): Promise<string> {
   try {
     renameSync(made, path);
   } catch {
-    // Another process was faster.
+    // Another process created the template first.
     rmSync(made, { recursive: true });
   }
   return path;
 }
 
-/** A temporary directory that belongs to `owner()`. */
+/** Creates a temporary directory that belongs to `owner()`. */
 export function ownedDirectory(): string {
   const { uid, gid = 0 } = owner();
   const directory = mkdtempSync(join(tmpdir(), "quorate-postgres-"));
@@ -76,7 +82,10 @@ export function ownedDirectory(): string {
   return directory;
 }
 
-/** Starts a server without users' passwords. It flushes only if asked to: a crash of its processes loses nothing without. */
+/**
+ * Starts a server that requires no passwords. `fsync` is off unless `durable` is set. Data survives
+ * a process crash either way.
+ */
 export async function startPostgres({ durable = false } = {}): Promise<PostgresProcess> {
   const directory = ownedDirectory();
   const data = join(directory, "data");

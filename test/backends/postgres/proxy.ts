@@ -1,11 +1,17 @@
-/** A proxy in front of PostgreSQL that counts statements, cuts connections in the middle of commits, and swallows packets. */
+/**
+ * A TCP proxy for PostgreSQL that lets tests observe statements, cut connections during commits,
+ * and drop packets.
+ */
 import { once } from "node:events";
 import type { AddressInfo, Socket } from "node:net";
 import { connect, createServer } from "node:net";
 
 /**
- * How a connection is cut at a commit. `before`: PostgreSQL never gets it. `after`: it is carried out, and its answer is lost. `late`:
- * the client sees the cut at once, and PostgreSQL gets the commit when the client has probably repeated it.
+ * The ways to cut a connection during a commit:
+ * - `before`: PostgreSQL never receives the commit.
+ * - `after`: PostgreSQL executes the commit, but the reply is lost.
+ * - `late`: the client is disconnected at once. The commit arrives later, probably after the
+ *   client's retry.
  */
 export const CUTS = ["before", "after", "late"] as const;
 type Cut = (typeof CUTS)[number];
@@ -21,13 +27,16 @@ interface Link {
 
 export class PostgresProxy {
   url = "";
-  /** Sees what a client sends. `swallow`: this passes, and after it nothing, in either direction. */
+  /**
+   * Called with the data that a client sends. Returns the fault to inject. `swallow` forwards this
+   * data and then drops all traffic on the connection.
+   */
   onSent: (text: string) => Cut | "swallow" | undefined | void = () => {};
   cuts = 0;
   readonly #links = new Set<Link>();
   readonly #server = createServer({ noDelay: true });
 
-  static async before(url: string): Promise<PostgresProxy> {
+  static async start(url: string): Promise<PostgresProxy> {
     const proxy = new PostgresProxy();
     const target = new URL(url);
     const port = Number(target.port);
@@ -38,12 +47,12 @@ export class PostgresProxy {
     return proxy;
   }
 
-  /** Connections that listen to the channel of a store, and pass packets. */
+  /** The number of healthy connections that listen on a store's channel. */
   get listeners(): number {
     return [...this.#links].filter(({ listens, swallows }) => listens && !swallows).length;
   }
 
-  /** Cuts this share of the commits, each in a random way. */
+  /** Cuts the connection during the given fraction of commits, with a random choice from `CUTS`. */
   cutCommits(share: number): void {
     this.onSent = (text) =>
       text.includes(".commit($$") && Math.random() < share
@@ -51,7 +60,7 @@ export class PostgresProxy {
         : undefined;
   }
 
-  /** Present connections stay open, and nothing passes them any more. */
+  /** Drops all further traffic on existing connections, without closing them. */
   swallow(which: "listeners" | "all"): void {
     for (const link of this.#links) link.swallows ||= which === "all" || link.listens;
   }
@@ -71,11 +80,11 @@ export class PostgresProxy {
       if (link.swallows) return;
       const text = bytes.toString("latin1");
       link.listens ||= /listen "quorate (?!probe)/.test(text);
-      const fate = cut === undefined ? this.onSent(text) : undefined;
-      if (fate === "swallow") link.swallows = true;
-      else if (fate !== undefined) [cut, this.cuts] = [fate, this.cuts + 1];
-      if (fate === "late") setTimeout(() => server.end(bytes), LATE_MS);
-      if (fate === "late" || fate === "before") client.destroy();
+      const fault = cut === undefined ? this.onSent(text) : undefined;
+      if (fault === "swallow") link.swallows = true;
+      else if (fault !== undefined) [cut, this.cuts] = [fault, this.cuts + 1];
+      if (fault === "late") setTimeout(() => server.end(bytes), LATE_MS);
+      if (fault === "late" || fault === "before") client.destroy();
       else server.write(bytes);
     });
     server.on("data", (bytes: Buffer) => {

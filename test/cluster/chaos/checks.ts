@@ -1,10 +1,10 @@
-/** Checks histories in a thread of its own, one after the other, while the next one is being recorded. */
+/** Checks histories one at a time in a worker thread, so that recording can continue. */
 import { isMainThread, parentPort, Worker } from "node:worker_threads";
 import { check } from "../../../src/testing/checker/check.ts";
 import type { Report } from "../../../src/testing/checker/check.ts";
 import { readLines } from "../../../src/testing/checker/history/lines.ts";
 
-export class Checks {
+export class HistoryChecker {
   readonly #worker = new Worker(new URL(import.meta.url));
   readonly #waiting: ((answer: Report | { readonly error: string }) => void)[] = [];
 

@@ -1,30 +1,30 @@
 /**
- * The clients of a storm: each does one kind of work on the keys of one window, over and over, and everything that it
- * asks and is told is recorded.
+ * The clients of the chaos test. Each client repeats one kind of operation on the keys of one
+ * window. Every request and result is recorded.
  */
 import { text, utf8 } from "../../../src/base/bytes.ts";
 import type { Prng } from "../../../src/base/prng.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import type { Scope } from "../../../src/testing/checker/history/history.ts";
 import type { Recording } from "../recording.ts";
-import { drawnCall } from "../recording.ts";
-import type { Pace } from "./pace.ts";
+import { randomCall } from "../recording.ts";
+import type { Pacer } from "./pace.ts";
 
 const KEYS = 6;
 const LOCKS = 2;
-/** How long who wants a lock waits for it, ms: some are answered that it is not theirs. */
+/** How long a client waits for a lock. It is short enough that some attempts time out. */
 const LOCK_WAIT_MS = 500;
-/** How long a watch is open that is opened again and again, ms. */
-const PART_MS = 2_000;
+/** How long the resuming watch stays open before it is reopened. */
+const REOPEN_MS = 2_000;
 
-/** What the clients of one window share. */
-export interface Field {
+/** State shared by the clients of one window. */
+export interface WindowContext {
   readonly recording: Recording;
-  /** Names of the window's keys, locks and counter begin with it. */
+  /** The prefix of the window's keys, locks and counter. */
   readonly prefix: string;
   readonly scope: Scope;
-  readonly pace: Pace;
-  /** Whether the window is to end. */
+  readonly pace: Pacer;
+  /** Reports whether the clients should stop. */
   readonly isOver: () => boolean;
 }
 
@@ -35,19 +35,24 @@ export interface Client {
 }
 
 /** Reads and writes single keys and the whole range, at random. */
-export async function editor(field: Field, { name, q, random }: Client): Promise<void> {
-  for (let count = 0; !field.isOver(); count++) {
-    await field.pace.turn();
-    await field.recording.call(
+export async function runEditor(
+  context: WindowContext,
+  { name, q, random }: Client,
+): Promise<void> {
+  for (let count = 0; !context.isOver(); count++) {
+    await context.pace.wait();
+    await context.recording.call(
       name,
       q.commitment.keyspace,
-      drawnCall(random, field, KEYS, `${name}-${count}`),
+      randomCall(random, context, KEYS, `${name}-${count}`),
     );
   }
 }
 
-/** How often a counter was certainly, and perhaps once more, counted up. */
-export interface Counted {
+/**
+ * Counts a counter's increments: `certainly` were acknowledged, and `perhaps` ended with an error.
+ */
+export interface IncrementCounts {
   certainly: number;
   perhaps: number;
 }
@@ -56,22 +61,22 @@ export function counterKey(prefix: string): ReturnType<typeof utf8> {
   return utf8(`${prefix}counter`);
 }
 
-/** Counts up: reads, and writes one more unless somebody else has. */
-export async function counter(
-  { recording, prefix, pace, isOver }: Field,
+/** Increments the counter in a loop, using compare-and-swap. */
+export async function runCounter(
+  { recording, prefix, pace, isOver }: WindowContext,
   { name, q }: Client,
-  counted: Counted,
+  counted: IncrementCounts,
 ): Promise<void> {
   const key = counterKey(prefix);
   const { keyspace } = q.commitment;
   while (!isOver()) {
-    await pace.turn();
+    await pace.wait();
     const read = await recording.call(name, keyspace, { kind: "range", key });
     if (read === undefined) continue;
     const [kv] = read.kvs;
     const target = { kind: "mod", value: kv?.modRevision ?? 0 } as const;
     const value = utf8(String(Number(kv === undefined ? 0 : text(kv.value)) + 1));
-    await pace.turn();
+    await pace.wait();
     const answer = await recording.call(name, keyspace, {
       kind: "txn",
       compare: [{ key, result: "equal", target }],
@@ -83,13 +88,13 @@ export async function counter(
   }
 }
 
-/** Takes a lock, holds it over a write, and gives it back. */
-export async function locker(
-  { recording, prefix, pace, isOver }: Field,
+/** Acquires a lock, holds it briefly and releases it, in a loop. */
+export async function runLocker(
+  { recording, prefix, pace, isOver }: WindowContext,
   { name, q, random }: Client,
 ): Promise<void> {
   while (!isOver()) {
-    await pace.turn();
+    await pace.wait();
     const lock = `${prefix}${random.below(LOCKS)}`;
     const acquired = await recording.operation(
       name,
@@ -99,8 +104,8 @@ export async function locker(
     );
     if (acquired?.ok !== true) continue;
     const { token } = acquired;
-    await pace.turn();
-    // What it certainly owned until now, by its own account.
+    await pace.wait();
+    // If lease time remains, the client has certainly held the lock until now.
     const held = acquired.remainingMs() > 0;
     if (!held) recording.record({ type: "lost", process: name, name: lock, token });
     await recording.operation(
@@ -112,9 +117,12 @@ export async function locker(
   }
 }
 
-/** Watches the window's keys without an end, and again and again for a while, going on where it was. */
-export async function watchers(
-  { recording, scope, isOver }: Field,
+/**
+ * Runs two watches on the window's keys. The first stays open. The second is repeatedly closed and
+ * resumed.
+ */
+export async function runWatchers(
+  { recording, scope, isOver }: WindowContext,
   { name, q }: Client,
   from: number,
   done: { readonly signal: AbortSignal; readonly seen: (revision: number) => void },
@@ -131,7 +139,7 @@ export async function watchers(
   let next = from;
   for (let turn = 0; !isOver(); turn++) {
     const part = new AbortController();
-    setTimeout(() => part.abort(), PART_MS);
+    setTimeout(() => part.abort(), REOPEN_MS);
     await recording.watch(
       {
         process: name,

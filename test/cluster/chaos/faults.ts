@@ -1,24 +1,26 @@
 /**
- * Carries out the rounds of a storm: every few seconds a member is killed and started again, at times on a disk that refuses a
- * write, and meanwhile another one is paused, or does not reach or hear somebody.
+ * Injects the faults of the chaos test in rounds of a few seconds. Each round kills and restarts
+ * one member, sometimes on a failing disk. Meanwhile another member is paused or partitioned in one
+ * direction.
  *
- * Invariant: whatever was done is undone before the next round begins, so that a storm always has a majority again.
+ * Invariant: every fault is undone before the next round begins, so the cluster always regains its
+ * quorum.
  */
 import { spawnSync } from "node:child_process";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Prng } from "../../../src/base/prng.ts";
 import type { Process } from "../processes.ts";
-import type { Ruling } from "../fault-proxy/rules.ts";
+import type { DirectedRule } from "../fault-proxy/rules.ts";
 import { PASS } from "../fault-proxy/rules.ts";
 import type { Disturbance } from "./round.ts";
-import { drawnRound, ROUND_MS } from "./round.ts";
+import { randomRound, ROUND_MS } from "./round.ts";
 
-/** How long a disk that is to fail has time for it: as many writes may never come. */
-const FAILING_MS = 10_000;
+/** How long to wait for an injected disk error. The member may never write enough to trigger it. */
+const DISK_ERROR_WAIT_MS = 10_000;
 
-/** How the members of a storm reach each other. */
+/** Controls the network between the members. */
 export interface Network {
-  rule(...rulings: readonly Ruling[]): Promise<void>;
+  rule(...rulings: readonly DirectedRule[]): Promise<void>;
   heal(): Promise<void>;
 }
 
@@ -29,11 +31,11 @@ export interface FaultCounts {
   diskErrors: number;
 }
 
-/** Why no disk can be made to refuse writes here, or false. */
+/** Returns the reason why strace cannot inject disk errors on this machine, or false if it can. */
 export function straceMissing(): string | false {
   const tried = spawnSync("strace", ["--seccomp-bpf", "-f", "-qq", "-o", "/dev/null", "true"]);
   if (tried.error !== undefined) return "strace is not installed";
-  return tried.status === 0 ? false : "strace may not trace here";
+  return tried.status === 0 ? false : "strace is not permitted to trace processes";
 }
 
 export class Faults {
@@ -41,23 +43,23 @@ export class Faults {
   readonly #members: readonly Process[];
   readonly #network: Network;
   readonly #random: Prng;
-  readonly #say: (what: string) => void;
+  readonly #log: (what: string) => void;
   readonly #hasDiskErrors = straceMissing() === false;
 
   constructor(
     members: readonly Process[],
     network: Network,
     random: Prng,
-    say: (what: string) => void,
+    log: (what: string) => void,
   ) {
     this.#members = members;
     this.#network = network;
     this.#random = random;
-    this.#say = say;
+    this.#log = log;
   }
 
-  /** Whether every kind of fault that can happen here has happened. */
-  get hadAll(): boolean {
+  /** Whether every kind of fault that this setup supports has been injected. */
+  get hasInjectedAll(): boolean {
     const { kills, stops, partitions, diskErrors } = this.counts;
     const isAlone = this.#members.length === 1;
     return (
@@ -67,12 +69,12 @@ export class Faults {
     );
   }
 
-  /** Round after round, until `over` aborts; then everything is as it was. */
+  /** Injects rounds of faults until `over` aborts. No fault is active when it returns. */
   async run(over: AbortSignal): Promise<void> {
     const names = this.#members.map(({ name }) => name);
     while (!over.aborted) {
       const end = performance.now() + ROUND_MS;
-      const { victim, downMs, failingWrite, disturbance } = drawnRound(this.#random, names);
+      const { victim, downMs, failingWrite, disturbance } = randomRound(this.#random, names);
       await Promise.all([
         this.#kill(this.#member(victim), downMs, failingWrite),
         disturbance === undefined ? undefined : this.#disturb(disturbance),
@@ -91,7 +93,7 @@ export class Faults {
   }
 
   async #kill(member: Process, downMs: number, failingWrite: number | undefined): Promise<void> {
-    this.#say(`kill ${member.name}`);
+    this.#log(`kill ${member.name}`);
     await member.kill();
     this.counts.kills++;
     await pause(downMs);
@@ -99,20 +101,23 @@ export class Faults {
     else await this.#startOnBadDisk(member, failingWrite);
   }
 
-  /** Starts it on a disk that will refuse writes, and anew when it has ended of that. */
+  /**
+   * Starts the member on a disk that will fail. Restarts it on a healthy disk after it exits or the
+   * wait times out.
+   */
   async #startOnBadDisk(member: Process, failingWrite: number): Promise<void> {
     const inject = `inject=pwrite64:error=EIO:when=${failingWrite}+`;
     const strace = ["strace", "-D", "-f", "-qq", "--seccomp-bpf", "-o", "/dev/null"];
-    // It may end of it before it serves.
+    // The disk error may end the process before it is ready.
     await member.start([...strace, "-e", "trace=pwrite64", "-e", inject]).catch(() => {});
     const late = new AbortController();
     const isOver = await Promise.race([
       member.ended().then(() => true),
-      pause(FAILING_MS, false, { signal: late.signal }).catch(() => false),
+      pause(DISK_ERROR_WAIT_MS, false, { signal: late.signal }).catch(() => false),
     ]);
     late.abort();
     if (isOver) this.counts.diskErrors++;
-    this.#say(`disk of ${member.name} ${isOver ? "failed" : "did not come to fail"}`);
+    this.#log(`disk of ${member.name} ${isOver ? "failed" : "did not fail in time"}`);
     await member.kill();
     await member.start();
   }
@@ -122,8 +127,8 @@ export class Faults {
     if (what.kind === "stop") return await this.#stop(this.#member(name), forMs);
     const { others, isDeaf, rule: kind } = what;
     const whom = others.join(" and ");
-    this.#say(
-      `${name} ${isDeaf ? "does not hear" : "is not heard by"} ${whom} for ${forMs} ms, ${kind}`,
+    this.#log(
+      `${name} ${isDeaf ? "cannot receive from" : "cannot send to"} ${whom} for ${forMs} ms, ${kind}`,
     );
     this.counts.partitions++;
     const ways = others.map((other) =>
@@ -135,7 +140,7 @@ export class Faults {
   }
 
   async #stop(member: Process, forMs: number): Promise<void> {
-    this.#say(`stop ${member.name} for ${forMs} ms`);
+    this.#log(`pause ${member.name} for ${forMs} ms`);
     this.counts.stops++;
     member.signal("SIGSTOP");
     await pause(forMs);

@@ -1,23 +1,24 @@
 /**
- * `npm run chaos`: a storm over real members, told on standard error while it goes on and as one line of JSON at its end. Exits
- * with 1 if something was lost, could not be, or grew.
+ * `npm run chaos` runs a chaos test on real members. It logs progress to standard error and prints
+ * the report as one line of JSON. It exits with 1 if a check fails, for example on a lost write, an
+ * invalid history or growing memory use.
  */
 import { writeFileSync } from "node:fs";
 import { commandLine, refuse, wholeNumber } from "../../../tools/script.ts";
 import { ProcessCluster } from "../processes.ts";
 import { straceMissing } from "./faults.ts";
 import { NamespacedCluster, namespacesMissing } from "./namespaces.ts";
-import type { StormCluster } from "./chaos.ts";
-import { Storm, wrongIn } from "./chaos.ts";
+import type { ChaosCluster } from "./chaos.ts";
+import { ChaosTest, findProblems } from "./chaos.ts";
 
 const USAGE = `npm run chaos -- [options]
 
-  --minutes M    how long at least, default 30; a storm lasts until every kind of fault has happened
-  --nodes N      members, default 3
-  --seed S       of what goes wrong, default 1
-  --quiet        full load, nothing goes wrong, and nobody is to be elected
-  --namespaces   each member has a network of its own; for root, with ip and nft
-  --json FILE    writes the report there too`;
+  --minutes M    minimum duration, default 30; the test runs until every kind of fault has happened
+  --nodes N      number of members, default 3
+  --seed S       seed for the faults, default 1
+  --quiet        run at full load without faults, and fail on any election
+  --namespaces   run each member in its own network namespace; needs root and iproute2
+  --json FILE    also write the report to FILE`;
 
 const { values } = commandLine(USAGE, {
   minutes: { type: "string", default: "30" },
@@ -35,18 +36,19 @@ const impossible = values.namespaces && namespacesMissing();
 if (impossible !== false) refuse(`--namespaces: ${impossible}`);
 
 const began = Date.now();
-const say = (what: string): void => {
+const log = (what: string): void => {
   console.error(`${((Date.now() - began) / 1_000).toFixed(1).padStart(7)} s  ${what}`);
 };
 
-/** Where the storm takes place, and how to leave it. */
-async function cluster(): Promise<StormCluster & { readonly close: () => Promise<void> }> {
+/** Starts the cluster under test. */
+async function startCluster(): Promise<ChaosCluster & { readonly close: () => Promise<void> }> {
   if (values.namespaces) {
     const found = await NamespacedCluster.start(nodes);
     const { members, url } = found;
     return { members, url, network: found, close: () => found.close() };
   }
-  // With nothing to disturb, members reach each other directly: what is measured is theirs alone.
+  // Without faults, the members connect directly, so the fault proxy does not affect the
+  // measurement.
   const found = await ProcessCluster.start(nodes, { linked: !values.quiet });
   const nothing = { rule: () => Promise.resolve(), heal: () => Promise.resolve() };
   const network = values.quiet ? nothing : found.links;
@@ -55,15 +57,15 @@ async function cluster(): Promise<StormCluster & { readonly close: () => Promise
 }
 
 async function main(): Promise<void> {
-  const options = { seconds: minutes * 60, seed, isQuiet: values.quiet, say };
+  const options = { seconds: minutes * 60, seed, isQuiet: values.quiet, log };
   const without = straceMissing();
-  if (without !== false && !values.quiet) say(`without failing disks: ${without}`);
-  const place = await cluster();
+  if (without !== false && !values.quiet) log(`disk errors are not injected: ${without}`);
+  const place = await startCluster();
   try {
-    const report = await new Storm(place, options).run();
+    const report = await new ChaosTest(place, options).run();
     console.log(JSON.stringify(report));
     if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(report)}\n`);
-    const wrong = wrongIn(report, values.quiet);
+    const wrong = findProblems(report, values.quiet);
     for (const each of wrong) console.error(each);
     if (wrong.length > 0) process.exitCode = 1;
   } finally {

@@ -1,29 +1,32 @@
-/** What the members of a storm have resident, minute by minute. */
+/** Samples the resident memory of the members during a chaos test. */
 import { readFileSync } from "node:fs";
 
-const LOOK_MS = 1_000;
+const SAMPLE_MS = 1_000;
 const MINUTE_MS = 60_000;
-/** How much more the last third of a storm may have than the middle one: by a part, and by this many MiB. */
+/**
+ * Memory use in the last third of the test may exceed the middle third by this fraction plus
+ * `SLACK_MIB`.
+ */
 const GROWTH_MAX = 0.2;
 const SLACK_MIB = 32;
 
-export class Memory {
+export class MemorySampler {
   readonly #beganMs = performance.now();
-  /** Most that a member had in each minute, MiB. */
+  /** Peak resident memory of any member in each minute, in MiB. */
   readonly perMinute: number[] = [];
   readonly #timer: NodeJS.Timeout;
 
   constructor(pids: () => readonly (number | undefined)[]) {
     this.#timer = setInterval(() => {
-      for (const pid of pids()) this.#look(pid);
-    }, LOOK_MS);
+      for (const pid of pids()) this.#sample(pid);
+    }, SAMPLE_MS);
   }
 
   stop(): void {
     clearInterval(this.#timer);
   }
 
-  #look(pid: number | undefined): void {
+  #sample(pid: number | undefined): void {
     const mib = pid === undefined ? 0 : residentMib(pid);
     const minute = Math.floor((performance.now() - this.#beganMs) / MINUTE_MS);
     while (this.perMinute.length <= minute) this.perMinute.push(0);
@@ -31,7 +34,7 @@ export class Memory {
   }
 }
 
-/** Whether what grew in each minute has ceased to; undefined: too short to tell. */
+/** Reports whether memory use has levelled off. Returns undefined if there are too few samples. */
 export function isFlat(perMinute: readonly number[]): boolean | undefined {
   const third = Math.floor(perMinute.length / 3);
   if (third < 2) return undefined;
@@ -40,7 +43,7 @@ export function isFlat(perMinute: readonly number[]): boolean | undefined {
   return last <= middle * (1 + GROWTH_MAX) + SLACK_MIB;
 }
 
-/** 0: it is gone. */
+/** Returns 0 if the process has exited. */
 function residentMib(pid: number): number {
   try {
     const found = /^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"));

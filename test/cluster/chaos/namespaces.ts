@@ -1,29 +1,29 @@
 /**
- * Members in network namespaces of their own, each behind a virtual cable on one bridge: what is lost between them is lost by the
- * kernel, as packets, and TCP notices as it would between machines. Needs root and iproute2.
+ * Runs each member in its own network namespace, connected to one bridge by a veth pair. The kernel
+ * drops real packets, so TCP behaves as it does between machines. Needs root and iproute2.
  *
- * One direction is cut by a wrong hardware address of the other side, which says nothing to whoever sends: a route that refuses
- * would be an error at once.
+ * To block one direction, the sender is given a wrong MAC address for the receiver. This drops
+ * packets silently, whereas a reject route would give the sender an immediate error.
  */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Process } from "../processes.ts";
-import type { Ruling } from "../fault-proxy/rules.ts";
+import type { DirectedRule } from "../fault-proxy/rules.ts";
 import type { Network } from "./faults.ts";
 
-const NOWHERE = "02:00:00:00:00:fe";
-const CABLE = "eth0";
+const UNUSED_MAC = "02:00:00:00:00:fe";
+const DEVICE = "eth0";
 
-/** Runs `ip` with these words; throws what it says. */
+/** Runs `ip`. Throws its error output if it fails. */
 function ip(...words: readonly string[]): void {
   const { status, stderr, error } = spawnSync("ip", [...words], { encoding: "utf8" });
   if (error !== undefined) throw error;
   if (status !== 0) throw new Error(`ip ${words.join(" ")}: ${stderr.trim()}`);
 }
 
-/** Why there can be no namespaces here, or false. */
+/** Returns the reason why network namespaces are unavailable, or false if they are available. */
 export function namespacesMissing(): string | false {
   if (process.getuid?.() !== 0) return "network namespaces need root";
   const name = `quorate-try-${process.pid}`;
@@ -46,7 +46,7 @@ export class NamespacedCluster implements Network {
   static async start(count: number): Promise<NamespacedCluster> {
     const cluster = new NamespacedCluster();
     try {
-      cluster.#lay();
+      cluster.#createBridge();
       for (let at = 1; at <= count; at++) cluster.#add(`m${at}`, at);
       await Promise.all(cluster.members.map((member) => member.start()));
     } catch (error) {
@@ -60,13 +60,13 @@ export class NamespacedCluster implements Network {
     return `quorate://${this.members.map(({ client }) => client).join(",")}`;
   }
 
-  /** Packets pass, or are lost: how does not matter to who sends them. */
-  rule(...rulings: readonly Ruling[]): Promise<void> {
+  /** Applies the rules. Every kind of rule except `pass` drops packets. */
+  rule(...rulings: readonly DirectedRule[]): Promise<void> {
     for (const { from, to, rule } of rulings) {
       const at = this.#addresses.get(to) ?? "";
       const inside = ["-n", this.#namespace(from), "neigh"];
-      if (rule.kind === "pass") this.#forget(inside, at);
-      else ip(...inside, "replace", at, "lladdr", NOWHERE, "dev", CABLE, "nud", "permanent");
+      if (rule.kind === "pass") this.#deleteNeighbour(inside, at);
+      else ip(...inside, "replace", at, "lladdr", UNUSED_MAC, "dev", DEVICE, "nud", "permanent");
     }
     return Promise.resolve();
   }
@@ -90,7 +90,7 @@ export class NamespacedCluster implements Network {
     return `quorate-${process.pid}-${name}`;
   }
 
-  #lay(): void {
+  #createBridge(): void {
     ip("link", "add", this.#bridge, "type", "bridge");
     ip("addr", "add", `${this.#subnet}.254/24`, "dev", this.#bridge);
     ip("link", "set", this.#bridge, "up");
@@ -104,18 +104,18 @@ export class NamespacedCluster implements Network {
     this.#addresses.set(name, address);
     ip("link", "add", outside, "type", "veth", "peer", "name", inside);
     ip("link", "set", outside, "master", this.#bridge, "up");
-    ip("link", "set", inside, "netns", namespace, "name", CABLE);
-    ip("-n", namespace, "addr", "add", `${address}/24`, "dev", CABLE);
-    for (const device of [CABLE, "lo"]) ip("-n", namespace, "link", "set", device, "up");
+    ip("link", "set", inside, "netns", namespace, "name", DEVICE);
+    ip("-n", namespace, "addr", "add", `${address}/24`, "dev", DEVICE);
+    for (const device of [DEVICE, "lo"]) ip("-n", namespace, "link", "set", device, "up");
     this.members.push(
       new Process({
         name,
         client: `${address}:2379`,
         peer: `${address}:2380`,
         directory: join(this.directory, name),
-        guise: "serve",
+        command: "serve",
         flags: () => ["--insecure-bind", "--initial-cluster", this.#initial()],
-        behind: ["ip", "netns", "exec", namespace],
+        wrapper: ["ip", "netns", "exec", namespace],
       }),
     );
   }
@@ -124,8 +124,10 @@ export class NamespacedCluster implements Network {
     return this.members.map(({ name, peer }) => `${name}=http://${peer}`).join(",");
   }
 
-  /** Whoever was not made unreachable has nothing to forget. */
-  #forget(inside: readonly string[], address: string): void {
-    spawnSync("ip", [...inside, "del", address, "dev", CABLE]);
+  /**
+   * Deletes the neighbour entry of `address`. Errors are ignored because the entry may not exist.
+   */
+  #deleteNeighbour(inside: readonly string[], address: string): void {
+    spawnSync("ip", [...inside, "del", address, "dev", DEVICE]);
   }
 }

@@ -1,7 +1,10 @@
-/** Lets so many begin in a second, whoever they are; what was missed in an outage is not made up for. */
+/**
+ * Limits how many operations all clients together start per second. It allows no burst after an
+ * outage.
+ */
 import { setTimeout as pause } from "node:timers/promises";
 
-export class Pace {
+export class Pacer {
   readonly #gapMs: number;
   #nextMs = performance.now();
 
@@ -9,7 +12,7 @@ export class Pace {
     this.#gapMs = 1_000 / perSecond;
   }
 
-  async turn(): Promise<void> {
+  async wait(): Promise<void> {
     const nowMs = performance.now();
     this.#nextMs = Math.max(this.#nextMs + this.#gapMs, nowMs);
     await pause(this.#nextMs - nowMs);

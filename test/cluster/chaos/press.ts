@@ -1,13 +1,16 @@
-/** Puts one key after another, so many at once, as fast as they are taken: full load, of which nothing is recorded. */
+/**
+ * Generates full load: concurrent puts, sent as fast as the cluster accepts them. The puts are not
+ * recorded.
+ */
 import { utf8 } from "../../../src/base/bytes.ts";
 import { connect } from "../../../src/sdk/index.ts";
 
 const IN_FLIGHT = 128;
-/** They are written again and again: a store that only grew would be another test. */
+/** The keys are reused, because this is not a test of an ever-growing keyspace. */
 const KEYS = 10_000;
 
-/** Presses until `over` aborts; resolves with the number of puts. */
-export async function press(url: string, over: AbortSignal): Promise<number> {
+/** Sends puts until `over` aborts. Returns the number of puts. */
+export async function generateLoad(url: string, over: AbortSignal): Promise<number> {
   await using q = await connect(url, { service: "press" });
   let count = 0;
   const value = utf8("v".repeat(64));

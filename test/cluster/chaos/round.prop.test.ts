@@ -1,21 +1,21 @@
-/** What a storm draws and how it judges, without a storm. */
+/** Tests the chaos test's fault generator and memory check, without a cluster. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../support/properties.ts";
 import { prng } from "../../../src/base/prng.ts";
 import { isFlat } from "./memory.ts";
-import { drawnRound, ROUND_MS } from "./round.ts";
+import { randomRound, ROUND_MS } from "./round.ts";
 
 const names = (count: number): readonly string[] =>
   Array.from({ length: count }, (_, at) => `m${at + 1}`);
 
-test("[CLS-21] a seed means the same rounds, each of which is undone before the next and disturbs another than it kills (any seed, 2 to 7 members)", () => {
+test("[CLS-21] fault rounds are reproducible, do not overlap, and never pause or partition the killed member", () => {
   fc.assert(
     fc.property(fc.nat(), fc.integer({ min: 2, max: 7 }), (seed, count) => {
       const [random, again] = [prng(seed), prng(seed)];
       for (let at = 0; at < 20; at++) {
-        const round = drawnRound(random, names(count));
-        assert.deepEqual(drawnRound(again, names(count)), round);
+        const round = randomRound(random, names(count));
+        assert.deepEqual(randomRound(again, names(count)), round);
         const { victim, disturbance } = round;
         assert.ok(disturbance !== undefined && disturbance.member !== victim);
         const { member, afterMs, forMs, what } = disturbance;
@@ -27,12 +27,12 @@ test("[CLS-21] a seed means the same rounds, each of which is undone before the 
   );
 });
 
-test("[CLS-21] every kind of fault is drawn, in every direction (seed 1, 200 rounds)", () => {
+test("[CLS-21] 200 rounds include every kind of fault and both partition directions", () => {
   const random = prng(1);
-  const rounds = Array.from({ length: 200 }, () => drawnRound(random, names(3)));
+  const rounds = Array.from({ length: 200 }, () => randomRound(random, names(3)));
   const kinds = new Set(
     rounds.map(({ disturbance }) => {
-      const what = disturbance?.what ?? assert.fail("there are others");
+      const what = disturbance?.what ?? assert.fail("the round has no pause or partition");
       return what.kind === "stop" ? "stop" : `${what.isDeaf}, ${what.rule}, ${what.others.length}`;
     }),
   );
@@ -40,7 +40,7 @@ test("[CLS-21] every kind of fault is drawn, in every direction (seed 1, 200 rou
   assert.ok(rounds.some(({ failingWrite }) => failingWrite !== undefined));
 });
 
-test("[CLS-21] memory that grows and levels off is flat, memory that goes on growing is not (30 minutes)", () => {
+test("[CLS-21] the memory check accepts usage that levels off and rejects usage that keeps growing", () => {
   const minutes = Array.from({ length: 30 }, (_, at) => at);
   assert.equal(isFlat(minutes.map((at) => 100 + Math.min(at, 9) * 10)), true);
   assert.equal(isFlat(minutes.map((at) => 100 + at * 10)), false);

@@ -1,13 +1,19 @@
-/** What goes wrong in one round of a storm, drawn as a whole: a seed means the same rounds however long each step takes. */
+/**
+ * Chooses the faults for one round of the chaos test. All choices are made up front, so a seed
+ * produces the same rounds regardless of timing.
+ */
 import type { Prng } from "../../../src/base/prng.ts";
 
 export const ROUND_MS = 5_000;
-/** Of a round: by then everything has been undone. */
+/** Pauses and partitions end at most this long after the round starts. */
 const OVER_MS = 4_000;
 const BEGINS_MS_MAX = 2_000;
 const LASTS_MS_MIN = 300;
 const DOWN_MS = { least: 100, most: 1_500 };
-/** Writes of one thread after which a disk refuses them; a member under load makes so many in a second or two. */
+/**
+ * Maximum number of writes by one thread before the disk fails. A member under load reaches it in a
+ * second or two.
+ */
 const WRITES_MAX = 40;
 
 export interface Disturbance {
@@ -16,7 +22,10 @@ export interface Disturbance {
   readonly forMs: number;
   readonly what:
     | { readonly kind: "stop" }
-    /** One way: it does not hear the others, or is not heard. */
+    /**
+     * A one-way partition. The member cannot receive from `others` if `isDeaf`, and cannot send to
+     * them otherwise.
+     */
     | {
         readonly kind: "part";
         readonly others: readonly string[];
@@ -27,15 +36,15 @@ export interface Disturbance {
 
 export interface Round {
   readonly victim: string;
-  /** Between its death and its start. */
+  /** Time between the victim's kill and its restart. */
   readonly downMs: number;
-  /** Its disk refuses writes from this one on. */
+  /** After the restart, the victim's disk fails the write with this number and all later writes. */
   readonly failingWrite: number | undefined;
-  /** Of another member. */
+  /** A pause or partition of a member other than the victim. */
   readonly disturbance: Disturbance | undefined;
 }
 
-export function drawnRound(random: Prng, names: readonly string[]): Round {
+export function randomRound(random: Prng, names: readonly string[]): Round {
   const one = <T>(of: readonly T[]): T => of[random.below(of.length)] as T;
   const between = (least: number, most: number): number => least + random.below(most - least);
   const victim = one(names);

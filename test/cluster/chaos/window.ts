@@ -1,6 +1,6 @@
 /**
- * A part of a storm that is recorded and checked by itself: clients at work on keys of their own, which nobody used before.
- * Bounded, so that neither the record nor the search for an order grows with the storm.
+ * A window is a time slice of the chaos test that uses fresh keys and is recorded and checked
+ * separately. Windows bound the size of the history and the cost of the linearizability check.
  */
 import { text, utf8 } from "../../../src/base/bytes.ts";
 import type { Prng } from "../../../src/base/prng.ts";
@@ -8,18 +8,18 @@ import { prng } from "../../../src/base/prng.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import type { Header } from "../../../src/testing/checker/history/history.ts";
-import { written } from "../../../src/testing/checker/history/lines.ts";
+import { formatHistory } from "../../../src/testing/checker/history/lines.ts";
 import { until } from "../../support/until.ts";
 import { Recording } from "../recording.ts";
-import type { Client, Counted, Field } from "./clients.ts";
-import { counter, counterKey, editor, locker, watchers } from "./clients.ts";
-import type { Pace } from "./pace.ts";
+import type { Client, IncrementCounts, WindowContext } from "./clients.ts";
+import { runCounter, counterKey, runEditor, runLocker, runWatchers } from "./clients.ts";
+import type { Pacer } from "./pace.ts";
 
-/** How long what was going on may take to end when nobody begins anything any more. */
+/** Timeout for each step that finishes a window after the clients have stopped. */
 const END_MS = 60_000;
 const MARGIN_MS = 200;
 
-export interface Crowd {
+export interface ChaosClients {
   readonly editors: readonly Client[];
   readonly counters: readonly Client[];
   readonly lockers: readonly Client[];
@@ -27,21 +27,21 @@ export interface Crowd {
 }
 
 export interface WindowResult {
-  /** The history, as `quorate check` reads it. */
+  /** The history, in the input format of `quorate check`. */
   readonly lines: string;
   readonly operations: number;
   readonly indefinite: number;
   readonly ownerships: number;
   readonly told: number;
-  readonly counted: Counted & { readonly found: number };
+  readonly counted: IncrementCounts & { readonly found: number };
 }
 
-/** Connects everybody who is to be in a storm. */
-export async function crowd(
+/** Connects all clients of the chaos test. */
+export async function connectClients(
   url: string,
   random: Prng,
   sizes: { readonly editors: number; readonly counters: number; readonly lockers: number },
-): Promise<Crowd> {
+): Promise<ChaosClients> {
   const client = async (name: string): Promise<Client> => ({
     name,
     q: await connect(url, { service: name }),
@@ -57,36 +57,41 @@ export async function crowd(
   };
 }
 
-export async function leave({ editors, counters, lockers, watcher }: Crowd): Promise<void> {
+export async function closeClients({
+  editors,
+  counters,
+  lockers,
+  watcher,
+}: ChaosClients): Promise<void> {
   const all = [...editors, ...counters, ...lockers, watcher];
   await Promise.all(all.map(({ q }) => q.close()));
 }
 
 export async function recordWindow(
   name: string,
-  { editors, counters, lockers, watcher }: Crowd,
-  pace: Pace,
+  { editors, counters, lockers, watcher }: ChaosClients,
+  pace: Pacer,
   isOver: () => boolean,
 ): Promise<WindowResult> {
   const prefix = `storm/${name}/`;
   const scope = { key: utf8(prefix), end: utf8(`storm/${name}0`) };
   const recording = new Recording();
-  const field: Field = { recording, prefix, scope, pace, isOver };
+  const context: WindowContext = { recording, prefix, scope, pace, isOver };
   const { keyspace } = watcher.q.commitment;
-  const since = await standing(watcher.q);
+  const since = await currentRevision(watcher.q);
   const counted = { certainly: 0, perhaps: 0 };
   let seen = 0;
   const done = new AbortController();
-  const watching = watchers(field, watcher, since + 1, {
+  const watching = runWatchers(context, watcher, since + 1, {
     signal: done.signal,
     seen: (revision) => (seen = revision),
   });
   await Promise.all([
-    ...editors.map((each) => editor(field, each)),
-    ...counters.map((each) => counter(field, each, counted)),
-    ...lockers.map((each) => locker(field, each)),
+    ...editors.map((each) => runEditor(context, each)),
+    ...counters.map((each) => runCounter(context, each, counted)),
+    ...lockers.map((each) => runLocker(context, each)),
   ]);
-  const last = await finish(watcher, field);
+  const last = await finish(watcher, context);
   await until(
     () => seen >= last,
     () => `the watch is at ${seen}, ${last} was written`,
@@ -95,13 +100,13 @@ export async function recordWindow(
   done.abort();
   await watching;
   const found = await keyspace.call({ kind: "range", key: counterKey(prefix) });
-  await tidy(watcher.q, scope);
+  await cleanUp(watcher.q, scope);
   const header: Header = { unitMs: 1, marginMs: MARGIN_MS, since, scope: [scope] };
   const count = (holds: (event: Recording["events"][number]) => boolean): number =>
     recording.events.filter(holds).length;
   return {
-    lines: written(recording.events, header),
-    operations: recording.answered,
+    lines: formatHistory(recording.events, header),
+    operations: recording.completed,
     indefinite: count(({ type }) => type === "indefinite"),
     ownerships: count((each) => each.type === "invoke" && each.call.kind === "release"),
     told: count(({ type }) => type === "batch"),
@@ -112,31 +117,40 @@ export async function recordWindow(
   };
 }
 
-/** The store's revision. */
-async function standing(q: Quorate): Promise<number> {
-  const { revision } = await again(() =>
+/** Returns the store's current revision. */
+async function currentRevision(q: Quorate): Promise<number> {
+  const { revision } = await retry(() =>
     q.commitment.keyspace.call({ kind: "range", key: utf8("storm/") }),
   );
   return revision;
 }
 
-/** Reads everything, and writes one more key: who is told of that was told of everything. */
-async function finish({ name, q }: Client, { recording, scope, prefix }: Field): Promise<number> {
+/**
+ * Writes a final key, reads all keys, and returns the revision of the write. A watch that reaches
+ * this revision has seen every change.
+ */
+async function finish(
+  { name, q }: Client,
+  { recording, scope, prefix }: WindowContext,
+): Promise<number> {
   const { keyspace } = q.commitment;
   const put = { kind: "put", key: utf8(`${prefix}end`), value: utf8("") } as const;
-  const { revision } = await again(() => recording.call(name, keyspace, put));
-  await again(() => recording.call(name, keyspace, { kind: "range", ...scope }));
+  const { revision } = await retry(() => recording.call(name, keyspace, put));
+  await retry(() => recording.call(name, keyspace, { kind: "range", ...scope }));
   return revision;
 }
 
-/** What is over takes no room. */
-async function tidy({ commitment: { keyspace } }: Quorate, scope: Field["scope"]): Promise<void> {
-  const { revision } = await again(() => keyspace.call({ kind: "deleteRange", ...scope }));
-  await again(() => keyspace.call({ kind: "compact", revision }));
+/** Deletes the window's keys and compacts the history to free the space. */
+async function cleanUp(
+  { commitment: { keyspace } }: Quorate,
+  scope: WindowContext["scope"],
+): Promise<void> {
+  const { revision } = await retry(() => keyspace.call({ kind: "deleteRange", ...scope }));
+  await retry(() => keyspace.call({ kind: "compact", revision }));
 }
 
-/** Until it succeeds: an outage may be longer than a call waits. */
-async function again<T>(act: () => Promise<T | undefined>): Promise<T> {
+/** Retries `act` for up to `END_MS`, because an outage may outlast the timeout of one call. */
+async function retry<T>(act: () => Promise<T | undefined>): Promise<T> {
   const end = performance.now() + END_MS;
   for (;;) {
     try {
@@ -145,6 +159,6 @@ async function again<T>(act: () => Promise<T | undefined>): Promise<T> {
     } catch (error) {
       if (performance.now() > end) throw error;
     }
-    if (performance.now() > end) throw new Error(`nothing was carried out for ${END_MS} ms`);
+    if (performance.now() > end) throw new Error(`no attempt succeeded within ${END_MS} ms`);
   }
 }

@@ -1,10 +1,13 @@
 /**
- * One direction of one connection between two members: bytes come from `source` and go to `sink` as the rule in force says.
+ * One direction of a connection between two members. Forwards bytes from `source` to `sink`
+ * according to the current rule.
  *
- * Invariants: I1 what is passed on is a prefix of what came, in its order: a direction that has swallowed bytes passes nothing
- * on any more, and is reset when it would. I2 what waits is bounded: while bytes are held or delayed no more than
- * `WAITING_BYTES_MAX` are taken, the rest stays in the kernel, as it does when packets are lost. I3 an end is passed on
- * behind the bytes in front of it.
+ * Invariants:
+ * - I1 The forwarded bytes are a prefix of the received bytes. After dropping bytes, a flow resets
+ *   the connection instead of forwarding more.
+ * - I2 A flow stops reading when it has buffered `WAITING_BYTES_MAX` bytes. The rest stays in the
+ *   kernel, as it does during packet loss.
+ * - I3 The end of the stream is forwarded after all earlier bytes.
  */
 import type { Socket } from "node:net";
 import type { LinkRule } from "./rules.ts";
@@ -66,7 +69,7 @@ export class Flow {
     this.#advance();
   }
 
-  /** Passes on what is due, and takes more where there is room. */
+  /** Forwards the bytes that are due, and resumes reading if the buffer has room. */
   #advance(): void {
     clearTimeout(this.#timer);
     if (this.#rule.kind === "swallow") {
@@ -87,7 +90,7 @@ export class Flow {
     }
     if (this.#waitingBytes >= WAITING_BYTES_MAX) this.#source.pause();
     else this.#source.resume();
-    // Whoever went away is missed by the other side only when that can hear of it.
+    // A hold also delays the end of the stream.
     if (this.#hasEnded && !isHeld && this.#waiting.length === 0) this.#sink.end();
   }
 }

@@ -1,26 +1,29 @@
 /**
- * Stands between the members of a cluster: each is dialled through a listener of its own here, and what one direction of one pair
- * carries is delayed, held, swallowed or cut without the others noticing.
+ * A proxy between the members of a cluster, with one listener per member. It can delay, hold, drop
+ * or cut the traffic in one direction of one pair without affecting the rest.
  *
- * Who dials is read from the first bytes of a connection, so that members need no more than an address that they advertise.
- * Invariants: I1 a rule holds for all connections of its pair, those that stand and those that come, whichever side dialled.
- * I2 nothing of a connection is passed on before it is known whose it is.
+ * The proxy identifies the dialler from the first bytes of a connection, so members only need to
+ * advertise the proxy's address.
+ *
+ * Invariants:
+ * - I1 A rule applies to all existing and future connections of its pair, whichever side dialled.
+ * - I2 No bytes are forwarded before the dialler is identified.
  */
 import { once } from "node:events";
 import type { Server, Socket } from "node:net";
 import { connect, createServer } from "node:net";
-import { diallerIn } from "./dialler.ts";
+import { parseDialler } from "./dialler.ts";
 import { Flow } from "./flow.ts";
-import type { LinkRule, Ruling } from "./rules.ts";
+import type { LinkRule, DirectedRule } from "./rules.ts";
 import { PASS } from "./rules.ts";
 
 const HOST = "127.0.0.1";
 
 interface Connection {
-  /** What the dialler calls itself. */
+  /** The name or id that the dialler sent. */
   readonly dialler: string;
   readonly target: string;
-  /** From the dialler to whom it dialled, and back. */
+  /** `forth` flows from the dialler to the target, and `back` flows the other way. */
   readonly forth: Flow;
   readonly back: Flow;
 }
@@ -28,14 +31,17 @@ interface Connection {
 export class LinkForwarder {
   readonly #rules = new Map<string, LinkRule>();
   readonly #connections = new Set<Connection>();
-  /** Names of members by what they call themselves where that is not their name. */
+  /** Maps aliases, such as etcd member ids, to member names. */
   readonly #names = new Map<string, string>();
   readonly #servers: Server[] = [];
 
-  /** Listens in place of the member `target`, which listens at `port`; resolves with the port to advertise for it. */
+  /**
+   * Starts a proxy listener for the member `target`, which listens on `port`. Returns the port that
+   * the member must advertise.
+   */
   async add(target: string, port: number): Promise<number> {
     const server = createServer({ allowHalfOpen: true }, (socket) =>
-      this.#arrived(socket, target, port),
+      this.#accept(socket, target, port),
     );
     this.#servers.push(server);
     server.listen(0, HOST);
@@ -43,31 +49,31 @@ export class LinkForwarder {
     return (server.address() as { readonly port: number }).port;
   }
 
-  /** Whoever says to be `called` is the member `name`. */
+  /** Registers `called` as an alias of the member `name`. */
   rename(called: string, name: string): void {
     this.#names.set(called, name);
   }
 
-  rule({ from, to, rule }: Ruling): void {
-    this.#rules.set(directed(from, to), rule);
+  rule({ from, to, rule }: DirectedRule): void {
+    this.#rules.set(linkKey(from, to), rule);
     for (const each of this.#connections) this.#apply(each);
   }
 
-  #arrived(near: Socket, target: string, port: number): void {
+  #accept(near: Socket, target: string, port: number): void {
     near.on("error", () => near.destroy());
     let first = Buffer.alloc(0);
     const read = (bytes: Buffer): void => {
       first = Buffer.concat([first, bytes]);
-      let said: string | undefined;
+      let dialler: string | undefined;
       try {
-        said = diallerIn(first);
+        dialler = parseDialler(first);
       } catch {
         return void near.destroy();
       }
-      if (said === undefined) return;
+      if (dialler === undefined) return;
       near.off("data", read);
       near.pause();
-      this.#join(near, first, { dialler: said, target, port });
+      this.#join(near, first, { dialler: dialler, target, port });
     };
     near.on("data", read);
   }
@@ -114,13 +120,15 @@ export class LinkForwarder {
     back.rule = this.#ruleOf(target, dialler);
   }
 
-  /** Looked up when it is asked for: a name may be known only after the connection stands. */
+  /**
+   * Resolves aliases on every call, because an alias may be registered after the connection opens.
+   */
   #ruleOf(from: string, to: string): LinkRule {
     const called = (name: string): string => this.#names.get(name) ?? name;
-    return this.#rules.get(directed(called(from), called(to))) ?? PASS;
+    return this.#rules.get(linkKey(called(from), called(to))) ?? PASS;
   }
 }
 
-function directed(from: string, to: string): string {
+function linkKey(from: string, to: string): string {
   return `${from} to ${to}`;
 }

@@ -1,4 +1,4 @@
-/** The links themselves: what a rule does to one direction of one pair, and to nothing else. */
+/** Tests that a fault proxy rule affects one direction of one pair and nothing else. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import type { Server, Socket } from "node:net";
@@ -10,40 +10,40 @@ import type { LinkRule } from "./rules.ts";
 
 const HOST = "127.0.0.1";
 
-/** One side of a connection: what it was told, and whether it has ended. */
+/** One end of a connection. Records the received text and whether the connection has ended. */
 class Side {
   readonly socket: Socket;
-  heard = "";
+  received = "";
   isOver = false;
 
   constructor(socket: Socket) {
     this.socket = socket;
-    socket.on("data", (bytes: Buffer) => (this.heard += bytes.toString()));
+    socket.on("data", (bytes: Buffer) => (this.received += bytes.toString()));
     socket.on("error", () => {});
     socket.on("end", () => (this.isOver = true));
     socket.on("close", () => (this.isOver = true));
   }
 
-  say(text: string): void {
+  send(text: string): void {
     this.socket.write(text);
   }
 
-  hears(text: string): Promise<unknown> {
+  waitForText(text: string): Promise<unknown> {
     return until(
-      () => this.heard.endsWith(text),
-      () => `heard ${JSON.stringify(this.heard)}, not ${text}`,
+      () => this.received.endsWith(text),
+      () => `received ${JSON.stringify(this.received)}, expected ${text}`,
     );
   }
 
-  ends(): Promise<unknown> {
+  waitForEnd(): Promise<unknown> {
     return until(
       () => this.isOver,
-      () => "it stands",
+      () => "the connection is still open",
     );
   }
 }
 
-describe("links", { timeout: 240_000 }, () => {
+describe("fault proxy", { timeout: 240_000 }, () => {
   const links = new Links();
   const servers: Server[] = [];
   const sides: Side[] = [];
@@ -71,105 +71,108 @@ describe("links", { timeout: 240_000 }, () => {
     await links.close();
   });
 
-  function dialled(from: string, to: string): Side {
+  function dial(from: string, to: string): Side {
     const side = new Side(connect({ host: HOST, port: ports.get(to) ?? 0 }));
     sides.push(side);
-    // Only letters of hexadecimal numbers: as etcd's members say who they are.
-    side.say(`GET / HTTP/1.1\r\nX-Server-From: ${from}\r\n\r\n`);
+    // etcd members identify themselves with this header, so `from` must be hexadecimal.
+    side.send(`GET / HTTP/1.1\r\nX-Server-From: ${from}\r\n\r\n`);
     return side;
   }
 
   async function pair(from: string, to: string): Promise<readonly [Side, Side]> {
     const other = new Promise<Side>((resolve) => (arrived = resolve));
-    const one = dialled(from, to);
+    const one = dial(from, to);
     const two = await other;
-    await two.hears("\r\n\r\n");
+    await two.waitForText("\r\n\r\n");
     return [one, two];
   }
 
   const rule = (from: string, to: string, given: LinkRule): Promise<void> =>
     links.rule({ from, to, rule: given });
 
-  /** What `one` says is heard by `two` after everything that has been said elsewhere has arrived: nothing was let through. */
-  async function carries(one: Side, two: Side): Promise<void> {
-    one.say("carried");
-    await two.hears("carried");
+  /**
+   * Sends text from `one` and waits until `two` receives it. By then, earlier bytes on other links
+   * have arrived unless they are blocked.
+   */
+  async function assertDelivers(one: Side, two: Side): Promise<void> {
+    one.send("carried");
+    await two.waitForText("carried");
   }
 
-  test("[LINK-1] what is held in one direction of a pair comes late and whole; the other and other pairs go on (3 members)", async () => {
+  test("[LINK-1] `hold` buffers one direction of one pair and delivers all bytes on release", async () => {
     const [one, two] = await pair("a", "b");
     const [third, fourth] = await pair("c", "b");
     await rule("a", "b", { kind: "hold" });
-    one.say("first");
-    await carries(two, one);
-    await carries(third, fourth);
-    one.say("second");
-    await carries(two, one);
-    assert.ok(!two.heard.includes("first"));
+    one.send("first");
+    await assertDelivers(two, one);
+    await assertDelivers(third, fourth);
+    one.send("second");
+    await assertDelivers(two, one);
+    assert.ok(!two.received.includes("first"));
     await rule("a", "b", { kind: "pass" });
-    await two.hears("firstsecond");
+    await two.waitForText("firstsecond");
     one.socket.destroy();
-    await two.ends();
+    await two.waitForEnd();
   });
 
-  test("[LINK-1] a rule holds whichever side has dialled, and for who dials later (3 members)", async () => {
+  test("[LINK-1] a rule applies to new connections, whichever side dials", async () => {
     await rule("b", "a", { kind: "hold" });
     const [one, two] = await pair("a", "b");
-    two.say("held");
-    await carries(one, two);
-    // Dialled by b, under the name that etcd would call it: not even its first bytes arrive.
+    two.send("held");
+    await assertDelivers(one, two);
+    // Member b dials using its etcd id. Even the first bytes of the connection are held.
     const silent = new Promise<Side>((resolve) => (arrived = resolve));
-    dialled("b0b", "a");
+    dial("b0b", "a");
     const side = await silent;
-    await carries(one, two);
-    assert.deepEqual([one.heard, side.heard], ["", ""]);
+    await assertDelivers(one, two);
+    assert.deepEqual([one.received, side.received], ["", ""]);
     await rule("b", "a", { kind: "pass" });
-    await one.hears("held");
-    await side.hears("\r\n\r\n");
+    await one.waitForText("held");
+    await side.waitForText("\r\n\r\n");
   });
 
-  test("[LINK-2] who goes away behind a held direction is missed when it is released (2 members)", async () => {
+  test("[LINK-2] `hold` hides a disconnect from the peer until the hold is released", async () => {
     const [one, two] = await pair("a", "b");
     await rule("a", "b", { kind: "hold" });
     one.socket.destroy();
     const [third, fourth] = await pair("c", "b");
-    await carries(third, fourth);
+    await assertDelivers(third, fourth);
     assert.equal(two.isOver, false);
     await rule("a", "b", { kind: "pass" });
-    await two.ends();
+    await two.waitForEnd();
   });
 
-  test("[LINK-3] what was swallowed is gone, and with it the connection when bytes pass again (2 members)", async () => {
+  test("[LINK-3] `swallow` drops bytes, and the connection is reset when the rule is lifted", async () => {
     const [one, two] = await pair("a", "b");
     await rule("a", "b", { kind: "swallow" });
-    one.say("gone");
-    await carries(two, one);
+    one.send("gone");
+    await assertDelivers(two, one);
     await rule("a", "b", { kind: "pass" });
-    await one.ends();
-    await two.ends();
-    assert.ok(!two.heard.includes("gone"));
+    await one.waitForEnd();
+    await two.waitForEnd();
+    assert.ok(!two.received.includes("gone"));
     const [third, fourth] = await pair("a", "b");
-    await carries(third, fourth);
+    await assertDelivers(third, fourth);
   });
 
-  test("[LINK-4] what is cut ends, and so does whatever is dialled until it passes again (2 members)", async () => {
+  test("[LINK-4] `cut` closes existing and new connections until the link is healed", async () => {
     const [one, two] = await pair("a", "b");
     await rule("b", "a", { kind: "cut" });
-    await one.ends();
-    await two.ends();
-    await dialled("a", "b").ends();
+    await one.waitForEnd();
+    await two.waitForEnd();
+    await dial("a", "b").waitForEnd();
     await links.heal();
     const [third, fourth] = await pair("a", "b");
-    await carries(third, fourth);
+    await assertDelivers(third, fourth);
   });
 
-  test("[LINK-5] what is delayed comes whole, in order and not before its time (2 members)", async () => {
+  test("[LINK-5] `delay` delivers all bytes in order after the delay", async () => {
     const [one, two] = await pair("a", "b");
     await rule("a", "b", { kind: "delay", ms: 100 });
     const from = performance.now();
-    one.say("x");
-    one.say("y");
-    await two.hears("xy");
+    one.send("x");
+    one.send("y");
+    await two.waitForText("xy");
     assert.ok(performance.now() - from >= 99);
     await rule("a", "b", { kind: "pass" });
   });

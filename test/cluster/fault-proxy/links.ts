@@ -1,58 +1,61 @@
 /**
- * The links between the members of a cluster of processes, in a process of their own: whatever keeps the one that makes the load
- * busy delays no heartbeat.
+ * Controls the fault proxy. The proxy runs in a separate process, so a busy load generator cannot
+ * delay the members' heartbeats.
  */
 import type { ChildProcess } from "node:child_process";
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import type { LinkRule, Ruling } from "./rules.ts";
+import type { LinkRule, DirectedRule } from "./rules.ts";
 import { PASS } from "./rules.ts";
 
 const PROCESS = fileURLToPath(new URL("process.js", import.meta.url));
 
-type Order =
+type Command =
   | { readonly kind: "add"; readonly target: string; readonly port: number }
   | { readonly kind: "rename"; readonly called: string; readonly name: string }
-  | { readonly kind: "rule"; readonly rulings: readonly Ruling[] };
-export type LinkOrder = Order & { readonly id: number };
-export interface LinkAnswer {
+  | { readonly kind: "rule"; readonly rulings: readonly DirectedRule[] };
+export type LinkCommand = Command & { readonly id: number };
+export interface LinkReply {
   readonly id: number;
   readonly port: number;
 }
 
 export class Links {
   readonly #child: ChildProcess;
-  readonly #waiting = new Map<number, (answer: LinkAnswer) => void>();
+  readonly #waiting = new Map<number, (reply: LinkReply) => void>();
   readonly #names: string[] = [];
   #ids = 0;
 
   constructor() {
     this.#child = fork(PROCESS, { stdio: ["ignore", "inherit", "inherit", "ipc"] });
-    this.#child.on("message", (answer: LinkAnswer) => {
-      this.#waiting.get(answer.id)?.(answer);
-      this.#waiting.delete(answer.id);
+    this.#child.on("message", (reply: LinkReply) => {
+      this.#waiting.get(reply.id)?.(reply);
+      this.#waiting.delete(reply.id);
     });
   }
 
-  /** Where others dial the member `name`, which listens at `port`. */
+  /**
+   * Adds the member `name`, which listens on `port`. Returns the proxy port that other members must
+   * dial.
+   */
   async add(name: string, port: number): Promise<number> {
     this.#names.push(name);
-    return await this.#order({ kind: "add", target: name, port });
+    return await this.#send({ kind: "add", target: name, port });
   }
 
-  /** Whoever says to be `called` is the member `name`. */
+  /** Registers `called` as an alias of the member `name`. */
   async rename(called: string, name: string): Promise<void> {
-    await this.#order({ kind: "rename", called, name });
+    await this.#send({ kind: "rename", called, name });
   }
 
-  /** Resolves when the rules hold. */
-  async rule(...rulings: readonly Ruling[]): Promise<void> {
-    await this.#order({ kind: "rule", rulings });
+  /** Resolves when the rules are in effect. */
+  async rule(...rulings: readonly DirectedRule[]): Promise<void> {
+    await this.#send({ kind: "rule", rulings });
   }
 
-  /** Both directions between `name` and each other member. */
-  async around(name: string, rule: LinkRule): Promise<void> {
+  /** Applies `rule` in both directions between `name` and every other member. */
+  async ruleAllLinks(name: string, rule: LinkRule): Promise<void> {
     const others = this.#names.filter((each) => each !== name);
     await this.rule(
       ...others.flatMap((other) => [
@@ -62,9 +65,9 @@ export class Links {
     );
   }
 
-  /** Everything passes again. */
+  /** Restores all links. */
   async heal(): Promise<void> {
-    for (const name of this.#names) await this.around(name, PASS);
+    for (const name of this.#names) await this.ruleAllLinks(name, PASS);
   }
 
   async close(): Promise<void> {
@@ -72,10 +75,10 @@ export class Links {
     await once(this.#child, "exit");
   }
 
-  async #order(order: Order): Promise<number> {
+  async #send(command: Command): Promise<number> {
     const id = ++this.#ids;
-    const answered = new Promise<LinkAnswer>((resolve) => this.#waiting.set(id, resolve));
-    this.#child.send({ ...order, id });
-    return (await answered).port;
+    const replied = new Promise<LinkReply>((resolve) => this.#waiting.set(id, resolve));
+    this.#child.send({ ...command, id });
+    return (await replied).port;
   }
 }

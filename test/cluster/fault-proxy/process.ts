@@ -1,26 +1,29 @@
-/** The process of a `LinkForwarder`: carries out what its parent asks for and says so; ends with it. */
+/**
+ * The fault proxy's process. It executes and acknowledges its parent's commands, and exits with its
+ * parent.
+ */
 import { LinkForwarder } from "./forwarder.ts";
-import type { LinkAnswer, LinkOrder } from "./links.ts";
+import type { LinkReply, LinkCommand } from "./links.ts";
 
 const forwarder = new LinkForwarder();
 
-async function carryOut(order: LinkOrder): Promise<number> {
-  switch (order.kind) {
+async function execute(command: LinkCommand): Promise<number> {
+  switch (command.kind) {
     case "add":
-      return await forwarder.add(order.target, order.port);
+      return await forwarder.add(command.target, command.port);
     case "rename":
-      forwarder.rename(order.called, order.name);
+      forwarder.rename(command.called, command.name);
       return 0;
     case "rule":
-      for (const ruling of order.rulings) forwarder.rule(ruling);
+      for (const ruling of command.rulings) forwarder.rule(ruling);
       return 0;
   }
 }
 
-process.on("message", (order: LinkOrder) => {
-  void carryOut(order).then((port) => {
-    const answer: LinkAnswer = { id: order.id, port };
-    process.send?.(answer);
+process.on("message", (command: LinkCommand) => {
+  void execute(command).then((port) => {
+    const reply: LinkReply = { id: command.id, port };
+    process.send?.(reply);
   });
 });
 process.once("disconnect", () => process.exit());

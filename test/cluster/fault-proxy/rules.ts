@@ -1,9 +1,13 @@
-/** What may be done to the bytes that go from one member to another. */
+/** The faults that the proxy can inject into the traffic from one member to another. */
 
 /**
- * `hold` is what lost packets look like to whoever uses TCP: nothing comes, and everything comes late when they are no
- * longer lost. `swallow` is a connection whose middle has forgotten it: it stands, bytes vanish, and it is reset when they no
- * longer do. `cut` resets what stands and whatever is dialled anew.
+ * How the proxy treats the bytes in one direction.
+ *
+ * - `hold` simulates packet loss under TCP. Nothing arrives until the rule is lifted, and then
+ *   everything arrives.
+ * - `swallow` simulates a middlebox that has forgotten the connection. Bytes are dropped, and the
+ *   connection is reset when the rule is lifted.
+ * - `cut` resets existing and new connections.
  */
 export type LinkRule =
   | { readonly kind: "pass" | "hold" | "swallow" | "cut" }
@@ -12,7 +16,7 @@ export type LinkRule =
 export const PASS: LinkRule = { kind: "pass" };
 
 /** A rule for one direction between two members. */
-export interface Ruling {
+export interface DirectedRule {
   readonly from: string;
   readonly to: string;
   readonly rule: LinkRule;

@@ -1,10 +1,12 @@
 /**
- * A directory for programs under test, and the end of whatever runs in it.
+ * A temporary directory for programs under test, with cleanup of every process that runs in it.
  *
- * I1: nothing that runs in the directory outlives the test, however that ends: a keeper in a session of its own waits for the
- * test's end of a pipe to close, which a killed process does as well, then ends them all and removes the directory.
+ * A watchdog process runs in its own session and waits for its pipe from the test to close. It then
+ * ends the processes and removes the directory. It finds processes by their working directory,
+ * because PostgreSQL detaches from its parent and its process group.
  *
- * A program is found by its working directory, because PostgreSQL leaves its parent and its process group behind.
+ * Invariants:
+ * - I1 No process in the directory outlives the test, even if the test is killed.
  */
 import { once } from "node:events";
 import { spawn } from "node:child_process";
@@ -25,41 +27,44 @@ const POLL_MS = 20;
 const QUIT_MS = 5_000;
 
 export interface Fixture {
-  /** Others may enter it: a program that refuses to run as root has its own directory below. */
+  /**
+   * Accessible to other users, so that a program that refuses to run as root can have a
+   * subdirectory.
+   */
   readonly directory: string;
   close(): Promise<void>;
 }
 
-/** Makes the directory and starts its keeper. */
+/** Creates the directory and starts its watchdog. */
 export function openFixture(): Fixture {
   const directory = mkdtempSync(join(realpathSync(tmpdir()), "quorate-programs-"));
   chmodSync(directory, 0o755);
-  const keeper = spawn(
+  const watchdog = spawn(
     process.execPath,
     [fileURLToPath(new URL("keeper.js", import.meta.url)), directory],
     { cwd: "/", detached: true, stdio: ["pipe", "ignore", "inherit"] },
   );
-  const gone = once(keeper, "exit");
+  const gone = once(watchdog, "exit");
   return {
     directory,
     close: async () => {
-      keeper.stdin.end();
+      watchdog.stdin.end();
       const [code] = (await gone) as [number | null];
-      if (code !== 0) throw new Error(`what ran in ${directory} was not ended: ${code}`);
+      if (code !== 0) throw new Error(`the cleanup of ${directory} failed with exit code ${code}`);
     },
   };
 }
 
-/** Ends everything in the directory and removes it. */
+/** Ends every process in the directory, then removes the directory. */
 export async function clear(directory: string): Promise<void> {
   await quit(directory);
-  // Again for whoever was only about to be on its own.
+  // Repeat for processes that had not yet detached from their parent.
   await quit(directory);
   await kill(directory);
   rmSync(directory, { recursive: true, force: true });
 }
 
-/** `kill -9` for each process that runs in the directory. */
+/** Sends SIGKILL to every process that runs in the directory. */
 export async function kill(directory: string): Promise<void> {
   for (;;) {
     const inside = runningIn(directory);
@@ -70,8 +75,9 @@ export async function kill(directory: string): Promise<void> {
 }
 
 /**
- * Has them quit, who was started by none of them first and the rest by itself: PostgreSQL gives its shared memory back when
- * its first process is told to quit, and initdb's when nobody is told.
+ * Sends SIGQUIT to the top-level processes only, and waits for all processes to exit. PostgreSQL
+ * frees its shared memory when its main process gets the signal. The server that initdb starts
+ * frees it only if left to exit by itself.
  */
 async function quit(directory: string): Promise<void> {
   const all = runningIn(directory);
@@ -85,7 +91,7 @@ function signal(pid: number, name: NodeJS.Signals): void {
   try {
     process.kill(pid, name);
   } catch {
-    // It has ended in between.
+    // The process has already exited.
   }
 }
 
@@ -101,11 +107,11 @@ function runningIn(directory: string): readonly number[] {
   });
 }
 
-/** 0 if it has ended. */
+/** Returns the parent's pid, or 0 if the process has exited. */
 function parentOf(pid: number): number {
   try {
     const fields = readFileSync(`/proc/${pid}/stat`, "utf8");
-    // After the program's name, which can hold anything: the state, then the parent.
+    // The program name can contain any character. It is followed by the state and the parent's pid.
     return Number(fields.slice(fields.lastIndexOf(")")).split(" ")[2]);
   } catch {
     return 0;

@@ -1,7 +1,10 @@
-/** Waits for its standard input to end, then clears the directory it was given: see `premises.ts`. */
+/**
+ * The watchdog for `fixture.ts`. Waits for standard input to close, then cleans up the given
+ * directory.
+ */
 import { clear } from "./fixture.ts";
 
 const directory = process.argv[2];
-if (directory === undefined) throw new Error("which directory?");
+if (directory === undefined) throw new Error("the directory argument is missing");
 process.stdin.resume();
 process.stdin.once("end", () => void clear(directory));

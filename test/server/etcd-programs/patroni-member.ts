@@ -1,4 +1,7 @@
-/** A member of a Patroni cluster, with its PostgreSQL: Debian's programs as they are, as the user that Debian gives them. */
+/**
+ * A Patroni member and its PostgreSQL server. Runs Debian's unmodified programs as the user
+ * `postgres`.
+ */
 import { execFile, spawn, spawnSync } from "node:child_process";
 import { chownSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync } from "node:fs";
 import { closeSync, writeFileSync } from "node:fs";
@@ -10,9 +13,9 @@ import { kill } from "./fixture.ts";
 const run = promisify(execFile);
 const POSTGRESQL = "/usr/lib/postgresql";
 
-/** As the documentation names it. */
+/** Must match the `scope` in docs/guide/etcd-programs.md. */
 export const SCOPE = "demo";
-/** Patroni takes no shorter one. */
+/** The minimum TTL that Patroni accepts. */
 const TTL_S = 20;
 const CLIENT_MS = 30_000;
 
@@ -25,11 +28,11 @@ function bin(): string | undefined {
 }
 
 function idOf(flag: "-u" | "-g"): number | undefined {
-  const asked = spawnSync("id", [flag, "postgres"], { encoding: "utf8" });
-  return asked.status === 0 ? Number(asked.stdout) : undefined;
+  const result = spawnSync("id", [flag, "postgres"], { encoding: "utf8" });
+  return result.status === 0 ? Number(result.stdout) : undefined;
 }
 
-/** Why a member cannot be run here; false where it can. */
+/** The reason why Patroni cannot run on this machine, or false if it can. */
 export const patroniMissing: string | false = missing();
 
 function missing(): string | false {
@@ -39,8 +42,8 @@ function missing(): string | false {
   return idOf("-u") === undefined ? "there is no user postgres" : false;
 }
 
-/** What `patronictl list` says of a member. */
-export interface Listed {
+/** One row of `patronictl list`. */
+export interface MemberRow {
   readonly Member: string;
   readonly Role: string;
   readonly State: string;
@@ -61,7 +64,10 @@ export class PatroniMember {
     this.#file = join(directory, "patroni.yml");
   }
 
-  /** Makes its directory below `parent` and its configuration; it does not run yet. */
+  /**
+   * Creates the member's directory under `parent` and writes its configuration. Does not start the
+   * member.
+   */
   static async make(name: string, parent: string, store: string): Promise<PatroniMember> {
     const directory = join(parent, name);
     mkdirSync(directory, { mode: 0o700 });
@@ -69,14 +75,14 @@ export class PatroniMember {
     const [port = 0, api = 0] = await freePorts(2);
     const member = new PatroniMember(name, directory, port);
     const own = Object.entries(configuration(directory, port, api));
-    // JSON is YAML.
+    // JSON is valid YAML.
     const lines = own.map(([key, value]) => `${key}: ${JSON.stringify(value)}\n`);
-    writeFileSync(member.#file, documented(name, store) + lines.join(""));
+    writeFileSync(member.#file, configFromGuide(name, store) + lines.join(""));
     chownSync(member.#file, idOf("-u") ?? 0, idOf("-g") ?? 0);
     return member;
   }
 
-  /** Everything that Patroni and PostgreSQL have logged. */
+  /** Returns the combined log of Patroni and PostgreSQL. */
   log(): string {
     return readFileSync(join(this.#directory, "log"), "utf8");
   }
@@ -93,12 +99,12 @@ export class PatroniMember {
     closeSync(log);
   }
 
-  /** `kill -9` for Patroni and each process of its PostgreSQL. */
+  /** Sends SIGKILL to Patroni and all its PostgreSQL processes. */
   async kill(): Promise<void> {
     await kill(this.#directory);
   }
 
-  /** Answers of PostgreSQL, a line for each row. */
+  /** Runs `sql` and returns one line per row. */
   async query(sql: string): Promise<string> {
     const target = ["-h", "127.0.0.1", "-p", String(this.port), "-U", "postgres"];
     const { stdout } = await run(
@@ -109,7 +115,7 @@ export class PatroniMember {
     return stdout.trim();
   }
 
-  /** What `patronictl` prints, with the configuration of this member. */
+  /** Runs `patronictl` with this member's configuration and returns its output. */
   async ctl(...args: readonly string[]): Promise<string> {
     const { stdout } = await run("patronictl", ["-c", this.#file, ...args], {
       cwd: this.#directory,
@@ -119,13 +125,13 @@ export class PatroniMember {
     return stdout;
   }
 
-  async list(): Promise<readonly Listed[]> {
-    return JSON.parse(await this.ctl("list", SCOPE, "-f", "json")) as readonly Listed[];
+  async list(): Promise<readonly MemberRow[]> {
+    return JSON.parse(await this.ctl("list", SCOPE, "-f", "json")) as readonly MemberRow[];
   }
 }
 
-/** What the documentation says to write, for this member and this store. */
-function documented(name: string, store: string): string {
+/** Returns the guide's YAML example with the member name and store address filled in. */
+function configFromGuide(name: string, store: string): string {
   const page = readFileSync(
     new URL("../../../../docs/guide/etcd-programs.md", import.meta.url),
     "utf8",
@@ -134,7 +140,7 @@ function documented(name: string, store: string): string {
   return lines.replace("name: one", `name: ${name}`).replace("127.0.0.1:2379", store);
 }
 
-/** What is Patroni's own and PostgreSQL's. */
+/** Returns the Patroni and PostgreSQL settings that do not depend on the store. */
 function configuration(directory: string, port: number, api: number): object {
   const password = "secret";
   return {
@@ -143,7 +149,8 @@ function configuration(directory: string, port: number, api: number): object {
       dcs: {
         ttl: TTL_S,
         loop_wait: 1,
-        // As long as Patroni lets it be: a leader that cannot reach the store for this long steps down.
+        // The maximum that Patroni allows with this TTL. A leader that cannot reach the store for
+        // this long steps down.
         retry_timeout: 9,
         synchronous_mode: true,
         postgresql: { use_pg_rewind: true },
@@ -164,7 +171,7 @@ function configuration(directory: string, port: number, api: number): object {
       parameters: {
         unix_socket_directories: directory,
         shared_buffers: "16MB",
-        // Else a server that is killed leaves files outside its directory.
+        // Otherwise a killed server leaves files outside its directory.
         dynamic_shared_memory_type: "mmap",
       },
     },

@@ -1,7 +1,7 @@
 /**
- * Nextcloud's signaling server learns from etcd where its media proxies are. It is a program in Go, on etcd's own
- * `clientv3` with its balancer and its watcher; etcdctl, the other one, does one thing and ends. The same story on
- * `quorate etcd` and on a real etcd.
+ * Runs Nextcloud's signaling server, which reads the addresses of its media proxies from etcd.
+ * Unlike etcdctl, it is a long-running user of Go's `clientv3`, so it exercises that client's
+ * balancer and watcher. The test runs on both `quorate etcd` and a real etcd.
  */
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
@@ -16,7 +16,7 @@ import type { EtcdCommand } from "../../backends/etcd/etcd-process.ts";
 import { ETCD, etcdMissing, QUORATE_ETCD, startEtcd } from "../../backends/etcd/etcd-process.ts";
 import { freePort } from "../../support/free-ports.ts";
 import { openFixture } from "./fixture.ts";
-import { untilTold } from "./until.ts";
+import { pollUntil } from "./until.ts";
 
 const PROGRAM = "nextcloud-spreed-signaling-server";
 const missing =
@@ -28,7 +28,7 @@ interface Signaling {
   signal(name: NodeJS.Signals): void;
 }
 
-/** Starts it in `directory`. */
+/** Starts the signaling server in `directory`. */
 async function startSignaling(directory: string, store: string): Promise<Signaling> {
   mkdirSync(directory);
   const key = join(directory, "key.pem");
@@ -72,9 +72,9 @@ keyprefix = ${PREFIX}
   };
 }
 
-function story(name: string, command: EtcdCommand, skip: string | false): void {
+function defineTests(name: string, command: EtcdCommand, skip: string | false): void {
   test(
-    `[PRG-6] a program on Go's clientv3 follows a prefix through the death of the store (${name})`,
+    `[PRG-6] a prefix watch in Go's clientv3 misses no change when the store is killed (${name})`,
     { skip },
     async (t) => {
       const fixture = openFixture();
@@ -93,34 +93,34 @@ function story(name: string, command: EtcdCommand, skip: string | false): void {
       try {
         await put("before");
         signaling = await startSignaling(join(fixture.directory, "signaling"), store.endpoint);
-        const said = (what: string, proxy: string): number =>
+        const countInLog = (what: string, proxy: string): number =>
           log().split(`${what} connection to ${url(proxy)} (from ${PREFIX}/${proxy})`).length - 1;
-        const hears = (what: string, proxy: string): Promise<boolean> =>
-          untilTold(`${what} ${proxy}`, () => said(what, proxy) > 0);
-        await hears("Adding new", "before");
+        const waitForLog = (what: string, proxy: string): Promise<boolean> =>
+          pollUntil(`${what} ${proxy}`, () => countInLog(what, proxy) > 0);
+        await waitForLog("Adding new", "before");
         await put("watched");
-        await hears("Adding new", "watched");
+        await waitForLog("Adding new", "watched");
 
-        // Stopped meanwhile, so that the changes are made while it is cut off.
+        // Pause the program, so that the next changes happen while it is disconnected.
         signaling.signal("SIGSTOP");
         await store.kill();
         await store.restart();
-        await untilTold("the store serves again", () => put("after").then(() => true));
+        await pollUntil("the store serves again", () => put("after").then(() => true));
         await del("watched");
         signaling.signal("SIGCONT");
-        await hears("Adding new", "after");
-        await hears("Removing", "watched");
+        await waitForLog("Adding new", "after");
+        await waitForLog("Removing", "watched");
         assert.deepEqual(
           ["before", "watched", "after"].map((each) => [
-            said("Adding new", each),
-            said("Removing", each),
+            countInLog("Adding new", each),
+            countInLog("Removing", each),
           ]),
           [
             [1, 0],
             [1, 1],
             [1, 0],
           ],
-          "each change was heard once",
+          "each change must be received once",
         );
       } catch (error) {
         t.diagnostic(log());
@@ -135,6 +135,6 @@ function story(name: string, command: EtcdCommand, skip: string | false): void {
 }
 
 describe("Nextcloud's signaling server", { skip: missing, timeout: 480_000 }, () => {
-  story("quorate etcd", QUORATE_ETCD, false);
-  story("etcd", ETCD, etcdMissing);
+  defineTests("quorate etcd", QUORATE_ETCD, false);
+  defineTests("etcd", ETCD, etcdMissing);
 });

@@ -1,8 +1,11 @@
-/** Waiting for a condition that asks other programs: what it throws meanwhile is part of the report if it never holds. */
+/** Polls a condition that queries other programs and may throw until they are ready. */
 import { until } from "../../support/until.ts";
 
-/** Waits until `condition` gives something, and gives that. */
-export function untilTold<T>(
+/**
+ * Polls until `condition` returns a value, and returns that value. Errors are ignored, but a
+ * timeout reports the last one.
+ */
+export function pollUntil<T>(
   what: string,
   condition: () => Promise<T | undefined | false> | T | undefined | false,
   limitMs?: number,
@@ -17,7 +20,7 @@ export function untilTold<T>(
         return undefined;
       }
     },
-    () => `${what}; last: ${String(last)}`,
+    () => `${what}; last error: ${String(last)}`,
     limitMs,
   );
 }

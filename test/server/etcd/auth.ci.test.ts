@@ -1,9 +1,11 @@
-/** `etcdserverpb.Auth` beside a real etcd: orders, refusals, logging in, and what users may then do. */
+/**
+ * Compares `etcdserverpb.Auth` with a real etcd: user management, errors, login and permissions.
+ */
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { AUTH } from "../../../src/wire/etcd/auth.ts";
-import { CARE, CLUSTER } from "../../../src/wire/etcd/cluster.ts";
+import { MAINTENANCE, CLUSTER } from "../../../src/wire/etcd/cluster.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
 import { GrpcClient } from "./grpc-client.ts";
@@ -14,10 +16,11 @@ const b = (text: string): Bytes => text as Bytes;
 const [READ, WRITE, BOTH] = [0, 1, 2];
 
 /**
- * Etcd leaves headers of these answers empty or gives them a revision, by version; etcd 3.4 forgot to translate what its
- * maintenance refuses.
+ * Returns the call's reply or error, normalized across etcd versions. Drops the header, which has a
+ * revision only in some versions. Translates the raw permission error that the Maintenance service
+ * of etcd 3.4 returns.
  */
-async function told(call: Promise<unknown>): Promise<unknown> {
+async function normalize(call: Promise<unknown>): Promise<unknown> {
   const { header, ...rest } = (await outcome(call)) as Record<string, unknown>;
   assert.notEqual(header, null);
   const untranslated = rest["details"] === "auth: permission denied";
@@ -25,8 +28,8 @@ async function told(call: Promise<unknown>): Promise<unknown> {
 }
 
 async function login(client: GrpcClient, name: string, password: string): Promise<void> {
-  client.show(undefined);
-  client.show((await client.call(AUTH.authenticate, { name, password })).token);
+  client.setToken(undefined);
+  client.setToken((await client.call(AUTH.authenticate, { name, password })).token);
 }
 
 const grant = (name: string, permType: number, key: string, rangeEnd = ""): object => ({
@@ -34,7 +37,7 @@ const grant = (name: string, permType: number, key: string, rangeEnd = ""): obje
   perm: { permType, key: b(key), rangeEnd: b(rangeEnd) },
 });
 
-describe("Auth beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
+describe("Auth compared with etcd", { timeout: 480_000, skip: etcdMissing }, () => {
   let two: TwoServers;
   beforeEach(async () => {
     two = await TwoServers.start();
@@ -42,16 +45,16 @@ describe("Auth beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
   afterEach(async () => {
     await two.stop();
   });
-  const agree = (
+  const compare = (
     what: string,
     act: (side: Side) => Promise<readonly unknown[]>,
-  ): Promise<unknown> => two.agree(what, act);
+  ): Promise<unknown> => two.compare(what, act);
 
-  test("[AUTH-10] orders about users and roles, and what is refused of them (2 servers)", async () => {
-    await agree("orders", async ({ client }) => {
+  test("[AUTH-10] user and role commands return the same replies and errors as etcd", async () => {
+    await compare("orders", async ({ client }) => {
       const seen: unknown[] = [];
-      const ask = async (...[shape, request]: Parameters<GrpcClient["call"]>): Promise<void> => {
-        seen.push([shape.path, request, await told(client.call(shape, request))]);
+      const record = async (...[shape, request]: Parameters<GrpcClient["call"]>): Promise<void> => {
+        seen.push([shape.path, request, await normalize(client.call(shape, request))]);
       };
       const all = [
         [AUTH.userList, {}],
@@ -107,13 +110,13 @@ describe("Auth beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
         [AUTH.roleList, {}],
         [AUTH.enable, {}],
       ] as unknown as readonly Parameters<GrpcClient["call"]>[];
-      for (const each of all) await ask(...each);
+      for (const each of all) await record(...each);
       const enabled = [
         [AUTH.userList, {}],
         [AUTH.authenticate, { name: "root", password: "wrong" }],
         [AUTH.authenticate, { name: "nobody", password: "x" }],
       ] as unknown as readonly Parameters<GrpcClient["call"]>[];
-      for (const each of enabled) await ask(...each);
+      for (const each of enabled) await record(...each);
       await login(client, "root", "rp");
       const asRoot = [
         [AUTH.enable, {}],
@@ -123,41 +126,41 @@ describe("Auth beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
         [AUTH.userList, {}],
         [AUTH.disable, {}],
       ] as unknown as readonly Parameters<GrpcClient["call"]>[];
-      for (const each of asRoot) await ask(...each);
-      client.show(undefined);
+      for (const each of asRoot) await record(...each);
+      client.setToken(undefined);
       const disabled = [
         [AUTH.userDelete, { name: "ann" }],
         [AUTH.userDelete, { name: "root" }],
         [AUTH.roleDelete, { role: "root" }],
         [AUTH.enable, {}],
       ] as unknown as readonly Parameters<GrpcClient["call"]>[];
-      for (const each of disabled) await ask(...each);
+      for (const each of disabled) await record(...each);
       return seen;
     });
   });
 
-  test("[AUTH-11] who comes without a token, with a bad one, and with a good one (2 servers)", async () => {
-    await agree("tokens", async ({ client, endpoint }) => {
+  test("[AUTH-11] requests with a missing, invalid or valid token get the same replies as from etcd", async () => {
+    await compare("tokens", async ({ client, endpoint }) => {
       const seen: unknown[] = [];
       const get = (): Promise<unknown> => outcome(client.call(METHODS.range, { key: b("a/1") }));
       const put = (): Promise<unknown> =>
         outcome(client.call(METHODS.put, { key: b("a/1"), value: b("v") }));
-      await prepared(client);
+      await setUpAuth(client);
       seen.push(await get(), await put());
-      client.show("nonsense");
+      client.setToken("nonsense");
       seen.push(await get());
-      client.show("abcdefghijklmnop.1");
+      client.setToken("abcdefghijklmnop.1");
       seen.push(await get(), await put());
       await login(client, "ann", "ap");
       seen.push(await put(), await get());
       const { token } = await client.call(AUTH.authenticate, { name: "ann", password: "ap" });
       assert.match(token, /^[a-zA-Z]{16}\.\d+$/);
-      client.show(token, "authorization");
+      client.setToken(token, "authorization");
       seen.push(await get());
-      client.show(token);
+      client.setToken(token);
       const root = new GrpcClient(endpoint);
       await login(root, "root", "rp");
-      // What ann may do changes; the token stays good.
+      // Ann's token stays valid when her permissions change.
       await root.call(AUTH.roleAdd, { name: "other" });
       seen.push(await get());
       const range = { role: "r", key: b("a/"), rangeEnd: b("a0") };
@@ -174,18 +177,18 @@ describe("Auth beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
       await root.call(AUTH.userAdd, { name: "ann", password: "ap" });
       await root.call(AUTH.userGrantRole, { user: "ann", role: "r" });
       seen.push(await get());
-      await ended(root);
+      await tearDownAuth(root);
       root.close();
-      client.show(undefined);
+      client.setToken(undefined);
       seen.push(await get());
       return seen;
     });
   });
 
-  test("[AUTH-12] ann's part of every service (2 servers)", async () => {
-    await agree("services", async (side) => {
+  test("[AUTH-12] a non-root user is allowed and denied the same requests as in etcd", async () => {
+    await compare("services", async (side) => {
       const { client } = side;
-      await prepared(client);
+      await setUpAuth(client);
       await login(client, "root", "rp");
       const lease = (await client.call(METHODS.leaseGrant, { ttl: 100, id: 77n })).id;
       for (const key of ["a/1", "b/1"])
@@ -194,10 +197,10 @@ describe("Auth beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
       await client.call(METHODS.put, { key: b("a/2"), value: b("v"), lease: 78n });
       await login(client, "ann", "ap");
       const seen: unknown[] = [];
-      const ask = async (...[shape, request]: Parameters<GrpcClient["call"]>): Promise<void> => {
-        const answer = (await told(client.call(shape, request))) as object;
-        // What differs by the version of etcd is whether it is refused, not what is answered.
-        seen.push([shape.path, request, "details" in answer ? answer : "answered"]);
+      const record = async (...[shape, request]: Parameters<GrpcClient["call"]>): Promise<void> => {
+        const reply = (await normalize(client.call(shape, request))) as object;
+        // Successful replies vary between etcd versions, so only errors are compared in full.
+        seen.push([shape.path, request, "details" in reply ? reply : "answered"]);
       };
       const put = { key: b("a/3"), value: b("v") };
       const all = [
@@ -229,8 +232,8 @@ describe("Auth beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
         [METHODS.alarm, { action: 0 }],
         [CLUSTER.list, {}],
         [METHODS.hashKv, {}],
-        [CARE.hash, {}],
-        [CARE.defragment, {}],
+        [MAINTENANCE.hash, {}],
+        [MAINTENANCE.defragment, {}],
         [AUTH.userGet, { name: "ann" }],
         [AUTH.userGet, { name: "root" }],
         [AUTH.roleGet, { role: "r" }],
@@ -240,15 +243,15 @@ describe("Auth beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
         [AUTH.userAdd, { name: "x", password: "x" }],
         [AUTH.disable, {}],
       ] as unknown as readonly Parameters<GrpcClient["call"]>[];
-      for (const each of all) await ask(...each);
-      await ended(client);
+      for (const each of all) await record(...each);
+      await tearDownAuth(client);
       return seen;
     });
   });
 
-  test("[AUTH-3] roads that an etcd before its advisories left open are closed (quorate alone)", async () => {
+  test("[AUTH-3] requests that etcd left unchecked before its security advisories need a permission", async () => {
     const { client } = two.sides[1];
-    await prepared(client);
+    await setUpAuth(client);
     await login(client, "root", "rp");
     await client.call(METHODS.leaseGrant, { ttl: 100, id: 77n });
     await client.call(METHODS.put, { key: b("b/1"), value: b("v"), lease: 77n });
@@ -264,7 +267,7 @@ describe("Auth beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
       [METHODS.leaseLeases, {}],
       [METHODS.compact, { revision: 2 }],
       [METHODS.alarm, { action: 1, memberId: targetId, alarm: 1 }],
-      [CARE.moveLeader, { targetId }],
+      [MAINTENANCE.moveLeader, { targetId }],
       [CLUSTER.add, { peerUrls: ["http://127.0.0.1:1"] }],
       [CLUSTER.remove, { id: targetId }],
       [CLUSTER.update, { id: targetId }],
@@ -273,7 +276,8 @@ describe("Auth beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
     ] as unknown as readonly Parameters<GrpcClient["call"]>[];
     const denied = { code: 7, details: "etcdserver: permission denied" };
     await login(client, "ann", "ap");
-    for (const each of open) assert.deepEqual(await client.refusal(...each), denied, each[0].path);
+    for (const each of open)
+      assert.deepEqual(await client.expectError(...each), denied, each[0].path);
     const anonymous = [
       ...open,
       [METHODS.status, {}],
@@ -285,34 +289,34 @@ describe("Auth beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
       [METHODS.range, { key: b("a") }],
       [AUTH.userGet, { name: "ann" }],
     ] as unknown as readonly Parameters<GrpcClient["call"]>[];
-    client.show(undefined);
+    client.setToken(undefined);
     const nobody = { code: 3, details: "etcdserver: user name is empty" };
     for (const each of anonymous)
-      assert.deepEqual(await client.refusal(...each), nobody, each[0].path);
-    const beats = client.converse(METHODS.leaseKeepAlive);
+      assert.deepEqual(await client.expectError(...each), nobody, each[0].path);
+    const beats = client.openStream(METHODS.leaseKeepAlive);
     beats.send({ id: 77n });
     assert.deepEqual(await beats.end(), nobody);
     await login(client, "ann", "ap");
-    const theirs = client.converse(METHODS.leaseKeepAlive);
+    const theirs = client.openStream(METHODS.leaseKeepAlive);
     theirs.send({ id: 77n });
     assert.deepEqual(await theirs.end(), denied);
-    const talk = client.converse(METHODS.watch);
-    talk.send({ create: { key: b("a/"), rangeEnd: b("\0"), startRevision: 1 } });
-    const { created, canceled, watchId, cancelReason } = await talk.next();
+    const stream = client.openStream(METHODS.watch);
+    stream.send({ create: { key: b("a/"), rangeEnd: b("\0"), startRevision: 1 } });
+    const { created, canceled, watchId, cancelReason } = await stream.next();
     assert.deepEqual([created, canceled, watchId], [true, true, -1]);
     assert.match(cancelReason, /PermissionDenied/);
-    talk.cancel();
+    stream.cancel();
   });
 
-  test("[AUTH-7] one watch of a stream ends with its permission, the others go on (quorate alone)", async () => {
+  test("[AUTH-7] revoking a permission cancels only the affected watch on a stream", async () => {
     const [, { client, endpoint }] = two.sides;
-    await prepared(client);
+    await setUpAuth(client);
     await login(client, "ann", "ap");
     await client.call(METHODS.put, { key: b("a/1"), value: b("v") });
-    const talk = client.converse(METHODS.watch);
+    const stream = client.openStream(METHODS.watch);
     for (const key of ["a/1", "a/2"]) {
-      talk.send({ create: { key: b(key) } });
-      assert.ok((await talk.next()).created);
+      stream.send({ create: { key: b(key) } });
+      assert.ok((await stream.next()).created);
     }
     const root = new GrpcClient(endpoint);
     await login(root, "root", "rp");
@@ -321,17 +325,17 @@ describe("Auth beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
     await root.call(AUTH.roleRevokePermission, range);
     for (const key of ["a/1", "a/2"])
       await root.call(METHODS.put, { key: b(key), value: b("secret") });
-    const { watchId, canceled, cancelReason } = await talk.next();
+    const { watchId, canceled, cancelReason } = await stream.next();
     assert.deepEqual([watchId, canceled], [0, true]);
     assert.match(cancelReason, /PermissionDenied/);
-    assert.equal((await talk.next()).events[0]?.kv?.key, "a/2");
-    talk.cancel();
+    assert.equal((await stream.next()).events[0]?.kv?.key, "a/2");
+    stream.cancel();
     root.close();
   });
 
-  test("[AUTH-10] a user without a password is refused like any other; a range without keys is none (quorate alone)", async () => {
+  test("[AUTH-10] logins by passwordless users and invalid permission grants fail with etcd's errors", async () => {
     const { client } = two.sides[1];
-    await prepared(client);
+    await setUpAuth(client);
     await login(client, "root", "rp");
     await client.call(AUTH.userAdd, { name: "Zoë", options: { noPassword: true } });
     const wrong = {
@@ -339,47 +343,50 @@ describe("Auth beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
       details: "etcdserver: authentication failed, invalid user ID or password",
     };
     for (const name of ["Zoë", "ann", "nobody"])
-      assert.deepEqual(await client.refusal(AUTH.authenticate, { name, password: "" }), wrong);
+      assert.deepEqual(await client.expectError(AUTH.authenticate, { name, password: "" }), wrong);
     const bad = { code: 3, details: "etcdserver: invalid auth management" };
     for (const request of [
       grant("r", READ, "b", "a"),
       grant("r", READ, "b", "b"),
       grant("r", 7, "b"),
     ])
-      assert.deepEqual(await client.refusal(AUTH.roleGrantPermission, request), bad);
+      assert.deepEqual(await client.expectError(AUTH.roleGrantPermission, request), bad);
     const none = { code: 3, details: "etcdserver: permission not given" };
-    assert.deepEqual(await client.refusal(AUTH.roleGrantPermission, { name: "r" }), none);
+    assert.deepEqual(await client.expectError(AUTH.roleGrantPermission, { name: "r" }), none);
     const { enabled, authRevision } = await client.call(AUTH.status, {});
     assert.deepEqual([enabled, authRevision], [true, 9]);
   });
 
-  test("[AUTH-13] a watch of what may not be read is refused by name; the stream goes on (2 servers)", async () => {
-    await agree("watches", async ({ client }) => {
-      await prepared(client);
+  test("[AUTH-13] a watch without read permission is rejected with a reason, and the stream stays open", async () => {
+    await compare("watches", async ({ client }) => {
+      await setUpAuth(client);
       await login(client, "ann", "ap");
       const seen: unknown[] = [];
-      const talk = client.converse(METHODS.watch);
+      const stream = client.openStream(METHODS.watch);
       for (const create of [
         { key: b("b/1") },
         { key: b("a/"), rangeEnd: b("b") },
         { key: b(""), rangeEnd: b("\0") },
         { key: b("a/"), rangeEnd: b("a0") },
       ]) {
-        talk.send({ create });
-        const { header: _, ...rest } = await talk.next();
+        stream.send({ create });
+        const { header: _, ...rest } = await stream.next();
         seen.push(rest);
       }
       await client.call(METHODS.put, { key: b("a/9"), value: b("v") });
-      seen.push((await talk.next()).events.map(({ kv }) => kv?.key));
-      talk.cancel();
-      await ended(client);
+      seen.push((await stream.next()).events.map(({ kv }) => kv?.key));
+      stream.cancel();
+      await tearDownAuth(client);
       return seen;
     });
   });
 });
 
-/** Users root and ann, who may read and write a/, and write w/; enabled. */
-async function prepared(client: GrpcClient): Promise<void> {
+/**
+ * Creates the users root and ann, and enables authentication. Ann may read and write `a/`, and
+ * write `w/`.
+ */
+async function setUpAuth(client: GrpcClient): Promise<void> {
   await client.call(AUTH.userAdd, { name: "root", password: "rp" });
   await client.call(AUTH.userGrantRole, { user: "root", role: "root" });
   await client.call(AUTH.userAdd, { name: "ann", password: "ap" });
@@ -390,11 +397,11 @@ async function prepared(client: GrpcClient): Promise<void> {
   await client.call(AUTH.enable, {});
 }
 
-/** Takes the users away again. */
-async function ended(client: GrpcClient): Promise<void> {
+/** Disables authentication and deletes all users and roles. */
+async function tearDownAuth(client: GrpcClient): Promise<void> {
   await login(client, "root", "rp");
   await client.call(AUTH.disable, {});
-  client.show(undefined);
+  client.setToken(undefined);
   const { users } = await client.call(AUTH.userList, {});
   for (const name of users) await client.call(AUTH.userDelete, { name });
   const { roles } = await client.call(AUTH.roleList, {});

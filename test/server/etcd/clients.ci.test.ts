@@ -1,11 +1,14 @@
-/** Clients of etcd in other languages, unmodified: one conversation with a real etcd and with Quorate. */
+/**
+ * Runs unmodified third-party etcd clients against a real etcd and Quorate, and compares the
+ * results.
+ */
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
 import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
-import { converse } from "./clients/conversation.ts";
+import { runScenario } from "./clients/conversation.ts";
 import { TwoServers } from "./two-servers.ts";
 
 const run = promisify(execFile);
@@ -20,16 +23,16 @@ const script = fileURLToPath(
   new URL("../../../../test/server/etcd/clients/conversation.py", import.meta.url),
 );
 
-describe("clients of other languages", { skip: etcdMissing, timeout: 480_000 }, () => {
+describe("third-party etcd clients", { skip: etcdMissing, timeout: 480_000 }, () => {
   let two: TwoServers;
   before(async () => {
     two = await TwoServers.start();
   });
   after(() => two.stop());
 
-  test("[CLI-PY] Python's etcd3: keys, transactions, leases, watches, a lock, compaction (2 servers)", async (t) => {
+  test("[CLI-PY] Python's etcd3 client gets the same results from Quorate as from etcd", async (t) => {
     if (noPython !== false) return t.skip(noPython);
-    const answers = await two.agree("etcd3 for Python", async ({ endpoint }) => {
+    const answers = await two.compare("etcd3 for Python", async ({ endpoint }) => {
       const { stdout } = await run(python ?? "", [script, endpoint], { timeout: 240_000 });
       return stdout
         .trimEnd()
@@ -39,8 +42,8 @@ describe("clients of other languages", { skip: etcdMissing, timeout: 480_000 }, 
     assert.equal(answers.length, 19);
   });
 
-  test("[CLI-JS] npm's etcd3: keys, transactions, leases, watches, locks, elections (2 servers)", async () => {
-    const answers = await two.agree("etcd3 of npm", ({ endpoint }) => converse(endpoint));
+  test("[CLI-JS] npm's etcd3 client gets the same results from Quorate as from etcd", async () => {
+    const answers = await two.compare("etcd3 for Node", ({ endpoint }) => runScenario(endpoint));
     assert.equal(answers.length, 13);
   });
 });

@@ -1,4 +1,4 @@
-/** Standing in line for a lock of etcd's, step by step. */
+/** Tests the wait for an etcd lock under simulated time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
@@ -8,10 +8,10 @@ import type { EtcdParts } from "../../../src/server/etcd/context.ts";
 import { lockMethods } from "../../../src/server/etcd/lock.ts";
 import { LOCK } from "../../../src/wire/etcd/concurrency.ts";
 import { GRPC } from "../../../src/server/grpc/status.ts";
-import { Simulated } from "../../store/rules/simulated.ts";
+import { SimMachine } from "../../store/rules/simulated.ts";
 
-/** `driver`, which tells of each read of a queue before it answers. */
-function watched(driver: Driver, reads: () => void): Driver {
+/** Wraps `driver` so that `reads` is called just before each read of a lock's queue returns. */
+function withReadHook(driver: Driver, reads: () => void): Driver {
   const submit: Driver["submit"] = (request, caller, done, as) => {
     const isRead = request.kind === "txn" && request.compare.length === 0;
     driver.submit(
@@ -33,14 +33,14 @@ function watched(driver: Driver, reads: () => void): Driver {
   });
 }
 
-test("[V3L-3] a call that is given up while it reads the queue leaves no contender (2 callers)", async () => {
-  const machine = new Simulated();
+test("[V3L-3] a lock call that is cancelled while it reads the queue deletes its key", async () => {
+  const machine = new SimMachine();
   const { driver } = await machine.start();
   await machine.pass(100);
   const open = driver.status().watchers;
   const giveUp = new AbortController();
   let onRead = (): void => {};
-  const parts = { driver: watched(driver, () => onRead()), clock: machine.clock };
+  const parts = { driver: withReadHook(driver, () => onRead()), clock: machine.clock };
   const context = new EtcdContext(parts as unknown as EtcdParts);
   const lock = lockMethods(context).find(([path]) => path === LOCK.lock.path)?.[1];
   assert.ok(lock !== undefined);

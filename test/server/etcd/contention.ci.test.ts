@@ -1,4 +1,4 @@
-/** `v3lockpb` and `v3electionpb` beside a real etcd. */
+/** Compares `v3lockpb` and `v3electionpb` with a real etcd. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
@@ -6,32 +6,32 @@ import type { LeaderResponse } from "../../../src/wire/etcd/concurrency.ts";
 import { ELECTION, LOCK } from "../../../src/wire/etcd/concurrency.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
-import type { Conversation, GrpcClient } from "./grpc-client.ts";
+import type { GrpcStream, GrpcClient } from "./grpc-client.ts";
 import { RawClient } from "./grpc-client.ts";
 import { frame } from "../../../src/server/grpc/framing.ts";
 import { outcome, TwoServers } from "./two-servers.ts";
 
 const b = (text: string): Bytes => text as Bytes;
-/** Long enough for another's turn to come. */
+/** The deadline for calls that wait for a lock or for leadership. */
 const WAIT_MS = 80_000;
 
-async function lease(client: GrpcClient, id: bigint, ttl = 60): Promise<bigint> {
+async function grantLease(client: GrpcClient, id: bigint, ttl = 60): Promise<bigint> {
   return (await client.call(METHODS.leaseGrant, { id, ttl })).id;
 }
 
 /** Resolves when `count` keys are under `prefix`. */
-async function contenders(client: GrpcClient, prefix: string, count: number): Promise<void> {
+async function waitForContenders(client: GrpcClient, prefix: string, count: number): Promise<void> {
   const range = { key: b(`${prefix}/`), rangeEnd: b(`${prefix}0`), countOnly: true };
   while ((await client.call(METHODS.range, range)).count !== count);
 }
 
-/** The present revision: a contender that came and went has raised it by two. */
+/** Returns the current revision. A waiter that joins and leaves the queue raises it by two. */
 async function revision(client: GrpcClient): Promise<number> {
   const { header } = await client.call(METHODS.range, { key: b("none") });
   return header?.revision ?? 0;
 }
 
-describe("Lock and Election beside etcd", { timeout: 240_000, skip: etcdMissing }, () => {
+describe("Lock and Election compared with etcd", { timeout: 240_000, skip: etcdMissing }, () => {
   let two: TwoServers;
   before(async () => {
     two = await TwoServers.start();
@@ -43,22 +43,22 @@ describe("Lock and Election beside etcd", { timeout: 240_000, skip: etcdMissing 
   const lock = (client: GrpcClient, name: string, id: bigint): Promise<unknown> =>
     outcome(client.call(LOCK.lock, { name: b(name), lease: id }, WAIT_MS));
 
-  test("[V3L-1] a lock has one holder, the next in line follows (3 clients)", async () => {
-    await two.agree("locks", async ({ client }) => {
+  test("[V3L-1] a lock has one holder at a time and is granted in request order", async () => {
+    await two.compare("locks", async ({ client }) => {
       const ids = [101n, 102n, 103n];
-      for (const id of ids) await lease(client, id);
+      for (const id of ids) await grantLease(client, id);
       const seen: unknown[] = [await lock(client, "l", 101n)];
       seen.push(await lock(client, "l", 101n));
       const order: bigint[] = [];
       const waiting = [];
       for (const [at, id] of ids.slice(1).entries()) {
         waiting.push(lock(client, "l", id).then((answer) => [order.push(id), answer]));
-        await contenders(client, "l", at + 2);
+        await waitForContenders(client, "l", at + 2);
       }
       seen.push(await client.call(METHODS.range, { key: b("l/"), rangeEnd: b("l0") }));
       seen.push(await client.call(LOCK.unlock, { key: b("l/65") }));
       seen.push(await waiting[0], [...order]);
-      // The second holder's lease ends: the third has its turn.
+      // Revoking the second holder's lease passes the lock to the third client.
       await client.call(METHODS.leaseRevoke, { id: 102n });
       seen.push(await waiting[1], order);
       seen.push(await client.call(LOCK.unlock, { key: b("l/67") }));
@@ -66,14 +66,14 @@ describe("Lock and Election beside etcd", { timeout: 240_000, skip: etcdMissing 
     });
   });
 
-  test("[V3L-2] refusals, and locks without a lease or with a negative one (2 servers)", async () => {
-    await two.agree("refusals", async ({ client }) => {
+  test("[V3L-2] lock errors, default leases and negative lease ids match etcd", async () => {
+    await two.compare("refusals", async ({ client }) => {
       const seen: unknown[] = [
         await lock(client, "r", 404n),
         await outcome(client.call(LOCK.unlock, { key: b("") })),
         await client.call(LOCK.unlock, { key: b("nothing") }),
       ];
-      await lease(client, -5n);
+      await grantLease(client, -5n);
       seen.push(await lock(client, "minus", -5n));
       const { key } = await client.call(LOCK.lock, { name: b("own") });
       const [held] = (await client.call(METHODS.range, { key })).kvs;
@@ -83,36 +83,37 @@ describe("Lock and Election beside etcd", { timeout: 240_000, skip: etcdMissing 
     });
   });
 
-  test("[V3L-3] a call that is given up leaves no contender (2 clients)", async () => {
-    await two.agree("given up", async ({ client, endpoint }) => {
-      await lease(client, 111n);
-      await lease(client, 112n);
+  test("[V3L-3] a lock call that times out or disconnects leaves no key behind", async () => {
+    await two.compare("abandoned calls", async ({ client, endpoint }) => {
+      await grantLease(client, 111n);
+      await grantLease(client, 112n);
       const first = await lock(client, "g", 111n);
       const since = await revision(client);
-      // On a busy machine the time may be over before the call has joined: then it says nothing.
+      // On a busy machine, the deadline may pass before the call joins the queue. If so, retry with
+      // a longer deadline.
       for (let timeMs = 300; (await revision(client)) < since + 2; timeMs *= 2) {
-        const late = await client.refusal(LOCK.lock, { name: b("g"), lease: 112n }, timeMs);
-        // Whether the client's clock or etcd's says so first is not certain, and they say it differently.
+        const late = await client.expectError(LOCK.lock, { name: b("g"), lease: 112n }, timeMs);
+        // Either the client or etcd may notice the deadline first, and their messages differ.
         assert.match(late.details, /deadline exceeded/i);
-        await contenders(client, "g", 1);
+        await waitForContenders(client, "g", 1);
       }
       const raw = new RawClient(endpoint);
       const stream = raw.open(LOCK.lock.path);
       stream.on("error", () => {});
       stream.write(frame(LOCK.lock.request, { name: b("g"), lease: 112n }));
       stream.end();
-      await contenders(client, "g", 2);
+      await waitForContenders(client, "g", 2);
       raw.close();
-      await contenders(client, "g", 1);
+      await waitForContenders(client, "g", 1);
       return [first];
     });
   });
 
-  test("[V3E-1] a candidate campaigns, proclaims, resigns; the next one leads (2 clients)", async () => {
-    await two.agree("election", async ({ client }) => {
+  test("[V3E-1] campaign, proclaim, resign and the change of leader match etcd", async () => {
+    await two.compare("election", async ({ client }) => {
       const seen: unknown[] = [];
-      await lease(client, 121n);
-      await lease(client, 122n);
+      await grantLease(client, 121n);
+      await grantLease(client, 122n);
       const name = b("e");
       const leader = (): Promise<unknown> => outcome(client.call(ELECTION.leader, { name }));
       seen.push(await leader());
@@ -125,7 +126,7 @@ describe("Lock and Election beside etcd", { timeout: 240_000, skip: etcdMissing 
       const two2 = outcome(
         client.call(ELECTION.campaign, { name, lease: 122n, value: b("2") }, WAIT_MS),
       );
-      await contenders(client, "e", 2);
+      await waitForContenders(client, "e", 2);
       seen.push(await client.call(ELECTION.proclaim, { leader: one.leader, value: b("1b") }));
       seen.push(await leader());
       seen.push(await client.call(ELECTION.resign, { leader: one.leader }));
@@ -142,29 +143,29 @@ describe("Lock and Election beside etcd", { timeout: 240_000, skip: etcdMissing 
     });
   });
 
-  test("[V3E-2] an observer hears of every leader and every proclamation (1 observer)", async () => {
-    await two.agree("observer", async ({ client }) => {
+  test("[V3E-2] an observer receives every new leader and every proclaimed value", async () => {
+    await two.compare("observer", async ({ client }) => {
       const name = b("o");
-      const heard = client.converse(ELECTION.observe) as Conversation<object, LeaderResponse>;
-      heard.send({ name });
-      heard.finish();
-      await lease(client, 131n);
-      await lease(client, 132n);
+      const observer = client.openStream(ELECTION.observe) as GrpcStream<object, LeaderResponse>;
+      observer.send({ name });
+      observer.finish();
+      await grantLease(client, 131n);
+      await grantLease(client, 132n);
       const seen: unknown[] = [];
-      // An election that never had a leader has one now; a first observation must have begun before.
+      // The observation starts before the election gets its first leader.
       const first = await client.call(ELECTION.campaign, { name, lease: 131n, value: b("1") });
-      seen.push((await heard.next()).kv);
+      seen.push((await observer.next()).kv);
       await client.call(ELECTION.proclaim, { leader: first.leader, value: b("2") });
-      seen.push((await heard.next()).kv);
+      seen.push((await observer.next()).kv);
       const second = client.call(ELECTION.campaign, { name, lease: 132n, value: b("3") }, WAIT_MS);
-      await contenders(client, "o", 2);
+      await waitForContenders(client, "o", 2);
       await client.call(ELECTION.resign, { leader: first.leader });
-      seen.push((await second).leader, (await heard.next()).kv);
+      seen.push((await second).leader, (await observer.next()).kv);
       await client.call(METHODS.leaseRevoke, { id: 132n });
       await client.call(METHODS.put, { key: b("o/x"), value: b("by hand") });
-      seen.push((await heard.next()).kv);
-      heard.cancel();
-      assert.equal((await heard.end())?.code, 1);
+      seen.push((await observer.next()).kv);
+      observer.cancel();
+      assert.equal((await observer.end())?.code, 1);
       return seen;
     });
   });

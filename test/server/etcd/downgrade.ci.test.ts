@@ -1,9 +1,12 @@
-/** `Maintenance.Downgrade`, which the etcd at hand does not have yet: codes and texts of etcd 3.5. */
+/**
+ * Tests `Maintenance.Downgrade` against the codes and messages of etcd 3.5. The etcd 3.4 used in
+ * these tests lacks the method.
+ */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { RunningServer } from "../../../src/server/index.ts";
 import { startServer } from "../../../src/server/index.ts";
-import { CARE } from "../../../src/wire/etcd/cluster.ts";
+import { MAINTENANCE } from "../../../src/wire/etcd/cluster.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { GrpcClient } from "./grpc-client.ts";
 
@@ -24,7 +27,7 @@ describe("Downgrade", () => {
     await server.close();
   });
 
-  test("[MNT-5] whatever version is asked for is no target, and nothing changes (one server)", async () => {
+  test("[MNT-5] every version is rejected as a downgrade target, and nothing changes", async () => {
     const before = await client.call(METHODS.status, {});
     for (const action of [VALIDATE, ENABLE])
       for (const version of [
@@ -38,7 +41,7 @@ describe("Downgrade", () => {
         "3.4.0-",
       ])
         assert.deepEqual(
-          await client.refusal(CARE.downgrade, { action, version }),
+          await client.expectError(MAINTENANCE.downgrade, { action, version }),
           { code: INVALID_ARGUMENT, details: BAD_TARGET },
           version,
         );
@@ -47,45 +50,48 @@ describe("Downgrade", () => {
     assert.equal(after.raftIndex, before.raftIndex);
   });
 
-  test("[MNT-5] what is no version is refused for its form (one server)", async () => {
+  test("[MNT-5] a malformed version is rejected with etcd's format error", async () => {
     for (const action of [VALIDATE, ENABLE])
       for (const version of ["", "3", "v3.4.0", "3.4.", "3.4-rc", "3.4.0.1", "3.x", " 3.4"])
         assert.deepEqual(
-          await client.refusal(CARE.downgrade, { action, version }),
+          await client.expectError(MAINTENANCE.downgrade, { action, version }),
           { code: INVALID_ARGUMENT, details: WRONG_VERSION },
           JSON.stringify(version),
         );
   });
 
-  test("[MNT-5] there is nothing to cancel, and no fourth action (one server)", async () => {
-    assert.deepEqual(await client.refusal(CARE.downgrade, { action: CANCEL }), {
+  test("[MNT-5] the CANCEL action and unknown actions fail with etcd's errors", async () => {
+    assert.deepEqual(await client.expectError(MAINTENANCE.downgrade, { action: CANCEL }), {
       code: 9,
       details: "etcdserver: no inflight downgrade job",
     });
-    assert.deepEqual(await client.refusal(CARE.downgrade, { action: 3, version: "3.4.0" }), {
-      code: 2,
-      details: "etcdserver: unknown method",
-    });
+    assert.deepEqual(
+      await client.expectError(MAINTENANCE.downgrade, { action: 3, version: "3.4.0" }),
+      {
+        code: 2,
+        details: "etcdserver: unknown method",
+      },
+    );
   });
 
-  test("[MNT-5] [GW-2] over JSON the same, with etcd's path and words (one server)", async () => {
+  test("[MNT-5] [GW-2] the JSON gateway returns the same downgrade errors as gRPC", async () => {
     const url = `${server.url.replace("quorate://", "http://")}/v3/maintenance/downgrade`;
     const post = async (body: object): Promise<unknown> => {
-      const answer = await fetch(url, { method: "POST", body: JSON.stringify(body) });
-      return { status: answer.status, body: await answer.json() };
+      const response = await fetch(url, { method: "POST", body: JSON.stringify(body) });
+      return { status: response.status, body: await response.json() };
     };
-    const told = (code: number, message: string): object => ({
+    const errorReply = (code: number, message: string): object => ({
       status: 400,
       body: { error: message, message, code },
     });
     assert.deepEqual(
       await post({ action: "ENABLE", version: "3.4.0" }),
-      told(INVALID_ARGUMENT, BAD_TARGET),
+      errorReply(INVALID_ARGUMENT, BAD_TARGET),
     );
-    assert.deepEqual(await post({ version: "x" }), told(INVALID_ARGUMENT, WRONG_VERSION));
+    assert.deepEqual(await post({ version: "x" }), errorReply(INVALID_ARGUMENT, WRONG_VERSION));
     assert.deepEqual(
       await post({ action: "CANCEL" }),
-      told(9, "etcdserver: no inflight downgrade job"),
+      errorReply(9, "etcdserver: no inflight downgrade job"),
     );
   });
 });

@@ -1,6 +1,7 @@
 /**
- * The same `etcdctl` commands on a real etcd and on Quorate: outputs, complaints and exit codes are equal under the
- * masks of `MASKS`. Both stores are fresh, so revisions are compared as they are.
+ * Runs the same `etcdctl` commands on a real etcd and on Quorate. Standard output, standard error
+ * and exit codes must be equal after `MASKS` is applied. Both stores start empty, so revisions are
+ * compared unmasked.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -12,10 +13,16 @@ import { etcdctlMissing } from "../../backends/etcd/etcd-process.ts";
 import type { Side } from "./two-servers.ts";
 import { TwoServers } from "./two-servers.ts";
 
-/** Words of a command, and what it is given to read. `{lease}` is the lease granted last. */
+/**
+ * A command's arguments, optionally with its standard input. `{lease}` stands for the most recently
+ * granted lease.
+ */
 type Command = string | readonly [words: string | readonly string[], stdin: string];
 
-/** What may differ: how long it took, sizes and hashes, indexes of the log, versions, what only the client logs. */
+/**
+ * Masks output that may differ, such as durations, sizes, hashes, log indexes, versions and client
+ * log lines.
+ */
 const MASKS: readonly (readonly [RegExp, string])[] = [
   [/^\{"level".*\n/gm, ""],
   [/took = [\d.]+(µs|ms|s)/g, "took = #"],
@@ -32,8 +39,8 @@ const MASKS: readonly (readonly [RegExp, string])[] = [
   [/"TTL" : \d\d+/g, '"TTL" : #'],
 ];
 
-/** `text` with the masks, and with ids named by their first appearance in the conversation. */
-function masked(text: string, side: Side, names: Map<bigint, string>): string {
+/** Applies `MASKS` to `text`, and numbers the ids in order of first appearance. */
+function applyMasks(text: string, side: Side, names: Map<bigint, string>): string {
   let out = text.replaceAll(side.endpoint, "ENDPOINT");
   for (const [pattern, instead] of MASKS) out = out.replace(pattern, instead);
   const name = (id: bigint): string => {
@@ -46,8 +53,8 @@ function masked(text: string, side: Side, names: Map<bigint, string>): string {
   );
 }
 
-/** How many watches a server has open. */
-async function watchers(endpoint: string): Promise<number> {
+/** Returns the number of open watches on a server. */
+async function countWatches(endpoint: string): Promise<number> {
   const text = await (await fetch(`http://${endpoint}/metrics`)).text();
   const found = /^(?:quorate_watchers|etcd_debugging_mvcc_watcher_total) (\d+)$/m.exec(text);
   assert.ok(found !== null);
@@ -63,9 +70,9 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
     await two.stop();
   });
 
-  /** Runs the commands one after another on both, and compares all that they say. */
-  async function same(commands: readonly Command[]): Promise<void> {
-    await two.agree("etcdctl", async (side) => {
+  /** Runs the commands in order on both servers and compares the output and exit codes. */
+  async function assertSameOutput(commands: readonly Command[]): Promise<void> {
+    await two.compare("etcdctl", async (side) => {
       const names = new Map<bigint, string>();
       let lease = "";
       const seen: unknown[] = [];
@@ -75,15 +82,15 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
         const args = words.map((word) => word.replace("{lease}", lease));
         const { code, stdout, stderr } = await etcdctl(side.endpoint, args, stdin);
         lease = /lease (-?[0-9a-f]+) granted/.exec(stdout)?.[1] ?? lease;
-        const mask = (text: string): string => masked(text, side, names);
+        const mask = (text: string): string => applyMasks(text, side, names);
         seen.push({ command: given, code, stdout: mask(stdout), stderr: mask(stderr) });
       }
       return seen;
     });
   }
 
-  test("[CTL-1] put, get, del, in every form (fresh stores)", async () => {
-    await same([
+  test("[CTL-1] `put`, `get` and `del` print the same output as with etcd", async () => {
+    await assertSameOutput([
       "get a",
       "put a 1",
       "put a 2 --prev-kv",
@@ -123,8 +130,8 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
     ]);
   });
 
-  test("[CTL-2] transactions and compaction (2 servers)", async () => {
-    await same([
+  test("[CTL-2] `txn` and `compaction` print the same output as with etcd", async () => {
+    await assertSameOutput([
       "put t 1",
       ["txn", 'value("t") = "1"\n\nput t 2\nget t\n\nput t 3\n\n'],
       ["txn", 'value("t") = "1"\nver("none") > "0"\n\nput t 2\n\nget t\ndel t\n\n'],
@@ -143,8 +150,8 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
     ]);
   });
 
-  test("[CTL-3] leases (2 servers)", async () => {
-    await same([
+  test("[CTL-3] the `lease` commands print the same output as with etcd", async () => {
+    await assertSameOutput([
       "lease list",
       "lease grant 100",
       "put leased 1 --lease={lease}",
@@ -169,8 +176,8 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
     ]);
   });
 
-  test("[CTL-4] members, endpoints, alarms, defragmentation (2 servers)", async () => {
-    await same([
+  test("[CTL-4] `member`, `endpoint`, `alarm` and `defrag` print the same output as with etcd", async () => {
+    await assertSameOutput([
       "version",
       "member list",
       "member list -w json",
@@ -193,11 +200,11 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
     ]);
   });
 
-  test("[CTL-5] watches tell the past and what comes, until they are interrupted (2 servers)", async () => {
-    await two.agree("watches", async ({ endpoint }) => {
+  test("[CTL-5] `watch` prints past and new events until it is interrupted", async () => {
+    await two.compare("watches", async ({ endpoint }) => {
       const start = (await etcdctl(endpoint, ["put", "w/a", "0", "-w", "json"])).stdout;
       const rev = Number(/"revision":(\d+)/.exec(start)?.[1]);
-      const before = await watchers(endpoint);
+      const before = await countWatches(endpoint);
       const watches = [
         ["w/a"],
         ["--prefix", "w/", "--prev-kv"],
@@ -207,10 +214,11 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
         ["w/b", "--", "sh", "-c", 'echo "$ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_VALUE"'],
         ["nothing"],
       ].map((args) => new Ctl(endpoint, "watch", ...args));
-      while ((await watchers(endpoint)) !== before + watches.length);
+      while ((await countWatches(endpoint)) !== before + watches.length);
       const commands = ["put w/a 1", "put w/b 1", "del w/a", "put w/b last"];
       for (const words of commands) await etcdctl(endpoint, words.split(" "));
-      // The last that each says: etcdctl writes line by line, and the command that it runs comes after them.
+      // Wait for each watch's last line. etcdctl prints an event line by line, and only then runs
+      // the given command.
       await watches[0]?.until(/DELETE\nw\/a\n\n/);
       for (const at of [1, 2]) await watches[at]?.until(/last\n/);
       await watches[3]?.until(/"type":1.*\n/);
@@ -218,7 +226,7 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
       await watches[5]?.until(/"PUT" "last"\n/);
       for (const each of watches) each.child.kill("SIGINT");
       const codes = await Promise.all(watches.map((each) => each.ended));
-      return watches.map(({ said }, at) => ({
+      return watches.map(({ stdout: said }, at) => ({
         at,
         code: codes[at],
         said: said
@@ -228,12 +236,17 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
     });
   });
 
-  test("[CTL-6] a watch in the past is told that it was compacted (2 servers)", async () => {
-    await same(["put past 1", "put past 2", "compaction 50000000", "watch past --rev=1"]);
+  test("[CTL-6] `watch` from a compacted revision prints the same error as with etcd", async () => {
+    await assertSameOutput([
+      "put past 1",
+      "put past 2",
+      "compaction 50000000",
+      "watch past --rev=1",
+    ]);
   });
 
-  test("[CTL-7] lock and elect take turns (2 servers)", async () => {
-    await two.agree("turns", async ({ endpoint }) => {
+  test("[CTL-7] `lock` and `elect` pass to the next waiter when the holder exits", async () => {
+    await two.compare("turns", async ({ endpoint }) => {
       const seen: unknown[] = [];
       const first = new Ctl(endpoint, "lock", "l");
       await first.until(/^l\//m);
@@ -242,9 +255,9 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
       await leader.until(/one/);
       const listener = new Ctl(endpoint, "elect", "--listen", "e");
       await listener.until(/one/);
-      seen.push(second.said);
+      seen.push(second.stdout);
       first.child.kill("SIGINT");
-      seen.push(await first.ended, await second.ended, second.said);
+      seen.push(await first.ended, await second.ended, second.stdout);
       const next = new Ctl(endpoint, "elect", "e", "two");
       leader.child.kill("SIGINT");
       seen.push(await leader.ended);
@@ -252,14 +265,14 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
       await listener.until(/two/);
       for (const each of [next, listener]) each.child.kill("SIGINT");
       seen.push(await next.ended, await listener.ended);
-      const unnamed = [first, leader, listener, next].map(({ said }) =>
+      const unnamed = [first, leader, listener, next].map(({ stdout: said }) =>
         said.replace(/[0-9a-f]{8,16}$/gm, "#"),
       );
       return [...seen, ...unnamed];
     });
   });
 
-  test("[CTL-8] a mirror of one in the other has all of it (both ways)", async () => {
+  test("[CTL-8] `make-mirror` copies puts and deletes from etcd to Quorate and back", async () => {
     const [theirs, ours] = two.sides;
     for (const [source, target, at] of [
       [theirs, ours, "there"],
@@ -270,12 +283,12 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
       const prefix = ["--prefix", `mirror-${at}/`];
       const mirror = new Ctl(source.endpoint, "make-mirror", ...prefix, target.endpoint);
       const has = async (name: string, count: number): Promise<void> => {
-        const asked = ["get", key(name), "-w", "json"];
+        const args = ["get", key(name), "-w", "json"];
         const wanted = count === 0 ? /^(?!.*"kvs")/ : /"kvs"/;
-        while (!wanted.test((await etcdctl(target.endpoint, asked)).stdout));
+        while (!wanted.test((await etcdctl(target.endpoint, args)).stdout));
       };
       await has("old", 1);
-      // Between its first reading and its watch a mirror may miss nothing: it watches from where it read.
+      // The mirror cannot miss this put, because it watches from the revision of its initial read.
       await etcdctl(source.endpoint, ["put", key("new"), "2"]);
       await has("new", 1);
       await etcdctl(source.endpoint, ["del", key("old")]);
@@ -285,10 +298,10 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
     }
   });
 
-  test("[CTL-10] users, roles, permissions, and what they then allow (2 servers)", async () => {
+  test("[CTL-10] `user`, `role`, `auth` and permission errors print the same output as with etcd", async () => {
     const root = "--user root:rp";
     const ann = "--user ann:ap";
-    await same([
+    await assertSameOutput([
       "user list",
       "role list",
       "auth enable",
@@ -364,7 +377,7 @@ describe("etcdctl on etcd and on Quorate", { timeout: 480_000, skip: etcdctlMiss
 });
 
 describe(
-  "One lock, one election, three kinds of client",
+  "locks and elections shared by etcdctl, gRPC and the SDK",
   { timeout: 240_000, skip: etcdctlMissing },
   () => {
     let two: TwoServers;
@@ -376,7 +389,7 @@ describe(
     });
     const named = { name: "shared" as Bytes };
 
-    test("[V3L-1] etcdctl, v3lock and a lock with etcdName follow one another (one server)", async () => {
+    test("[V3L-1] etcdctl, v3lock and an SDK lock with `etcdName` share one queue", async () => {
       const { endpoint, client } = two.sides[1];
       const q = await connect(`quorate://${endpoint}`);
       const lock = q.lock("shared", { etcdName: true });
@@ -402,7 +415,7 @@ describe(
       await q.close();
     });
 
-    test("[V3E-1] etcdctl, v3election and an election with etcdName follow one another (one server)", async () => {
+    test("[V3E-1] etcdctl, v3election and an SDK election with `etcdName` share one queue", async () => {
       const { endpoint, client } = two.sides[1];
       const q = await connect(`quorate://${endpoint}`);
       const election = q.election("shared", { etcdName: true });

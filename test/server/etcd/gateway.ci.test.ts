@@ -1,4 +1,6 @@
-/** The JSON gateway beside that of a real etcd, and what only ours does. */
+/**
+ * Compares the JSON gateway with a real etcd, and tests the behaviour that is specific to Quorate.
+ */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect as dial } from "node:net";
@@ -18,16 +20,21 @@ import { TwoServers } from "./two-servers.ts";
 const base64 = (text: string): string => Buffer.from(text).toString("base64");
 const [A, B, X] = [base64("a"), base64("b"), base64("x")] as const;
 
-/** What Debian's build of etcd says for FAILED_PRECONDITION, and what every release says. */
+/** Debian's build of etcd returns 412 for FAILED_PRECONDITION. The official releases return 400. */
 const STATUSES: Readonly<Record<number, number>> = { 412: 400 };
 
-/** Status and body; ids of clusters and members, and the term, are taken out. */
+/**
+ * Posts `body` and returns the reply's status and body, without the cluster id, member id and term.
+ */
 async function post(endpoint: string, path: string, body: string): Promise<unknown> {
-  const answer = await fetch(`http://${endpoint}/v3/${path}`, { method: "POST", body });
-  return { status: STATUSES[answer.status] ?? answer.status, body: unnamed(await answer.text()) };
+  const response = await fetch(`http://${endpoint}/v3/${path}`, { method: "POST", body });
+  return {
+    status: STATUSES[response.status] ?? response.status,
+    body: parseWithoutIds(await response.text()),
+  };
 }
 
-function unnamed(text: string): unknown {
+function parseWithoutIds(text: string): unknown {
   const masked = text.replace(/"(cluster_id|member_id|raft_term)":"\d+",?/g, "");
   try {
     return JSON.parse(masked.replaceAll(",}", "}")) as unknown;
@@ -36,27 +43,27 @@ function unnamed(text: string): unknown {
   }
 }
 
-/** A stream of lines. */
+/** Reads a streamed reply line by line. */
 class Lines {
   readonly #reader: ReadableStreamDefaultReader<string>;
   readonly status: number;
   #text = "";
-  constructor(answer: Response) {
-    assert.ok(answer.body !== null);
-    this.status = answer.status;
-    this.#reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+  constructor(response: Response) {
+    assert.ok(response.body !== null);
+    this.status = response.status;
+    this.#reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   }
   static async open(endpoint: string, path: string, body: string): Promise<Lines> {
     return new Lines(await fetch(`http://${endpoint}/v3/${path}`, { method: "POST", body }));
   }
-  /** The next line; undefined at the end. */
+  /** Returns the next line, or undefined at the end of the stream. */
   async next(): Promise<unknown> {
     for (;;) {
       const cut = this.#text.indexOf("\n");
       if (cut >= 0) {
         const line = this.#text.slice(0, cut);
         this.#text = this.#text.slice(cut + 1);
-        return unnamed(line);
+        return parseWithoutIds(line);
       }
       const { done, value } = await this.#reader.read();
       if (done) return undefined;
@@ -68,7 +75,7 @@ class Lines {
   }
 }
 
-describe("JSON gateway beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
+describe("JSON gateway compared with etcd", { timeout: 480_000, skip: etcdMissing }, () => {
   let two: TwoServers;
   before(async () => {
     two = await TwoServers.start();
@@ -77,18 +84,18 @@ describe("JSON gateway beside etcd", { timeout: 480_000, skip: etcdMissing }, ()
     await two.stop();
   });
 
-  const agree = async (
+  const compare = async (
     calls: readonly (readonly [path: string, body: string])[],
   ): Promise<void> => {
-    await two.agree("calls", async ({ endpoint }) => {
+    await two.compare("calls", async ({ endpoint }) => {
       const seen: unknown[] = [];
       for (const [path, body] of calls) seen.push([path, body, await post(endpoint, path, body)]);
       return seen;
     });
   };
 
-  test("[GW-1] answers are etcd's, names and numbers too (2 servers)", async () => {
-    await agree([
+  test("[GW-1] JSON replies match etcd's, including field names and number formats", async () => {
+    await compare([
       ["kv/range", `{"key":"${A}"}`],
       ["kv/put", `{"key":"${A}","value":"${B}"}`],
       ["kv/put", `{"key":"${A}","value":"${X}","prev_kv":true}`],
@@ -129,8 +136,8 @@ describe("JSON gateway beside etcd", { timeout: 480_000, skip: etcdMissing }, ()
     ]);
   });
 
-  test("[GW-2] refusals have etcd's HTTP status, code and text (2 servers)", async () => {
-    await agree([
+  test("[GW-2] errors have etcd's HTTP status, code and message", async () => {
+    await compare([
       ["kv/range", `{}`],
       ["kv/range", ``],
       ["kv/range", `null`],
@@ -152,7 +159,7 @@ describe("JSON gateway beside etcd", { timeout: 480_000, skip: etcdMissing }, ()
     ]);
   });
 
-  test("[GW-3] what cannot be read has etcd's HTTP status and code (2 servers)", async () => {
+  test("[GW-3] a malformed request gets etcd's HTTP status and code", async () => {
     const bodies: readonly (readonly [path: string, body: string])[] = [
       ["kv/put", "nonsense"],
       ["kv/put", "[1]"],
@@ -166,31 +173,31 @@ describe("JSON gateway beside etcd", { timeout: 480_000, skip: etcdMissing }, ()
       ["kv/range", `{"keys_only":"true"}`],
       ["kv/txn", `{"success":{}}`],
     ];
-    await two.agree("unreadable", async ({ endpoint }) => {
+    await two.compare("unreadable", async ({ endpoint }) => {
       const seen: unknown[] = [];
       for (const [path, body] of bodies) {
-        const answer = (await post(endpoint, path, body)) as { readonly body: object };
-        const { error, message, code } = answer.body as Readonly<Record<string, unknown>>;
+        const response = (await post(endpoint, path, body)) as { readonly body: object };
+        const { error, message, code } = response.body as Readonly<Record<string, unknown>>;
         assert.equal(error, message);
-        seen.push({ ...answer, body: code, asked: body });
+        seen.push({ ...response, body: code, request: body });
       }
       return seen;
     });
   });
 
-  test("[GW-1] random conversations get the same answers (2 servers)", async () => {
+  test("[GW-1] random request sequences get the same replies as from etcd", async () => {
     for (const seed of seeds(EFFORT)) {
       const calls = randomSteps(seed, 60).map(([name, request]) => {
         const message = METHODS[name].request as unknown as Message<object>;
         const path = name === "deleteRange" ? "deleterange" : name;
         return [`kv/${path}`, JSON.stringify(toJson(message, request))] as const;
       });
-      await agree(calls);
+      await compare(calls);
     }
   });
 
-  test("[GW-4] a watch tells its events line by line, several requests in one body (2 servers)", async () => {
-    await two.agree("watch", async ({ endpoint }) => {
+  test("[GW-4] a watch accepts several requests in one body and streams one reply per line", async () => {
+    await two.compare("watch", async ({ endpoint }) => {
       const seen: unknown[] = [];
       const key = base64("watched");
       const end = base64("watchee");
@@ -213,8 +220,8 @@ describe("JSON gateway beside etcd", { timeout: 480_000, skip: etcdMissing }, ()
     });
   });
 
-  test("[GW-4] keep-alives are answered one by one, the stream ends with the body (2 servers)", async () => {
-    await two.agree("keep alive", async ({ endpoint }) => {
+  test("[GW-4] each keep-alive gets a reply, and the stream ends when the request body does", async () => {
+    await two.compare("keep alive", async ({ endpoint }) => {
       await post(endpoint, "lease/grant", `{"TTL":100,"ID":70}`);
       const lines = await Lines.open(
         endpoint,
@@ -230,8 +237,8 @@ describe("JSON gateway beside etcd", { timeout: 480_000, skip: etcdMissing }, ()
     });
   });
 
-  test("[GW-4] an observer of an election hears each leader (2 servers)", async () => {
-    await two.agree("observe", async ({ endpoint }) => {
+  test("[GW-4] an election observer receives the leader and its new values", async () => {
+    await two.compare("observe", async ({ endpoint }) => {
       await post(endpoint, "lease/grant", `{"TTL":100,"ID":71}`);
       const name = base64("chief");
       const seen = [
@@ -258,39 +265,39 @@ describe("JSON gateway", { timeout: 240_000 }, () => {
     await server.close();
   });
 
-  test("[GW-5] a request may come byte by byte, and another one follows on the connection (1 connection)", async () => {
+  test("[GW-5] a request sent byte by byte succeeds, and the connection can be reused", async () => {
     const socket = dial(Number(endpoint.split(":")[1]), "127.0.0.1");
-    let heard = "";
-    socket.on("data", (chunk: Buffer) => (heard += chunk.toString()));
+    let received = "";
+    socket.on("data", (chunk: Buffer) => (received += chunk.toString()));
     const body = `{"key":"${A}","value":"${B}"}`;
     const head = `POST /v3/kv/put HTTP/1.1\r\nHost: ${endpoint}\r\nContent-Length: ${body.length}\r\n\r\n`;
     for (const letter of head + body) {
       socket.write(letter);
       await new Promise((resolve) => setImmediate(resolve));
     }
-    while (!heard.includes('"revision":"2"')) await once(socket, "data");
+    while (!received.includes('"revision":"2"')) await once(socket, "data");
     socket.write(head + body);
-    while (!heard.includes('"revision":"3"')) await once(socket, "data");
+    while (!received.includes('"revision":"3"')) await once(socket, "data");
     socket.destroy();
   });
 
-  test("[GW-5] other methods and paths are refused (table)", async () => {
-    const asked = async (method: string, path: string): Promise<number> =>
+  test("[GW-5] an unsupported method returns 405, and an unknown path returns 404", async () => {
+    const request = async (method: string, path: string): Promise<number> =>
       (await fetch(`http://${endpoint}${path}`, { method })).status;
-    assert.equal(await asked("GET", "/v3/kv/range"), 405);
-    assert.equal(await asked("OPTIONS", "/v3/kv/range"), 405);
-    assert.equal(await asked("POST", "/v3/kv/none"), 404);
-    assert.equal(await asked("GET", "/none"), 404);
-    assert.equal(await asked("POST", "/health"), 405);
+    assert.equal(await request("GET", "/v3/kv/range"), 405);
+    assert.equal(await request("OPTIONS", "/v3/kv/range"), 405);
+    assert.equal(await request("POST", "/v3/kv/none"), 404);
+    assert.equal(await request("GET", "/none"), 404);
+    assert.equal(await request("POST", "/health"), 405);
   });
 
-  test("[GW-6] a page of another site neither reads nor writes (browser headers)", async () => {
+  test("[GW-6] cross-origin browser requests are rejected with 403", async () => {
     const put = async (headers: Record<string, string>): Promise<number> => {
-      const asked = httpRequest(`http://${endpoint}/v3/kv/put`, { method: "POST", headers });
-      asked.end(`{"key":"${A}"}`);
-      const [answer] = (await once(asked, "response")) as [IncomingMessage];
-      answer.resume();
-      return answer.statusCode ?? 0;
+      const request = httpRequest(`http://${endpoint}/v3/kv/put`, { method: "POST", headers });
+      request.end(`{"key":"${A}"}`);
+      const [response] = (await once(request, "response")) as [IncomingMessage];
+      response.resume();
+      return response.statusCode ?? 0;
     };
     assert.equal(await put({}), 200);
     assert.equal(await put({ origin: `http://${endpoint}` }), 200);
@@ -301,7 +308,7 @@ describe("JSON gateway", { timeout: 240_000 }, () => {
     assert.equal(await put({ "sec-fetch-site": "cross-site" }), 403);
   });
 
-  test("[GW-7] long requests are refused as etcd refuses them (1.5 MiB, 2 MiB, endless)", async () => {
+  test("[GW-7] oversized requests are rejected with etcd's errors", async () => {
     const put = (bytes: number): Promise<unknown> =>
       post(
         endpoint,
@@ -319,12 +326,12 @@ describe("JSON gateway", { timeout: 240_000 }, () => {
     endless.on("error", () => {});
     const answered = once(endless, "response");
     for (let at = 0; at < 64; at++) endless.write("x".repeat(1 << 16));
-    const [answer] = (await answered) as [IncomingMessage];
-    assert.equal(answer.statusCode, 429);
+    const [response] = (await answered) as [IncomingMessage];
+    assert.equal(response.statusCode, 429);
     endless.destroy();
   });
 
-  test("[GW-8] Grpc-Timeout is kept (a lock that is held)", async () => {
+  test("[GW-8] a lock request fails with 504 when its Grpc-Timeout expires", async () => {
     await post(endpoint, "lock/lock", `{"name":"${X}"}`);
     const lock = fetch(`http://${endpoint}/v3/lock/lock`, {
       method: "POST",
@@ -342,7 +349,7 @@ describe("JSON gateway", { timeout: 240_000 }, () => {
     }
   });
 
-  test("[GW-9] a server that closes ends streams with a status, and answers what waits (1 stream, 1 lock)", async () => {
+  test("[GW-9] on shutdown, open streams and pending requests end with UNAVAILABLE", async () => {
     const own = await startServer({ listen: "127.0.0.1:0" });
     const there = own.url.replace("quorate://", "");
     const lines = await Lines.open(there, "watch", `{"create_request":{"key":"${A}"}}`);
@@ -362,10 +369,10 @@ describe("JSON gateway", { timeout: 240_000 }, () => {
     assert.equal(((await waiting) as { readonly status: number }).status, 503);
   });
 
-  test("[GW-10] health, readiness and version are etcd's, with their checks (1 server)", async () => {
+  test("[GW-10] /health, /livez, /readyz and /version behave as in etcd", async () => {
     const get = async (path: string): Promise<readonly [number, string]> => {
-      const answer = await fetch(`http://${endpoint}${path}`);
-      return [answer.status, await answer.text()];
+      const response = await fetch(`http://${endpoint}${path}`);
+      return [response.status, await response.text()];
     };
     assert.deepEqual(await get("/health"), [200, '{"health":"true","reason":""}\n']);
     assert.deepEqual(await get("/livez"), [200, "ok\n"]);
@@ -397,10 +404,10 @@ describe("JSON gateway", { timeout: 240_000 }, () => {
     assert.equal((await get("/health"))[0], 200);
   });
 
-  test("[GW-10] health has the form of the version that is reported (3.4)", async () => {
+  test("[GW-10] /health uses the format of etcd 3.4 when the server reports that version", async () => {
     const old = await startServer({ listen: "127.0.0.1:0", reportVersion: "3.4.23" });
-    const answer = await fetch(`${old.clientUrls[0]}/health`);
-    assert.equal(await answer.text(), '{"health":"true"}\n');
+    const response = await fetch(`${old.clientUrls[0]}/health`);
+    assert.equal(await response.text(), '{"health":"true"}\n');
     await old.close();
   });
 });

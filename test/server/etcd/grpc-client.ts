@@ -1,4 +1,7 @@
-/** Clients of the gRPC face: `@grpc/grpc-js` with our codecs, and bare HTTP/2 for what no client would send. */
+/**
+ * Test clients for the gRPC API. `GrpcClient` uses `@grpc/grpc-js` with our codecs. `RawClient`
+ * uses plain HTTP/2, so it can send invalid requests.
+ */
 import { once } from "node:events";
 import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders } from "node:http2";
 import { connect } from "node:http2";
@@ -12,22 +15,22 @@ interface Shape<Q extends object, S extends object> {
   readonly response: Message<S>;
 }
 
-/** What a failed call said. */
-export interface Refusal {
+/** The gRPC status of a failed call. */
+export interface ErrorStatus {
   readonly code: number;
   readonly details: string;
 }
 
 const buffer = (bytes: Uint8Array): Buffer => Buffer.from(bytes);
 
-/** An open stream of messages. */
-export class Conversation<Q extends object, S extends object> {
+/** An open bidirectional gRPC stream. */
+export class GrpcStream<Q extends object, S extends object> {
   readonly #shape: Shape<Q, S>;
   readonly #call: ClientDuplexStream<Uint8Array, Buffer>;
   readonly #messages: S[] = [];
-  #refused: Refusal | undefined;
+  #error: ErrorStatus | undefined;
   #ended = false;
-  #tell: () => void = () => {};
+  #wake: () => void = () => {};
 
   constructor(client: Client, shape: Shape<Q, S>, metadata: Metadata) {
     this.#shape = shape;
@@ -35,15 +38,15 @@ export class Conversation<Q extends object, S extends object> {
     this.#call = client.makeBidiStreamRequest(shape.path, buffer, bytes, metadata);
     this.#call.on("data", (bytes: Buffer) => {
       this.#messages.push(shape.response.decode(bytes));
-      this.#tell();
+      this.#wake();
     });
     this.#call.on("error", (error: ServiceError) => {
-      this.#refused = { code: error.code, details: error.details };
-      this.#tell();
+      this.#error = { code: error.code, details: error.details };
+      this.#wake();
     });
     this.#call.on("end", () => {
       this.#ended = true;
-      this.#tell();
+      this.#wake();
     });
   }
   send(message: Init<Q>): void {
@@ -55,29 +58,29 @@ export class Conversation<Q extends object, S extends object> {
   cancel(): void {
     this.#call.cancel();
   }
-  /** The next message; throws if the stream ends instead. */
+  /** Returns the next message. Throws if the stream ends first. */
   async next(): Promise<S> {
     for (;;) {
       const message = this.#messages.shift();
       if (message !== undefined) return message;
-      if (this.#refused !== undefined || this.#ended)
-        throw new Error(`the stream is over: ${JSON.stringify(this.#refused)}`);
-      await new Promise<void>((told) => (this.#tell = told));
+      if (this.#error !== undefined || this.#ended)
+        throw new Error(`the stream has ended: ${JSON.stringify(this.#error)}`);
+      await new Promise<void>((resolve) => (this.#wake = resolve));
     }
   }
-  /** How the stream ended. */
-  async end(): Promise<Refusal | undefined> {
-    while (this.#refused === undefined && !this.#ended)
-      await new Promise<void>((told) => (this.#tell = told));
-    return this.#refused;
+  /** Waits for the stream to end. Returns its error status, or undefined on success. */
+  async end(): Promise<ErrorStatus | undefined> {
+    while (this.#error === undefined && !this.#ended)
+      await new Promise<void>((resolve) => (this.#wake = resolve));
+    return this.#error;
   }
 }
 
 export class GrpcClient {
   readonly #client: Client;
-  /** What each call shows of who makes it. */
+  /** The metadata sent with every call. It carries the auth token. */
   readonly #metadata = new Metadata();
-  /** `endpoint`: `host:port`. */
+  /** `endpoint` has the form `host:port`. */
   constructor(endpoint: string) {
     this.#client = new Client(endpoint, credentials.createInsecure(), {
       "grpc.max_send_message_length": -1,
@@ -85,8 +88,8 @@ export class GrpcClient {
       "grpc.use_local_subchannel_pool": 1,
     });
   }
-  /** Calls come with this token from now on, or with none; `name` is the header that carries it. */
-  show(token: string | undefined, name = "token"): void {
+  /** Sets or clears the token for later calls. `name` is the header that carries it. */
+  setToken(token: string | undefined, name = "token"): void {
     for (const each of ["token", "authorization"]) this.#metadata.remove(each);
     if (token !== undefined) this.#metadata.set(name, token);
   }
@@ -110,16 +113,16 @@ export class GrpcClient {
       );
     });
   }
-  /** The refusal of a call that must fail. */
-  async refusal<Q extends object, S extends object>(
+  /** Makes a call that must fail, and returns its error status. */
+  async expectError<Q extends object, S extends object>(
     shape: Shape<Q, S>,
     request: Init<Q>,
     deadlineMs?: number,
-  ): Promise<Refusal> {
+  ): Promise<ErrorStatus> {
     try {
-      const answer = await this.call(shape, request, deadlineMs);
+      const reply = await this.call(shape, request, deadlineMs);
       throw new Error(
-        `was answered: ${JSON.stringify(answer, (_, each: unknown) => (typeof each === "bigint" ? String(each) : each))}`,
+        `expected an error, got ${JSON.stringify(reply, (_, each: unknown) => (typeof each === "bigint" ? String(each) : each))}`,
       );
     } catch (error) {
       const { code, details } = error as Partial<ServiceError>;
@@ -127,22 +130,22 @@ export class GrpcClient {
       return { code, details };
     }
   }
-  converse<Q extends object, S extends object>(shape: Shape<Q, S>): Conversation<Q, S> {
-    return new Conversation(this.#client, shape, this.#metadata);
+  openStream<Q extends object, S extends object>(shape: Shape<Q, S>): GrpcStream<Q, S> {
+    return new GrpcStream(this.#client, shape, this.#metadata);
   }
   close(): void {
     this.#client.close();
   }
 }
 
-/** What a bare HTTP/2 request came to. */
-export interface RawAnswer {
+/** The reply to a raw HTTP/2 request. */
+export interface RawReply {
   readonly headers: IncomingHttpHeaders;
   readonly trailers: IncomingHttpHeaders;
   readonly body: Buffer;
 }
 
-/** HTTP/2 by hand. */
+/** Sends HTTP/2 requests with arbitrary headers and bodies. */
 export class RawClient {
   readonly session: ClientHttp2Session;
   constructor(endpoint: string) {
@@ -162,7 +165,7 @@ export class RawClient {
     path: string,
     headers: Record<string, string>,
     body: Uint8Array,
-  ): Promise<RawAnswer> {
+  ): Promise<RawReply> {
     const stream = this.open(path, headers);
     const parts: Buffer[] = [];
     let got: IncomingHttpHeaders = {};

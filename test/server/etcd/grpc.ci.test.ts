@@ -1,4 +1,7 @@
-/** gRPC on the server's port: framing, statuses, limits, and its place beside the other protocols. */
+/**
+ * Tests gRPC framing, statuses and limits, and that gRPC shares the server's port with the other
+ * protocols.
+ */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect as connectSocket } from "node:net";
@@ -12,13 +15,13 @@ import { HEALTH } from "../../../src/server/grpc/health-messages.ts";
 import { GrpcClient, RawClient } from "./grpc-client.ts";
 
 const SERVING = { status: 1 };
-const NOTHING = Buffer.from([0, 0, 0, 0, 0]);
+const EMPTY_MESSAGE = Buffer.from([0, 0, 0, 0, 0]);
 
 function endpointOf(server: RunningServer): string {
   return server.url.replace("quorate://", "");
 }
 
-describe("gRPC face", { timeout: 240_000 }, () => {
+describe("gRPC API", { timeout: 240_000 }, () => {
   let server: RunningServer;
   let client: GrpcClient;
   let raw: RawClient;
@@ -33,7 +36,7 @@ describe("gRPC face", { timeout: 240_000 }, () => {
     await server.close();
   });
 
-  /** Status, type and text of what a request that need not be gRPC gets. */
+  /** Sends an HTTP/2 request and returns the reply's status, content type and body. */
   async function http2(
     headers: Record<string, string>,
     body = "",
@@ -47,7 +50,7 @@ describe("gRPC face", { timeout: 240_000 }, () => {
     return { status: answer[":status"], type: answer["content-type"], text };
   }
 
-  test("[GRPC-1] gRPC, native and HTTP/1 clients share one port (1 server, 3 clients)", async () => {
+  test("[GRPC-1] gRPC, native and HTTP/1 clients share one port", async () => {
     assert.deepEqual(await client.call(HEALTH.check, {}), SERVING);
     const q = await connect(server.url);
     await q.lock("beside").acquire();
@@ -57,7 +60,7 @@ describe("gRPC face", { timeout: 240_000 }, () => {
     assert.deepEqual(await client.call(HEALTH.check, {}), SERVING);
   });
 
-  test("[GRPC-1] a greeting that comes byte by byte is understood (1 connection)", async () => {
+  test("[GRPC-1] the server detects an HTTP/2 preface that arrives byte by byte", async () => {
     const socket = connectSocket(Number(server.url.split(":").at(-1)), "127.0.0.1");
     await once(socket, "connect");
     socket.setNoDelay(true);
@@ -67,13 +70,13 @@ describe("gRPC face", { timeout: 240_000 }, () => {
     }
     socket.write(Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]));
     const [first] = (await once(socket, "data")) as [Buffer];
-    assert.equal(first[3], 4, "the server's SETTINGS");
+    assert.equal(first[3], 4, "expected a SETTINGS frame");
     socket.destroy();
   });
 
-  test("[GRPC-2] what is no method is UNIMPLEMENTED, by its name (1 client)", async () => {
+  test("[GRPC-2] an unknown method or service fails with UNIMPLEMENTED, and the message names it", async () => {
     const unknown = (path: string): Promise<unknown> =>
-      client.refusal({ ...HEALTH.check, path }, {});
+      client.expectError({ ...HEALTH.check, path }, {});
     assert.deepEqual(await unknown("/grpc.health.v1.Health/List"), {
       code: 12,
       details: "unknown method List for service grpc.health.v1.Health",
@@ -84,22 +87,22 @@ describe("gRPC face", { timeout: 240_000 }, () => {
     });
   });
 
-  test("[GRPC-2] a status travels with its code and text (1 client)", async () => {
-    assert.deepEqual(await client.refusal(HEALTH.check, { service: "other" }), {
+  test("[GRPC-2] the client receives an error's code and message", async () => {
+    assert.deepEqual(await client.expectError(HEALTH.check, { service: "other" }), {
       code: 5,
       details: "unknown service",
     });
   });
 
-  test("[GRPC-3] compression is refused with UNIMPLEMENTED (2 ways)", async () => {
-    const named = await raw.request(HEALTH.check.path, { "grpc-encoding": "gzip" }, NOTHING);
+  test("[GRPC-3] a compressed request is rejected with UNIMPLEMENTED", async () => {
+    const named = await raw.request(HEALTH.check.path, { "grpc-encoding": "gzip" }, EMPTY_MESSAGE);
     assert.equal(named.headers["grpc-status"], "12");
     assert.match(String(named.headers["grpc-message"]), /gzip/);
     const flagged = await raw.request(HEALTH.check.path, {}, Buffer.from([1, 0, 0, 0, 0]));
     assert.equal(flagged.headers["grpc-status"], "12");
   });
 
-  test("[GRPC-4] a message beyond 2 MiB is refused by its head (1 client)", async () => {
+  test("[GRPC-4] a message over 2 MiB is rejected as soon as its length prefix arrives", async () => {
     const stream = raw.open(HEALTH.check.path);
     stream.write(Buffer.from([0, 0, 0x20, 0, 1]));
     const [headers] = (await once(stream, "response")) as [Record<string, string>];
@@ -108,7 +111,7 @@ describe("gRPC face", { timeout: 240_000 }, () => {
     stream.close();
   });
 
-  test("[GRPC-4] a message in many pieces is one message (1 client)", async () => {
+  test("[GRPC-4] a message sent byte by byte is reassembled", async () => {
     const stream = raw.open(HEALTH.check.path);
     const body = Buffer.concat([Buffer.from([0, 0, 0, 0, 6, 10, 4]), Buffer.from("nope")]);
     const answered = once(stream, "response");
@@ -120,16 +123,16 @@ describe("gRPC face", { timeout: 240_000 }, () => {
     stream.close();
   });
 
-  test("[GRPC-5] what says that it is gRPC and is no call of it gets an HTTP status (2 kinds)", async () => {
-    const asked = async (method: string, type: string): Promise<unknown> => {
+  test("[GRPC-5] a gRPC request with the wrong content subtype or HTTP method gets 415 or 405", async () => {
+    const statusFor = async (method: string, type: string): Promise<unknown> => {
       const { path } = HEALTH.check;
       return (await http2({ ":method": method, ":path": path, "content-type": type })).status;
     };
-    assert.equal(await asked("POST", "application/grpc+json"), 415);
-    assert.equal(await asked("GET", "application/grpc"), 405);
+    assert.equal(await statusFor("POST", "application/grpc+json"), 415);
+    assert.equal(await statusFor("GET", "application/grpc"), 405);
   });
 
-  test("[GW-11] pages and JSON are served over HTTP/2 as over HTTP/1 (1 connection)", async () => {
+  test("[GW-11] the health endpoints and the JSON gateway also work over HTTP/2", async () => {
     for (const path of ["/health", "/readyz?verbose", "/nothing"]) {
       const before = await fetch(`http://${endpointOf(server)}${path}`);
       const { status, type, text } = await http2({ ":path": path });
@@ -149,7 +152,7 @@ describe("gRPC face", { timeout: 240_000 }, () => {
     assert.equal((await post("/v3/kv/range", {})).status, 400);
   });
 
-  test("[GRPC-5] a call without its message, with half, and with two is INTERNAL (1 client)", async () => {
+  test("[GRPC-5] a call with a missing, truncated or malformed message fails with INTERNAL", async () => {
     for (const body of [Buffer.alloc(0), Buffer.from([0, 0, 0, 0, 9, 1])]) {
       const { headers } = await raw.request(HEALTH.check.path, {}, body);
       assert.equal(headers["grpc-status"], "13");
@@ -158,24 +161,28 @@ describe("gRPC face", { timeout: 240_000 }, () => {
     assert.equal(bad.headers["grpc-status"], "13");
   });
 
-  test("[GRPC-6] a deadline ends a call with DEADLINE_EXCEEDED, at the server too (1 stream)", async () => {
+  test("[GRPC-6] the server ends a call with DEADLINE_EXCEEDED when its deadline passes", async () => {
     const { headers, trailers } = await raw.request(
       HEALTH.watch.path,
       { "grpc-timeout": "50m" },
-      NOTHING,
+      EMPTY_MESSAGE,
     );
     assert.equal(headers[":status"], 200);
     assert.equal(trailers["grpc-status"], "4");
-    const malformed = await raw.request(HEALTH.check.path, { "grpc-timeout": "soon" }, NOTHING);
+    const malformed = await raw.request(
+      HEALTH.check.path,
+      { "grpc-timeout": "soon" },
+      EMPTY_MESSAGE,
+    );
     assert.equal(malformed.headers["grpc-status"], "13");
   });
 
-  test("[GRPC-7] pings without calls are struck out, pings of a busy client are not (2 clients)", async () => {
+  test("[GRPC-7] frequent pings disconnect an idle client but not an active client", async () => {
     const busy = new RawClient(endpointOf(server));
     const ping = (of: RawClient): Promise<unknown> =>
       new Promise((resolve) => of.session.ping((error) => resolve(error)));
     for (let round = 0; round < 6; round++) {
-      await busy.request(HEALTH.check.path, {}, NOTHING);
+      await busy.request(HEALTH.check.path, {}, EMPTY_MESSAGE);
       assert.equal(await ping(busy), null);
     }
     const idle = new RawClient(endpointOf(server));
@@ -189,10 +196,10 @@ describe("gRPC face", { timeout: 240_000 }, () => {
     idle.close();
   });
 
-  test("[GRPC-8] a server that closes ends streams with UNAVAILABLE (1 stream)", async () => {
+  test("[GRPC-8] on shutdown, the server ends open streams with UNAVAILABLE", async () => {
     const closing = await startServer({ listen: "127.0.0.1:0" });
     const other = new GrpcClient(endpointOf(closing));
-    const watch = other.converse(HEALTH.watch);
+    const watch = other.openStream(HEALTH.watch);
     watch.send({});
     assert.deepEqual(await watch.next(), SERVING);
     const ended = watch.end();
@@ -201,14 +208,14 @@ describe("gRPC face", { timeout: 240_000 }, () => {
     other.close();
   });
 
-  test("[GRPC-10] calls are counted by method and code, as etcd's dashboards ask (1 server)", async () => {
+  test("[GRPC-10] calls are counted by method and code under etcd's metric names", async () => {
     const own = await startServer({ listen: "127.0.0.1:0" });
     const other = new GrpcClient(endpointOf(own));
     const page = async (): Promise<string> =>
       (await fetch(`http://${endpointOf(own)}/metrics`)).text();
     await other.call(METHODS.range, { key: "a" as Bytes });
-    await other.refusal(METHODS.range, {});
-    const watch = other.converse(HEALTH.watch);
+    await other.expectError(METHODS.range, {});
+    const watch = other.openStream(HEALTH.watch);
     watch.send({});
     await watch.next();
     const range = 'grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary"';
@@ -230,7 +237,7 @@ describe("gRPC face", { timeout: 240_000 }, () => {
     other.close();
     while (/^quorate_grpc_connections [^0]/m.test(await page()));
     assert.ok(bytes(await page()) >= bytes(first));
-    // Each name is described once: Prometheus refuses a page otherwise.
+    // Prometheus rejects the output if a metric has more than one TYPE line.
     const described = [...(await page()).matchAll(/^# TYPE (\S+)/gm)].map(([, name]) => name);
     assert.equal(new Set(described).size, described.length);
     await own.close();

@@ -1,4 +1,7 @@
-/** What no honest client sends: the server answers, refuses or hangs up, and goes on serving everybody else. */
+/**
+ * Sends malicious input. The server must reply, reject or disconnect, and keep serving other
+ * clients.
+ */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect as dial } from "node:net";
@@ -10,7 +13,7 @@ import { prng } from "../../../src/base/prng.ts";
 import type { Prng } from "../../../src/base/prng.ts";
 import type { RunningServer } from "../../../src/server/index.ts";
 import { startServer } from "../../../src/server/index.ts";
-import { CARE, CLUSTER } from "../../../src/wire/etcd/cluster.ts";
+import { MAINTENANCE, CLUSTER } from "../../../src/wire/etcd/cluster.ts";
 import { ELECTION, LOCK } from "../../../src/wire/etcd/concurrency.ts";
 import { toJson } from "../../../src/server/etcd/json.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
@@ -21,8 +24,10 @@ import * as by from "../http2/frames.ts";
 import { until } from "../../support/until.ts";
 import { GrpcClient, RawClient } from "./grpc-client.ts";
 
-const SHAPES = [METHODS, CARE, CLUSTER, LOCK, ELECTION].flatMap((each) => Object.values(each));
-/** The paths of the gateway for them, and some that are none. */
+const SHAPES = [METHODS, MAINTENANCE, CLUSTER, LOCK, ELECTION].flatMap((each) =>
+  Object.values(each),
+);
+/** A sample of gateway paths, plus one that does not exist. */
 const PATHS = [
   ...["kv/range", "kv/put", "kv/txn", "kv/deleterange", "watch", "lease/keepalive", "lease/grant"],
   ...["maintenance/alarm", "election/observe", "maintenance/status", "none", "cluster/member/add"],
@@ -42,20 +47,20 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
     await server.close();
   });
 
-  /** The server serves others as before. */
-  async function lives(what: string): Promise<void> {
+  /** Asserts that the server still serves a well-behaved client. */
+  async function assertServing(what: string): Promise<void> {
     const { kvs } = await client.call(METHODS.range, { key: "alive" as Bytes });
     assert.deepEqual(kvs, [], what);
   }
 
-  test(`[HST-1] messages with random fields, and spoilt ones, end with a status (seed ${SEED})`, async () => {
+  test(`[HST-1] gRPC calls with random or corrupt messages end with a status (seed ${SEED})`, async () => {
     const random = prng(SEED);
     const raw = new RawClient(endpoint);
     for (let round = 0; round < 600; round++) {
       const shape = SHAPES[random.below(SHAPES.length)] as (typeof SHAPES)[number];
       const request = shape.request as unknown as Message<object>;
-      const body = Buffer.from(frame(request, anything(request, random, 4)));
-      if (random.chance(1, 2)) spoil(body, random);
+      const body = Buffer.from(frame(request, randomMessage(request, random, 4)));
+      if (random.chance(1, 2)) corrupt(body, random);
       const stream = raw.open(shape.path, { "grpc-timeout": "20m" });
       stream.on("error", () => {});
       stream.resume();
@@ -63,16 +68,16 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
       await once(stream, "close");
     }
     raw.close();
-    await lives("random messages");
+    await assertServing("random messages");
   });
 
-  test(`[HST-2] random JSON, and spoilt JSON, is answered with a status (seed ${SEED})`, async () => {
+  test(`[HST-2] requests with random or corrupt JSON get an HTTP status (seed ${SEED})`, async () => {
     const random = prng(SEED);
     for (let round = 0; round < 300; round++) {
       const shape = SHAPES[random.below(SHAPES.length)] as (typeof SHAPES)[number];
       const request = shape.request as unknown as Message<object>;
-      const body = Buffer.from(JSON.stringify(toJson(request, anything(request, random, 4))));
-      if (random.chance(1, 2) && body.length > 0) spoil(body, random);
+      const body = Buffer.from(JSON.stringify(toJson(request, randomMessage(request, random, 4))));
+      if (random.chance(1, 2) && body.length > 0) corrupt(body, random);
       const answer = await fetch(`http://${endpoint}/v3/${PATHS[random.below(PATHS.length)]}`, {
         method: "POST",
         headers: { "grpc-timeout": "20m" },
@@ -81,10 +86,10 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
       assert.ok([200, 400, 403, 404, 412, 429, 500, 501, 504].includes(answer.status));
       await answer.text();
     }
-    await lives("random JSON");
+    await assertServing("random JSON");
   });
 
-  test(`[HST-3] connections that say nonsense, stop in the middle or go away (seed ${SEED})`, async () => {
+  test(`[HST-3] the server survives connections that send garbage or close mid-request (seed ${SEED})`, async () => {
     const random = prng(SEED);
     const starts = [
       "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
@@ -107,43 +112,45 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
       if (random.chance(1, 2)) socket.destroy();
       else socket.end();
     }
-    await lives("nonsense");
+    await assertServing("nonsense");
   });
 
-  /** A call that begins to watch or to wait for a lock. */
-  function beginning(at: number): readonly [path: string, message: Uint8Array] {
+  /**
+   * Returns the path and message of a watch call if `at` is even, or of a lock call if it is odd.
+   */
+  function callFor(at: number): readonly [path: string, message: Uint8Array] {
     const key = `reset/${at}` as Bytes;
     return at % 2 === 0
       ? [METHODS.watch.path, frame(METHODS.watch.request, { create: { key } })]
       : [LOCK.lock.path, frame(LOCK.lock.request, { name: key })];
   }
 
-  test("[HST-4] calls that are reset as soon as they begin leave nothing behind (2 connections, 1,000 calls)", async () => {
+  test("[HST-4] calls that are reset immediately leave no watches behind", async () => {
     for (let round = 0; round < 2; round++) {
       const raw = new RawClient(endpoint);
       for (let at = 0; at < 500; at++) {
-        const [path, message] = beginning(at);
+        const [path, message] = callFor(at);
         const stream = raw.open(path);
         stream.on("error", () => {});
         stream.write(message);
         stream.close(8);
         if (at % 100 === 0) await new Promise((resolve) => setImmediate(resolve));
       }
-      await lives("resets");
+      await assertServing("resets");
       assert.equal(raw.session.destroyed, false);
       raw.close();
     }
-    while (server.driver.status().watchers > 0) await lives("watches are gone");
+    while (server.driver.status().watchers > 0) await assertServing("watches are gone");
   });
 
-  test("[HST-4] a flood of calls that are reset ends its connection (1 connection, 30,000 calls)", async () => {
+  test("[HST-4] the server closes a connection that floods it with stream resets", async () => {
     const socket = dial(Number(endpoint.split(":")[1]), "127.0.0.1");
     socket.on("error", () => {});
     const parts: Buffer[] = [];
     socket.on("data", (part: Buffer) => parts.push(part));
     socket.write(Buffer.concat([by.PREFACE, by.settings()]));
     for (let at = 0; at < 30_000 && !socket.destroyed; at++) {
-      const [path, message] = beginning(at);
+      const [path, message] = callFor(at);
       const fields = [...by.POST.filter(([name]) => name !== ":path"), [":path", path]] as const;
       const id = 2 * at + 1;
       socket.write(
@@ -153,23 +160,26 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
           by.rstStream(id, 8),
         ]),
       );
-      if (at % 1_000 === 0) await lives("a flood of resets");
+      if (at % 1_000 === 0) await assertServing("a flood of resets");
     }
     if (!socket.destroyed) await once(socket, "close");
     const last = by.framesOf(Buffer.concat(parts)).at(-1);
     assert.equal(last?.type, 7);
     assert.equal(last?.payload.readUInt32BE(4), 11);
-    assert.equal(String(last?.payload.subarray(8)), "too many streams for nothing");
-    while (server.driver.status().watchers > 0) await lives("watches are gone");
+    assert.equal(String(last?.payload.subarray(8)), "too many stream resets");
+    while (server.driver.status().watchers > 0) await assertServing("watches are gone");
   });
 
-  test("[HST-7] whoever comes back after a flood of resets does not begin anew (5 connections, 50,000 calls)", async () => {
+  test("[HST-7] a client cannot evade the limit on stream resets by reconnecting", async () => {
     const own = await startServer({ listen: "127.0.0.1:0" });
-    const [path] = beginning(0);
+    const [path] = callFor(0);
     const fields = [...by.POST.filter(([name]) => name !== ":path"), [":path", path]] as const;
     let reset = 0;
     const began = performance.now();
-    /** Resets 10,000 calls, as many as one connection may; whether it was ended. */
+    /**
+     * Resets 10,000 calls, the limit for one connection. Reports whether the server closed the
+     * connection.
+     */
     const flood = async (): Promise<boolean> => {
       const socket = dial(Number(new URL(own.url).port), "127.0.0.1");
       socket.on("error", () => {});
@@ -191,7 +201,7 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
         by.framesOf(Buffer.concat(parts)).some(({ type, flags }) => type === 6 && flags === 1);
       await until(
         () => socket.destroyed || isAnswered(),
-        () => "neither answered nor ended",
+        () => "the server neither acknowledged the ping nor closed the connection",
       );
       const ended = socket.destroyed;
       socket.destroy();
@@ -201,12 +211,12 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
     for (let at = 0; at < 5; at++) ended.push(await flood());
     const regained = (2 * (performance.now() - began)) | 0;
     assert.deepEqual(ended.slice(0, 2), [false, false]);
-    // A machine that is slow enough gives it time to regain what it wastes.
+    // On a slow machine, the reset budget may refill as fast as the client spends it.
     if (reset > 20_000 + regained) assert.ok(ended.includes(true), `${reset} resets`);
     await own.close();
   });
 
-  test("[HST-6] messages that are begun and not finished are kept up to 64 MiB on a connection (1 connection, 70 calls of 1 MiB)", async () => {
+  test("[HST-6] a connection buffers at most 64 MiB of incomplete messages", async () => {
     const raw = new RawClient(endpoint);
     const begun = Buffer.alloc((1 << 20) + 5);
     begun.writeUInt32BE((1 << 20) + 100, 1);
@@ -218,17 +228,17 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
       stream.write(begun);
       return stream;
     });
-    while (statuses.length < 6) await lives("unfinished messages");
+    while (statuses.length < 6) await assertServing("unfinished messages");
     assert.deepEqual(new Set(statuses), new Set(["8"]));
     for (const stream of streams) stream.close(8);
     const stream = raw.open(METHODS.range.path);
     stream.end(Buffer.from(frame(METHODS.range.request, { key: "alive" as Bytes })));
     const [trailers] = (await once(stream.resume(), "trailers")) as [Record<string, string>];
-    assert.equal(trailers["grpc-status"], "0", "what is given up counts no more");
+    assert.equal(trailers["grpc-status"], "0", "cancelled calls must not count toward the limit");
     raw.close();
   });
 
-  test("[GRPC-12] what a stream brings at once is heeded in turns: others are served in between (2,500 watches)", async () => {
+  test("[GRPC-12] a burst of 2,500 watch requests is processed over several event-loop turns", async () => {
     const total = 2_500;
     const { path, request } = METHODS.watch;
     const creates = Array.from({ length: total }, (_, at) =>
@@ -240,7 +250,7 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
     stream.resume();
     const before = server.driver.status().watchers;
     stream.write(Buffer.concat(creates));
-    // As many as there were whenever somebody else had a turn.
+    // The number of open watches after each event-loop turn.
     const seen = new Set<number>();
     for (let opened = 0; opened < total;) {
       await new Promise((resolve) => setImmediate(resolve));
@@ -249,19 +259,19 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
     }
     assert.ok(seen.size > 3, `only ${[...seen].join(", ")} were seen`);
     raw.close();
-    await lives("many watches at once");
+    await assertServing("many watches at once");
   });
 
-  for (const [protocol, mistake] of [
+  for (const [protocol, invalidBytes] of [
     ["HTTP/2", Buffer.concat([by.PREFACE, by.settings(), by.data(0, [1])])],
     ["native", Buffer.concat([toArray(MAGIC), Buffer.alloc(8, 0xff)])],
   ] as const)
-    test(`[HST-8] whoever goes on when the connection has ended is not read, and is cut off (${protocol}, 128 MiB)`, async () => {
+    test(`[HST-8] the server stops reading and drops a client that keeps sending after a protocol error (${protocol})`, async () => {
       const port = Number(endpoint.split(":")[1]);
       const socket = dial({ port, host: "127.0.0.1", allowHalfOpen: true });
       socket.on("error", () => {});
       socket.resume();
-      socket.write(mistake);
+      socket.write(invalidBytes);
       await once(socket, "end");
       let taken = 0;
       const mebibyte = Buffer.alloc(1 << 20);
@@ -270,12 +280,12 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
           if (error === undefined || error === null) taken++;
         });
       await new Promise((resolve) => socket.once("close", resolve));
-      // What the system itself holds of a connection is tens of MiB at most.
-      assert.ok(taken < 64, `${taken} MiB were taken`);
-      await lives("after the end");
+      // The kernel's socket buffers hold a few tens of MiB at most.
+      assert.ok(taken < 64, `${taken} MiB were accepted`);
+      await assertServing("after the end");
     });
 
-  test("[HST-5] many connections that never say what they speak hold up nobody (500 connections)", async () => {
+  test("[HST-5] 500 connections that stall during protocol detection do not block other clients", async () => {
     const sockets = Array.from({ length: 500 }, (_, at) => {
       const socket = dial(Number(endpoint.split(":")[1]), "127.0.0.1");
       socket.on("error", () => {});
@@ -283,19 +293,22 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
       return socket;
     });
     await Promise.all(sockets.map((socket) => once(socket, "connect")));
-    for (let at = 0; at < 50; at++) await lives("silent connections");
+    for (let at = 0; at < 50; at++) await assertServing("silent connections");
     for (const socket of sockets) socket.destroy();
   });
 });
 
-/** A message with random fields of their types, some out of range. */
-function anything(message: Message<object>, random: Prng, depth: number): object {
+/**
+ * Returns a message with random field values. The values have the right types, but some are out of
+ * range.
+ */
+function randomMessage(message: Message<object>, random: Prng, depth: number): object {
   const out: Record<string, unknown> = {};
   for (const [name, field] of message.fields) {
     if (random.chance(1, 2)) continue;
     if (field.repeated)
-      out[name] = Array.from({ length: random.below(3) }, () => one(field, random, depth));
-    else out[name] = one(field, random, depth);
+      out[name] = Array.from({ length: random.below(3) }, () => randomValue(field, random, depth));
+    else out[name] = randomValue(field, random, depth);
     if (out[name] === undefined) delete out[name];
   }
   return out;
@@ -303,7 +316,7 @@ function anything(message: Message<object>, random: Prng, depth: number): object
 
 const NUMBERS = [0, 1, -1, 2, 7, 1_000, Number.MAX_SAFE_INTEGER, Number.MIN_SAFE_INTEGER];
 
-function one(field: Field<unknown>, random: Prng, depth: number): unknown {
+function randomValue(field: Field<unknown>, random: Prng, depth: number): unknown {
   const number = NUMBERS[random.below(NUMBERS.length)] ?? 0;
   switch (field.type) {
     case "bytes":
@@ -319,14 +332,14 @@ function one(field: Field<unknown>, random: Prng, depth: number): unknown {
     case "message":
       return depth === 0 || field.message === undefined
         ? {}
-        : anything(field.message, random, depth - 1);
+        : randomMessage(field.message, random, depth - 1);
     default:
       return number;
   }
 }
 
-/** Changes some bytes. */
-function spoil(bytes: Buffer, random: Prng): void {
+/** Overwrites up to four random bytes. */
+function corrupt(bytes: Buffer, random: Prng): void {
   for (let times = 1 + random.below(4); times > 0; times--)
     bytes[random.below(bytes.length)] = random.below(256);
 }

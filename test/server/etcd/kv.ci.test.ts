@@ -1,4 +1,7 @@
-/** `etcdserverpb.KV` beside a real etcd: the same requests, the same answers, codes and texts. */
+/**
+ * Compares `etcdserverpb.KV` with a real etcd. The same requests must get the same replies and
+ * errors.
+ */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { seeds } from "../../support/effort.ts";
@@ -20,8 +23,8 @@ import { outcome, TwoServers } from "./two-servers.ts";
 const b = (text: string): Bytes => text as Bytes;
 const ALL = { key: b("\0"), rangeEnd: b("\0") };
 
-/** The outcomes of calls one after another. */
-async function play(side: Side, steps: readonly Step[]): Promise<readonly unknown[]> {
+/** Runs the steps in order and returns each request with its reply or error. */
+async function runSteps(side: Side, steps: readonly Step[]): Promise<readonly unknown[]> {
   const seen: unknown[] = [];
   for (const [method, request] of steps) {
     const answer = await outcome(
@@ -44,7 +47,7 @@ const putOp = (key: string, value: string): Init<RequestOp> => ({
   put: { key: b(key), value: b(value) },
 });
 
-describe("KV beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
+describe("KV compared with etcd", { timeout: 480_000, skip: etcdMissing }, () => {
   let two: TwoServers;
   before(async () => {
     two = await TwoServers.start();
@@ -52,12 +55,12 @@ describe("KV beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
   after(async () => {
     await two.stop();
   });
-  const agree = (what: string, steps: readonly Step[]): Promise<readonly unknown[]> =>
-    two.agree(what, (side) => play(side, steps));
+  const compareSteps = (what: string, steps: readonly Step[]): Promise<readonly unknown[]> =>
+    two.compare(what, (side) => runSteps(side, steps));
 
-  test("[KV-1] versions, revisions and previous values are etcd's (2 servers)", async () => {
-    await agree("fresh", [range("a"), ["range", ALL]]);
-    await agree("puts", [
+  test("[KV-1] versions, revisions and previous values match etcd's", async () => {
+    await compareSteps("fresh", [range("a"), ["range", ALL]]);
+    await compareSteps("puts", [
       put("a", "1"),
       put("a", "2", { prevKv: true }),
       put("b", "3"),
@@ -71,7 +74,7 @@ describe("KV beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
     ]);
   });
 
-  test("[KV-2] ranges take every option (2 servers)", async () => {
+  test("[KV-2] every range option behaves as in etcd", async () => {
     const given = ["c", "a", "e", "b", "d"].map((key, at) => put(`r/${key}`, String(9 - at)));
     const options: readonly Init<RangeRequest>[] = [
       {},
@@ -94,7 +97,7 @@ describe("KV beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
       { revision: 100_000 },
       { revision: -5 },
     ];
-    await agree("ranges", [
+    await compareSteps("ranges", [
       ...given,
       put("r/b", "again"),
       ...options.map((each): Step => ["range", { key: b("r/"), rangeEnd: b("r0"), ...each }]),
@@ -104,12 +107,12 @@ describe("KV beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
     ]);
   });
 
-  test("[KV-3] refusals have etcd's codes and texts (2 servers)", async () => {
+  test("[KV-3] errors have etcd's codes and messages", async () => {
     const many = Array.from({ length: 129 }, (_, at) => putOp(`m${at}`, ""));
     const nested = (depth: number): Init<RequestOp> =>
       depth === 0 ? putOp("deep", "") : { txn: { success: [nested(depth - 1)] } };
     const txn = (request: Init<TxnRequest>): Step => ["txn", request];
-    const seen = await agree("refusals", [
+    const seen = await compareSteps("refusals", [
       put("", "1"),
       put("x", "1", { ignoreValue: true }),
       put("x", "1", { ignoreLease: true, lease: 1n }),
@@ -145,10 +148,10 @@ describe("KV beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
       txn({ success: [{ range: { key: b("x"), revision: 3 } }] }),
     ]);
     const refused = seen.filter((each) => JSON.stringify(each).includes('"code":'));
-    assert.ok(refused.length > 20, "most of these are refusals");
+    assert.ok(refused.length > 20, "most of these requests must fail");
   });
 
-  test("[KV-4] transactions compare, branch, nest and read as etcd's (2 servers)", async () => {
+  test("[KV-4] transactions compare, branch, nest and read as in etcd", async () => {
     const targets: readonly Init<Compare>[] = [
       { target: 0, version: 1 },
       { target: 1, createRevision: 3 },
@@ -168,7 +171,7 @@ describe("KV beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
       { result, target: 3, key: b("none/"), rangeEnd: b("none0"), value: b("v") },
       { result, target: 2, key: b("none/"), rangeEnd: b("none0") },
     ]);
-    await agree("compares", [
+    await compareSteps("compares", [
       put("t/a", "v"),
       put("t/b", "w"),
       ...[...compares, ...ranged].map((compare): Step => [
@@ -176,7 +179,7 @@ describe("KV beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
         { compare: [compare], success: [{ range: { key: b("t/a") } }] },
       ]),
     ]);
-    await agree("nested", [
+    await compareSteps("nested", [
       [
         "txn",
         {
@@ -201,10 +204,10 @@ describe("KV beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
     ]);
   });
 
-  test("[KV-5] random conversations get the same answers (2 servers)", async () => {
+  test("[KV-5] random request sequences get the same replies as from etcd", async () => {
     for (const seed of seeds(EFFORT)) {
       const steps = randomSteps(seed, 150);
-      await agree(`seed ${seed}`, steps);
+      await compareSteps(`seed ${seed}`, steps);
     }
   });
 });

@@ -1,4 +1,4 @@
-/** `etcdserverpb.Lease` beside a real etcd. */
+/** Compares `etcdserverpb.Lease` with a real etcd. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
@@ -14,7 +14,7 @@ import { outcome, TwoServers } from "./two-servers.ts";
 
 const b = (text: string): Bytes => text as Bytes;
 
-describe("Lease beside etcd", { timeout: 240_000, skip: etcdMissing }, () => {
+describe("Lease compared with etcd", { timeout: 240_000, skip: etcdMissing }, () => {
   let two: TwoServers;
   before(async () => {
     two = await TwoServers.start();
@@ -23,8 +23,8 @@ describe("Lease beside etcd", { timeout: 240_000, skip: etcdMissing }, () => {
     await two.stop();
   });
 
-  test("[LSE-1] grants, refusals and questions are etcd's (2 servers)", async () => {
-    await two.agree("grants", async ({ client }) => {
+  test("[LSE-1] granting, querying and revoking leases gives the same replies and errors as etcd", async () => {
+    await two.compare("grants", async ({ client }) => {
       const seen: unknown[] = [];
       const grant = async (request: Init<LeaseGrantRequest>): Promise<unknown> => {
         const answer = await outcome(client.call(METHODS.leaseGrant, request));
@@ -45,7 +45,7 @@ describe("Lease beside etcd", { timeout: 240_000, skip: etcdMissing }, () => {
         outcome(client.call(METHODS.leaseTimeToLive, { id, keys }));
       await client.call(METHODS.put, { key: b("l/b"), value: b("1"), lease: 5n });
       await client.call(METHODS.put, { key: b("l/a"), value: b("1"), lease: 5n });
-      // The second that is passing is not the same on both; etcd lists keys in no order.
+      // Round the TTL, which depends on timing. Sort the keys, which etcd returns in any order.
       const round = (found: unknown): unknown => {
         const { ttl, keys, ...rest } = found as LeaseTimeToLiveResponse;
         return { ...rest, keys: keys.toSorted(), ttl: ttl < 0 ? ttl : Math.ceil((ttl + 1) / 10) };
@@ -69,11 +69,11 @@ describe("Lease beside etcd", { timeout: 240_000, skip: etcdMissing }, () => {
     });
   });
 
-  test("[LSE-2] a stream keeps leases alive, and says of one that is gone that no time is left (2 servers)", async () => {
-    await two.agree("keep alive", async ({ client }) => {
+  test("[LSE-2] a keep-alive stream renews a lease and returns a TTL of 0 for an unknown lease", async () => {
+    await two.compare("keep alive", async ({ client }) => {
       const seen: unknown[] = [];
       await client.call(METHODS.leaseGrant, { ttl: 30, id: 31n });
-      const stream = client.converse<LeaseId, object>(METHODS.leaseKeepAlive);
+      const stream = client.openStream<LeaseId, object>(METHODS.leaseKeepAlive);
       for (const id of [31n, 32n, 31n]) {
         stream.send({ id });
         seen.push(await stream.next());
@@ -84,12 +84,12 @@ describe("Lease beside etcd", { timeout: 240_000, skip: etcdMissing }, () => {
     });
   });
 
-  test("[LSE-3] a lease that ends takes its keys in one revision (2 servers)", async () => {
-    await two.agree("expiry", async ({ client }) => {
+  test("[LSE-3] the keys of an expired lease are deleted in one revision", async () => {
+    await two.compare("expiry", async ({ client }) => {
       const { id } = await client.call(METHODS.leaseGrant, { ttl: 1 });
       for (const key of ["e/b", "e/a"])
         await client.call(METHODS.put, { key: b(key), value: b("1"), lease: id });
-      const watch = client.converse(METHODS.watch);
+      const watch = client.openStream(METHODS.watch);
       watch.send({ create: { key: b("e/"), rangeEnd: b("e0"), prevKv: true } });
       await watch.next();
       const { events, header } = await watch.next();

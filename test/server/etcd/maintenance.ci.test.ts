@@ -1,8 +1,8 @@
-/** `etcdserverpb.Maintenance` and `Cluster` beside a real etcd. */
+/** Compares `etcdserverpb.Maintenance` and `Cluster` with a real etcd. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
-import { CARE, CLUSTER } from "../../../src/wire/etcd/cluster.ts";
+import { MAINTENANCE, CLUSTER } from "../../../src/wire/etcd/cluster.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
 import type { GrpcClient } from "./grpc-client.ts";
@@ -12,10 +12,10 @@ const b = (text: string): Bytes => text as Bytes;
 const [ACTIVATE, DEACTIVATE] = [1, 2];
 const [NOSPACE, CORRUPT] = [1, 2];
 
-/** Etcd 3.4 leaves the header of these answers out; later versions do not. */
+/** Drops the reply's header, which etcd 3.4 omits and later versions include. */
 const headless = (answer: unknown): unknown => ({ ...(answer as object), header: undefined });
 
-describe("Maintenance beside etcd", { timeout: 240_000, skip: etcdMissing }, () => {
+describe("Maintenance compared with etcd", { timeout: 240_000, skip: etcdMissing }, () => {
   let two: TwoServers;
   before(async () => {
     two = await TwoServers.start();
@@ -26,8 +26,8 @@ describe("Maintenance beside etcd", { timeout: 240_000, skip: etcdMissing }, () 
   const put = (client: GrpcClient): Promise<unknown> =>
     outcome(client.call(METHODS.put, { key: b("a"), value: b("1") }));
 
-  test("[MNT-1] the status says who leads, and what is wrong (2 servers)", async () => {
-    await two.agree("status", async ({ client, name }) => {
+  test("[MNT-1] the status reports the leader and the active alarms", async () => {
+    await two.compare("status", async ({ client, name }) => {
       const status = async (): Promise<unknown> => {
         const { version, dbSize, dbSizeInUse, raftIndex, raftAppliedIndex, ...rest } =
           await client.call(METHODS.status, {});
@@ -48,8 +48,8 @@ describe("Maintenance beside etcd", { timeout: 240_000, skip: etcdMissing }, () 
     });
   });
 
-  test("[MNT-2] alarms are raised, listed and taken off; NOSPACE stops what grows (2 servers)", async () => {
-    await two.agree("alarms", async ({ client }) => {
+  test("[MNT-2] a NOSPACE alarm is listed and blocks new data until it is cleared", async () => {
+    await two.compare("alarms", async ({ client }) => {
       const seen: unknown[] = [];
       const { leader: memberId } = await client.call(METHODS.status, {});
       const alarm = async (action: number, kind: number, member = memberId): Promise<void> => {
@@ -78,8 +78,8 @@ describe("Maintenance beside etcd", { timeout: 240_000, skip: etcdMissing }, () 
     });
   });
 
-  test("[MNT-3] hashes follow what is stored, and are refused where nothing is left (2 servers)", async () => {
-    await two.agree("hashes", async ({ client }) => {
+  test("[MNT-3] the hash changes with the data and fails for compacted or future revisions", async () => {
+    await two.compare("hashes", async ({ client }) => {
       const seen: unknown[] = [];
       const hash = async (revision = 0): Promise<number> => {
         const answer = await outcome(client.call(METHODS.hashKv, { revision }));
@@ -100,25 +100,25 @@ describe("Maintenance beside etcd", { timeout: 240_000, skip: etcdMissing }, () 
       await hash(revision - 1);
       await put(client);
       await hash();
-      const { hash: whole, ...rest } = await client.call(CARE.hash, {});
+      const { hash: whole, ...rest } = await client.call(MAINTENANCE.hash, {});
       return [...seen, whole !== 0, rest];
     });
   });
 
-  test("[MNT-4] defragmentation and a transfer to itself succeed, to others not (2 servers)", async () => {
-    await two.agree("care", async ({ client }) => {
+  test("[MNT-4] Defragment succeeds, and MoveLeader accepts the leader's id but rejects unknown ids", async () => {
+    await two.compare("care", async ({ client }) => {
       const { leader: targetId } = await client.call(METHODS.status, {});
       return [
-        headless(await client.call(CARE.defragment, {})),
-        headless(await outcome(client.call(CARE.moveLeader, { targetId }))),
-        await outcome(client.call(CARE.moveLeader, { targetId: 7n })),
-        await outcome(client.call(CARE.moveLeader, {})),
+        headless(await client.call(MAINTENANCE.defragment, {})),
+        headless(await outcome(client.call(MAINTENANCE.moveLeader, { targetId }))),
+        await outcome(client.call(MAINTENANCE.moveLeader, { targetId: 7n })),
+        await outcome(client.call(MAINTENANCE.moveLeader, {})),
       ];
     });
   });
 
-  test("[CLU-1] the one member is listed, with an address that clients can use (2 servers)", async () => {
-    await two.agree("members", async ({ client, endpoint }) => {
+  test("[CLU-1] a standalone server lists itself with a usable client URL", async () => {
+    await two.compare("members", async ({ client, endpoint }) => {
       const { header, members } = await client.call(CLUSTER.list, {});
       return [
         header,
@@ -130,8 +130,8 @@ describe("Maintenance beside etcd", { timeout: 240_000, skip: etcdMissing }, () 
     });
   });
 
-  test("[CLU-2] what would change the members is refused as etcd refuses it (2 servers)", async () => {
-    await two.agree("changes", async ({ client }) => {
+  test("[CLU-2] invalid membership changes fail with etcd's errors", async () => {
+    await two.compare("changes", async ({ client }) => {
       const id = (await client.call(METHODS.status, {})).leader;
       const peerUrls = ["http://127.0.0.1:1"];
       return [

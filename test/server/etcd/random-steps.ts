@@ -1,17 +1,20 @@
-/** Random conversations with the service KV, the same for the same seed. */
+/** Generates reproducible random request sequences for the KV service. */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { prng } from "../../../src/base/prng.ts";
 import type { Effort } from "../../support/effort.ts";
 import type { METHODS } from "../../../src/wire/etcd/messages.ts";
 
-/** Random conversations of a test. */
+/** The budget for the random sequences of one test. */
 export const EFFORT: Effort = { count: 100, ms: 2_000 };
 
 export type Step = readonly [method: keyof typeof METHODS, request: object];
 
 const b = (text: string): Bytes => text as Bytes;
 
-/** Puts, deletes, ranges and transactions over few keys, many of them refused. */
+/**
+ * Returns random puts, deletes, ranges and transactions on a few keys. Many of them will be
+ * rejected.
+ */
 export function randomSteps(seed: number, count: number): readonly Step[] {
   const random = prng(seed);
   const below = (bound: number): number => random.below(bound);
@@ -26,7 +29,8 @@ export function randomSteps(seed: number, count: number): readonly Step[] {
     ignoreValue: below(12) === 0,
     ignoreLease: below(12) === 0,
   });
-  // etcd cuts before it sorts where a target is given without an order; that difference is declared.
+  // Avoid a documented difference: given a sort target but no order, etcd applies the limit before
+  // it sorts.
   const sort = (): object =>
     flag()
       ? { sortTarget: below(5) }
@@ -41,7 +45,8 @@ export function randomSteps(seed: number, count: number): readonly Step[] {
     maxModRevision: flag() ? below(300) : 0,
     revision: flag() ? below(400) : 0,
   });
-  // etcd does not see that a delete without an upper bound overlaps a put; that difference is declared.
+  // Avoid a documented difference: etcd does not detect that a delete without an upper bound
+  // overlaps a put.
   const deleteRequest = (): object => ({
     key: key(),
     rangeEnd: b(["", "k0", "k/d"][below(3)] ?? ""),
@@ -58,7 +63,8 @@ export function randomSteps(seed: number, count: number): readonly Step[] {
       { target: 3, value: value() },
     ][below(4)],
   });
-  // Nor does etcd see that a delete in a nested transaction overlaps a put in one before it.
+  // Nested transactions get no deletes, because etcd does not detect their overlap with a put in an
+  // earlier nested transaction.
   const operation = (depth: number): object => {
     const kind = below(depth > 0 ? 4 : 2);
     if (kind === 0) return { put: putRequest() };

@@ -1,4 +1,4 @@
-/** Reflection: what clients that bring no descriptors are told, and calls that are made of nothing else. */
+/** Tests gRPC reflection, including calls from clients that have only the reflected descriptors. */
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
 import { createRequire } from "node:module";
@@ -27,7 +27,7 @@ const NOT_FOUND = 5;
 const RPC = "etcd/api/etcdserverpb/rpc.proto";
 const [KV, AUTH_PROTO] = ["etcd/api/mvccpb/kv.proto", "etcd/api/authpb/auth.proto"];
 
-/** Debian's python3-grpcio and python3-protobuf. */
+/** The first interpreter that has grpc and protobuf (Debian: python3-grpcio, python3-protobuf). */
 const python = ["/usr/bin/python3", "python3"].find(
   (each) => spawnSync(each, ["-c", "import grpc, google.protobuf"]).status === 0,
 );
@@ -50,24 +50,24 @@ const SERVICES = [
   "v3lockpb.Lock",
 ];
 
-/** Encoded files of descriptors, as `FileDescriptorSet`. */
+/** A `FileDescriptorSet` whose files are already encoded. */
 const FileSet: Message<{ readonly file: readonly Bytes[] }> = pb.message<{
   readonly file: readonly Bytes[];
 }>({ file: pb.byteStrings(1) });
 
-/** The beginning of a `FileDescriptorProto`. */
+/** The name and dependency fields of a `FileDescriptorProto`. */
 const FileHead: Message<{ readonly name: string; readonly dependency: readonly string[] }> =
   pb.message<{ readonly name: string; readonly dependency: readonly string[] }>({
     name: pb.string(1),
     dependency: pb.strings(3),
   });
 
-const filesOf = (answer: ReflectionResponse): readonly Bytes[] =>
-  answer.fileDescriptorResponse?.fileDescriptorProto ?? [];
-const namesOf = (answer: ReflectionResponse): readonly string[] =>
-  filesOf(answer).map((file) => FileHead.decode(toArray(file)).name);
+const filesOf = (reply: ReflectionResponse): readonly Bytes[] =>
+  reply.fileDescriptorResponse?.fileDescriptorProto ?? [];
+const namesOf = (reply: ReflectionResponse): readonly string[] =>
+  filesOf(reply).map((file) => FileHead.decode(toArray(file)).name);
 
-/** What a type is declared as: fields by number with their types, or the numbers of an enumeration. */
+/** Maps each message to the numbers and types of its fields, and each enum to its values. */
 type Declarations = Readonly<Record<string, Readonly<Record<string, string>>>>;
 
 interface DescribedField {
@@ -86,11 +86,11 @@ interface DescribedEnum {
   readonly value: readonly { readonly name: string; readonly number: number }[];
 }
 
-/** Every message and enumeration of a package. */
+/** Returns the declarations of every message and enum in a package. */
 function declarations(definition: PackageDefinition): Declarations {
   const found: Record<string, Record<string, string>> = {};
   const enumeration = (name: string, { value }: DescribedEnum): void => {
-    // The package at hand writes etcd's words, all capitals, in its own way.
+    // Normalize enum names, because the `etcd3` package does not keep etcd's upper-case spelling.
     const word = (text: string): string => text.replaceAll("_", "").toUpperCase();
     found[name] = Object.fromEntries(value.map((each) => [word(each.name), String(each.number)]));
   };
@@ -103,7 +103,7 @@ function declarations(definition: PackageDefinition): Declarations {
     }
     const { field, enumType } = type as DescribedType;
     for (const one of enumType) enumeration(`${name}.${one.name}`, one);
-    // Parsers write names of types in full or in part.
+    // Compare unqualified type names, because only some parsers qualify them.
     const last = (text: string): string => text.slice(text.lastIndexOf(".") + 1);
     found[name] = Object.fromEntries(
       field.map((one) => [
@@ -129,30 +129,32 @@ describe("reflection", { timeout: 240_000 }, () => {
     await server.close();
   });
 
-  async function asked(
+  async function reflect(
     requests: readonly Parameters<Reflection["request"]["encode"]>[0][],
     version = REFLECTION.v1,
   ): Promise<readonly ReflectionResponse[]> {
-    const talk = client.converse(version);
-    for (const request of requests) talk.send(request);
-    talk.finish();
-    const answers: ReflectionResponse[] = [];
-    for (let at = 0; at < requests.length; at++) answers.push(await talk.next());
-    assert.equal(await talk.end(), undefined);
-    return answers;
+    const stream = client.openStream(version);
+    for (const request of requests) stream.send(request);
+    stream.finish();
+    const replies: ReflectionResponse[] = [];
+    for (let at = 0; at < requests.length; at++) replies.push(await stream.next());
+    assert.equal(await stream.end(), undefined);
+    return replies;
   }
 
-  /** All that is described, as a client puts it together. */
-  async function everything(): Promise<PackageDefinition> {
-    const answers = await asked(SERVICES.map((fileContainingSymbol) => ({ fileContainingSymbol })));
-    const file = [...new Set(answers.flatMap(filesOf))];
+  /** Fetches the descriptors of all services and loads them as a client would. */
+  async function loadAllDescriptors(): Promise<PackageDefinition> {
+    const replies = await reflect(
+      SERVICES.map((fileContainingSymbol) => ({ fileContainingSymbol })),
+    );
+    const file = [...new Set(replies.flatMap(filesOf))];
     return loadFileDescriptorSetFromBuffer(Buffer.from(FileSet.encode({ file })), {
       keepCase: true,
     });
   }
 
   for (const [version, shape] of Object.entries(REFLECTION))
-    test(`[RFL-1] ${version} lists the services, and finds files by name and by any symbol (one server)`, async () => {
+    test(`[RFL-1] ${version} lists the services and finds files by name or by symbol`, async () => {
       const symbols = [
         "etcdserverpb.KV",
         "etcdserverpb.KV.Range",
@@ -164,7 +166,7 @@ describe("reflection", { timeout: 240_000 }, () => {
         "etcdserverpb.NOSPACE",
         "etcdserverpb.Compare.target_union",
       ];
-      const [services, file, ...bySymbol] = await asked(
+      const [services, file, ...bySymbol] = await reflect(
         [
           { host: "h", listServices: "*" },
           { fileByFilename: RPC },
@@ -179,7 +181,7 @@ describe("reflection", { timeout: 240_000 }, () => {
       );
       assert.equal(services?.validHost, "h");
       assert.equal(services?.originalRequest?.listServices, "*");
-      // The file that was asked for is the first; those that it needs are with it.
+      // The requested file comes first, followed by its dependencies.
       assert.deepEqual(file && namesOf(file), [RPC, AUTH_PROTO, KV]);
       const last = bySymbol.pop();
       for (const [at, each] of bySymbol.entries())
@@ -187,8 +189,8 @@ describe("reflection", { timeout: 240_000 }, () => {
       assert.deepEqual(last && namesOf(last), [KV]);
     });
 
-  test("[RFL-2] what is not there is answered as not found and the stream goes on; a request for nothing ends it (one server)", async () => {
-    const answers = await asked([
+  test("[RFL-2] an unknown name gets a NOT_FOUND reply, while an empty request ends the stream", async () => {
+    const replies = await reflect([
       { fileByFilename: "rpc" },
       { fileContainingSymbol: "etcdserverpb" },
       { fileContainingSymbol: "" },
@@ -197,30 +199,30 @@ describe("reflection", { timeout: 240_000 }, () => {
       { allExtensionNumbersOfType: "etcdserverpb.RangeRequest" },
       { fileByFilename: KV },
     ]);
-    const found = answers.map(({ errorResponse }) => errorResponse?.errorCode);
+    const found = replies.map(({ errorResponse }) => errorResponse?.errorCode);
     assert.deepEqual(found, [...Array<number>(6).fill(NOT_FOUND), undefined]);
-    const talk = client.converse(REFLECTION.v1);
-    talk.send({ host: "h" });
-    assert.equal((await talk.end())?.code, 3);
+    const stream = client.openStream(REFLECTION.v1);
+    stream.send({ host: "h" });
+    assert.equal((await stream.end())?.code, 3);
   });
 
-  test("[RFL-2] questions come faster than answers are read: all are answered, in order (one server, 20,000 questions)", async () => {
-    const talk = client.converse(REFLECTION.v1);
+  test("[RFL-2] 20,000 pipelined requests all get their replies in order", async () => {
+    const stream = client.openStream(REFLECTION.v1);
     for (let at = 0; at < 20_000; at++)
-      talk.send(at % 4 === 0 ? { fileContainingSymbol: `s${at}` } : { fileByFilename: RPC });
-    talk.finish();
+      stream.send(at % 4 === 0 ? { fileContainingSymbol: `s${at}` } : { fileByFilename: RPC });
+    stream.finish();
     for (let at = 0; at < 20_000; at++) {
-      const { errorResponse, originalRequest } = await talk.next();
+      const { errorResponse, originalRequest } = await stream.next();
       if (at % 4 === 0) assert.equal(originalRequest?.fileContainingSymbol, `s${at}`);
       else assert.equal(errorResponse, undefined);
     }
-    assert.equal(await talk.end(), undefined);
+    assert.equal(await stream.end(), undefined);
   });
 
-  test("[RFL-3] names, numbers, types and enumerations are those of etcd's protos (etcd3 of npm, one server)", async () => {
+  test("[RFL-3] the descriptors match the names, numbers, types and enums in etcd's proto files", async () => {
     const protos = createRequire(import.meta.url).resolve("etcd3/proto/rpc.proto");
     const theirs = declarations(loadSync(protos, { keepCase: true }));
-    const ours = declarations(await everything());
+    const ours = declarations(await loadAllDescriptors());
     let compared = 0;
     const absent: string[] = [];
     for (const [name, fields] of Object.entries(theirs)) {
@@ -235,7 +237,7 @@ describe("reflection", { timeout: 240_000 }, () => {
       }
     }
     assert.ok(compared > 200, `${compared} fields`);
-    // What no method of ours uses is not described.
+    // Reflection omits the types that none of our methods use.
     assert.deepEqual(absent.sort(), [
       "authpb.Role",
       "authpb.User",
@@ -245,8 +247,8 @@ describe("reflection", { timeout: 240_000 }, () => {
     ]);
   });
 
-  test("[RFL-4] grpc-js calls with nothing but what reflection says: unary, nested, streams (one server)", async () => {
-    const loaded = loadPackageDefinition(await everything());
+  test("[RFL-4] grpc-js makes unary and streaming calls using only reflected descriptors", async () => {
+    const loaded = loadPackageDefinition(await loadAllDescriptors());
     const {
       KV: Kv,
       Watch,
@@ -258,21 +260,21 @@ describe("reflection", { timeout: 240_000 }, () => {
     ) as unknown as readonly Record<string, (...given: unknown[]) => unknown>[];
     const call = (service: typeof kv, name: string, request: object): Promise<never> =>
       new Promise((resolve, reject) => {
-        service?.[name]?.(request, (error: Error | null, answer: never) =>
-          error === null ? resolve(answer) : reject(error),
+        service?.[name]?.(request, (error: Error | null, reply: never) =>
+          error === null ? resolve(reply) : reject(error),
         );
       });
     const key = Buffer.from("reflected");
     interface WatchCall {
       write(message: object): void;
-      once(event: "data", told: (answer: never) => void): void;
+      once(event: "data", listener: (reply: never) => void): void;
       cancel(): void;
-      on(event: "error", told: () => void): void;
+      on(event: "error", listener: () => void): void;
     }
     const watching = watch?.["Watch"]?.() as WatchCall;
     watching.on("error", () => {});
     const next = (): Promise<{ readonly created: boolean; readonly events: readonly object[] }> =>
-      new Promise((told) => watching.once("data", told));
+      new Promise((resolve) => watching.once("data", resolve));
     watching.write({ create_request: { key } });
     assert.equal((await next()).created, true);
     const put = { request_put: { key, value: Buffer.from("1") } };
@@ -295,16 +297,16 @@ describe("reflection", { timeout: 240_000 }, () => {
   });
 
   for (const version of ["v1", "v1alpha"])
-    test(`[RFL-4] Python calls with nothing but what ${version} says; its protobuf takes every file (one server)`, async (t) => {
+    test(`[RFL-4] a Python client makes calls using only descriptors from ${version} reflection`, async (t) => {
       if (noPython !== false) return t.skip(noPython);
       const { stdout } = await run(python ?? "", [script, endpoint, version], { timeout: 120_000 });
-      const told = stdout
+      const results = stdout
         .trimEnd()
         .split("\n")
         .map((line) => JSON.parse(line) as readonly [string, ...unknown[]]);
-      assert.deepEqual(told[0], ["services", SERVICES]);
+      assert.deepEqual(results[0], ["services", SERVICES]);
       const methods = Object.fromEntries(
-        told.filter(([what]) => what === "methods").map(([, name, list]) => [name, list]),
+        results.filter(([what]) => what === "methods").map(([, name, list]) => [name, list]),
       ) as Readonly<Record<string, readonly string[]>>;
       assert.deepEqual(methods["etcdserverpb.KV"], [
         "Range",
@@ -314,7 +316,7 @@ describe("reflection", { timeout: 240_000 }, () => {
         "Compact",
       ]);
       assert.ok(methods["etcdserverpb.Maintenance"]?.includes("Downgrade"));
-      const rest = told.filter(([what]) => what !== "methods").slice(1);
+      const rest = results.filter(([what]) => what !== "methods").slice(1);
       assert.deepEqual(rest, [
         ["put", true],
         ["range", version, "1", 1],

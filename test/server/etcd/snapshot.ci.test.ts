@@ -1,4 +1,6 @@
-/** `Maintenance/Snapshot`: what a client of etcd saves, our own restore takes. */
+/**
+ * Tests that Quorate can restore a snapshot that an etcd client saved with `Maintenance/Snapshot`.
+ */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
@@ -12,7 +14,7 @@ import { QuorateError } from "../../../src/base/errors.ts";
 import { restoreSnapshot } from "../../../src/cli/snapshot-store.ts";
 import type { RunningServer } from "../../../src/server/index.ts";
 import { startServer } from "../../../src/server/index.ts";
-import { CARE } from "../../../src/wire/etcd/cluster.ts";
+import { MAINTENANCE } from "../../../src/wire/etcd/cluster.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { frame } from "../../../src/server/grpc/framing.ts";
 import { etcdctl } from "../../backends/etcd/etcdctl.ts";
@@ -43,9 +45,9 @@ describe("Snapshot over gRPC", { timeout: 240_000 }, () => {
     rmSync(directory, { recursive: true });
   });
 
-  /** Everything that the stream brings, and how much it said was left after each message. */
-  async function streamed(): Promise<{ readonly bytes: Buffer; readonly left: readonly number[] }> {
-    const stream = client.converse(CARE.snapshot);
+  /** Downloads a snapshot. Returns its bytes and the `remainingBytes` of each message. */
+  async function download(): Promise<{ readonly bytes: Buffer; readonly left: readonly number[] }> {
+    const stream = client.openStream(MAINTENANCE.snapshot);
     stream.send({});
     stream.finish();
     const parts: Uint8Array[] = [];
@@ -60,8 +62,8 @@ describe("Snapshot over gRPC", { timeout: 240_000 }, () => {
     return { bytes: Buffer.concat(parts), left };
   }
 
-  /** The keys of a server on what `file` restores to. */
-  async function restored(file: string): Promise<readonly unknown[]> {
+  /** Restores `file`, starts a server on the result, and returns its keys and leases. */
+  async function restoreAndRead(file: string): Promise<readonly unknown[]> {
     const dataDir = join(directory, `restored-${Math.floor(performance.now() * 1_000)}`);
     await restoreSnapshot(file, dataDir);
     const other = await startServer({ listen: "127.0.0.1:0", dataDir });
@@ -73,42 +75,42 @@ describe("Snapshot over gRPC", { timeout: 240_000 }, () => {
     return [kvs, leases];
   }
 
-  async function present(): Promise<readonly unknown[]> {
+  async function readCurrent(): Promise<readonly unknown[]> {
     const { kvs } = await client.call(METHODS.range, { key: b("\0"), rangeEnd: b("\0") });
     const { leases } = await client.call(METHODS.leaseLeases, {});
     return [kvs, leases];
   }
 
-  test("[SNP-1] ends with the hash of all before it, where etcd's clients look (1 stream)", async () => {
-    const { bytes, left } = await streamed();
+  test("[SNP-1] a snapshot ends with the SHA-256 of its content, as etcd clients expect", async () => {
+    const { bytes, left } = await download();
     assert.equal(bytes.length % 512, HASH_BYTES);
     const hash = createHash("sha256").update(bytes.subarray(0, -HASH_BYTES)).digest();
     assert.deepEqual(bytes.subarray(-HASH_BYTES), hash);
     assert.deepEqual(
       [...left].toSorted((one, other) => other - one),
       left,
-      "never grows",
+      "remainingBytes must never increase",
     );
   });
 
-  test("[SNP-2] is restored with keys, versions and leases (server on the restored directory)", async () => {
+  test("[SNP-2] a restored snapshot has the original keys, versions and leases", async () => {
     const file = join(directory, "streamed.snap");
-    writeFileSync(file, (await streamed()).bytes);
-    assert.deepEqual(await restored(file), await present());
+    writeFileSync(file, (await download()).bytes);
+    assert.deepEqual(await restoreAndRead(file), await readCurrent());
   });
 
-  test("[SNP-2] etcdctl snapshot save makes a file that is restored (etcdctl)", async (t) => {
+  test("[SNP-2] a file from `etcdctl snapshot save` can be restored", async (t) => {
     if (etcdctlMissing !== false) return t.skip(etcdctlMissing);
     const file = join(directory, "etcdctl.snap");
     const { code, stdout, stderr } = await etcdctl(endpoint, ["snapshot", "save", file]);
     assert.equal(code, 0, stderr);
     assert.match(stdout, /Snapshot saved/);
-    assert.deepEqual(await restored(file), await present());
+    assert.deepEqual(await restoreAndRead(file), await readCurrent());
   });
 
-  test("[SNP-3] cut anywhere near its end, or with more after it, it is refused (table)", async () => {
-    const { bytes } = await streamed();
-    const refused = async (what: string, content: Uint8Array): Promise<void> => {
+  test("[SNP-3] restore rejects a snapshot with a truncated hash, trailing data or corrupt padding", async () => {
+    const { bytes } = await download();
+    const assertRejected = async (what: string, content: Uint8Array): Promise<void> => {
       const file = join(directory, "wrong.snap");
       writeFileSync(file, content);
       await assert.rejects(
@@ -118,22 +120,22 @@ describe("Snapshot over gRPC", { timeout: 240_000 }, () => {
       );
     };
     for (const cut of [1, 8, HASH_BYTES - 1, HASH_BYTES])
-      await refused(`cut by ${cut}`, bytes.subarray(0, -cut));
-    await refused("longer", Buffer.concat([bytes, Buffer.alloc(2_000)]));
-    await refused("twice", Buffer.concat([bytes, bytes]));
+      await assertRejected(`truncated by ${cut} bytes`, bytes.subarray(0, -cut));
+    await assertRejected("longer", Buffer.concat([bytes, Buffer.alloc(2_000)]));
+    await assertRejected("twice", Buffer.concat([bytes, bytes]));
     const dirty = Buffer.from(bytes);
     dirty[bytes.length - HASH_BYTES - 1] = 1;
-    await refused("padding that is none", dirty);
+    await assertRejected("non-zero padding", dirty);
   });
 
-  test("[SNP-4] a client that goes without reading leaves the next one all it asks for (2 streams)", async () => {
+  test("[SNP-4] an abandoned snapshot download does not block the next download", async () => {
     const raw = new RawClient(endpoint);
-    const stream = raw.open(CARE.snapshot.path);
+    const stream = raw.open(MAINTENANCE.snapshot.path);
     stream.on("error", () => {});
-    stream.end(frame(CARE.snapshot.request, {}));
+    stream.end(frame(MAINTENANCE.snapshot.request, {}));
     await once(stream, "response");
     await client.call(METHODS.put, { key: b("meanwhile"), value: b("1") });
     raw.close();
-    assert.ok((await streamed()).bytes.length > 0);
+    assert.ok((await download()).bytes.length > 0);
   });
 });

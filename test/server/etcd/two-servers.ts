@@ -1,6 +1,7 @@
 /**
- * The same calls on a real etcd and on Quorate, and what may differ between their answers: cluster and member ids, the
- * term, and ids that the server chose (named by their first appearance).
+ * Runs the same calls on a real etcd and on Quorate, and compares the replies. Cluster ids, member
+ * ids and the term are ignored. Ids that a server generates are numbered in order of first
+ * appearance.
  */
 import assert from "node:assert/strict";
 import type { EtcdProcess } from "../../backends/etcd/etcd-process.ts";
@@ -47,23 +48,23 @@ export class TwoServers {
     await Promise.all([this.#etcd.stop(), this.#quorate.close()]);
   }
 
-  /** Runs `conversation` on both and holds their accounts against each other. */
-  async agree(
+  /** Runs `conversation` on both servers and asserts that the results are equal. */
+  async compare(
     what: string,
     conversation: (side: Side) => Promise<readonly unknown[]>,
   ): Promise<readonly unknown[]> {
     const [theirs = [], ours = []] = await Promise.all(
-      this.sides.map(async (side) => masked(await conversation(side)) as readonly unknown[]),
+      this.sides.map(async (side) => maskIds(await conversation(side)) as readonly unknown[]),
     );
-    // One at a time: the first difference is what there is to see.
+    // Compare one result at a time, so that a failure shows only the first difference.
     for (const [at, each] of theirs.entries())
-      assert.deepEqual(ours[at], each, `${what}, answer ${at}: quorate (+) and etcd (-)`);
+      assert.deepEqual(ours[at], each, `${what}, result ${at}: quorate (+) and etcd (-)`);
     assert.equal(ours.length, theirs.length, what);
     return ours;
   }
 }
 
-/** The result of a call, or its refusal, as plain data. */
+/** Returns the reply to a call, or its gRPC error as plain data. */
 export async function outcome(call: Promise<unknown>): Promise<unknown> {
   try {
     return await call;
@@ -76,8 +77,8 @@ export async function outcome(call: Promise<unknown>): Promise<unknown> {
 
 const CHOSEN_IDS_FROM = 1n << 40n;
 
-/** Ids by their first appearance, and no ids of clusters, members or terms at all. */
-function masked(account: unknown): unknown {
+/** Numbers generated ids in order of first appearance, and reduces each header to its revision. */
+function maskIds(results: unknown): unknown {
   const names = new Map<bigint, string>();
   const walk = (value: unknown): unknown => {
     if (typeof value === "bigint") {
@@ -92,5 +93,5 @@ function masked(account: unknown): unknown {
     if ("raftTerm" in given && "revision" in given) return { revision: given["revision"] };
     return Object.fromEntries(Object.entries(given).map(([key, each]) => [key, walk(each)]));
   };
-  return walk(account);
+  return walk(results);
 }

@@ -1,4 +1,7 @@
-/** Random watches of random changes, beside a real etcd and against the history that one watch of all tells. */
+/**
+ * Runs random watches during random changes. Compares their events with a real etcd and with the
+ * full event history.
+ */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { seeds } from "../../support/effort.ts";
@@ -15,7 +18,7 @@ import { open, put } from "./watching.ts";
 
 const b = (text: string): Bytes => text as Bytes;
 
-describe("Random watches beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
+describe("Random watches compared with etcd", { timeout: 480_000, skip: etcdMissing }, () => {
   let two: TwoServers;
   before(async () => {
     two = await TwoServers.start();
@@ -24,53 +27,54 @@ describe("Random watches beside etcd", { timeout: 480_000, skip: etcdMissing }, 
     await two.stop();
   });
 
-  test("[WCH-1] random watches hear what the history says they must (2 servers)", async () => {
+  test("[WCH-1] each random watch receives exactly the matching events from the history", async () => {
     for (const seed of seeds(EFFORT)) {
-      await two.agree(`seed ${seed}`, async ({ client }) => {
+      await two.compare(`seed ${seed}`, async ({ client }) => {
         const random = prng(seed);
         const prefix = `seed-${seed}/`;
         const first = (await put(client, `${prefix}begin`, "")).header?.revision ?? 0;
         await change(client, random, prefix, 40);
-        const wishes = Array.from({ length: 12 }, () => wish(random, prefix, first));
+        const specs = Array.from({ length: 12 }, () => randomSpec(random, prefix, first));
         const stream = open(client);
         const early: WatchResponse[] = [];
         const starts: number[] = [];
-        for (const create of wishes) {
+        for (const create of specs) {
           stream.send({ create });
-          // The events of a watch in the past may come before the next one is announced.
+          // A watch that starts at a past revision may deliver events before the next watch's
+          // `created` reply.
           let message = await stream.next();
           for (; !message.created; message = await stream.next()) early.push(message);
           starts.push(create.startRevision || (message.header?.revision ?? 0) + 1);
         }
         await change(client, random, prefix, 60);
         const last = (await put(client, `${prefix}end`, "")).header?.revision ?? 0;
-        const history = await told(client, prefix, first, last);
-        const expected = wishes.map((each, at) =>
-          history.filter((event) => wanted(each, starts[at] ?? 0, event)),
+        const history = await readHistory(client, prefix, first, last);
+        const expected = specs.map((each, at) =>
+          history.filter((event) => matches(each, starts[at] ?? 0, event)),
         );
-        const heard: WatchedEvent[][] = wishes.map(() => []);
+        const received: WatchedEvent[][] = specs.map(() => []);
         const all = expected.reduce((sum, each) => sum + each.length, 0);
         for (let count = 0; count < all;) {
           const { watchId, events: more } = early.shift() ?? (await stream.next());
-          heard[watchId]?.push(...more);
+          received[watchId]?.push(...more);
           count += more.length;
         }
         stream.cancel();
         const bare = (each: WatchedEvent): unknown => ({ ...each, prevKv: undefined });
         for (const [at, each] of expected.entries())
-          assert.deepEqual(heard[at]?.map(bare), each.map(bare), JSON.stringify(wishes[at]));
-        return heard;
+          assert.deepEqual(received[at]?.map(bare), each.map(bare), JSON.stringify(specs[at]));
+        return received;
       });
     }
   });
 });
 
 type WatchedEvent = WatchResponse["events"][number];
-type Wish = Required<
+type WatchSpec = Required<
   Pick<WatchCreateRequest, "key" | "rangeEnd" | "startRevision" | "filters" | "prevKv" | "fragment">
 >;
 
-/** Puts, deletes and transactions over few keys. */
+/** Applies `count` random puts, deletes and transactions to a few keys. */
 async function change(
   client: GrpcClient,
   random: Prng,
@@ -94,7 +98,7 @@ async function change(
   }
 }
 
-function wish(random: Prng, prefix: string, first: number): Wish {
+function randomSpec(random: Prng, prefix: string, first: number): WatchSpec {
   const ends = ["", `${prefix}d`, `${prefix}z`, "\0"];
   const key = b(prefix + "ab".charAt(random.below(2)));
   return {
@@ -107,15 +111,15 @@ function wish(random: Prng, prefix: string, first: number): Wish {
   };
 }
 
-function wanted(wish: Wish, start: number, { type, kv }: WatchedEvent): boolean {
-  const { key, rangeEnd, filters } = wish;
+function matches(spec: WatchSpec, start: number, { type, kv }: WatchedEvent): boolean {
+  const { key, rangeEnd, filters } = spec;
   const at = kv?.key ?? "";
   const within = rangeEnd === "" ? at === key : at >= key && (rangeEnd === "\0" || at < rangeEnd);
   return within && (kv?.modRevision ?? 0) >= start && !filters.includes(type);
 }
 
-/** Everything that happened under `prefix`, as one watch from `first` on tells it. */
-async function told(
+/** Returns all events under `prefix` from revision `first` to `last`. */
+async function readHistory(
   client: GrpcClient,
   prefix: string,
   first: number,

@@ -1,4 +1,4 @@
-/** `etcdserverpb.Watch` beside a real etcd, and what only a server under load shows. */
+/** Compares `etcdserverpb.Watch` with a real etcd, and tests Quorate's watches under load. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, before, describe, test } from "node:test";
@@ -13,13 +13,16 @@ import { GrpcClient, RawClient } from "./grpc-client.ts";
 import { frame, MessageReader } from "../../../src/server/grpc/framing.ts";
 import type { Side } from "./two-servers.ts";
 import { TwoServers } from "./two-servers.ts";
-import type { Watching } from "./watching.ts";
+import type { WatchStream } from "./watching.ts";
 import { open, put } from "./watching.ts";
 
 const b = (text: string): Bytes => text as Bytes;
 
-/** The next `count` events, by watch: how they are cut into messages, and which watch hears first, is free. */
-async function events(stream: Watching, count: number): Promise<readonly unknown[]> {
+/**
+ * Returns the next `count` events sorted by watch id. Batching and the order between watches are
+ * unspecified.
+ */
+async function events(stream: WatchStream, count: number): Promise<readonly unknown[]> {
   const seen: { readonly watchId: number }[] = [];
   while (seen.length < count) {
     const message = await stream.next();
@@ -29,7 +32,7 @@ async function events(stream: Watching, count: number): Promise<readonly unknown
   return seen.toSorted((one, other) => one.watchId - other.watchId);
 }
 
-describe("Watch beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
+describe("Watch compared with etcd", { timeout: 480_000, skip: etcdMissing }, () => {
   let two: TwoServers;
   before(async () => {
     two = await TwoServers.start();
@@ -38,12 +41,12 @@ describe("Watch beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
     await two.stop();
   });
 
-  /** Runs on both; each stream is cancelled at the end. */
-  async function agree(
+  /** Compares `conversation` on both servers, giving it a new watch stream on each. */
+  async function compare(
     what: string,
-    conversation: (stream: Watching, side: Side) => Promise<readonly unknown[]>,
+    conversation: (stream: WatchStream, side: Side) => Promise<readonly unknown[]>,
   ): Promise<void> {
-    await two.agree(what, async (side) => {
+    await two.compare(what, async (side) => {
       const stream = open(side.client);
       try {
         return await conversation(stream, side);
@@ -53,8 +56,8 @@ describe("Watch beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
     });
   }
 
-  test("[WCH-1] watches are announced, told their events and cancelled (one stream, many watches)", async () => {
-    await agree("life", async (stream, { client }) => {
+  test("[WCH-1] several watches on one stream are created, receive events and are cancelled as in etcd", async () => {
+    await compare("life", async (stream, { client }) => {
       const seen: unknown[] = [];
       stream.send({ create: { key: b("w/"), rangeEnd: b("w0"), prevKv: true } });
       seen.push(await stream.next());
@@ -82,8 +85,8 @@ describe("Watch beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
     });
   });
 
-  test("[WCH-2] refused watches say why, the stream goes on (2 servers)", async () => {
-    await agree("refusals", async (stream) => {
+  test("[WCH-2] an invalid watch is rejected with a reason, and the stream stays open", async () => {
+    await compare("refusals", async (stream) => {
       const seen: unknown[] = [];
       const requests: readonly Init<WatchCreateRequest>[] = [
         { key: b("b"), rangeEnd: b("a") },
@@ -100,8 +103,8 @@ describe("Watch beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
     });
   });
 
-  test("[WCH-3] the past is told from any revision, until it is compacted (2 servers)", async () => {
-    await agree("past", async (stream, { client }) => {
+  test("[WCH-3] a watch can start at any revision that has not been compacted", async () => {
+    await compare("past", async (stream, { client }) => {
       const seen: unknown[] = [];
       const revisions: number[] = [];
       for (const value of ["1", "2", "3", "4"])
@@ -128,8 +131,8 @@ describe("Watch beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
     });
   });
 
-  test("[WCH-4] filters leave out what they name (2 servers)", async () => {
-    await agree("filters", async (stream, { client }) => {
+  test("[WCH-4] filters omit puts, deletes or both", async () => {
+    await compare("filters", async (stream, { client }) => {
       const seen: unknown[] = [];
       for (const filters of [[0], [1], [0, 1], []]) {
         stream.send({ create: { key: b("f"), filters } });
@@ -143,22 +146,22 @@ describe("Watch beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
     });
   });
 
-  test("[WCH-5] a request for progress is answered once, for the stream (2 servers)", async () => {
-    await agree("progress", async (stream, { client }) => {
+  test("[WCH-5] a progress request gets one reply for the whole stream", async () => {
+    await compare("progress", async (stream, { client }) => {
       const seen: unknown[] = [];
       stream.send({ create: { key: b("p") } });
       seen.push(await stream.next());
       await put(client, "elsewhere", "1");
       stream.send({ progress: {} });
-      const asked = await stream.next();
+      const progress = await stream.next();
       const { kvs: _, ...now } = await client.call(METHODS.range, { key: b("p") });
-      seen.push(asked, now);
+      seen.push(progress, now);
       return seen;
     });
   });
 
-  test("[WCH-6] a revision beyond 2 MiB comes in fragments to whoever takes them (2 servers)", async () => {
-    await two.agree("fragments", async ({ client }) => {
+  test("[WCH-6] a revision over 2 MiB is fragmented only for watches that request fragments", async () => {
+    await two.compare("fragments", async ({ client }) => {
       const big = "x".repeat(300_000);
       for (let at = 0; at < 12; at++) await put(client, `big/${at}`, big);
       const range = { key: b("big/"), rangeEnd: b("big0"), prevKv: true };
@@ -197,7 +200,7 @@ describe("Watch", { timeout: 240_000 }, () => {
     await server.close();
   });
 
-  test("[WCH-7] an idle watch that asks for it is told how far it is, others are not (2 watches)", async () => {
+  test("[WCH-7] only a watch with `progressNotify` gets progress notifications while idle", async () => {
     const stream = open(client);
     stream.send({ create: { key: b("idle"), progressNotify: true } });
     stream.send({ create: { key: b("idle") } });
@@ -205,19 +208,20 @@ describe("Watch", { timeout: 240_000 }, () => {
     assert.equal((await stream.next()).watchId, 1);
     const revision = (await put(client, "else", "1")).header?.revision;
     for (;;) {
-      const told = await stream.next();
-      assert.equal(told.watchId, 0);
-      assert.deepEqual(told.events, []);
-      if (told.header?.revision === revision) break;
+      const received = await stream.next();
+      assert.equal(received.watchId, 0);
+      assert.deepEqual(received.events, []);
+      if (received.header?.revision === revision) break;
     }
     stream.cancel();
   });
 
-  test("[WCH-5] progress is told when the slowest watch has all, whoever goes meanwhile (40 watches)", async () => {
+  test("[WCH-5] a progress reply waits for the slowest watch, even if another watch is cancelled", async () => {
     for (let at = 0; at < 60; at++) await put(client, "much", "x".repeat(100_000));
     const revision = (await put(client, "much", "last")).header?.revision ?? 0;
     const stream = open(client);
-    // The first to be asked goes away, the last has megabytes to read.
+    // The first watch is cancelled during the progress request. The last watch has megabytes of
+    // backlog.
     stream.send({ create: { key: b("none"), watchId: 99 } });
     stream.send({ create: { key: b("future"), startRevision: revision + 1_000 } });
     for (let at = 0; at < 38; at++) stream.send({ create: { key: b(`idle/${at}`) } });
@@ -225,20 +229,20 @@ describe("Watch", { timeout: 240_000 }, () => {
     stream.send({ progress: {} });
     stream.send({ cancel: { watchId: 99 } });
     stream.send({ progress: {} });
-    let heard = 0;
-    let told = 0;
-    while (told < 2) {
+    let eventCount = 0;
+    let received = 0;
+    while (received < 2) {
       const message = await stream.next();
-      heard += message.events.length;
+      eventCount += message.events.length;
       if (message.watchId !== -1) continue;
-      told++;
-      assert.equal(heard, 61);
+      received++;
+      assert.equal(eventCount, 61);
       assert.ok((message.header?.revision ?? 0) >= revision);
     }
     stream.cancel();
   });
 
-  test("[WCH-2] a start below zero is refused as compacted (1 watch)", async () => {
+  test("[WCH-2] a negative start revision is rejected as compacted", async () => {
     const stream = open(client);
     stream.send({ create: { key: b("a"), startRevision: -1 } });
     const { created, canceled, watchId, cancelReason } = await stream.next();
@@ -254,7 +258,7 @@ describe("Watch", { timeout: 240_000 }, () => {
     stream.cancel();
   });
 
-  test("[WCH-8] a closed stream leaves no watch behind (50 watches)", async () => {
+  test("[WCH-8] closing a stream removes all its watches", async () => {
     const before = server.driver.status().watchers;
     const stream = open(client);
     for (let at = 0; at < 50; at++) {
@@ -268,7 +272,7 @@ describe("Watch", { timeout: 240_000 }, () => {
       await client.call(METHODS.range, { key: b("a") });
   });
 
-  test("[WCH-9] a client that does not read costs a position, and is cancelled when history passes it (1 watch)", async () => {
+  test("[WCH-9] an unread watch buffers few events and is cancelled when its revision is compacted", async () => {
     const raw = new RawClient(server.url.replace("quorate://", ""));
     const stream = raw.open(METHODS.watch.path);
     stream.write(frame(METHODS.watch.request, { create: { key: b("slow") } }));
@@ -284,18 +288,21 @@ describe("Watch", { timeout: 240_000 }, () => {
       reader.push(chunk, (bytes) => seen.push(METHODS.watch.response.decode(bytes)));
     });
     while (seen.at(-1)?.canceled !== true) await once(stream, "data");
-    const told = seen.flatMap((message) => message.events.map((event) => event.kv?.version));
+    const received = seen.flatMap((message) => message.events.map((event) => event.kv?.version));
     assert.deepEqual(
-      told,
-      told.map((_, at) => at + 1),
-      "in order, without a gap",
+      received,
+      received.map((_, at) => at + 1),
+      "events must arrive in order without gaps",
     );
-    assert.ok(told.length < 40, `${told.length} events were kept for a client that does not read`);
+    assert.ok(
+      received.length < 40,
+      `${received.length} events were buffered for a client that does not read`,
+    );
     assert.equal(seen.at(-1)?.compactRevision, revision);
     raw.close();
   });
 
-  test("[WCH-9] many watches of a client that does not read cost as little (200 watches)", async () => {
+  test("[WCH-9] memory stays bounded when a client with 200 watches does not read", async () => {
     const raw = new RawClient(server.url.replace("quorate://", ""));
     const stream = raw.open(METHODS.watch.path);
     for (let at = 0; at < 200; at++)
@@ -306,15 +313,15 @@ describe("Watch", { timeout: 240_000 }, () => {
     await put(client, "wide", "x".repeat(1 << 20));
     for (let at = 0; at < 50; at++) await put(client, "else", "1");
     const grown = process.memoryUsage().arrayBuffers - before;
-    assert.ok(grown < 32 << 20, `${grown >> 20} MiB for a message that nobody reads`);
-    let heard = 0;
+    assert.ok(grown < 32 << 20, `${grown >> 20} MiB were buffered for one unread event`);
+    let eventCount = 0;
     const reader = new MessageReader(1 << 30);
     stream.on("data", (chunk: Buffer) => {
       reader.push(chunk, (bytes) => {
-        heard += METHODS.watch.response.decode(bytes).events.length;
+        eventCount += METHODS.watch.response.decode(bytes).events.length;
       });
     });
-    while (heard < 200) await once(stream, "data");
+    while (eventCount < 200) await once(stream, "data");
     raw.close();
   });
 });

@@ -1,16 +1,16 @@
-/** What tests of watches have in common. */
+/** Helpers for the watch tests. */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { WatchResponse } from "../../../src/wire/etcd/messages.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
-import type { Conversation, GrpcClient } from "./grpc-client.ts";
+import type { GrpcStream, GrpcClient } from "./grpc-client.ts";
 
 const b = (text: string): Bytes => text as Bytes;
 
-/** A stream of watches. */
-export type Watching = Conversation<object, WatchResponse>;
+/** A stream of the Watch service. */
+export type WatchStream = GrpcStream<object, WatchResponse>;
 
-export function open(client: GrpcClient): Watching {
-  return client.converse(METHODS.watch) as unknown as Watching;
+export function open(client: GrpcClient): WatchStream {
+  return client.openStream(METHODS.watch) as unknown as WatchStream;
 }
 
 export function put(

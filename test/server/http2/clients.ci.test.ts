@@ -1,4 +1,7 @@
-/** HTTP/2 on the server's port with real clients: long messages, small windows, slow readers, many streams, other programs. */
+/**
+ * Tests HTTP/2 over real sockets with large messages, small windows, slow readers, many streams and
+ * third-party clients.
+ */
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -24,7 +27,9 @@ import { framesOf } from "./frames.ts";
 
 const run = promisify(execFile);
 const missing = (program: string, needs: RegExp, ...args: readonly string[]): string | false =>
-  needs.test(String(spawnSync(program, args).stdout)) ? false : `${program} cannot be had`;
+  needs.test(String(spawnSync(program, args).stdout))
+    ? false
+    : `${program} with HTTP/2 support is not installed`;
 const noCurl = missing("curl", /HTTP2/, "--version");
 const noH2load = missing("h2load", /nghttp2/, "--version");
 const noNghttp = missing("nghttp", /nghttp2/, "--version");
@@ -54,7 +59,10 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
   });
 
   const everything = { key: "long/" as Bytes, rangeEnd: "long0" as Bytes };
-  /** What a range over everything came to. */
+  /**
+   * Decodes a range reply. Returns each key with "whole" if its value is intact, or else the
+   * value's length.
+   */
   function longKeys(answer: Buffer): readonly string[] {
     const keys: string[] = [];
     new MessageReader(1 << 30).push(answer, (bytes) => {
@@ -77,7 +85,7 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
     return socket;
   }
 
-  test("[H2-10] puts of 1.4 MB and a range of 11 MB (1 client of grpc-js)", async () => {
+  test("[H2-10] grpc-js can put 1.4 MB values and read an 11 MB range", async () => {
     const { kvs } = await client.call(METHODS.range, everything);
     assert.deepEqual(
       kvs.map(({ key, value }) => `${key} ${value === LONG ? "whole" : value.length}`),
@@ -85,7 +93,7 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
     );
   });
 
-  test("[H2-10] an answer of 11 MB through windows of 100 bytes, of one byte for a short one (2 clients)", async () => {
+  test("[H2-10] replies arrive complete through flow-control windows of 1 and 100 bytes", async () => {
     for (const [initialWindowSize, request] of [
       [1, { ...everything, keysOnly: true }],
       [100, { ...everything, limit: 1 }],
@@ -106,7 +114,7 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
     }
   });
 
-  test("[H2-10] a reader that stops in the middle gets the rest when it goes on; others are served meanwhile (1 connection, 2 streams)", async () => {
+  test("[H2-10] a paused stream does not block other streams and completes when resumed", async () => {
     const slow = new RawClient(endpoint);
     const stream = slow.open(METHODS.range.path);
     stream.end(Buffer.from(message(METHODS.range.request, everything)));
@@ -128,9 +136,9 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
     slow.close();
   });
 
-  test("[H2-10] a client that asks and never reads costs a bounded amount (1 connection, 2,000 ranges of 11 MB)", async () => {
+  test("[H2-10] memory stays bounded when a client requests 2,000 large ranges and never reads", async () => {
     const request = message(METHODS.range.request, everything);
-    const ask = (at: number): Buffer =>
+    const rangeCall = (at: number): Buffer =>
       Buffer.concat([
         by.headers(2 * at + 1, [
           [":method", "POST"],
@@ -143,7 +151,7 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
     const socket = await raw(by.settings([4, 0x7fff_ffff]), by.windowUpdate(0, 0x7fff_0000));
     socket.pause();
     const before = process.memoryUsage().arrayBuffers;
-    for (let at = 0; at < 2_000 && !socket.destroyed; at++) socket.write(ask(at));
+    for (let at = 0; at < 2_000 && !socket.destroyed; at++) socket.write(rangeCall(at));
     for (let at = 0; at < 200; at++) {
       await client.call(HEALTH.check, {});
       const held = process.memoryUsage().arrayBuffers - before;
@@ -152,7 +160,7 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
     socket.destroy();
   });
 
-  test("[H2-10] 5,000 streams of one connection, open at once, each told and ended (1 connection)", async () => {
+  test("[H2-10] one connection serves 5,000 concurrent streams", async () => {
     const many = new RawClient(endpoint);
     const streams: ClientHttp2Stream[] = [];
     for (let at = 0; at < 5_000; at++) {
@@ -161,11 +169,11 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
       streams.push(stream);
     }
     for (const stream of streams) {
-      // What has come of a frame that is not whole yet is told at once.
-      let told = Buffer.alloc(0);
-      stream.on("data", (part: Buffer) => (told = Buffer.concat([told, part])));
-      while (told.length < HEALTHY.length) await once(stream, "data");
-      assert.deepEqual(told, HEALTHY);
+      // The client emits partial frames, so collect data until the message is complete.
+      let received = Buffer.alloc(0);
+      stream.on("data", (part: Buffer) => (received = Buffer.concat([received, part])));
+      while (received.length < HEALTHY.length) await once(stream, "data");
+      assert.deepEqual(received, HEALTHY);
     }
     const closed = Promise.all(streams.map((stream) => once(stream, "close")));
     for (const stream of streams) stream.close(8);
@@ -175,12 +183,12 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
     many.close();
   });
 
-  test("[H2-10] a client that says one byte at a time is understood (1 connection)", async () => {
+  test("[H2-10] a request sent one byte at a time gets its reply", async () => {
     const socket = await raw();
     socket.setNoDelay(true);
     const received: Buffer[] = [];
     socket.on("data", (part: Buffer) => received.push(part));
-    const said = Buffer.concat([
+    const request = Buffer.concat([
       by.settings(),
       by.headers(1, [
         [":method", "POST"],
@@ -190,7 +198,7 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
       ]),
       by.data(1, Buffer.alloc(5), FLAG.endStream),
     ]);
-    for (const byte of said)
+    for (const byte of request)
       await new Promise<void>((sent) => socket.write(Buffer.from([byte]), () => sent()));
     const answered = (): boolean =>
       framesOf(Buffer.concat(received)).some(
@@ -202,7 +210,7 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
     socket.destroy();
   });
 
-  test("[H2-10] an error is said before the connection is closed (1 connection)", async () => {
+  test("[H2-10] on a protocol error, the server sends GOAWAY before it closes the connection", async () => {
     const socket = await raw(by.settings(), by.data(0, [1]));
     const parts: Buffer[] = [];
     socket.on("data", (part: Buffer) => parts.push(part));
@@ -210,10 +218,10 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
     const last = framesOf(Buffer.concat(parts)).at(-1);
     assert.equal(last?.type, FRAME.goAway);
     assert.equal(last?.payload.readUInt32BE(4), 1);
-    assert.equal(String(last?.payload.subarray(8)), "DATA on no stream");
+    assert.equal(String(last?.payload.subarray(8)), "DATA on stream 0");
   });
 
-  test("[H2-10] curl, without an upgrade (1 call)", { skip: noCurl }, async () => {
+  test("[H2-10] curl can make a call with --http2-prior-knowledge", { skip: noCurl }, async () => {
     const { stdout } = await run(
       "curl",
       [
@@ -229,7 +237,7 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
   });
 
   test(
-    "[H2-10] nghttp, with priorities, padding and a table of no size (1 call)",
+    "[H2-10] nghttp can make a call with priorities, padding and a header table of size 0",
     { skip: noNghttp },
     async () => {
       const { stdout } = await run(
@@ -248,7 +256,7 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
   );
 
   test(
-    "[H2-10] h2load: every one of 40,000 calls is answered (4 connections, 100 in flight on each)",
+    "[H2-10] all 40,000 calls from h2load succeed (4 connections, 100 concurrent streams each)",
     { skip: noH2load },
     async () => {
       const { stdout } = await run(

@@ -1,19 +1,22 @@
-/** What a client may make a server do for nothing, and where that ends. */
+/** Tests the limits on wasted work that an HTTP/2 client can cause. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { encodeBlock } from "../../../src/server/http2/hpack-encoder.ts";
 import { FLAG, FRAME } from "../../../src/server/http2/frames.ts";
 import * as by from "./frames.ts";
-import { errorsOf, frame, POST, Served } from "./frames.ts";
+import { errorsOf, frame, POST, TestConnection } from "./frames.ts";
 
 const CALM = "GOAWAY 11";
 const ALL = FLAG.endStream | FLAG.endHeaders;
 const block = encodeBlock(POST);
 const request = (id: number, flags: number): Buffer => frame(FRAME.headers, flags, id, block);
 
-/** How many times `each` can be said, ten a millisecond, until the connection ends; at most `most`. */
-function timesUntilCalm(
-  served: Served,
+/**
+ * Sends the frames from `each`, `perMs` times per millisecond, until the server sends
+ * ENHANCE_YOUR_CALM. Returns the number of accepted sends, up to `most`.
+ */
+function countUntilGoAway(
+  served: TestConnection,
   most: number,
   perMs: number,
   each: (at: number) => Buffer,
@@ -28,110 +31,110 @@ function timesUntilCalm(
 
 const id = (at: number): number => 2 * at + 1;
 
-describe("Floods over HTTP/2", () => {
-  test("[H2-7] a client may give up 10,000 calls at once, all that it can have open", () => {
-    const served = Served.begun();
+describe("HTTP/2 floods", () => {
+  test("[H2-7] a client may cancel all of its 10,000 open calls at once", () => {
+    const served = TestConnection.established();
     for (let at = 0; at < 10_000; at++) served.send(request(id(at), FLAG.endHeaders));
     for (let at = 0; at < 10_000; at++)
       assert.deepEqual(errorsOf(served.send(by.rstStream(id(at), 8))), []);
-    assert.equal(served.connection.over, false);
+    assert.equal(served.connection.ended, false);
   });
 
-  test("[H2-7] rapid reset: beyond 10,000 at once and 1,000/s the connection ends", () => {
+  test("[H2-7] Rapid Reset: the connection closes when resets exceed a burst of 10,000 plus 1,000/s", () => {
     const reset = (at: number): Buffer =>
       Buffer.concat([request(id(at), FLAG.endHeaders), by.rstStream(id(at), 8)]);
-    const fast = timesUntilCalm(Served.begun(), 20_000, 10, reset);
+    const fast = countUntilGoAway(TestConnection.established(), 20_000, 10, reset);
     assert.ok(fast > 10_000 && fast < 12_000, `${fast} resets`);
-    assert.equal(timesUntilCalm(Served.begun(), 30_000, 1, reset), 30_000);
+    assert.equal(countUntilGoAway(TestConnection.established(), 30_000, 1, reset), 30_000);
   });
 
-  test("[H2-11] resets count for whoever sends them, on every connection (2 connections)", () => {
+  test("[H2-11] all connections of a client share one reset budget", () => {
     let left = 150;
     const reset = (at: number): Buffer =>
       Buffer.concat([request(id(at), FLAG.endHeaders), by.rstStream(id(at), 8)]);
-    const counted = (): Served => {
-      const served = new Served();
-      served.wasted = (): boolean => left-- > 0;
+    const counted = (): TestConnection => {
+      const served = new TestConnection();
+      served.countReset = (): boolean => left-- > 0;
       served.send(by.PREFACE, by.settings());
       return served;
     };
-    assert.equal(timesUntilCalm(counted(), 100, 10, reset), 100);
-    const again = timesUntilCalm(counted(), 100, 10, reset);
+    assert.equal(countUntilGoAway(counted(), 100, 10, reset), 100);
+    const again = countUntilGoAway(counted(), 100, 10, reset);
     assert.ok(again >= 50 && again <= 60, `${again} resets`);
   });
 
-  test("[H2-12] a connection that is tired reads no frame until it is told to go on, and loses none", () => {
-    const served = Served.begun();
-    served.isTired = true;
+  test("[H2-12] a connection that has yielded buffers its frames and processes them when it resumes", () => {
+    const served = TestConnection.established();
+    served.mustYield = true;
     assert.deepEqual(served.send(by.ping(), by.ping()), []);
-    assert.equal(served.connection.behind, true);
+    assert.equal(served.connection.hasPendingInput, true);
     served.send(by.ping());
-    served.isTired = false;
-    served.connection.goOn(0);
+    served.mustYield = false;
+    served.connection.resume(0);
     assert.equal(served.pings, 3);
-    assert.equal(served.connection.behind, false);
+    assert.equal(served.connection.hasPendingInput, false);
   });
 
-  test("[H2-7] made you reset: streams that we reset for the client's mistakes count the same", () => {
-    for (const mistake of [
+  test("[H2-7] MadeYouReset: server resets that the client provokes count toward the reset limit", () => {
+    for (const invalidFrame of [
       (at: number) => by.windowUpdate(id(at), 0),
       (at: number) => by.windowUpdate(id(at), 0x7fff_ffff),
     ]) {
-      const times = timesUntilCalm(Served.begun(), 20_000, 100, (at) =>
-        Buffer.concat([request(id(at), FLAG.endHeaders), mistake(at)]),
+      const times = countUntilGoAway(TestConnection.established(), 20_000, 100, (at) =>
+        Buffer.concat([request(id(at), FLAG.endHeaders), invalidFrame(at)]),
       );
-      assert.ok(times >= 10_000 && times < 10_600, `${times} mistakes`);
+      assert.ok(times >= 10_000 && times < 10_600, `${times} invalid frames`);
     }
     const malformed = encodeBlock([[":method", "POST"]]);
-    const times = timesUntilCalm(Served.begun(), 20_000, 100, (at) =>
+    const times = countUntilGoAway(TestConnection.established(), 20_000, 100, (at) =>
       frame(FRAME.headers, ALL, id(at), malformed),
     );
     assert.ok(times >= 10_000 && times < 10_600, `${times} malformed requests`);
   });
 
-  test("[H2-7] the stream beyond 10,000 is refused, and the others go on", () => {
-    const served = Served.begun();
+  test("[H2-7] a stream over the limit of 10,000 is refused without affecting open streams", () => {
+    const served = TestConnection.established();
     for (let at = 0; at < 10_000; at++)
       assert.deepEqual(served.send(request(id(at), FLAG.endHeaders)), []);
     assert.deepEqual(errorsOf(served.send(request(20_001, FLAG.endHeaders))), [
       "RST_STREAM 20001 7",
     ]);
-    assert.equal(served.told.has(20_001), false);
+    assert.equal(served.records.has(20_001), false);
     served.send(by.data(1, [1]));
     assert.equal(served.stream(1).content.length, 1);
     served.send(by.rstStream(3, 8));
     assert.deepEqual(served.send(request(20_003, FLAG.endHeaders)), []);
-    assert.equal(served.told.has(20_003), true);
+    assert.equal(served.records.has(20_003), true);
   });
 
   for (const [what, useless] of [
     ["SETTINGS", () => by.settings()],
     ["PRIORITY", () => frame(FRAME.priority, 0, 99, [0, 0, 0, 0, 1])],
-    ["DATA without content", () => by.data(1, [])],
-    ["padded DATA without content", () => frame(FRAME.data, FLAG.padded, 1, [4, 0, 0, 0, 0])],
+    ["empty DATA", () => by.data(1, [])],
+    ["padded empty DATA", () => frame(FRAME.data, FLAG.padded, 1, [4, 0, 0, 0, 0])],
     ["unknown frames", () => frame(0xee, 0, 0)],
   ] as const)
-    test(`[H2-7] ${what}: beyond 1,000 at once and 100/s the connection ends`, () => {
-      const begun = (): Served => {
-        const served = Served.begun();
+    test(`[H2-7] a flood of ${what} closes the connection after a burst of 1,000 plus 100/s`, () => {
+      const begun = (): TestConnection => {
+        const served = TestConnection.established();
         served.send(request(1, FLAG.endHeaders));
         return served;
       };
-      const fast = timesUntilCalm(begun(), 5_000, 10, useless);
+      const fast = countUntilGoAway(begun(), 5_000, 10, useless);
       assert.ok(fast >= 1_000 && fast < 1_020, `${fast} frames`);
       const slow = begun();
       for (let at = 0; at < 5_000; at++) {
         slow.nowMs += 10;
         slow.send(useless());
       }
-      assert.equal(slow.connection.over, false);
+      assert.equal(slow.connection.ended, false);
     });
 
-  test("[H2-7] a peer that makes us answer and does not read is cut off at 4 MiB (PING)", () => {
-    const served = Served.begun();
+  test("[H2-7] the connection closes when unread PING replies exceed 4 MiB", () => {
+    const served = TestConnection.established();
     const pings = Uint8Array.from(Buffer.concat(Array.from({ length: 1_000 }, () => by.ping())));
     let sent = 0;
-    while (!served.connection.over && sent < 1_000) {
+    while (!served.connection.ended && sent < 1_000) {
       served.connection.received(pings, 0);
       if (++sent === 40) assert.equal(served.connection.congested, true);
     }
@@ -139,8 +142,8 @@ describe("Floods over HTTP/2", () => {
     assert.deepEqual(errorsOf(served.take()), [CALM]);
   });
 
-  test("[H2-7] answers that are not taken: beyond 64 MiB new calls are refused, beyond 256 MiB all end", () => {
-    const served = Served.begun();
+  test("[H2-7] the server refuses new calls at 64 MiB of unread replies and disconnects at 256 MiB", () => {
+    const served = TestConnection.established();
     const part = new Uint8Array(8 << 20);
     served.onOpened = ({ stream }) => {
       stream.respond(encodeBlock([[":status", "200"]]), false);
@@ -150,18 +153,18 @@ describe("Floods over HTTP/2", () => {
     for (let at = 0; at < 12; at++)
       if (errorsOf(served.send(request(id(at), ALL))).length > 0) refused.push(at);
     assert.deepEqual(refused, [9, 10, 11]);
-    // What is given up waits no more.
+    // Resetting a stream frees its buffered reply.
     assert.deepEqual(errorsOf(served.send(by.rstStream(5, 8), request(id(12), ALL))), []);
     const { stream } = served.stream(1);
     for (let at = 0; at < 60; at++) stream.write(part);
-    assert.equal(served.connection.over, false, "one answer may be long");
+    assert.equal(served.connection.ended, false, "a single large reply must be allowed");
     served.stream(3).stream.write(part);
-    assert.equal(served.connection.over, true);
+    assert.equal(served.connection.ended, true);
     assert.equal(served.stream(1).closed, 1);
   });
 
-  test("[H2-7] 100,000 changes of the window, one by one, cost what they say (10,000 streams)", () => {
-    const served = Served.begun();
+  test("[H2-7] 100,000 changes of the initial window with 10,000 open streams take under 5 s of CPU", () => {
+    const served = TestConnection.established();
     for (let at = 0; at < 10_000; at++) served.send(request(id(at), FLAG.endHeaders));
     const changes = Array.from({ length: 1_000 }, (_, at) => [4, at % 2] as const);
     const { user: before } = process.cpuUsage();

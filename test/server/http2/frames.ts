@@ -1,4 +1,4 @@
-/** Frames by hand, and a connection with a service that remembers what it is told. */
+/** Builders for HTTP/2 frames, and a server connection that records its stream events. */
 import { encodeBlock } from "../../../src/server/http2/hpack-encoder.ts";
 import type { HeaderField } from "../../../src/server/http2/hpack-static.ts";
 import { FLAG, FRAME } from "../../../src/server/http2/frames.ts";
@@ -18,7 +18,7 @@ export interface Frame {
   readonly payload: Buffer;
 }
 
-/** One frame; `length` is what its head says, if not the truth. */
+/** Builds one frame. Pass `length` to put a wrong length in the frame header. */
 export function frame(
   type: number,
   flags: number,
@@ -70,7 +70,7 @@ export const rstStream = (stream: number, code: number): Buffer =>
   frame(FRAME.rstStream, 0, stream, u32(code));
 export const ping = (): Buffer => frame(FRAME.ping, 0, 0, Buffer.alloc(8, 7));
 
-/** The frames of which `bytes` consist. */
+/** Parses `bytes` into frames. */
 export function framesOf(bytes: Uint8Array): Frame[] {
   const frames: Frame[] = [];
   const buffer = Buffer.from(bytes);
@@ -87,8 +87,8 @@ export function framesOf(bytes: Uint8Array): Frame[] {
   return frames;
 }
 
-/** What a stream was told. */
-export interface Told {
+/** The data and events that one stream has received. */
+export interface StreamRecord {
   readonly stream: Http2Stream;
   readonly head: RequestHead;
   content: Buffer;
@@ -97,47 +97,54 @@ export interface Told {
   drained: number;
 }
 
-/** A connection whose client is the test. */
-export class Served implements ConnectionEvents {
+/** A server-side connection that the test drives as the client. */
+export class TestConnection implements ConnectionEvents {
   readonly connection: Http2Connection;
-  readonly told = new Map<number, Told>();
+  readonly records = new Map<number, StreamRecord>();
   pings = 0;
   nowMs = 0;
-  /** It reads no more frames until it is told to go on. */
-  isTired = false;
-  /** Whether one more stream may come to nothing. */
-  wasted: () => boolean = () => true;
-  /** Does more with what a stream is told. */
-  onOpened: (told: Told) => void = () => {};
-  onReceived: (told: Told, part: Uint8Array) => void = () => {};
-  onFinished: (told: Told) => void = () => {};
-  onDrained: (told: Told) => void = () => {};
+  /** If true, the connection yields and processes no frames until it is resumed. */
+  mustYield = false;
+  /** Reports whether the client's reset budget allows one more wasted stream. */
+  countReset: () => boolean = () => true;
+  /** Hooks that run after each stream event is recorded. */
+  onOpened: (record: StreamRecord) => void = () => {};
+  onReceived: (record: StreamRecord, part: Uint8Array) => void = () => {};
+  onFinished: (record: StreamRecord) => void = () => {};
+  onDrained: (record: StreamRecord) => void = () => {};
 
   constructor() {
     this.connection = new Http2Connection(this);
   }
 
-  tired(): boolean {
-    return this.isTired;
+  shouldYield(): boolean {
+    return this.mustYield;
   }
   opened(stream: Http2Stream, head: RequestHead): StreamEvents {
-    const told = { stream, head, content: Buffer.alloc(0), finished: false, closed: 0, drained: 0 };
-    this.told.set(stream.id, told);
-    this.onOpened(told);
+    const record = {
+      stream,
+      head,
+      content: Buffer.alloc(0),
+      finished: false,
+      closed: 0,
+      drained: 0,
+    };
+    this.records.set(stream.id, record);
+    this.onOpened(record);
     return {
       received: (part) => {
-        told.content = Buffer.concat([told.content, part]);
-        this.onReceived(told, part);
+        record.content = Buffer.concat([record.content, part]);
+        this.onReceived(record, part);
       },
       finished: () => {
-        told.finished = true;
-        this.onFinished(told);
+        record.finished = true;
+        this.onFinished(record);
       },
       drained: () => {
-        told.drained++;
-        this.onDrained(told);
+        record.drained++;
+        this.onDrained(record);
       },
-      closed: () => void told.closed++,
+      closed: () => void record.closed++,
     };
   }
   pinged(): void {
@@ -145,7 +152,7 @@ export class Served implements ConnectionEvents {
   }
   pending(): void {}
 
-  /** Gives it `bytes`, and returns the frames that come of them. */
+  /** Feeds `bytes` to the connection and returns the frames that it sends back. */
   send(...bytes: readonly Uint8Array[]): Frame[] {
     this.connection.received(Uint8Array.from(Buffer.concat(bytes)), this.nowMs);
     return this.take();
@@ -158,21 +165,21 @@ export class Served implements ConnectionEvents {
     return all.flat();
   }
 
-  /** A connection on which both sides have said their settings. */
-  static begun(...pairs: readonly (readonly [number, number])[]): Served {
-    const served = new Served();
+  /** Returns a connection on which both sides have exchanged SETTINGS. */
+  static established(...pairs: readonly (readonly [number, number])[]): TestConnection {
+    const served = new TestConnection();
     served.send(PREFACE, settings(...pairs));
     return served;
   }
 
-  stream(id: number): Told {
-    const told = this.told.get(id);
-    if (told === undefined) throw new Error(`stream ${id} was never opened`);
-    return told;
+  stream(id: number): StreamRecord {
+    const record = this.records.get(id);
+    if (record === undefined) throw new Error(`stream ${id} was never opened`);
+    return record;
   }
 }
 
-/** How `frames` say that something is wrong: `GOAWAY code` or `RST_STREAM id code`. */
+/** Returns the errors in `frames`, each as `GOAWAY code` or `RST_STREAM id code`. */
 export function errorsOf(frames: readonly Frame[]): string[] {
   return frames.flatMap(({ type, stream, payload }) => {
     if (type === FRAME.goAway) return [`GOAWAY ${payload.readUInt32BE(4)}`];

@@ -1,5 +1,6 @@
 /**
- * An HPACK encoder that is slow and obvious, and may use every form that the standard has: the twin of the decoder.
+ * A simple HPACK encoder that is the reference model for the decoder. It chooses at random among
+ * all representations in the standard.
  */
 import type { Prng } from "../../../src/base/prng.ts";
 import type { HeaderField } from "../../../src/server/http2/hpack-static.ts";
@@ -8,7 +9,7 @@ import { HUFFMAN } from "../../../src/server/http2/huffman.ts";
 
 const sizeOf = ([name, value]: HeaderField): number => name.length + value.length + 32;
 
-/** Number to bits, most significant first. */
+/** Formats `value` as `length` bits, most significant first. */
 const bitsOf = (value: number, length: number): string => value.toString(2).padStart(length, "0");
 
 export function huffmanBytes(text: string): number[] {
@@ -18,7 +19,7 @@ export function huffmanBytes(text: string): number[] {
   return (bits.match(/.{8}/g) ?? []).map((each) => Number.parseInt(each, 2));
 }
 
-/** `pattern` are the bits before the integer. */
+/** Encodes an HPACK integer after the leading bits in `pattern`. */
 export function integerBytes(pattern: string, value: number): number[] {
   const most = 2 ** (8 - pattern.length) - 1;
   const first = (bits: number): number =>
@@ -32,7 +33,7 @@ export function integerBytes(pattern: string, value: number): number[] {
 
 export class ModelEncoder {
   readonly #random: Prng;
-  /** Newest first. */
+  /** The dynamic table, newest entry first. */
   #table: HeaderField[] = [];
   #bytesMax = 4_096;
 
@@ -44,7 +45,10 @@ export class ModelEncoder {
     return this.#table.reduce((sum, field) => sum + sizeOf(field), 0);
   }
 
-  /** A block of `fields`; with `resizes`, it may begin with changes of the table's size. */
+  /**
+   * Encodes `fields` as a header block. If `resizes` is true, the block may start with table size
+   * updates.
+   */
   block(fields: readonly HeaderField[], resizes: boolean): number[] {
     const bytes: number[] = [];
     if (resizes && this.#random.chance(1, 8)) bytes.push(...this.#resized());

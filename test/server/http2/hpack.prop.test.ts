@@ -1,4 +1,4 @@
-/** HPACK: what a slow, obvious encoder writes in any form is read as it was meant, from memory too. */
+/** Tests the HPACK decoder and the header cache against the reference encoder. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fc } from "../../support/properties.ts";
@@ -31,16 +31,16 @@ function someField(random: Prng): HeaderField {
   ]);
 }
 
-describe("HPACK beside its twin", () => {
-  test("[H2-1] lists in any form are read as they were written (random lists, 30 blocks of one connection)", () => {
+describe("HPACK against its reference model", () => {
+  test("[H2-1] the decoder reads random header lists in every HPACK representation", () => {
     fc.assert(
       fc.property(seeds, (seed) => {
         const random = prng(seed);
-        const twin = new ModelEncoder(random);
+        const encoder = new ModelEncoder(random);
         const decoder = new HpackDecoder();
         for (let round = 0; round < 30; round++) {
           const fields = Array.from({ length: random.below(8) }, () => someField(random));
-          const block = Uint8Array.from(twin.block(fields, true));
+          const block = Uint8Array.from(encoder.block(fields, true));
           assert.deepEqual(decoder.decode(block, 0, block.length, 1 << 20), fields);
         }
       }),
@@ -48,7 +48,7 @@ describe("HPACK beside its twin", () => {
     );
   });
 
-  test("[H2-1] our blocks are read by a decoder whose table holds anything (random lists)", () => {
+  test("[H2-1] our header blocks decode correctly regardless of the decoder's dynamic table", () => {
     fc.assert(
       fc.property(seeds, (seed) => {
         const random = prng(seed);
@@ -63,7 +63,7 @@ describe("HPACK beside its twin", () => {
     );
   });
 
-  test("[H2-1] Huffman code of any bytes is read back (random bytes)", () => {
+  test("[H2-1] random bytes survive a Huffman round trip", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         const text = Buffer.from(bytes).toString("latin1");
@@ -73,18 +73,18 @@ describe("HPACK beside its twin", () => {
     );
   });
 
-  test("[H2-2] a head that is remembered is the head that its block encodes (blocks that repeat while the table changes)", () => {
+  test("[H2-2] cached headers stay correct when blocks repeat while the dynamic table changes", () => {
     let again = 0;
     fc.assert(
       fc.property(seeds, (seed) => {
         const random = prng(seed);
-        const twin = new ModelEncoder(random);
+        const encoder = new ModelEncoder(random);
         const reader = new HeadReader();
         const decoder = new HpackDecoder();
         let last: unknown;
         for (let round = 0; round < 60; round++) {
           const fields: readonly HeaderField[] = [...POST, ["x-which", `${random.below(3)}`]];
-          const block = Uint8Array.from(twin.block(fields, random.chance(1, 10)));
+          const block = Uint8Array.from(encoder.block(fields, random.chance(1, 10)));
           const read = decoder.decode(block, 0, block.length, 1 << 20);
           const head = reader.head(block, 0, block.length);
           assert.ok(typeof head === "object");
@@ -96,10 +96,10 @@ describe("HPACK beside its twin", () => {
       }),
       { numRuns: 100 },
     );
-    assert.ok(again > 50, `${again} heads were remembered`);
+    assert.ok(again > 50, `only ${again} cache hits`);
   });
 
-  test("[H2-2] a block that leaves the table alone is read once (1,000 times the same)", () => {
+  test("[H2-2] a repeated block that does not change the dynamic table is decoded only once", () => {
     const reader = new HeadReader();
     const block = encodeBlock(POST);
     const heads = Array.from({ length: 1_000 }, () => reader.head(block, 0, block.length));

@@ -1,4 +1,4 @@
-/** The gate: who somebody is by a certificate, by a token, and by a password that changes while it is looked at. */
+/** Tests how the authenticator identifies a user by certificate, token or password. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { QuorateError } from "../../../src/base/errors.ts";
@@ -15,12 +15,17 @@ import { Replica } from "./replica.ts";
 const OTHER_HASH = SOME_HASH.replace("BBBB", "CCCC");
 const tokens = simpleTokens(hostClock, hostEntropy, 300_000);
 
-/** Passwords that are their own hashes; `looking` is called while one is looked at. */
-function openly(looking: (password: string) => Promise<void> = async () => {}): Passwords {
+/**
+ * Returns a fake that uses each password as its own hash. It calls `onVerify` during each
+ * comparison.
+ */
+function plaintextPasswords(
+  onVerify: (password: string) => Promise<void> = async () => {},
+): Passwords {
   return {
     hash: async (password) => password,
     matches: async (password, hash) => {
-      await looking(password);
+      await onVerify(password);
       return password === hash;
     },
   };
@@ -28,50 +33,52 @@ function openly(looking: (password: string) => Promise<void> = async () => {}): 
 
 const code = (reply: Reply): string => (reply.ok ? "ok" : reply.failure.code);
 
-test("[AUTH-19] a certificate's name is a user, a token counts for more, and neither for nobody (1 replica)", async () => {
+test("[AUTH-19] a certificate's name identifies the user, unless the client sends a token", async () => {
   const replica = await Replica.open();
   const access = "readwrite" as const;
-  await replica.user([[{ access, key: "a" as Bytes }]], "ann");
-  const gate = new Authenticator(replica.driver, openly(), tokens);
-  await replica.order({ kind: "addUser", name: "bob", password: SOME_HASH });
-  const token = await gate.login("bob", SOME_HASH);
-  const ask = async (credentials: Parameters<Authenticator["identify"]>[0]): Promise<string> =>
-    code(await replica.ask({ kind: "range", key: "a" as Bytes }, gate.identify(credentials)));
-  assert.equal(await ask({}), "UNAUTHENTICATED");
-  assert.equal(await ask({ peerName: "ann" }), "ok");
-  assert.equal(await ask({ peerName: "none" }), "UNAUTHENTICATED");
-  assert.equal(await ask({ token }), "PERMISSION_DENIED");
-  assert.equal(await ask({ token, peerName: "ann" }), "PERMISSION_DENIED");
-  assert.equal(await ask({ token: "bad", peerName: "ann" }), "UNAUTHENTICATED");
-  await replica.order({ kind: "disable" });
-  assert.equal(await ask({ token: "bad" }), "ok");
-  await assert.rejects(gate.login("bob", SOME_HASH), (error) =>
+  await replica.addUser([[{ access, key: "a" as Bytes }]], "ann");
+  const authenticator = new Authenticator(replica.driver, plaintextPasswords(), tokens);
+  await replica.runAuthCommand({ kind: "addUser", name: "bob", password: SOME_HASH });
+  const token = await authenticator.login("bob", SOME_HASH);
+  const send = async (credentials: Parameters<Authenticator["identify"]>[0]): Promise<string> =>
+    code(
+      await replica.send({ kind: "range", key: "a" as Bytes }, authenticator.identify(credentials)),
+    );
+  assert.equal(await send({}), "UNAUTHENTICATED");
+  assert.equal(await send({ peerName: "ann" }), "ok");
+  assert.equal(await send({ peerName: "none" }), "UNAUTHENTICATED");
+  assert.equal(await send({ token }), "PERMISSION_DENIED");
+  assert.equal(await send({ token, peerName: "ann" }), "PERMISSION_DENIED");
+  assert.equal(await send({ token: "bad", peerName: "ann" }), "UNAUTHENTICATED");
+  await replica.runAuthCommand({ kind: "disable" });
+  assert.equal(await send({ token: "bad" }), "ok");
+  await assert.rejects(authenticator.login("bob", SOME_HASH), (error) =>
     QuorateError.is(error, "AUTH_REFUSED"),
   );
   await replica.driver.close();
 });
 
-test("[AUTH-19] a password counts only if its user is still the same when it has been looked at (1 replica)", async () => {
+test("[AUTH-19] a login fails if the password is changed or the user is deleted during verification", async () => {
   const replica = await Replica.open();
-  await replica.order({ kind: "addUser", name: "ann", password: SOME_HASH });
-  let looks = 0;
+  await replica.runAuthCommand({ kind: "addUser", name: "ann", password: SOME_HASH });
+  let verifications = 0;
   const changing = new Authenticator(
     replica.driver,
-    openly(async () => {
-      if (looks++ > 0) return;
-      await replica.order({ kind: "changePassword", name: "ann", password: OTHER_HASH });
+    plaintextPasswords(async () => {
+      if (verifications++ > 0) return;
+      await replica.runAuthCommand({ kind: "changePassword", name: "ann", password: OTHER_HASH });
     }),
     tokens,
   );
   await assert.rejects(changing.login("ann", SOME_HASH), (error) =>
     QuorateError.is(error, "UNAUTHENTICATED"),
   );
-  assert.equal(looks, 2, "the new password was looked at as well");
+  assert.equal(verifications, 2, "the login must be verified again with the new hash");
   const deleting = new Authenticator(
     replica.driver,
-    openly(async () => {
+    plaintextPasswords(async () => {
       if (replica.driver.users.user("ann") !== undefined)
-        await replica.order({ kind: "deleteUser", name: "ann" });
+        await replica.runAuthCommand({ kind: "deleteUser", name: "ann" });
     }),
     tokens,
   );

@@ -1,4 +1,7 @@
-/** A sample of the matrix beside a real etcd: the same users, the same calls, the same cells refused. */
+/**
+ * Runs a sample of the authorisation matrix against Quorate and a real etcd. Both must deny the
+ * same calls.
+ */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
@@ -10,10 +13,10 @@ import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
 import { GRANTS, RANGES } from "./grid.ts";
 
 const ACCESS = ["read", "write", "readwrite"];
-/** Passwords take a while on both: every third grant. */
-const SOME = GRANTS.filter((_, at) => at % 3 === 1);
+/** Every third grant, because password hashing is slow on both servers. */
+const SAMPLE = GRANTS.filter((_, at) => at % 3 === 1);
 
-describe("authorisation beside etcd", { timeout: 480_000, skip: etcdMissing }, () => {
+describe("authorisation compared with etcd", { timeout: 480_000, skip: etcdMissing }, () => {
   let two: TwoServers;
   before(async () => {
     two = await TwoServers.start();
@@ -22,11 +25,11 @@ describe("authorisation beside etcd", { timeout: 480_000, skip: etcdMissing }, (
     await two.stop();
   });
 
-  test(`[AUTH-1] ranges and permissions mean what they mean to etcd (${RANGES.length} ranges, ${SOME.length} grants, 2 servers)`, async () => {
-    const seen = await two.agree("cells", async ({ client, endpoint }) => {
+  test(`[AUTH-1] Quorate and etcd allow and deny the same calls (${RANGES.length} ranges, ${SAMPLE.length} grants)`, async () => {
+    const seen = await two.compare("cells", async ({ client, endpoint }) => {
       await client.call(AUTH.userAdd, { name: "root", password: "p" });
       await client.call(AUTH.userGrantRole, { user: "root", role: "root" });
-      for (const [at, { roles }] of SOME.entries()) {
+      for (const [at, { roles }] of SAMPLE.entries()) {
         await client.call(AUTH.userAdd, { name: `u${at}`, password: "p" });
         for (const [number, permissions] of roles.entries()) {
           const name = `u${at} r${number}`;
@@ -40,11 +43,14 @@ describe("authorisation beside etcd", { timeout: 480_000, skip: etcdMissing }, (
       }
       await client.call(AUTH.enable, {});
       const cells: unknown[] = [];
-      for (const [at, { name: grant }] of SOME.entries()) {
+      for (const [at, { name: grant }] of SAMPLE.entries()) {
         const user = new GrpcClient(endpoint);
-        user.show((await user.call(AUTH.authenticate, { name: `u${at}`, password: "p" })).token);
+        user.setToken(
+          (await user.call(AUTH.authenticate, { name: `u${at}`, password: "p" })).token,
+        );
         for (const { name: _, key, end: rangeEnd } of RANGES) {
-          // What a range without keys needs, etcd leaves to how its tree happens to lie.
+          // Skip empty ranges. For those, etcd's decision depends on the shape of its interval
+          // tree.
           if (rangeEnd !== undefined && rangeEnd !== "\0" && rangeEnd <= key) continue;
           const value = "v" as Bytes;
           const calls = [

@@ -1,16 +1,19 @@
 /**
- * The fields of a message that can name a key or a lease, found in the message itself: whoever adds one must bring it
- * into the matrix.
+ * Finds the fields of a protobuf message that can name a key or a lease. The fields come from the
+ * schema, so a new field fails the test until the authorisation matrix covers it.
  */
 import type { Message } from "../../../src/wire/protobuf.ts";
 
-/** Bytes and ids that name nothing: what is stored, and what is compared with. */
-const NAMELESS = /(^|\.)value$|(^|\.)compare\.lease$|(^|\.)(memberId|targetId)$/;
-/** A transaction in a transaction is as good as one further in. */
+/**
+ * Matches the byte and id fields that do not lead to a key: values, compare operands and member
+ * ids.
+ */
+const NON_KEY_FIELDS = /(^|\.)value$|(^|\.)compare\.lease$|(^|\.)(memberId|targetId)$/;
+/** Maximum nesting depth. Deeper transactions behave like those at the second level. */
 const TXNS_MAX = 2;
 
-/** The paths of all such fields. */
-export function fieldsOf(
+/** Returns the paths of all fields of `message` that can name a key or a lease. */
+export function keyFields(
   message: Message<object>,
   path = "",
   within: Message<object>[] = [],
@@ -18,14 +21,14 @@ export function fieldsOf(
   if (within.filter((each) => each === message).length >= TXNS_MAX) return [];
   return message.fields.flatMap(([name, field]) => {
     const own = path === "" ? name : `${path}.${name}`;
-    if (field.message !== undefined) return fieldsOf(field.message, own, [...within, message]);
-    const names = (field.type === "bytes" || field.type === "big64") && !NAMELESS.test(own);
+    if (field.message !== undefined) return keyFields(field.message, own, [...within, message]);
+    const names = (field.type === "bytes" || field.type === "big64") && !NON_KEY_FIELDS.test(own);
     return names ? [own] : [];
   });
 }
 
-/** The paths of those that `value` uses. */
-export function usedBy(message: Message<object>, value: object, path = ""): string[] {
+/** Returns the paths of the fields that are set in `value`. */
+export function usedFields(message: Message<object>, value: object, path = ""): string[] {
   return message.fields.flatMap(([name, field]) => {
     const own = path === "" ? name : `${path}.${name}`;
     const given = (value as Readonly<Record<string, unknown>>)[name];
@@ -33,7 +36,7 @@ export function usedBy(message: Message<object>, value: object, path = ""): stri
     return each.flatMap((one) => {
       if (one === undefined) return [];
       const inner = field.message;
-      if (inner !== undefined) return usedBy(inner, one as object, own);
+      if (inner !== undefined) return usedFields(inner, one as object, own);
       return one === field.zero || one === "" ? [] : [own];
     });
   });

@@ -1,55 +1,56 @@
 /**
- * What the matrix of authorisation runs over: ranges with every edge that a range can have, sets of permissions that
- * cover them or just do not, and the oracle, which counts keys.
+ * The inputs of the authorisation matrix: ranges with every kind of boundary, and permission sets
+ * that cover or narrowly miss them. An oracle computes the expected decision by checking keys one
+ * by one.
  *
- * The oracle is exact though it knows few keys: where a union of ranges begins to leave a gap, there is an edge of one
- * of them, or the key just above one.
+ * The oracle is exact although it checks only a few keys. A gap in a union of ranges always starts
+ * at a range boundary or at the key just above a boundary.
  */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { KeyRange, Permission } from "../../../src/contract/auth.ts";
 import { OPEN_END } from "../../../src/contract/requests.ts";
-import { holds } from "../keyspace/auth-model.ts";
+import { contains } from "../keyspace/auth-model.ts";
 
 const b = (text: string): Bytes => text as Bytes;
 const EDGES = ["\0", "a", "a\0", "a\u00ff", "ab", "b", "c", "\u00ff"].map(b);
-/** The edges and the keys just above them. */
+/** The range boundaries, and the key just above each boundary. */
 export const KEYS: readonly Bytes[] = [...new Set(EDGES.flatMap((key) => [key, b(`${key}\0`)]))];
 
-/** What is asked for. */
+/** The ranges that the requests access. */
 export const RANGES: readonly (KeyRange & { readonly name: string })[] = [
   { name: "a single key", key: b("a") },
-  { name: "the key above it", key: b("a\0") },
+  { name: "the successor of that key", key: b("a\0") },
   { name: "a key within the prefix", key: b("ab") },
-  { name: "the end, as a key", key: b("b") },
-  { name: "the least key", key: b("\0") },
+  { name: "the end of the prefix as a key", key: b("b") },
+  { name: "the smallest key", key: b("\0") },
   { name: "the greatest byte", key: b("\u00ff") },
   { name: "a single key as a range", key: b("a"), end: b("a\0") },
   { name: "a prefix", key: b("a"), end: b("b") },
   { name: "a prefix and the next key", key: b("a"), end: b("b\0") },
   { name: "two prefixes", key: b("a"), end: b("c") },
-  { name: "all below", key: b("\0"), end: b("b") },
-  { name: "all from a key on", key: b("a"), end: OPEN_END },
-  { name: "all from the end on", key: b("b"), end: OPEN_END },
+  { name: "all keys below a key", key: b("\0"), end: b("b") },
+  { name: "an open-ended range", key: b("a"), end: OPEN_END },
+  { name: "an open-ended range after the prefix", key: b("b"), end: OPEN_END },
   { name: "every key", key: b("\0"), end: OPEN_END },
-  { name: "no key", key: b("b"), end: b("a") },
-  { name: "no key either", key: b("a"), end: b("a") },
+  { name: "an inverted range", key: b("b"), end: b("a") },
+  { name: "an empty range", key: b("a"), end: b("a") },
 ];
 
-interface Granted {
+interface Grant {
   readonly name: string;
-  /** By role. */
+  /** The permissions of each role. */
   readonly roles: readonly (readonly Permission[])[];
 }
 
 type Access = Permission["access"];
-const one = (access: Access, key: string, end?: string): Permission => ({
+const permission = (access: Access, key: string, end?: string): Permission => ({
   access,
   key: b(key),
   ...(end === undefined ? {} : { end: b(end) }),
 });
 
-function shapes(access: Access): readonly Granted[] {
-  const own = (key: string, end?: string): Permission => one(access, key, end);
+function grantsFor(access: Access): readonly Grant[] {
+  const own = (key: string, end?: string): Permission => permission(access, key, end);
   return [
     { name: "a single key", roles: [[own("a")]] },
     { name: "a prefix", roles: [[own("a", "b")]] },
@@ -66,35 +67,37 @@ function shapes(access: Access): readonly Granted[] {
   ].map((shape) => ({ ...shape, name: `${access} of ${shape.name}` }));
 }
 
-export const GRANTS: readonly Granted[] = [
+export const GRANTS: readonly Grant[] = [
   { name: "no role", roles: [] },
   { name: "a role without permissions", roles: [[]] },
-  ...(["read", "write", "readwrite"] as const).flatMap(shapes),
+  ...(["read", "write", "readwrite"] as const).flatMap(grantsFor),
   {
     name: "read of a prefix, write of the next",
-    roles: [[one("read", "a", "b"), one("write", "b", "c")]],
+    roles: [[permission("read", "a", "b"), permission("write", "b", "c")]],
   },
   {
     name: "read of all, write of a prefix, by two roles",
-    roles: [[one("read", "\0", "\0")], [one("write", "a", "b")]],
+    roles: [[permission("read", "\0", "\0")], [permission("write", "a", "b")]],
   },
 ];
 
-/** The keys of `range` that decide; of a range without keys, its first bound. */
+/**
+ * Returns the keys that the oracle checks for `range`. For an empty range, returns its start key.
+ */
 export function keysOf(range: KeyRange): readonly Bytes[] {
-  const found = KEYS.filter((key) => holds(range, key));
-  const own = holds(range, range.key) && !found.includes(range.key) ? [range.key] : [];
+  const found = KEYS.filter((key) => contains(range, key));
+  const own = contains(range, range.key) && !found.includes(range.key) ? [range.key] : [];
   return found.length + own.length > 0 ? [...found, ...own] : [range.key];
 }
 
-/** Whether the permissions hold each of `keys`. */
-export function permitted(
-  { roles }: Granted,
+/** Reports whether the permissions allow `access` to all of `keys`. */
+export function isPermitted(
+  { roles }: Grant,
   access: "read" | "write",
   keys: readonly Bytes[],
 ): boolean {
   const granted = roles
     .flat()
     .filter((each) => each.access === access || each.access === "readwrite");
-  return keys.every((key) => granted.some((each) => holds(each, key)));
+  return keys.every((key) => granted.some((each) => contains(each, key)));
 }

@@ -1,4 +1,7 @@
-/** Every road to a key that a request has: its kind, and each field that can name keys, at every depth. */
+/**
+ * Lists the key paths. A key path is one way in which a request can access a key: a request kind, a
+ * field and a nesting depth.
+ */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { KeyRange } from "../../../src/contract/auth.ts";
 import { argsText } from "../../../src/contract/json-data.ts";
@@ -10,9 +13,9 @@ import { OPEN_END } from "../../../src/contract/requests.ts";
 export interface KeyPath {
   readonly name: string;
   readonly needs: readonly ("read" | "write")[];
-  /** Names one key only. */
+  /** True if the request takes a single key instead of a range. */
   readonly single?: boolean;
-  /** Reaches keys by a lease that holds them. */
+  /** True if the request accesses the keys through the lease that they are attached to. */
   readonly leased?: boolean;
   request(range: KeyRange, lease: bigint): Request;
 }
@@ -39,13 +42,13 @@ const both = { needs: ["read", "write"] } as const;
 const single = { single: true } as const;
 const leased = { leased: true } as const;
 
-/** Operations that a transaction can hold. */
+/** The operations that a transaction can contain. */
 const STEPS: readonly (Omit<KeyPath, "request"> & {
   readonly step: (range: KeyRange, lease: bigint) => TxnOperation;
 })[] = [
   { name: "range", needs: ["read"], step: (range) => ({ kind: "range", ...range }) },
   {
-    name: "range, count only",
+    name: "range with countOnly",
     needs: ["read"],
     step: (range) => ({ kind: "range", ...range, countOnly: true }),
   },
@@ -56,13 +59,13 @@ const STEPS: readonly (Omit<KeyPath, "request"> & {
     step: ({ key }) => ({ kind: "put", key, value }),
   },
   {
-    name: "put, previous value",
+    name: "put with prevKv",
     ...both,
     ...single,
     step: ({ key }) => ({ kind: "put", key, value, prevKv: true }),
   },
   {
-    name: "put, by the keys of its lease",
+    name: "put with a lease that has keys",
     needs: ["write"],
     ...leased,
     step: ({ key }, lease) => ({ kind: "put", key, value, lease }),
@@ -73,7 +76,7 @@ const STEPS: readonly (Omit<KeyPath, "request"> & {
     step: (range) => ({ kind: "deleteRange", ...range }),
   },
   {
-    name: "delete, previous values",
+    name: "delete with prevKv",
     ...both,
     step: (range) => ({ kind: "deleteRange", ...range, prevKv: true }),
   },
@@ -81,16 +84,16 @@ const STEPS: readonly (Omit<KeyPath, "request"> & {
 
 const NEVER: TxnRequest = { kind: "txn", compare: [], success: [], failure: [] };
 const inside = (part: Partial<TxnRequest>): TxnRequest => ({ ...NEVER, ...part });
-/** Where in a transaction an operation can stand. */
+/** The positions that an operation can have in a transaction. */
 const PLACES: readonly (readonly [string, (step: TxnOperation) => TxnRequest])[] = [
   ["success", (step) => inside({ success: [step] })],
   ["failure", (step) => inside({ failure: [step] })],
-  ["success of success", (step) => inside({ success: [inside({ success: [step] })] })],
-  ["failure of success", (step) => inside({ success: [inside({ failure: [step] })] })],
-  ["success of failure", (step) => inside({ failure: [inside({ success: [step] })] })],
-  ["failure of failure", (step) => inside({ failure: [inside({ failure: [step] })] })],
+  ["success.success", (step) => inside({ success: [inside({ success: [step] })] })],
+  ["success.failure", (step) => inside({ success: [inside({ failure: [step] })] })],
+  ["failure.success", (step) => inside({ failure: [inside({ success: [step] })] })],
+  ["failure.failure", (step) => inside({ failure: [inside({ failure: [step] })] })],
   [
-    "failure of success of success",
+    "success.success.failure",
     (step) => inside({ success: [inside({ success: [inside({ failure: [step] })] })] }),
   ],
 ];
@@ -150,7 +153,7 @@ export const PROCEDURES: readonly Procedure<never, unknown>[] = procedures() as 
 
 function run(name: string): KeyPath["request"] {
   return ({ key, end = "" }, lease) => {
-    // A procedure's ranges have an upper bound; of the open one this is the largest that it can name.
+    // A procedure cannot read an open-ended range, so use a bound above all test keys instead.
     const args = { key, end: end === OPEN_END ? "\u00ff\u00ff\u00ff" : end, lease: String(lease) };
     return { kind: "run", procedure: `test/store/auth/${name}@1`, args: argsText(args, name) };
   };
@@ -158,13 +161,13 @@ function run(name: string): KeyPath["request"] {
 
 const ranges: readonly (readonly [string, object])[] = [
   ["range", {}],
-  ["range, count only", { countOnly: true }],
-  ["range, keys only", { keysOnly: true }],
-  ["range, limit", { limit: 1 }],
-  ["range of the past", { revision: 2 }],
-  ["range, sorted", { sort: { target: "mod", order: "descend" } }],
-  ["range, filtered", { minModRevision: 1, maxCreateRevision: 1e9 }],
-  ["range, serializable", { consistency: "serializable" }],
+  ["range with countOnly", { countOnly: true }],
+  ["range with keysOnly", { keysOnly: true }],
+  ["range with a limit", { limit: 1 }],
+  ["range at a past revision", { revision: 2 }],
+  ["sorted range", { sort: { target: "mod", order: "descend" } }],
+  ["filtered range", { minModRevision: 1, maxCreateRevision: 1e9 }],
+  ["serializable range", { consistency: "serializable" }],
 ];
 
 export const KEY_PATHS: readonly KeyPath[] = [
@@ -172,50 +175,50 @@ export const KEY_PATHS: readonly KeyPath[] = [
     read(name, (range): Request => ({ kind: "range", ...range, ...options })),
   ),
   write("put", ({ key }) => ({ kind: "put", key, value }), single),
-  read("put, previous value", ({ key }) => ({ kind: "put", key, value, prevKv: true }), {
+  read("put with prevKv", ({ key }) => ({ kind: "put", key, value, prevKv: true }), {
     ...single,
     ...both,
   }),
   write(
-    "put, value kept",
+    "put with ignoreValue",
     ({ key }) => ({ kind: "put", key, value: "" as Bytes, ignoreValue: true }),
     single,
   ),
-  write("put, lease kept", ({ key }) => ({ kind: "put", key, value, ignoreLease: true }), single),
   write(
-    "put, by the keys of its lease",
+    "put with ignoreLease",
+    ({ key }) => ({ kind: "put", key, value, ignoreLease: true }),
+    single,
+  ),
+  write(
+    "put with a lease that has keys",
     ({ key }, lease) => ({ kind: "put", key, value, lease }),
     leased,
   ),
   write("delete", (range) => ({ kind: "deleteRange", ...range })),
-  read(
-    "delete, previous values",
-    (range) => ({ kind: "deleteRange", ...range, prevKv: true }),
-    both,
-  ),
+  read("delete with prevKv", (range) => ({ kind: "deleteRange", ...range, prevKv: true }), both),
   ...compares,
   ...PLACES.flatMap(([place, within]) =>
     STEPS.map(({ step, ...rest }) => ({
       ...rest,
-      name: `txn ${place}: ${rest.name}`,
+      name: `${rest.name} in txn.${place}`,
       request: (range: KeyRange, lease: bigint): Request => within(step(range, lease)),
     })),
   ),
   write("lease revoke", (_, id) => ({ kind: "leaseRevoke", id }), leased),
   write("lease keep-alive", (_, id) => ({ kind: "leaseKeepAlive", id }), leased),
   read(
-    "lease time to live, keys",
+    "lease time to live with keys",
     (_, id) => ({ kind: "leaseTimeToLive", id, keys: true }),
     leased,
   ),
   read("procedure get", run("get"), single),
-  read("procedure get, refusal swallowed", run("swallow"), single),
+  read("procedure get that catches the error", run("swallow"), single),
   write("procedure put", run("put"), single),
   write("procedure delete", run("delete"), single),
-  write("procedure put, by the keys of its lease", run("lease"), leased),
+  write("procedure put with a lease that has keys", run("lease"), leased),
 ];
 
-/** Procedures read ranges with an upper bound: the open range is as good as one. */
+/** The key paths that need a range with an upper bound. */
 export const BOUNDED: readonly KeyPath[] = [
   read("procedure range", run("range")),
   read("procedure range by age", run("age")),

@@ -1,4 +1,7 @@
-/** Our own protocol and SDK with users enabled: who logs in at the start of a connection may do what its roles allow. */
+/**
+ * Tests authentication over the native protocol and the SDK. A client logs in when it connects, and
+ * then has the permissions of its user's roles.
+ */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
@@ -7,7 +10,7 @@ import type { AuthOrder } from "../../../src/contract/auth.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
 import type { Request } from "../../../src/contract/requests.ts";
 import type { ClusterOrder } from "../../../src/contract/cluster.ts";
-import { orderAt } from "../../../src/backends/remote/member-command.ts";
+import { sendMemberCommand } from "../../../src/backends/remote/member-command.ts";
 import { hostClock } from "../../../src/host/clock.ts";
 import { hostNetwork } from "../../../src/host/network.ts";
 import { hostPasswords } from "../../../src/host/passwords.ts";
@@ -24,10 +27,10 @@ const code = (work: Promise<unknown>): Promise<string> =>
     (error: unknown) => (QuorateError.is(error) ? `${error.code} ${error.outcome}` : String(error)),
   );
 
-describe("users over our own protocol", { timeout: 240_000 }, () => {
+describe("authentication over the native protocol", { timeout: 240_000 }, () => {
   let server: RunningServer;
   const open: Quorate[] = [];
-  const order = (each: AuthOrder): Promise<void> =>
+  const runAuthCommand = (each: AuthOrder): Promise<void> =>
     new Promise((resolve, reject) => {
       server.driver.submit(
         { kind: "auth", order: each },
@@ -36,12 +39,12 @@ describe("users over our own protocol", { timeout: 240_000 }, () => {
         SYSTEM,
       );
     });
-  const as = async (credentials?: ConnectOptions["credentials"]): Promise<Quorate> => {
+  const connectAs = async (credentials?: ConnectOptions["credentials"]): Promise<Quorate> => {
     const q = await connect(server.url, { service: "test", credentials });
     open.push(q);
     return q;
   };
-  const ask = (q: Quorate, request: Request): Promise<string> =>
+  const send = (q: Quorate, request: Request): Promise<string> =>
     code(q.commitment.keyspace.call(request));
   const put = (key: string): Request => ({ kind: "put", key: b(key), value: b("v") });
 
@@ -49,10 +52,10 @@ describe("users over our own protocol", { timeout: 240_000 }, () => {
     server = await startServer({ listen: "127.0.0.1:0" });
     const [rp, ap] = await Promise.all(["rp", "a:p/@"].map((text) => hostPasswords.hash(text)));
     assert.ok(rp !== undefined && ap !== undefined);
-    await order({ kind: "addUser", name: "root", password: rp });
-    await order({ kind: "grantRole", name: "root", role: "root" });
-    await order({ kind: "addUser", name: "ann", password: ap });
-    await order({ kind: "addRole", name: "r" });
+    await runAuthCommand({ kind: "addUser", name: "root", password: rp });
+    await runAuthCommand({ kind: "grantRole", name: "root", role: "root" });
+    await runAuthCommand({ kind: "addUser", name: "ann", password: ap });
+    await runAuthCommand({ kind: "addRole", name: "r" });
     const access = "readwrite";
     for (const [key, end] of [
       ["lock/ann", "lock/anno"],
@@ -60,12 +63,12 @@ describe("users over our own protocol", { timeout: 240_000 }, () => {
       ["schedule/", "schedule0"],
       ["q/anns/", "q/anns0"],
     ] as const)
-      await order({
+      await runAuthCommand({
         kind: "grantPermission",
         name: "r",
         permission: { access, key: b(key), end: b(end) },
       });
-    await order({ kind: "grantRole", name: "ann", role: "r" });
+    await runAuthCommand({ kind: "grantRole", name: "ann", role: "r" });
   });
   after(async () => {
     for (const q of open) await q.close();
@@ -73,27 +76,27 @@ describe("users over our own protocol", { timeout: 240_000 }, () => {
   });
   const ann = { user: "ann", password: "a:p/@" };
 
-  test("[AUTH-17] before users are enabled anybody may do anything; afterwards only who has said who it is (one server)", async () => {
-    const [early, anns] = [await as(), await as(ann)];
-    assert.equal(await ask(early, put("b/1")), "ok");
-    assert.equal(await ask(anns, put("b/2")), "ok");
-    await order({ kind: "enable" });
-    assert.equal(await ask(early, put("a/1")), "UNAUTHENTICATED definite");
-    assert.equal(await ask(early, { kind: "status" }), "UNAUTHENTICATED definite");
-    assert.equal(await ask(anns, put("a/1")), "ok");
-    assert.equal(await ask(anns, put("b/1")), "PERMISSION_DENIED definite");
+  test("[AUTH-17] requests need valid credentials only after authentication is enabled", async () => {
+    const [early, anns] = [await connectAs(), await connectAs(ann)];
+    assert.equal(await send(early, put("b/1")), "ok");
+    assert.equal(await send(anns, put("b/2")), "ok");
+    await runAuthCommand({ kind: "enable" });
+    assert.equal(await send(early, put("a/1")), "UNAUTHENTICATED definite");
+    assert.equal(await send(early, { kind: "status" }), "UNAUTHENTICATED definite");
+    assert.equal(await send(anns, put("a/1")), "ok");
+    assert.equal(await send(anns, put("b/1")), "PERMISSION_DENIED definite");
     assert.equal(
-      await ask(await as({ ...ann, password: "x" }), put("a/1")),
+      await send(await connectAs({ ...ann, password: "x" }), put("a/1")),
       "UNAUTHENTICATED definite",
     );
     assert.equal(
-      await ask(await as({ user: "", password: "" }), put("a/1")),
+      await send(await connectAs({ user: "", password: "" }), put("a/1")),
       "UNAUTHENTICATED definite",
     );
   });
 
-  test("[SCH-23] a schedule adds jobs only to a queue that its user may write to (one server)", async () => {
-    const q = await as(ann);
+  test("[SCH-23] a schedule adds jobs only to a queue that its user may write to", async () => {
+    const q = await connectAs(ann);
     const mine = q.schedule("mine", { at: new Date(0) });
     assert.equal(await code(mine.addTo("bobs", null)), "PERMISSION_DENIED definite");
     await mine.addTo("anns", null);
@@ -109,11 +112,11 @@ describe("users over our own protocol", { timeout: 240_000 }, () => {
     assert.equal(await code(mine.backfill(new Date(0), new Date(0))), "PERMISSION_DENIED definite");
   });
 
-  test("[AUTH-17] a url can say who comes, and is not repeated with its password (one server)", async () => {
+  test("[AUTH-17] a URL can carry credentials, and labels and errors omit the password", async () => {
     const url = server.url.replace("//", "//ann:a%3Ap%2F%40@");
     const q = await connect(url);
     open.push(q);
-    assert.equal(await ask(q, put("a/1")), "ok");
+    assert.equal(await send(q, put("a/1")), "ok");
     assert.equal(q.commitment.keyspace.label, server.url.replace("//", "//ann@"));
     assert.deepEqual(parseServerUrl(url).credentials, ann);
     assert.equal(shownUrl("quorate://ann:secret@h:1,h:2/x"), "quorate://ann@h:1,h:2/x");
@@ -125,14 +128,14 @@ describe("users over our own protocol", { timeout: 240_000 }, () => {
       });
   });
 
-  test("[AUTH-17] who are members is told to users; only root changes it (one server)", async () => {
+  test("[AUTH-17] any user may list the members, but only root may change them", async () => {
     const { addresses } = parseServerUrl(server.url);
     const at = (
       credentials: ConnectOptions["credentials"],
       wanted: ClusterOrder,
     ): Promise<string> =>
       code(
-        orderAt(
+        sendMemberCommand(
           {
             addresses,
             credentials,
@@ -165,8 +168,8 @@ describe("users over our own protocol", { timeout: 240_000 }, () => {
     }
   });
 
-  test("[AUTH-17] locks and watches of a user work within its roles, and not beyond (one server)", async () => {
-    const [anns, roots] = [await as(ann), await as({ user: "root", password: "rp" })];
+  test("[AUTH-17] a user can lock and watch only the keys that its roles permit", async () => {
+    const [anns, roots] = [await connectAs(ann), await connectAs({ user: "root", password: "rp" })];
     const held = await anns.lock("ann").acquire({ timeoutMs: 5_000 });
     assert.equal((await roots.lock("ann").tryAcquire()).ok, false);
     await held.release();
@@ -182,14 +185,14 @@ describe("users over our own protocol", { timeout: 240_000 }, () => {
     );
   });
 
-  test("[AUTH-17] a user whose password is changed is asked again (one server)", async () => {
-    const anns = await as(ann);
-    assert.equal(await ask(anns, put("a/1")), "ok");
+  test("[AUTH-17] a client must log in again after its password is changed", async () => {
+    const anns = await connectAs(ann);
+    assert.equal(await send(anns, put("a/1")), "ok");
     const password = await hostPasswords.hash("new");
-    await order({ kind: "changePassword", name: "ann", password });
-    assert.equal(await ask(anns, put("a/1")), "UNAUTHENTICATED definite");
-    assert.equal(await ask(await as({ ...ann, password: "new" }), put("a/1")), "ok");
-    await order({ kind: "disable" });
-    assert.equal(await ask(anns, put("a/1")), "ok");
+    await runAuthCommand({ kind: "changePassword", name: "ann", password });
+    assert.equal(await send(anns, put("a/1")), "UNAUTHENTICATED definite");
+    assert.equal(await send(await connectAs({ ...ann, password: "new" }), put("a/1")), "ok");
+    await runAuthCommand({ kind: "disable" });
+    assert.equal(await send(anns, put("a/1")), "ok");
   });
 });

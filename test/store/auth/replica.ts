@@ -1,4 +1,4 @@
-/** A replica in memory with users enabled, and whoever asks it. */
+/** An in-memory replica with authentication enabled, and helpers that send requests to it. */
 import assert from "node:assert/strict";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { Failure } from "../../../src/base/errors.ts";
@@ -29,47 +29,47 @@ export class Replica {
       label: "matrix",
     });
     const replica = new Replica(driver);
-    await replica.order({ kind: "addUser", name: "root", password: SOME_HASH });
-    await replica.order({ kind: "grantRole", name: "root", role: "root" });
-    await replica.order({ kind: "enable" });
+    await replica.runAuthCommand({ kind: "addUser", name: "root", password: SOME_HASH });
+    await replica.runAuthCommand({ kind: "grantRole", name: "root", role: "root" });
+    await replica.runAuthCommand({ kind: "enable" });
     return replica;
   }
-  ask(request: Request, identity: Identity = SYSTEM): Promise<Reply> {
+  send(request: Request, identity: Identity = SYSTEM): Promise<Reply> {
     return new Promise((done) => this.driver.submit(request, undefined, done, identity));
   }
-  async order(order: AuthOrder): Promise<void> {
-    const reply = await this.ask({ kind: "auth", order });
+  async runAuthCommand(order: AuthOrder): Promise<void> {
+    const reply = await this.send({ kind: "auth", order });
     assert.ok(reply.ok, reply.ok ? "" : reply.failure.what);
   }
   as(name: string): Identity {
     return { kind: "user", name, revision: this.driver.users.state.revision };
   }
 
-  async user(
+  async addUser(
     roles: readonly (readonly Permission[])[],
     name = `user ${this.#users++}`,
   ): Promise<string> {
-    await this.order({ kind: "addUser", name });
+    await this.runAuthCommand({ kind: "addUser", name });
     for (const [at, permissions] of roles.entries()) {
       const role = `${name}, role ${at}`;
-      await this.order({ kind: "addRole", name: role });
+      await this.runAuthCommand({ kind: "addRole", name: role });
       for (const permission of permissions)
-        await this.order({ kind: "grantPermission", name: role, permission });
-      await this.order({ kind: "grantRole", name, role });
+        await this.runAuthCommand({ kind: "grantPermission", name: role, permission });
+      await this.runAuthCommand({ kind: "grantRole", name, role });
     }
     return name;
   }
 
-  /** A fresh lease that holds `keys`. */
-  async lease(keys: readonly Bytes[]): Promise<bigint> {
+  /** Grants a new lease and attaches `keys` to it. */
+  async grantLease(keys: readonly Bytes[]): Promise<bigint> {
     const id = this.#leases++;
-    await this.ask({ kind: "leaseGrant", id, ttlMs: 60_000 });
-    const puts = keys.map((key) => this.ask({ kind: "put", key, value: "" as Bytes, lease: id }));
+    await this.send({ kind: "leaseGrant", id, ttlMs: 60_000 });
+    const puts = keys.map((key) => this.send({ kind: "put", key, value: "" as Bytes, lease: id }));
     await Promise.all(puts);
     return id;
   }
 
-  /** How a watch began, or why it did not. */
+  /** Tries to start a watch. Returns the error, or `undefined` if the watch started. */
   watch(range: KeyRange, identity: Identity): Promise<Failure | undefined> {
     return new Promise((resolve) => {
       const handle = this.driver.watch(
@@ -79,7 +79,7 @@ export class Replica {
             handle.cancel();
             resolve(undefined);
           },
-          batch: () => assert.fail("a batch before the start"),
+          batch: () => assert.fail("a batch arrived before the watch started"),
           ended: resolve,
         },
         identity,

@@ -1,10 +1,13 @@
-/** Every road of an RPC to a key: those of the requests, as the etcd face carries them, and those of its own services. */
+/**
+ * Lists every way in which an RPC of the etcd API can access a key. This covers the requests of
+ * key-paths.ts and the watch, lock and election services.
+ */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { KeyRange } from "../../../src/contract/auth.ts";
 import type { Request } from "../../../src/contract/requests.ts";
 import * as convert from "../../../src/backends/etcd/convert.ts";
 import { AUTH } from "../../../src/wire/etcd/auth.ts";
-import { CARE, CLUSTER } from "../../../src/wire/etcd/cluster.ts";
+import { MAINTENANCE, CLUSTER } from "../../../src/wire/etcd/cluster.ts";
 import { ELECTION, LOCK } from "../../../src/wire/etcd/concurrency.ts";
 import type { Method } from "../../../src/wire/etcd/messages.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
@@ -14,7 +17,7 @@ import { keysOf } from "./grid.ts";
 import { KEY_PATHS } from "./key-paths.ts";
 
 type AnyMethod = Method<object, object>;
-interface Needed {
+interface RequiredAccess {
   readonly access: "read" | "write";
   readonly keys: readonly Bytes[];
 }
@@ -22,18 +25,24 @@ export interface RpcKeyPath {
   readonly name: string;
   readonly method: AnyMethod;
   readonly single: boolean;
-  /** The lease that the request names holds the keys of the range; else it holds none. */
+  /**
+   * If true, the keys of the range are attached to the request's lease. Otherwise the lease has no
+   * keys.
+   */
   readonly leased: boolean;
   readonly streams: boolean;
-  /** Somebody leads the election. */
-  readonly led?: true;
-  /** What it leaves behind would be in the way of the next: these keys. */
-  readonly leaves?: (range: KeyRange) => KeyRange;
-  readonly needs: (range: KeyRange, lease: bigint) => readonly Needed[];
+  /** True if the election must have a leader before the call. */
+  readonly needsLeader?: true;
+  /**
+   * Returns the keys that the call creates. The test deletes them, because they would block the
+   * next call.
+   */
+  readonly createdKeys?: (range: KeyRange) => KeyRange;
+  readonly needs: (range: KeyRange, lease: bigint) => readonly RequiredAccess[];
   readonly request: (range: KeyRange, lease: bigint) => object;
 }
 
-function carried(request: Request): readonly [AnyMethod, object] | undefined {
+function toRpc(request: Request): readonly [AnyMethod, object] | undefined {
   const as = (method: object, message: object): readonly [AnyMethod, object] => [
     method as AnyMethod,
     message,
@@ -58,9 +67,9 @@ function carried(request: Request): readonly [AnyMethod, object] | undefined {
   }
 }
 
-const ofRequests: readonly RpcKeyPath[] = KEY_PATHS.flatMap((road): readonly RpcKeyPath[] => {
-  const { name, needs, single = false, leased = false } = road;
-  const [method] = carried(road.request({ key: "k" as Bytes }, 1n)) ?? [];
+const requestPaths: readonly RpcKeyPath[] = KEY_PATHS.flatMap((keyPath): readonly RpcKeyPath[] => {
+  const { name, needs, single = false, leased = false } = keyPath;
+  const [method] = toRpc(keyPath.request({ key: "k" as Bytes }, 1n)) ?? [];
   if (method === undefined) return [];
   return [
     {
@@ -73,44 +82,44 @@ const ofRequests: readonly RpcKeyPath[] = KEY_PATHS.flatMap((road): readonly Rpc
         const keys = single ? [range.key] : keysOf(range);
         return needs.map((access) => ({ access, keys }));
       },
-      request: (range, lease) => (carried(road.request(range, lease)) as [AnyMethod, object])[1],
+      request: (range, lease) => (toRpc(keyPath.request(range, lease)) as [AnyMethod, object])[1],
     },
   ];
 });
 
-/** The range of a lock's or election's keys, and the key of a lease among them. */
-const under = ({ key }: KeyRange): KeyRange => ({
+/** Returns the range that contains the contender keys of a lock or election. */
+const contenderRange = ({ key }: KeyRange): KeyRange => ({
   key: `${key}/` as Bytes,
   end: `${key}0` as Bytes,
 });
-const contender = ({ key }: KeyRange, lease: bigint): Bytes =>
+const contenderKey = ({ key }: KeyRange, lease: bigint): Bytes =>
   `${key}/${lease.toString(16)}` as Bytes;
 
-/** Contending for a name. */
-function joining(method: object, leased: boolean): RpcKeyPath {
+/** Returns the key path of an RPC that contends for a lock or election. */
+function contenderPath(method: object, leased: boolean): RpcKeyPath {
   const path = (method as AnyMethod).path;
   return {
-    name: leased ? `${path} by the keys of its lease` : `${path} by its name`,
+    name: leased ? `${path} with a lease that has keys` : `${path} by name`,
     method: method as AnyMethod,
     single: !leased,
     leased,
     streams: false,
-    leaves: under,
+    createdKeys: contenderRange,
     needs: (range, lease) => [
-      { access: "write", keys: [contender(range, lease)] },
-      { access: "read", keys: [contender(range, lease)] },
-      { access: "read", keys: keysOf(under(range)) },
+      { access: "write", keys: [contenderKey(range, lease)] },
+      { access: "read", keys: [contenderKey(range, lease)] },
+      { access: "read", keys: keysOf(contenderRange(range)) },
       { access: "write", keys: leased ? keysOf(range) : [] },
     ],
     request: ({ key: name }, lease) => ({ name, lease, value: "v" }),
   };
 }
 
-/** Speaking as the holder of a key. */
-function holding(method: object, leased: boolean): RpcKeyPath {
+/** Returns the key path of an RPC that the leader of an election calls. */
+function leaderPath(method: object, leased: boolean): RpcKeyPath {
   const path = (method as AnyMethod).path;
   return {
-    name: leased ? `${path} by the keys of its lease` : `${path} by the leader's key`,
+    name: leased ? `${path} with a lease that has keys` : `${path} by leader key`,
     method: method as AnyMethod,
     single: !leased,
     leased,
@@ -126,20 +135,20 @@ function holding(method: object, leased: boolean): RpcKeyPath {
   };
 }
 
-function looking(method: object, streams: boolean): RpcKeyPath {
+function observerPath(method: object, streams: boolean): RpcKeyPath {
   return {
-    name: `${(method as AnyMethod).path} by its name`,
+    name: `${(method as AnyMethod).path} by name`,
     method: method as AnyMethod,
     single: true,
     leased: false,
     streams,
-    led: true,
-    needs: (range) => [{ access: "read", keys: keysOf(under(range)) }],
+    needsLeader: true,
+    needs: (range) => [{ access: "read", keys: keysOf(contenderRange(range)) }],
     request: ({ key: name }) => ({ name }),
   };
 }
 
-const watching = (rest: object): RpcKeyPath => ({
+const watchPath = (rest: object): RpcKeyPath => ({
   name: `${METHODS.watch.path} ${JSON.stringify(rest)}`,
   method: METHODS.watch as unknown as AnyMethod,
   single: false,
@@ -150,14 +159,14 @@ const watching = (rest: object): RpcKeyPath => ({
 });
 
 export const RPC_KEY_PATHS: readonly RpcKeyPath[] = [
-  ...ofRequests,
-  watching({}),
-  watching({ startRevision: 1, prevKv: true }),
-  watching({ filters: [0, 1], fragment: true, progressNotify: true }),
-  joining(LOCK.lock, false),
-  joining(LOCK.lock, true),
+  ...requestPaths,
+  watchPath({}),
+  watchPath({ startRevision: 1, prevKv: true }),
+  watchPath({ filters: [0, 1], fragment: true, progressNotify: true }),
+  contenderPath(LOCK.lock, false),
+  contenderPath(LOCK.lock, true),
   {
-    name: `${LOCK.unlock.path} by its key`,
+    name: `${LOCK.unlock.path} by key`,
     method: LOCK.unlock as unknown as AnyMethod,
     single: true,
     leased: false,
@@ -165,17 +174,19 @@ export const RPC_KEY_PATHS: readonly RpcKeyPath[] = [
     needs: ({ key }) => [{ access: "write", keys: [key] }],
     request: ({ key }) => ({ key }),
   },
-  joining(ELECTION.campaign, false),
-  joining(ELECTION.campaign, true),
-  holding(ELECTION.proclaim, false),
-  holding(ELECTION.proclaim, true),
-  holding(ELECTION.resign, false),
-  looking(ELECTION.leader, false),
-  looking(ELECTION.observe, true),
+  contenderPath(ELECTION.campaign, false),
+  contenderPath(ELECTION.campaign, true),
+  leaderPath(ELECTION.proclaim, false),
+  leaderPath(ELECTION.proclaim, true),
+  leaderPath(ELECTION.resign, false),
+  observerPath(ELECTION.leader, false),
+  observerPath(ELECTION.observe, true),
 ];
 
-/** Fields that name something and reach no key: a name that is only told again, an id that is given. */
-export const IDLE_FIELDS: Readonly<Record<string, readonly string[]>> = {
+/**
+ * Fields that give no access to a key, such as a name that is only echoed or the id of a new lease.
+ */
+export const EXEMPT_FIELDS: Readonly<Record<string, readonly string[]>> = {
   [ELECTION.proclaim.path]: ["leader.name"],
   [ELECTION.resign.path]: ["leader.name", "leader.lease"],
   [METHODS.leaseGrant.path]: ["id"],
@@ -186,7 +197,7 @@ export const IDLE_FIELDS: Readonly<Record<string, readonly string[]>> = {
   [CLUSTER.promote.path]: ["id"],
 };
 
-/** What the methods need that reach no key by a field. */
+/** The methods whose requests name no key, with the permission that each method requires. */
 export const KEYLESS: readonly (readonly [
   method: AnyMethod,
   needs: "nothing" | "user" | "every key" | "root",
@@ -208,12 +219,12 @@ export const KEYLESS: readonly (readonly [
     [METHODS.compact, "root", { revision: 2 }],
     [METHODS.hashKv, "root", {}],
     [METHODS.hashKv, "root", { revision: 1 }],
-    [CARE.hash, "root", {}],
-    [CARE.defragment, "root", {}],
-    [CARE.snapshot, "root", {}],
-    [CARE.moveLeader, "root", {}],
-    [CARE.downgrade, "root", { action: 0, version: "3.4.0" }],
-    [CARE.downgrade, "root", { action: 2 }],
+    [MAINTENANCE.hash, "root", {}],
+    [MAINTENANCE.defragment, "root", {}],
+    [MAINTENANCE.snapshot, "root", {}],
+    [MAINTENANCE.moveLeader, "root", {}],
+    [MAINTENANCE.downgrade, "root", { action: 0, version: "3.4.0" }],
+    [MAINTENANCE.downgrade, "root", { action: 2 }],
     [CLUSTER.add, "root", { peerUrls: ["http://127.0.0.1:1"] }],
     [CLUSTER.remove, "root", { id: 1n }],
     [CLUSTER.update, "root", { id: 1n }],

@@ -1,4 +1,4 @@
-/** Tokens: simple ones that live while they are used, signed ones that say themselves whose they are; hashes. */
+/** Tests simple tokens, signed tokens (JWT) and password hashes. */
 import assert from "node:assert/strict";
 import { createHmac, generateKeyPairSync, sign } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -17,7 +17,7 @@ import { SOME_HASH } from "../keyspace/auth-plan.ts";
 import type { AuthOrder } from "../../../src/contract/auth.ts";
 import { FORMATS } from "../../../src/contract/formats.ts";
 import type { StatusResponse } from "../../../src/contract/requests.ts";
-import type { MemberStanding } from "../../../src/store/driver/api.ts";
+import type { MemberState } from "../../../src/store/driver/api.ts";
 import { hostSha256 } from "../../../src/host/digest.ts";
 import { Users } from "../../../src/store/keyspace/auth/users.ts";
 import type { Tokens } from "../../../src/base/ports/tokens.ts";
@@ -28,14 +28,14 @@ const ann = { name: "ann", revision: 7 };
 const random = prng(5);
 const entropy = { u32: (): number => random.below(2 ** 32) };
 
-/** A clock whose wall stands where it is put. */
-class Wall {
+/** A clock that the test sets by hand. */
+class ManualClock {
   ms = 1_000_000_000_000;
   readonly clock = { wallMs: () => this.ms, monotonicMs: () => this.ms } as Clock;
 }
 
-test("[AUTH-14] a simple token lives while it is used, and is letters and a number (1 process)", () => {
-  const wall = new Wall();
+test("[AUTH-14] a simple token stays valid while it is used and expires when it is idle", () => {
+  const wall = new ManualClock();
   const tokens = simpleTokens(wall.clock, entropy, 300_000);
   const token = tokens.assign(ann) ?? "";
   assert.match(token, /^[a-zA-Z]{16}\.1$/);
@@ -54,51 +54,54 @@ test("[AUTH-14] a simple token lives while it is used, and is letters and a numb
   assert.equal(simpleTokens(wall.clock, entropy, 1_000).claim(token), undefined, "another server");
 });
 
-test("[AUTH-14] a token of another member is taken while it is young, lives while it is used here, and is told by its hash alone (1 process)", async () => {
-  const wall = new Wall();
+test("[AUTH-14] a member accepts another member's recent token, and only the token's hash is replicated", async () => {
+  const wall = new ManualClock();
   const users = new Users();
-  const told: AuthOrder[] = [];
-  const standing = { format: FORMATS.newest } as MemberStanding;
+  const commands: AuthOrder[] = [];
+  const standing = { format: FORMATS.newest } as MemberState;
   const one = (given: Users): Tokens =>
     sharedTokens({
       own: simpleTokens(wall.clock, entropy, 300_000),
       driver: {
         users: given,
-        standing: () => standing,
+        memberState: () => standing,
         status: () => ({ time: wall.ms }) as StatusResponse,
       },
-      order: (order, done) => {
-        told.push(order);
+      submitCommand: (order, done) => {
+        commands.push(order);
         if (order.kind === "giveToken")
-          users.giveToken(order.digest, { ...order, time: wall.ms, atMs: wall.ms });
+          users.addToken(order.digest, { ...order, time: wall.ms, atMs: wall.ms });
         done();
       },
       clock: wall.clock,
       sha256: hostSha256,
       ttlMs: 300_000,
     });
-  const [gives, takes, late] = [one(users), one(users), one(users)];
-  const token = gives.assign(ann) ?? "";
-  assert.equal(takes.claim(token), undefined, "before it was told");
-  await gives.share?.(token, ann);
-  assert.ok(!JSON.stringify(told).includes(token.slice(0, 16)), "nobody can use what is told");
+  const [issuer, verifier, late] = [one(users), one(users), one(users)];
+  const token = issuer.assign(ann) ?? "";
+  assert.equal(verifier.claim(token), undefined, "the token has not been shared yet");
+  await issuer.share?.(token, ann);
+  assert.ok(
+    !JSON.stringify(commands).includes(token.slice(0, 16)),
+    "the command must not contain the token",
+  );
   for (let used = 0; used < 3; used++) {
     wall.ms += 299_999;
-    assert.deepEqual(takes.claim(token), ann);
+    assert.deepEqual(verifier.claim(token), ann);
   }
-  assert.equal(late.claim(token), undefined, "it was given long ago");
+  assert.equal(late.claim(token), undefined, "the token was issued too long ago");
   wall.ms += 300_000;
-  assert.equal(takes.claim(token), undefined);
+  assert.equal(verifier.claim(token), undefined);
   users.forgetTokens();
-  const another = gives.assign(ann) ?? "";
+  const another = issuer.assign(ann) ?? "";
   Object.assign(standing, { format: FORMATS.newest - 1 });
-  await gives.share?.(another, ann);
-  assert.equal(takes.claim(another), undefined, "a member of the version before is not told");
-  assert.deepEqual(gives.claim(another), ann);
+  await issuer.share?.(another, ann);
+  assert.equal(verifier.claim(another), undefined, "the previous format does not share tokens");
+  assert.deepEqual(issuer.claim(another), ann);
 });
 
-test("[AUTH-14] of very many tokens the one unused for longest goes first (1 process)", () => {
-  const wall = new Wall();
+test("[AUTH-14] the least recently used token is evicted when there are more than 100,000", () => {
+  const wall = new ManualClock();
   const tokens = simpleTokens(wall.clock, entropy, 300_000);
   const first = tokens.assign(ann) ?? "";
   const second = tokens.assign(ann) ?? "";
@@ -129,8 +132,8 @@ const read = (token: string, at: number): unknown =>
   JSON.parse(Buffer.from(token.split(".")[at] ?? "", "base64url").toString());
 
 for (const [algorithm, pair] of Object.entries(PAIRS)) {
-  test(`[AUTH-15] a token signed with ${algorithm} is good for as long as it says, and for nothing else (no server)`, () => {
-    const wall = new Wall();
+  test(`[AUTH-15] a token signed with ${algorithm} is valid until it expires, and forgeries are rejected`, () => {
+    const wall = new ManualClock();
     const signing: Signing = { algorithm, ttlMs: 60_000, ...pair };
     const tokens = jwtTokens(signing, wall.clock);
     const token = tokens.assign(ann) ?? "";
@@ -140,8 +143,8 @@ for (const [algorithm, pair] of Object.entries(PAIRS)) {
     assert.deepEqual(tokens.claim(token), ann);
     const { privateKey: _, ...verifying } = signing;
     const others = jwtTokens(verifying, wall.clock);
-    assert.deepEqual(others.claim(token), ann, "the public key is enough to check");
-    assert.equal(others.assign(ann), undefined, "and not to sign");
+    assert.deepEqual(others.claim(token), ann, "the public key is enough to verify a token");
+    assert.equal(others.assign(ann), undefined, "the public key cannot sign a token");
     const [head = "", body = "", signature = ""] = token.split(".");
     const forged = part({ username: "root", revision: 7, exp });
     for (const wrong of [
@@ -155,7 +158,7 @@ for (const [algorithm, pair] of Object.entries(PAIRS)) {
       "..",
     ])
       assert.equal(tokens.claim(wrong), undefined, wrong);
-    // A public key is no secret: who signs with it as if it were one is refused.
+    // Algorithm confusion attack: the forger uses the public key as an HMAC secret.
     const secret = pair.publicKey.export({ type: "spki", format: "pem" });
     const hs = `${part({ alg: "HS256", typ: "JWT" })}.${forged}`;
     const hmac = createHmac("sha256", secret).update(hs).digest("base64url");
@@ -165,8 +168,8 @@ for (const [algorithm, pair] of Object.entries(PAIRS)) {
   });
 }
 
-test("[AUTH-15] a token whose head names another algorithm is refused, however it is signed (no server)", () => {
-  const wall = new Wall();
+test("[AUTH-15] a correctly signed token is rejected if its header names another algorithm", () => {
+  const wall = new ManualClock();
   const tokens = jwtTokens({ algorithm: "RS256", ttlMs: 60_000, ...pairs.RSA }, wall.clock);
   const body = part({ username: "ann", revision: 7, exp: wall.ms / 1_000 + 60 });
   const signed = (alg: string): string => {
@@ -179,7 +182,7 @@ test("[AUTH-15] a token whose head names another algorithm is refused, however i
     assert.equal(tokens.claim(signed(alg)), undefined, alg);
 });
 
-describe("tokens as they are configured", () => {
+describe("token configuration", () => {
   const directory = mkdtempSync(join(tmpdir(), "quorate-tokens-"));
   after(() => rmSync(directory, { recursive: true, force: true }));
   const file = (name: string, content: string | Buffer): string => {
@@ -191,7 +194,7 @@ describe("tokens as they are configured", () => {
   const other = file("other", pairs.EC256.publicKey.export({ type: "spki", format: "pem" }));
   const secret = file("secret", "a secret of some length");
 
-  test("[AUTH-15] etcd's options are taken (files)", async () => {
+  test("[AUTH-15] etcd's token options are accepted", async () => {
     for (const text of [
       "simple",
       `jwt,sign-method=RS256,priv-key=${key}`,
@@ -205,7 +208,7 @@ describe("tokens as they are configured", () => {
     assert.equal(checking.assign(ann), undefined);
   });
 
-  test("[AUTH-15] invalid input is CONFIG, and names it (files)", async () => {
+  test("[AUTH-15] invalid token options fail with CONFIG", async () => {
     for (const text of [
       "",
       "none",
@@ -227,7 +230,7 @@ describe("tokens as they are configured", () => {
   });
 });
 
-test("[AUTH-16] a password is kept as a hash that says how it was made, and no two are alike (1 process)", async () => {
+test("[AUTH-16] a password is stored as a salted hash that includes its parameters", async () => {
   const [one, two] = await Promise.all([hostPasswords.hash("pass"), hostPasswords.hash("pass")]);
   assert.notEqual(one, two);
   assert.ok(parsePasswordHash(one ?? "") !== undefined);
@@ -237,10 +240,10 @@ test("[AUTH-16] a password is kept as a hash that says how it was made, and no t
   assert.equal(await hostPasswords.matches("pass", undefined), false);
   assert.equal(await hostPasswords.matches("pass", "pass"), false);
   const costly = one?.replace("ln=14", "ln=30") ?? "";
-  assert.equal(parsePasswordHash(costly), undefined, "a hash cannot ask for any cost");
+  assert.equal(parsePasswordHash(costly), undefined, "the cost of a hash must be bounded");
   const queued = Array.from({ length: 300 }, () => hostPasswords.matches("x", SOME_HASH));
   const settled = await Promise.allSettled(queued);
   const refused = settled.filter((each) => each.status === "rejected");
-  assert.ok(refused.length > 0 && refused.length < 60, `${refused.length} turned away`);
+  assert.ok(refused.length > 0 && refused.length < 60, `${refused.length} checks were rejected`);
   assert.ok(refused.every(({ reason }) => QuorateError.is(reason, "OVERLOADED")));
 });

@@ -1,4 +1,7 @@
-/** Damage to the log: what is torn is cut, everything else is refused with the place, nothing is served wrong. */
+/**
+ * Tests recovery from a corrupt log. A torn last batch is truncated. Any other corruption fails
+ * with an error that names its location. Corrupt data is never served.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
@@ -35,18 +38,21 @@ function open(disk: SimDisk, clock: SimClock): Promise<Driver> {
   );
 }
 
-function ask(driver: Driver, clock: SimClock, request: Request): Promise<Reply> {
+function send(driver: Driver, clock: SimClock, request: Request): Promise<Reply> {
   return until(clock, new Promise((resolve) => driver.submit(request, undefined, resolve)));
 }
 
-/** A log of a few batches, the last of several sectors, as a power cut right after the last acknowledgement leaves it. */
-async function writtenLog(): Promise<{ readonly disk: SimDisk; readonly used: number }> {
+/**
+ * Writes a few batches and cuts the power right after the last acknowledgement. The last batch
+ * spans several sectors.
+ */
+async function writeLog(): Promise<{ readonly disk: SimDisk; readonly used: number }> {
   const clock = new SimClock();
   const disk = new SimDisk({ random: prng(1) });
   const driver = await open(disk, clock);
   for (let at = 0; at < WRITES; at++) {
     const value = utf8("x".repeat(at === WRITES - 1 ? 1_200 : 20));
-    const reply = await ask(driver, clock, { kind: "put", key: utf8(`key-${at}`), value });
+    const reply = await send(driver, clock, { kind: "put", key: utf8(`key-${at}`), value });
     assert.ok(reply.ok);
   }
   disk.crash();
@@ -57,17 +63,20 @@ async function writtenLog(): Promise<{ readonly disk: SimDisk; readonly used: nu
   return { disk, used };
 }
 
-/** How many of the acknowledged writes are there after opening, or the code with which opening is refused. */
-async function reopened(disk: SimDisk): Promise<number | string> {
+/**
+ * Opens the store. Returns how many acknowledged writes survived, or the error code if opening
+ * fails.
+ */
+async function tryReopen(disk: SimDisk): Promise<number | string> {
   const clock = new SimClock(0, 1_700_000_060_000);
   try {
     const driver = await open(disk, clock);
     let found = 0;
     for (let at = 0; at < WRITES; at++) {
-      const reply = await ask(driver, clock, { kind: "range", key: utf8(`key-${at}`) });
+      const reply = await send(driver, clock, { kind: "range", key: utf8(`key-${at}`) });
       assert.ok(reply.ok && "kvs" in reply.response);
       const kv = reply.response.kvs[0];
-      if (kv !== undefined) assert.match(kv.value, /^x+$/, "a value that nobody wrote");
+      if (kv !== undefined) assert.match(kv.value, /^x+$/, "read a value that was never written");
       if (kv !== undefined && found === at) found++;
     }
     return found;
@@ -78,24 +87,24 @@ async function reopened(disk: SimDisk): Promise<number | string> {
   }
 }
 
-test("[LOG-2] any byte of a small log flipped in three ways is refused as damage, never served (one node)", async () => {
-  const { disk, used } = await writtenLog();
+test("[LOG-2] opening fails with DAMAGED if any byte of the log is corrupt", async () => {
+  const { disk, used } = await writeLog();
   const length = used * SECTOR_BYTES;
   for (const round of rounds({ count: length, ms: 4_000 })) {
-    // Steps of a prime spread a short run over all sectors. A long run reaches every byte.
+    // A prime stride spreads a short run over all sectors. A long run reaches every byte.
     const at = (round * 521) % length;
     for (const mask of [0x01, 0x80, 0xff]) {
       const copy = disk.clone(prng(1));
       copy.damage(SEGMENT, (bytes) => {
         bytes[at] = (bytes[at] ?? 0) ^ mask;
       });
-      assert.equal(await reopened(copy), "DAMAGED", `byte ${at} ^ ${mask}`);
+      assert.equal(await tryReopen(copy), "DAMAGED", `byte ${at} ^ ${mask}`);
     }
   }
 });
 
-test("[LOG-1] any sectors of the last batch zeroed are cut, and everything before it is there (one node)", async () => {
-  const { disk, used } = await writtenLog();
+test("[LOG-1] recovery truncates a last batch with zeroed sectors and keeps all earlier batches", async () => {
+  const { disk, used } = await writeLog();
   const last = 3;
   for (let subset = 1; subset < 1 << last; subset++) {
     const copy = disk.clone(prng(1));
@@ -106,31 +115,31 @@ test("[LOG-1] any sectors of the last batch zeroed are cut, and everything befor
       }
     });
     assert.equal(
-      await reopened(copy),
+      await tryReopen(copy),
       WRITES - 1,
       `zeroed sectors ${subset.toString(2)} of the last batch`,
     );
   }
-  assert.equal(await reopened(disk.clone(prng(1))), WRITES, "untouched, everything is there");
+  assert.equal(await tryReopen(disk.clone(prng(1))), WRITES, "an intact log must have every write");
 });
 
-test("[LOG-2] a zeroed sector before the last batch, or a file of another length, is damage (one node)", async () => {
-  const { disk, used } = await writtenLog();
+test("[LOG-2] opening fails with DAMAGED for a zeroed sector before the last batch or a wrong file length", async () => {
+  const { disk, used } = await writeLog();
   for (let sector = 0; sector < used - 3; sector++) {
     const copy = disk.clone(prng(1));
     copy.damage(SEGMENT, (bytes) =>
       bytes.fill(0, sector * SECTOR_BYTES, (sector + 1) * SECTOR_BYTES),
     );
-    assert.equal(await reopened(copy), "DAMAGED", `sector ${sector}`);
+    assert.equal(await tryReopen(copy), "DAMAGED", `sector ${sector}`);
   }
   for (const by of [-1, -SECTOR_BYTES, SECTOR_BYTES]) {
     const copy = disk.clone(prng(1));
     copy.resize(SEGMENT, by);
-    assert.equal(await reopened(copy), "DAMAGED", `length ${by}`);
+    assert.equal(await tryReopen(copy), "DAMAGED", `length ${by}`);
   }
 });
 
-test("[LOG-3] a write or flush that fails stops the node before anything is acknowledged, and is not retried", async () => {
+test("[LOG-3] a failed write or flush stops the node, and is neither acknowledged nor retried", async () => {
   for (let failAfter = 0; failAfter < 6; failAfter++) {
     for (const failWith of ["EIO: i/o error, write", "ENOSPC: no space left on device, write"]) {
       const clock = new SimClock();
@@ -144,7 +153,7 @@ test("[LOG-3] a write or flush that fails stops the node before anything is ackn
       disk.failWith = failWith;
       let acknowledged = 0;
       for (let at = 0; stopped === "" && at < 3 * SECTORS; at++) {
-        const reply = await ask(driver, clock, {
+        const reply = await send(driver, clock, {
           kind: "put",
           key: utf8(`key-${at}`),
           value: utf8("x"),
@@ -154,10 +163,14 @@ test("[LOG-3] a write or flush that fails stops the node before anything is ackn
           assert.deepEqual([reply.failure.code, reply.failure.outcome], ["SHUTDOWN", "indefinite"]);
       }
       assert.equal(stopped, "DISK");
-      const later = await ask(driver, clock, { kind: "put", key: utf8("later"), value: utf8("x") });
+      const later = await send(driver, clock, {
+        kind: "put",
+        key: utf8("later"),
+        value: utf8("x"),
+      });
       assert.ok(!later.ok && later.failure.outcome === "definite");
       disk.crash();
-      const found = await reopenedCount(disk, acknowledged);
+      const found = await countRecovered(disk, acknowledged);
       assert.ok(
         found >= acknowledged,
         `${found} of ${acknowledged} acknowledged writes (${failWith} at ${failAfter})`,
@@ -166,19 +179,19 @@ test("[LOG-3] a write or flush that fails stops the node before anything is ackn
   }
 });
 
-async function reopenedCount(disk: SimDisk, most: number): Promise<number> {
+async function countRecovered(disk: SimDisk, most: number): Promise<number> {
   const clock = new SimClock(0, 1_700_000_060_000);
   const driver = await open(disk, clock);
   let found = 0;
   for (let at = 0; at < most; at++) {
-    const reply = await ask(driver, clock, { kind: "range", key: utf8(`key-${at}`) });
+    const reply = await send(driver, clock, { kind: "range", key: utf8(`key-${at}`) });
     if (reply.ok && "kvs" in reply.response && reply.response.kvs.length === 1) found++;
   }
   return found;
 }
 
-test("[DRV-14] an opening that is refused leaves no file open (one node)", async () => {
-  const { disk } = await writtenLog();
+test("[DRV-14] a driver that fails to open leaves no file open", async () => {
+  const { disk } = await writeLog();
   disk.damage(SEGMENT, (bytes) => {
     bytes[600] = (bytes[600] ?? 0) ^ 0x40;
   });

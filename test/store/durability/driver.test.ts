@@ -1,4 +1,7 @@
-/** What a driver does by itself and at its edges: group commit, expiry, history, closing, directories that do not fit. */
+/**
+ * Tests the driver's group commit, expiry, history compaction and shutdown, and its handling of
+ * corrupt or incompatible directories.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
@@ -13,7 +16,7 @@ import { silentMeter } from "../../../src/base/ports/meter.ts";
 import { Machine, put, SEGMENT_BYTES } from "./machine.ts";
 
 const DAY_MS = 24 * 3_600_000;
-test("[DRV-1] what arrives while an append is in flight shares the next one (one simulated node)", async () => {
+test("[DRV-1] commands that arrive during an append are batched into the next append", async () => {
   const machine = new Machine();
   let entries = 0;
   const counter = { add: (by = 1) => void (entries += by) };
@@ -21,7 +24,7 @@ test("[DRV-1] what arrives while an append is in flight shares the next one (one
   const driver = await machine.open({ meter });
   entries = 0;
   let answered = 0;
-  const first = machine.ask(driver, put("first"));
+  const first = machine.send(driver, put("first"));
   await machine.until(first);
   assert.equal(entries, 1);
   for (let at = 0; at < 50; at++) driver.submit(put(`early-${at}`), undefined, () => answered++);
@@ -32,80 +35,81 @@ test("[DRV-1] what arrives while an append is in flight shares the next one (one
   assert.deepEqual({ answered, entries }, { answered: 100, entries: 3 });
 });
 
-test("[LOG-7] what a process reads back of one that was killed is there after a loss of power (one simulated node, 80 moments)", async () => {
+test("[LOG-7] data recovered after a kill survives a later power cut (80 seeds)", async () => {
   let read = 0;
   for (let seed = 1; seed <= 80; seed++) {
     const machine = new Machine(seed);
     const driver = await machine.open();
-    // From some moments on, a segment is being made, or a snapshot.
+    // Vary the number of writes, so that some kills interrupt the creation of a segment or
+    // snapshot.
     for (let at = 0; at < seed % 8; at++)
-      await machine.ask(driver, put(`key-${at}`, "v".repeat(900)));
+      await machine.send(driver, put(`key-${at}`, "v".repeat(900)));
     driver.submit(put("last", "v".repeat(1_500)), undefined, () => {});
     await machine.pass(seed % 5);
     machine.kill();
     const second = await machine.open();
-    const { revision, count } = await machine.ask(second, { kind: "range", key: utf8("last") });
-    const { revision: next } = await machine.ask(second, put("next"));
+    const { revision, count } = await machine.send(second, { kind: "range", key: utf8("last") });
+    const { revision: next } = await machine.send(second, put("next"));
     read += count;
     machine.crash();
     const third = await machine.open();
-    const found = await machine.ask(third, { kind: "range", key: utf8("last") });
-    assert.equal(found.count, count, `seed ${seed}: what was read is gone`);
+    const found = await machine.send(third, { kind: "range", key: utf8("last") });
+    assert.equal(found.count, count, `seed ${seed}: a recovered write was lost`);
     assert.equal(found.revision, next);
     assert.equal(next, revision + 1);
   }
-  assert.ok(read > 10, `in ${read} of 80 the killed process had written it`);
+  assert.ok(read > 10, `the last write survived the kill in only ${read} of 80 runs`);
 });
 
-test("[DRV-4] a wall clock a day ahead, or two behind, expires nothing; time that goes by does (one simulated node)", async () => {
+test("[DRV-4] a lease expires by elapsed time, not by jumps of the wall clock", async () => {
   const machine = new Machine();
   const driver = await machine.open();
-  const { id } = await machine.ask(driver, { kind: "leaseGrant", id: 0n, ttlMs: 60_000 });
-  await machine.ask(driver, { ...put("held"), lease: id });
+  const { id } = await machine.send(driver, { kind: "leaseGrant", id: 0n, ttlMs: 60_000 });
+  await machine.send(driver, { ...put("held"), lease: id });
   for (const jumpMs of [DAY_MS, -2 * DAY_MS]) {
     machine.clock.jump(jumpMs);
     await machine.pass(20_000);
-    const left = await machine.ask(driver, { kind: "leaseTimeToLive", id, keys: true });
+    const left = await machine.send(driver, { kind: "leaseTimeToLive", id, keys: true });
     assert.equal(left.keys.length, 1);
     assert.ok(left.ttlMs > 15_000, `${left.ttlMs} ms are left after 20 s and a jump by ${jumpMs}`);
   }
   assert.deepEqual(driver.status().alarms, ["CLOCK"]);
   await machine.pass(25_000);
-  assert.equal((await machine.ask(driver, { kind: "leaseTimeToLive", id })).ttlMs, -1);
-  assert.equal((await machine.ask(driver, { kind: "range", key: utf8("held") })).count, 0);
+  assert.equal((await machine.send(driver, { kind: "leaseTimeToLive", id })).ttlMs, -1);
+  assert.equal((await machine.send(driver, { kind: "range", key: utf8("held") })).count, 0);
 });
 
-test("[DRV-4] a lease outlives a restart by its whole time to live, however long the machine was off", async () => {
+test("[DRV-4] a lease has its full TTL after a restart, however long the machine was off", async () => {
   const machine = new Machine();
   const first = await machine.open();
-  const { id } = await machine.ask(first, { kind: "leaseGrant", id: 0n, ttlMs: 60_000 });
+  const { id } = await machine.send(first, { kind: "leaseGrant", id: 0n, ttlMs: 60_000 });
   machine.crash(DAY_MS / 2);
   const second = await machine.open();
-  const left = await machine.ask(second, { kind: "leaseTimeToLive", id });
+  const left = await machine.send(second, { kind: "leaseTimeToLive", id });
   assert.ok(left.ttlMs > 59_000, `${left.ttlMs} ms are left`);
   await machine.pass(61_000);
-  assert.equal((await machine.ask(second, { kind: "leaseTimeToLive", id })).ttlMs, -1);
+  assert.equal((await machine.send(second, { kind: "leaseTimeToLive", id })).ttlMs, -1);
 });
 
-test("[DRV-5] a start more than a day ahead opens, goes on from the wall clock and raises CLOCK (one simulated node)", async () => {
+test("[DRV-5] a node that restarts more than a day later adopts the wall clock and raises the CLOCK alarm", async () => {
   const machine = new Machine();
-  await machine.ask(await machine.open(), put("kept"));
+  await machine.send(await machine.open(), put("kept"));
   machine.crash(7 * DAY_MS);
   const driver = await machine.open();
-  assert.equal((await machine.ask(driver, { kind: "range", key: utf8("kept") })).count, 1);
+  assert.equal((await machine.send(driver, { kind: "range", key: utf8("kept") })).count, 1);
   assert.equal(driver.status().time, machine.clock.wallMs());
   await machine.pass(1_000);
   assert.deepEqual(driver.status().alarms, ["CLOCK"]);
 });
 
-test("[DRV-6] an idle caller is forgotten after its time, one that is used is not (one simulated node)", async () => {
+test("[DRV-6] an idle caller expires after callerIdleMs, and an active caller does not", async () => {
   const machine = new Machine();
   const driver = await machine.open({ callerIdleMs: 10_000 });
-  await machine.ask(driver, { kind: "callerOpen", id: 1n });
-  await machine.ask(driver, { kind: "callerOpen", id: 2n });
+  await machine.send(driver, { kind: "callerOpen", id: 1n });
+  await machine.send(driver, { kind: "callerOpen", id: 2n });
   for (let sequence = 1; sequence <= 8; sequence++) {
     await machine.pass(3_000);
-    await machine.ask(driver, put("used", String(sequence)), {
+    await machine.send(driver, put("used", String(sequence)), {
       id: 2n,
       sequence,
       firstUnacked: sequence,
@@ -114,22 +118,22 @@ test("[DRV-6] an idle caller is forgotten after its time, one that is used is no
   const idle = await machine.reply(driver, put("idle"), { id: 1n, sequence: 1, firstUnacked: 1 });
   assert.ok(!idle.ok);
   assert.deepEqual([idle.failure.code, idle.failure.outcome], ["CALLER_UNKNOWN", "indefinite"]);
-  assert.equal((await machine.ask(driver, { kind: "range", key: utf8("idle") })).count, 0);
+  assert.equal((await machine.send(driver, { kind: "range", key: utf8("idle") })).count, 0);
 });
 
-test("[DRV-7] history is kept for its time and then compacted; the present is not (one simulated node)", async () => {
+test("[DRV-7] history older than historyMs is compacted, and current values are kept", async () => {
   const machine = new Machine();
   const driver = await machine.open({ historyMs: 60_000 });
-  const { revision } = await machine.ask(driver, put("key", "old"));
+  const { revision } = await machine.send(driver, put("key", "old"));
   await machine.pass(30_000);
-  const newer = await machine.ask(driver, put("key", "new"));
+  const newer = await machine.send(driver, put("key", "new"));
   const read = (at: number): Promise<Reply> =>
     machine.reply(driver, { kind: "range", key: utf8("key"), revision: at });
   const kept = await read(revision);
   assert.ok(kept.ok && "kvs" in kept.response && kept.response.kvs[0]?.value === "old");
-  // What was replaced after the time in question is history of that time: it goes when its successor is old.
+  // A version is compacted only when the version that replaced it is older than `historyMs`.
   for (let minute = 0; minute < 3; minute++) {
-    await machine.ask(driver, put("other"));
+    await machine.send(driver, put("other"));
     await machine.pass(61_000);
   }
   const gone = await read(revision);
@@ -138,44 +142,44 @@ test("[DRV-7] history is kept for its time and then compacted; the present is no
   assert.ok(present.ok && "kvs" in present.response && present.response.kvs[0]?.value === "new");
 });
 
-test("[DRV-7] history is kept for its number of revisions, and a tenth more (one simulated node)", async () => {
+test("[DRV-7] history is compacted when it exceeds historyRevisions by a tenth", async () => {
   const machine = new Machine();
   const driver = await machine.open({ historyMs: Infinity, historyRevisions: 100 });
-  for (let at = 0; at < 100; at++) await machine.ask(driver, put("key", String(at)));
+  for (let at = 0; at < 100; at++) await machine.send(driver, put("key", String(at)));
   await machine.pass(1_000);
   assert.equal(driver.status().compactRevision, 0);
-  for (let at = 0; at < 11; at++) await machine.ask(driver, put("key", String(at)));
+  for (let at = 0; at < 11; at++) await machine.send(driver, put("key", String(at)));
   await machine.pass(1_000);
   const { revision, compactRevision } = driver.status();
   assert.equal(revision - compactRevision, 100);
 });
 
-test("[DRV-7] history is halved when it is larger than it may be, however young (one simulated node)", async () => {
+test("[DRV-7] history is halved when it exceeds historyBytes, regardless of its age", async () => {
   const machine = new Machine();
   const driver = await machine.open({ historyBytes: 20_000 });
-  for (let at = 0; at < 100; at++) await machine.ask(driver, put("key", "x".repeat(1_000)));
+  for (let at = 0; at < 100; at++) await machine.send(driver, put("key", "x".repeat(1_000)));
   await machine.pass(1_000);
   const { revision, compactRevision } = driver.status();
   assert.ok(compactRevision > revision / 3, `compacted to ${compactRevision} of ${revision}`);
 });
 
-test("[DRV-7] a restart does not make history any younger, from a snapshot or from the log (one simulated node)", async () => {
+test("[DRV-7] a restart does not reset the age of history", async () => {
   for (const clean of [true, false]) {
     const machine = new Machine();
     const first = await machine.open({ historyMs: 60_000 });
-    const { revision } = await machine.ask(first, put("key", "oldest"));
+    const { revision } = await machine.send(first, put("key", "oldest"));
     await machine.pass(30_000);
-    await machine.ask(first, put("key", "older"));
+    await machine.send(first, put("key", "older"));
     await machine.pass(20_000);
-    await machine.ask(first, put("key", "new"));
+    await machine.send(first, put("key", "new"));
     if (clean) await machine.until(first.close());
     machine.crash();
     const again = await machine.open({ historyMs: 60_000 });
     const read: Request = { kind: "range", key: utf8("key"), revision };
     assert.ok((await machine.reply(again, read)).ok);
-    // The second version is more than a minute old in the end, and was followed before a minute ago.
+    // After this wait, the second version and its successor are both more than a minute old.
     await machine.pass(65_000);
-    await machine.ask(again, put("other"));
+    await machine.send(again, put("other"));
     await machine.pass(1_000);
     const gone = await machine.reply(again, read);
     assert.ok(
@@ -185,7 +189,7 @@ test("[DRV-7] a restart does not make history any younger, from a snapshot or fr
   }
 });
 
-test("[DRV-8] closing answers what is in flight, refuses what comes, and leaves a snapshot (one simulated node)", async () => {
+test("[DRV-8] close() completes pending requests, rejects new requests and writes a snapshot", async () => {
   const machine = new Machine();
   const driver = await machine.open();
   let acknowledged = 0;
@@ -205,41 +209,41 @@ test("[DRV-8] closing answers what is in flight, refuses what comes, and leaves 
   );
   const again = await machine.open();
   assert.equal(
-    (await machine.ask(again, { kind: "range", key: utf8("key-"), end: utf8("key.") })).count,
+    (await machine.send(again, { kind: "range", key: utf8("key-"), end: utf8("key.") })).count,
     20,
   );
 });
 
-/** What a key of three bytes costs with its value of four, when it has no history. */
+/** The stored size of one version with a 3-byte key and a 4-byte value. */
 const ONE_VERSION_BYTES = 3 + 4 + VERSION_OVERHEAD_BYTES;
 
-test("[DRV-12] a physical compaction is answered when nothing is left, though a snapshot held it back (one simulated node)", async () => {
+test("[DRV-12] a physical compaction replies only after old versions are freed, even if a snapshot delays it", async () => {
   const machine = new Machine();
   const driver = await machine.open({ snapshotLogBytes: 2 * SEGMENT_BYTES });
   let heldBack = 0;
   for (let at = 0; at < 100; at++) {
-    const before = await machine.ask(driver, put("key", "once"));
-    const { revision } = await machine.ask(driver, put("key", "more"));
-    // One that is not physical is answered at once: what is left then is what something holds back.
-    await machine.ask(driver, { kind: "compact", revision: before.revision });
+    const before = await machine.send(driver, put("key", "once"));
+    const { revision } = await machine.send(driver, put("key", "more"));
+    // A logical compaction replies at once. Any old version that remains is pinned by a snapshot.
+    await machine.send(driver, { kind: "compact", revision: before.revision });
     if (driver.status().bytes > 2 * ONE_VERSION_BYTES) heldBack++;
-    await machine.ask(driver, { kind: "compact", revision, physical: true });
+    await machine.send(driver, { kind: "compact", revision, physical: true });
     assert.equal(driver.status().bytes, ONE_VERSION_BYTES);
   }
   assert.ok(heldBack > 0, "no snapshot was being written at any compaction");
 });
 
-test("[DRV-12] closing waits for physical compactions that a snapshot holds back (one simulated node)", async () => {
+test("[DRV-12] close() lets a pending physical compaction finish", async () => {
   const machine = new Machine();
   const driver = await machine.open();
-  const { revision } = await machine.ask(driver, put("key"));
-  const compacting = machine.ask(driver, { kind: "compact", revision, physical: true });
+  const { revision } = await machine.send(driver, put("key"));
+  const compacting = machine.send(driver, { kind: "compact", revision, physical: true });
   const closing = driver.close();
   await machine.until(compacting);
   await machine.until(closing);
 });
 
-test("[STEP-11] reading a log back gives way after every 64 KiB (one simulated disk)", async () => {
+test("[STEP-11] log replay yields to the event loop after every 64 KiB", async () => {
   const machine = new Machine();
   const disk = machine.disk.mount(machine.clock);
   const shape = { disk, logId: 7, segmentBytes: 1 << 20 };
@@ -251,10 +255,10 @@ test("[STEP-11] reading a log back gives way after every 64 KiB (one simulated d
   await machine.until(log.close());
   let between = 0;
   let most = 0;
-  let ways = 0;
+  let yields = 0;
   const counting = (): Promise<void> => {
     between = 0;
-    ways++;
+    yields++;
     return giveWay();
   };
   let index = 0;
@@ -266,11 +270,11 @@ test("[STEP-11] reading a log back gives way after every 64 KiB (one simulated d
   const again = await machine.until(Log.open({ ...shape, giveWay: counting }, read));
   await machine.until(again.log.close());
   assert.equal(again.report.batches, entries);
-  assert.ok(most <= (64 << 10) + entry.length, `${most} bytes were read back in one task`);
-  assert.ok(ways >= (entries * entry.length) >> 16, `it gave way ${ways} times`);
+  assert.ok(most <= (64 << 10) + entry.length, `${most} bytes were replayed without yielding`);
+  assert.ok(yields >= (entries * entry.length) >> 16, `replay yielded ${yields} times`);
 });
 
-test("[LOG-5] what is longer than the short first segment goes to the next and is read back from there (one simulated node)", async () => {
+test("[LOG-5] an entry too large for the short first segment is written to the next segment and recovered", async () => {
   const segmentBytes = 4 << 20;
   for (const before of [0, 3]) {
     const machine = new Machine();
@@ -279,19 +283,19 @@ test("[LOG-5] what is longer than the short first segment goes to the next and i
       machine.disk.mount(machine.clock).open(segmentName(1), { mode: "read" }),
     );
     assert.equal(await machine.until(file.size()), 1 << 20);
-    for (let at = 0; at < before; at++) await machine.ask(first, put(`key-${at}`));
+    for (let at = 0; at < before; at++) await machine.send(first, put(`key-${at}`));
     const value = utf8("v".repeat(5 << 18));
-    await machine.ask(first, { kind: "put", key: utf8("long"), value });
+    await machine.send(first, { kind: "put", key: utf8("long"), value });
     machine.crash();
     const again = await machine.open({ segmentBytes });
-    const { kvs } = await machine.ask(again, { kind: "range", key: utf8("long") });
+    const { kvs } = await machine.send(again, { kind: "range", key: utf8("long") });
     assert.equal(kvs[0]?.value, value);
-    await machine.ask(again, put("after"));
+    await machine.send(again, put("after"));
     await machine.until(again.close());
   }
 });
 
-test("[LOG-6] trimming never leaves a log without a batch, whenever power is lost (one simulated disk)", async () => {
+test("[LOG-6] a power cut during trimming never leaves the log empty", async () => {
   const shape = { logId: 7, segmentBytes: 4 * 512, giveWay: () => Promise.resolve() };
   let emptied = 0;
   for (let round = 0; round < 200; round++) {
@@ -300,7 +304,7 @@ test("[LOG-6] trimming never leaves a log without a batch, whenever power is los
       Log.open({ ...shape, disk: machine.disk.mount(machine.clock) }, () => 0),
     );
     for (let at = 1; at <= 4; at++) await machine.until(log.append(new Uint8Array(9), at));
-    // The fifth does not fit the first segment.
+    // The fifth entry does not fit in the first segment.
     log.append(new Uint8Array(9), 5).catch(assert.fail);
     await machine.pass(round % 8);
     log.trim(9).catch(assert.fail);
@@ -313,30 +317,30 @@ test("[LOG-6] trimming never leaves a log without a batch, whenever power is los
   assert.equal(emptied, 0);
 });
 
-/** A directory with a snapshot, a log behind it, and nothing running. */
-async function used(): Promise<Machine> {
+/** Returns a stopped machine whose directory has a snapshot and later log entries. */
+async function populatedMachine(): Promise<Machine> {
   const machine = new Machine();
   const driver = await machine.open({ snapshotLogBytes: 2 * SEGMENT_BYTES });
-  for (let at = 0; at < 60; at++) await machine.ask(driver, put(`key-${at}`));
+  for (let at = 0; at < 60; at++) await machine.send(driver, put(`key-${at}`));
   await machine.pass(1_000);
-  for (let at = 0; at < 8; at++) await machine.ask(driver, put(`late-${at}`));
-  // Whatever the writes set going has come to its end.
+  for (let at = 0; at < 8; at++) await machine.send(driver, put(`late-${at}`));
+  // Let the background work finish.
   await machine.pass(1_000);
   machine.crash();
   return machine;
 }
 
-async function refusal(machine: Machine): Promise<QuorateError> {
+async function openError(machine: Machine): Promise<QuorateError> {
   try {
     await machine.open();
   } catch (error) {
     if (QuorateError.is(error)) return error as QuorateError;
     throw error;
   }
-  throw new Error("it was opened");
+  throw new Error("expected opening to fail");
 }
 
-test("[LOG-2] a damaged snapshot, a missing one, a gap in the log and a lost identity are refused (one simulated node)", async () => {
+test("[LOG-2] opening fails for a corrupt snapshot, or a missing snapshot, segment or identity file", async () => {
   const remove =
     (...gone: readonly string[]) =>
     async (machine: Machine): Promise<void> => {
@@ -344,12 +348,12 @@ test("[LOG-2] a damaged snapshot, a missing one, a gap in the log and a lost ide
       for (const name of gone) await machine.until(disk.remove(name));
       await machine.until(disk.syncDirectory());
     };
-  const machine = await used();
+  const machine = await populatedMachine();
   const names = await machine.until(machine.disk.mount(machine.clock).list());
   const snapshot = snapshotNames(names)[0] ?? "";
   const numbers = segmentNumbers(names);
   const middle = segmentName(numbers[1] ?? 0);
-  const spoil =
+  const flipBit =
     (offset: number) =>
     (each: Machine): void => {
       each.disk.damage(snapshot, (bytes) => {
@@ -357,54 +361,54 @@ test("[LOG-2] a damaged snapshot, a missing one, a gap in the log and a lost ide
       });
     };
   const cases: readonly (readonly [string, (each: Machine) => void | Promise<void>, RegExp])[] = [
-    ["a flipped bit in the snapshot", spoil(60), /snapshot/],
-    ["a flipped bit in its first length", spoil(1), /snapshot/],
+    ["a flipped bit in the snapshot", flipBit(60), /snapshot/],
+    ["a flipped bit in the snapshot's first length field", flipBit(1), /snapshot/],
     ["no snapshot", remove(...snapshotNames(names)), /log/],
-    ["a segment less", remove(middle), /log/],
-    ["no identity", remove("identity.json"), /directory/],
+    ["a missing segment", remove(middle), /log/],
+    ["no identity file", remove("identity.json"), /directory/],
   ];
-  for (const [what, harm, object] of cases) {
-    const harmed = await used();
-    await harm(harmed);
-    const error = await refusal(harmed);
+  for (const [what, corrupt, object] of cases) {
+    const corrupted = await populatedMachine();
+    await corrupt(corrupted);
+    const error = await openError(corrupted);
     assert.equal(error.code, "DAMAGED", what);
     assert.match(error.object, object, what);
     assert.notEqual(error.failure.remedy, "");
   }
 });
 
-test("[FMT-1] an identity of a later or an earlier format is refused, naming both (one simulated node)", async () => {
+test("[FMT-1] an unsupported format fails with LAYOUT, and the error names the found and supported formats", async () => {
   for (const format of ["4", "1"]) {
-    const machine = await used();
+    const machine = await populatedMachine();
     machine.disk.damage("identity.json", (bytes) => {
       const at = Buffer.from(bytes).indexOf('"format": 3') + '"format": '.length;
       bytes[at] = format.charCodeAt(0);
     });
-    const error = await refusal(machine);
+    const error = await openError(machine);
     assert.equal(error.code, "LAYOUT");
     assert.match(error.failure.what, new RegExp(`format ${format}.*formats 2 to 3`));
   }
 });
 
-test("[FMT-2] a directory of the format before is opened and raised, also when power is lost meanwhile; then the version before refuses it (one simulated node)", async () => {
+test("[FMT-2] a directory in the previous format is upgraded despite power cuts, and the old version rejects it", async () => {
   const before = { oldest: FORMATS.newest - 1, newest: FORMATS.newest - 1 };
-  const isRaised = ({ disk }: Machine): boolean =>
+  const isUpgraded = ({ disk }: Machine): boolean =>
     Buffer.from(disk.stable("identity.json")).toString().includes(`"format": ${FORMATS.newest}`);
   for (const passedMs of [50, 100, 103, 110, 150, 1_000]) {
     const machine = new Machine();
     const old = await machine.open({ formats: before });
-    await machine.ask(old, put("a"));
-    assert.ok(!isRaised(machine));
+    await machine.send(old, put("a"));
+    assert.ok(!isUpgraded(machine));
     machine.crash();
     const driver = await machine.open();
-    await machine.ask(driver, put("b"));
+    await machine.send(driver, put("b"));
     await machine.pass(passedMs);
     machine.crash();
     const again = await machine.open();
     assert.equal(again.status().keys, 2, `lost power after ${passedMs} ms`);
     await machine.pass(1_000);
-    assert.ok(isRaised(machine));
-    assert.equal(again.standing().format, FORMATS.newest);
+    assert.ok(isUpgraded(machine));
+    assert.equal(again.memberState().format, FORMATS.newest);
     machine.crash();
     await assert.rejects(machine.open({ formats: before }), (error) =>
       QuorateError.is(error, "LAYOUT"),

@@ -1,4 +1,7 @@
-/** A data directory that is deleted while it is in use, or whose disk fails: what had it stops, and the next one can use it. */
+/**
+ * Tests a data directory that is deleted while in use, or whose disk fails. The store must stop and
+ * release the directory for the next process.
+ */
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,11 +12,11 @@ import { connect, QuorateError } from "../../../src/sdk/index.ts";
 import { startServer } from "../../../src/server/index.ts";
 import { until } from "../../support/until.ts";
 
-/** A directory and how to delete it. An unhandled rejection fails a test by itself. */
-function directory(): { readonly path: string; readonly remove: () => void } {
+/** Creates a temporary directory and returns its path with a function that deletes it. */
+function tempDirectory(): { readonly path: string; readonly remove: () => void } {
   const path = mkdtempSync(join(tmpdir(), "quorate-gone-"));
   const remove = (): void => {
-    // A file that is being made may come after the directory was listed.
+    // Retry, because the store may create a file after `rmSync` has listed the directory.
     while (existsSync(path)) {
       try {
         rmSync(path, { recursive: true, force: true });
@@ -27,7 +30,7 @@ function directory(): { readonly path: string; readonly remove: () => void } {
 
 const put = { kind: "put", key: "key" as Bytes, value: "x".repeat(1_000_000) as Bytes } as const;
 
-function isDisk(error: unknown): boolean {
+function assertDiskError(error: unknown): boolean {
   assert.ok(QuorateError.is(error, "DISK"), String(error));
   assert.match(error.object, /quorate-gone-/);
   assert.match(error.failure.what, /ENOENT|EISDIR|deleted/);
@@ -35,7 +38,10 @@ function isDisk(error: unknown): boolean {
   return true;
 }
 
-/** Makes every write fail that needs a new file of these names; returns how to end that. */
+/**
+ * Makes the creation of the named files fail, by putting directories in their place. Returns a
+ * function that undoes this.
+ */
 function obstruct(
   path: string,
   nameOf: (digits: (length: number) => string) => string,
@@ -53,14 +59,14 @@ function obstruct(
   return () => made.forEach((name) => rmSync(name, { recursive: true, force: true }));
 }
 
-/** Turns of the event loop in which a rejection that nobody handles would be reported. */
-async function later(): Promise<void> {
+/** Waits long enough for Node to report an unhandled rejection, which would fail the test. */
+async function waitForRejections(): Promise<void> {
   await new Promise((done) => setTimeout(done, 50));
 }
 
-test("[EXC-8] who had a deleted directory stops, loses what it held and leaves the next store alone (file:)", async () => {
+test("[EXC-8] a store whose directory is deleted loses its locks and does not disturb the next store (file:)", async () => {
   for (const isAll of [true, false]) {
-    const { path, remove } = directory();
+    const { path, remove } = tempDirectory();
     const q = await connect(`file:${path}`);
     const held = await q.lock("job").acquire();
     if (isAll) remove();
@@ -72,34 +78,42 @@ test("[EXC-8] who had a deleted directory stops, loses what it held and leaves t
       () => "the lock is still held",
     );
     if (isAll) await assert.rejects(q.lock("job").tryAcquire(), /deleted or replaced/);
-    // The store itself is still there: it is opened again.
+    // The data files still exist, so the connection reopens the store.
     else await q.lock("other").run(() => {});
     const next = await connect(`file:${path}`);
     const lease = await next.lock("next").lease({ ttlMs: 3_600_000 });
     assert.ok(lease.ok && lease.token > held.token);
     await q.close();
     const beside = await connect(`file:${path}`);
-    assert.equal((await beside.lock("next").tryAcquire()).ok, false, "it is the same store");
+    assert.equal(
+      (await beside.lock("next").tryAcquire()).ok,
+      false,
+      "both connections must share one store",
+    );
     await beside.close();
     await next.close();
     const last = await connect(`file:${path}`);
-    assert.equal((await last.lock("next").tryAcquire()).ok, false, "it can be opened again");
+    assert.equal(
+      (await last.lock("next").tryAcquire()).ok,
+      false,
+      "the lock must survive reopening",
+    );
     await last.close();
     remove();
   }
 });
 
-test("[EXC-9] after a failed write the directory is free: every connection and other processes go on (file:)", async () => {
-  const { path, remove } = directory();
+test("[EXC-9] a failed write releases the directory, and all connections recover (file:)", async () => {
+  const { path, remove } = tempDirectory();
   const first = await connect(`file:${path}`);
-  const room = obstruct(path, (digits) => `log-${digits(10)}.seg.new`);
+  const unblock = obstruct(path, (digits) => `log-${digits(10)}.seg.new`);
   await assert.rejects(async () => {
     for (;;) await first.commitment.keyspace.call(put);
   }, /DISK/);
   await assert.rejects(async () => {
     for (;;) await first.commitment.keyspace.call(put);
   }, /DISK/);
-  room();
+  unblock();
   assert.equal(await first.lock("job").run(() => "done"), "done");
   await first.close();
   const lazy = connect.lazy(`file:${path}`);
@@ -118,20 +132,20 @@ test("[EXC-9] after a failed write the directory is free: every connection and o
   remove();
 });
 
-test("[DRV-13] closing without a directory fails with DISK, unless that was noticed before, and gives it back (file:)", async () => {
-  const { path, remove } = directory();
+test("[DRV-13] close() releases a deleted directory, and throws no error other than DISK (file:)", async () => {
+  const { path, remove } = tempDirectory();
   const q = await connect(`file:${path}`);
   await q.commitment.keyspace.call(put);
   remove();
-  await q.close().catch(isDisk);
-  await later();
+  await q.close().catch(assertDiskError);
+  await waitForRejections();
   const again = await connect(`file:${path}`);
   await again.close();
   remove();
 });
 
-test("[DRV-13] writes fail when the next segment is needed, and with them what is held (file:)", async () => {
-  const { path, remove } = directory();
+test("[DRV-13] writes to a deleted directory fail by the time a new segment is needed (file:)", async () => {
+  const { path, remove } = tempDirectory();
   const q = await connect(`file:${path}`);
   const held = await q.lock("held").acquire();
   remove();
@@ -145,42 +159,42 @@ test("[DRV-13] writes fail when the next segment is needed, and with them what i
   });
   await held.release().catch((error: unknown) => assert.ok(QuorateError.is(error), String(error)));
   await q.close().catch((error: unknown) => assert.ok(QuorateError.is(error), String(error)));
-  await later();
+  await waitForRejections();
   const again = await connect(`file:${path}`);
   await again.close();
   remove();
 });
 
-test("[DRV-13] a signal that closes the connection reports the failure to the logger (file:)", async () => {
-  const { path, remove } = directory();
-  const said: string[] = [];
-  const logger = { warn: (message: string) => void said.push(message) };
-  // Handled here: otherwise the signal would end this process after closing.
+test("[DRV-13] an error during a close triggered by a signal is logged (file:)", async () => {
+  const { path, remove } = tempDirectory();
+  const warnings: string[] = [];
+  const logger = { warn: (message: string) => void warnings.push(message) };
+  // Without this handler, the signal would end the test process after the connection closes.
   process.once("SIGUSR2", () => {});
   const q = await connect(`file:${path}`, { closeOn: ["SIGUSR2"], logger });
   await q.commitment.keyspace.call(put);
   obstruct(path, (digits) => `snapshot-${digits(16)}.snap.new`);
   process.emit("SIGUSR2", "SIGUSR2");
-  await assert.rejects(q.close(), isDisk);
-  await later();
+  await assert.rejects(q.close(), assertDiskError);
+  await waitForRejections();
   assert.ok(
-    said.some((message) => message.includes("DISK")),
-    JSON.stringify(said),
+    warnings.some((message) => message.includes("DISK")),
+    JSON.stringify(warnings),
   );
   remove();
 });
 
-test("[DRV-13] a server that cannot leave its snapshot ends with DISK and gives its port back (quorate://)", async () => {
-  const { path, remove } = directory();
+test("[DRV-13] a server that cannot write its final snapshot fails with DISK and releases its port", async () => {
+  const { path, remove } = tempDirectory();
   const server = await startServer({ listen: "127.0.0.1:0", dataDir: path });
   const q = await connect(server.url);
   await q.commitment.keyspace.call(put);
   obstruct(path, (digits) => `snapshot-${digits(16)}.snap.new`);
-  await assert.rejects(server.close(), isDisk);
+  await assert.rejects(server.close(), assertDiskError);
   await q.close();
   const { host } = new URL(server.url);
   const next = await startServer({ listen: host });
   await next.close();
-  await later();
+  await waitForRejections();
   remove();
 });

@@ -1,8 +1,9 @@
 /**
- * A process that writes to a data directory until it is killed. It first says what it finds, then reports each
- * acknowledgement by a synchronous write to its standard output: what its parent has read had been acknowledged.
+ * A child process that writes to a data directory until it is killed. It first reports the
+ * recovered state. Then it reports each acknowledgement with a synchronous write to stdout.
  *
- * Arguments: directory, sequence to repeat under its stamp (0: none), last sequence that was answered.
+ * Arguments: the directory, the sequence number to retry (0 for none), and the last sequence number
+ * that got a reply.
  */
 import { writeSync } from "node:fs";
 import type { Bytes } from "../../../src/base/bytes.ts";
@@ -31,11 +32,11 @@ const count: Procedure<{ readonly key: string }, number> = procedure(
   ({ key }) => key,
 );
 
-function say(report: KillReport): void {
+function emit(report: KillReport): void {
   writeSync(1, `${JSON.stringify(report)}\n`);
 }
 
-function ask(driver: Driver, request: Request, caller?: CallerStamp): Promise<Response> {
+function send(driver: Driver, request: Request, caller?: CallerStamp): Promise<Response> {
   return new Promise((resolve, reject) => {
     driver.submit(request, caller, (reply: Reply) => {
       if (reply.ok) resolve(reply.response);
@@ -45,51 +46,54 @@ function ask(driver: Driver, request: Request, caller?: CallerStamp): Promise<Re
 }
 
 async function numberOf(driver: Driver, key: string): Promise<number> {
-  const found = await ask(driver, { kind: "range", key: utf8(key) });
+  const found = await send(driver, { kind: "range", key: utf8(key) });
   return "kvs" in found ? Number(found.kvs[0]?.value ?? "0") : Number.NaN;
 }
 
-async function counted(driver: Driver, sequence: number): Promise<void> {
-  say({ kind: "sending", sequence });
+async function increment(driver: Driver, sequence: number): Promise<void> {
+  emit({ kind: "sending", sequence });
   const stamp = { id: CALLER, sequence, firstUnacked: sequence };
-  const answer = await ask(
+  const response = await send(
     driver,
     { kind: "run", procedure: count.name, args: argsText({ key: "count" }, count.name) },
     stamp,
   );
-  say({
+  emit({
     kind: "counted",
     sequence,
-    result: "result" in answer ? Number(dataOf(answer.result)) : Number.NaN,
+    result: "result" in response ? Number(dataOf(response.result)) : Number.NaN,
   });
 }
 
-/** Says what recovery found, after repeating what was in flight at the kill. Returns the highest number found. */
+/**
+ * Retries the command that was in flight at the kill, then reports the recovered state. Returns the
+ * highest number found.
+ */
 async function report(driver: Driver, repeat: number): Promise<number> {
-  await ask(driver, { kind: "callerOpen", id: CALLER });
-  if (repeat > 0) await counted(driver, repeat);
+  await send(driver, { kind: "callerOpen", id: CALLER });
+  if (repeat > 0) await increment(driver, repeat);
   const numbers: Record<string, number> = {};
   for (const key of [...KEYS, "left", "right", "count"]) numbers[key] = await numberOf(driver, key);
-  const leases = await ask(driver, { kind: "leases" });
+  const leases = await send(driver, { kind: "leases" });
   const ids = "ids" in leases ? leases.ids.map(Number) : [];
-  say({ kind: "found", revision: driver.status().revision, numbers, leases: ids });
+  emit({ kind: "found", revision: driver.status().revision, numbers, leases: ids });
   return Math.max(0, ...KEYS.map((key) => numbers[key] ?? 0), numbers["left"] ?? 0, ...ids);
 }
 
 async function write(driver: Driver, number: number): Promise<void> {
   const value = utf8(String(number).padEnd(number % 700, " "));
   if (number % 16 === 0) {
-    await ask(driver, { kind: "leaseGrant", id: BigInt(number), ttlMs: 1e9 });
-    return say({ kind: "granted", number });
+    await send(driver, { kind: "leaseGrant", id: BigInt(number), ttlMs: 1e9 });
+    return emit({ kind: "granted", number });
   }
   if (number % 4 === 0) {
     const puts = ["left", "right"].map((key) => ({ kind: "put" as const, key: utf8(key), value }));
-    await ask(driver, { kind: "txn", compare: [], success: puts, failure: [] });
-    return say({ kind: "put", key: "left", number });
+    await send(driver, { kind: "txn", compare: [], success: puts, failure: [] });
+    return emit({ kind: "put", key: "left", number });
   }
   const key = KEYS[number % KEYS.length] as string;
-  const answer = await ask(driver, { kind: "put", key: utf8(key), value });
-  say({ kind: "put", key, number, revision: answer.revision });
+  const response = await send(driver, { kind: "put", key: utf8(key), value });
+  emit({ kind: "put", key, number, revision: response.revision });
 }
 
 const [directory = "", repeat = "0", answered = "0"] = process.argv.slice(2);
@@ -113,6 +117,6 @@ const writer = async (): Promise<never> => {
   for (;;) await write(driver, next++);
 };
 const counter = async (): Promise<never> => {
-  for (;;) await counted(driver, sequence++);
+  for (;;) await increment(driver, sequence++);
 };
 await Promise.all([counter(), ...Array.from({ length: IN_FLIGHT }, writer)]);

@@ -1,4 +1,4 @@
-/** What a process that will be killed tells its parent, one JSON object per line. */
+/** The messages that kill-child.ts sends to its parent, one JSON object per line. */
 
 export const CALLER = 77n;
 export const KEYS: readonly string[] = ["a", "b", "c", "d", "e"];

@@ -1,6 +1,8 @@
 /**
- * Real processes killed under load with SIGKILL, on the real disk.
- * It proves recovery, the lock and the order of acknowledgements; only a power cut (crash.test.ts) proves the flush.
+ * Kills real processes with SIGKILL while they write to a real disk.
+ *
+ * This tests recovery, the directory lock and the order of acknowledgements. Only a power cut can
+ * test flushing (see crash.test.ts).
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -18,7 +20,7 @@ import { KEYS } from "./kill-report.ts";
 const CHILD = join(import.meta.dirname, "kill-child.js");
 const WORK_MS_MAX = 60;
 
-/** What has been acknowledged, as the parent heard it. */
+/** Tracks the acknowledged writes that the child has reported. */
 class Ledger {
   readonly numbers = new Map<string, number>();
   readonly leases = new Set<number>();
@@ -28,7 +30,7 @@ class Ledger {
   answered = 0;
   acknowledgements = 0;
 
-  hear(report: KillReport): void {
+  record(report: KillReport): void {
     switch (report.kind) {
       case "found":
         return this.#check(report);
@@ -45,7 +47,11 @@ class Ledger {
         this.sent = report.sequence;
         return;
       case "counted":
-        assert.equal(report.result, report.sequence, "DUR-4 a command counted twice or never");
+        assert.equal(
+          report.result,
+          report.sequence,
+          "DUR-4 a command was not applied exactly once",
+        );
         this.answered = report.sequence;
         this.acknowledgements++;
     }
@@ -60,14 +66,14 @@ class Ledger {
         found >= acknowledged,
         `DUR-1 ${key} is ${found}, ${acknowledged} was acknowledged`,
       );
-      // Found and not acknowledged is allowed; from now on it must stay.
+      // Recovery may find an unacknowledged write. Once found, that write must never be lost.
       this.numbers.set(key, found);
     }
     assert.equal(numbers["left"], numbers["right"], "DUR-2 two keys of one transaction differ");
     assert.equal(
       numbers["count"],
       this.answered,
-      "DUR-4 a repeated command happened twice or never",
+      "DUR-4 a retried command was not applied exactly once",
     );
     const present = new Set(leases);
     for (const id of this.leases) assert.ok(present.has(id), `DUR-1 lease ${id} was acknowledged`);
@@ -75,27 +81,28 @@ class Ledger {
   }
 }
 
-/** One life: it opens, says what it found, works for a random while and is killed. */
-async function life(directory: string, ledger: Ledger, random: Prng): Promise<void> {
+/** Starts the child, checks its recovered state and kills it after a random delay. */
+async function runIncarnation(directory: string, ledger: Ledger, random: Prng): Promise<void> {
   const repeat = ledger.sent > ledger.answered ? ledger.sent : 0;
-  // A child that repeats goes on from there; one that does not goes on from the last answer.
+  // The child continues after the retried sequence number, or else after the last one that got a
+  // reply.
   const args = [CHILD, directory, String(repeat), String(ledger.answered)];
   const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "pipe"] });
-  let complaint = "";
+  let stderr = "";
   child.stderr.on("data", (part: Buffer) => {
-    complaint += part.toString();
+    stderr += part.toString();
   });
   const ended = new Promise<NodeJS.Signals | null>((resolve) =>
     child.once("close", (_code, signal) => resolve(signal)),
   );
-  // Some are killed while they recover: that, too, must be recovered from.
+  // Sometimes kill the child during recovery.
   const early = random.chance(1, 6);
   let killing = early ? setTimeout(() => child.kill("SIGKILL"), random.below(150)) : undefined;
   try {
     for await (const line of createInterface({ input: child.stdout })) {
       if (!line.endsWith("}")) break;
       const report = JSON.parse(line) as KillReport;
-      ledger.hear(report);
+      ledger.record(report);
       if (report.kind === "found")
         killing ??= setTimeout(() => child.kill("SIGKILL"), random.below(WORK_MS_MAX));
     }
@@ -103,10 +110,10 @@ async function life(directory: string, ledger: Ledger, random: Prng): Promise<vo
     clearTimeout(killing);
     child.kill("SIGKILL");
   }
-  assert.equal(await ended, "SIGKILL", `the process ended by itself: ${complaint}`);
+  assert.equal(await ended, "SIGKILL", `the child exited before it was killed: ${stderr}`);
 }
 
-test("[DUR-1..4] [DRV-2] kills under load lose nothing acknowledged and leave no lock (one process at a time)", async () => {
+test("[DUR-1..4] [DRV-2] SIGKILL under load loses no acknowledged write and leaves no stale directory lock", async () => {
   const directory = await mkdtemp(join(tmpdir(), "quorate-kill-"));
   const random = prng(SEED);
   const ledger = new Ledger();
@@ -115,7 +122,7 @@ test("[DUR-1..4] [DRV-2] kills under load lose nothing acknowledged and leave no
     for (const kill of rounds({ count: 200, ms: 5_000 })) {
       kills++;
       try {
-        await life(directory, ledger, random);
+        await runIncarnation(directory, ledger, random);
       } catch (error) {
         throw new Error(`kill ${kill} with QUORATE_SEED=${SEED}: ${String(error)}`, {
           cause: error,

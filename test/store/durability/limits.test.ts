@@ -1,4 +1,7 @@
-/** What a client may ask for never makes an entry that the log cannot hold: the node refuses or does it in parts. */
+/**
+ * Tests that no request produces an entry too large for the log. The node rejects such a request or
+ * splits the work.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
@@ -16,11 +19,11 @@ const CALLER = 9n;
 
 interface Node {
   readonly driver: Driver;
-  ask(request: Request, caller?: CallerStamp): Promise<Reply>;
+  send(request: Request, caller?: CallerStamp): Promise<Reply>;
   pass(ms: number): Promise<void>;
 }
 
-/** A node with the segments that it has by default; one that stops by itself fails the test. */
+/** Starts a node with the default segment size. The test fails if the node stops unexpectedly. */
 async function start(): Promise<Node> {
   const clock = new SimClock();
   const disk = new SimDisk({ random: prng(1) });
@@ -47,7 +50,7 @@ async function start(): Promise<Node> {
   driver.onStopped((reason) => assert.fail(`${reason.code} ${reason.what}`));
   return {
     driver,
-    ask: (request, caller) =>
+    send: (request, caller) =>
       until(new Promise((resolve) => driver.submit(request, caller, resolve))),
     pass: async (ms) => {
       const end = clock.monotonicMs() + ms;
@@ -57,8 +60,8 @@ async function start(): Promise<Node> {
   };
 }
 
-async function must(node: Node, request: Request, caller?: CallerStamp): Promise<void> {
-  const reply = await node.ask(request, caller);
+async function mustSucceed(node: Node, request: Request, caller?: CallerStamp): Promise<void> {
+  const reply = await node.send(request, caller);
   if (!reply.ok) assert.fail(`${request.kind}: ${reply.failure.code} ${reply.failure.what}`);
 }
 
@@ -68,12 +71,13 @@ function put(key: string, value: Bytes, lease?: bigint): Request & { readonly ki
 
 async function withMebibytes(count: number): Promise<Node> {
   const node = await start();
-  await must(node, { kind: "callerOpen", id: CALLER });
-  for (let at = 0; at < count; at++) await must(node, put(`big/${at}`, "v".repeat(MIB) as Bytes));
+  await mustSucceed(node, { kind: "callerOpen", id: CALLER });
+  for (let at = 0; at < count; at++)
+    await mustSucceed(node, put(`big/${at}`, "v".repeat(MIB) as Bytes));
   return node;
 }
 
-test("[HEAD-LIMITS] a stamped command whose reply is too large to keep is refused, and changes nothing (one node)", async () => {
+test("[HEAD-LIMITS] a command whose reply is too large to cache is rejected and changes nothing", async () => {
   const node = await withMebibytes(20);
   const remove: Request = {
     kind: "deleteRange",
@@ -81,46 +85,46 @@ test("[HEAD-LIMITS] a stamped command whose reply is too large to keep is refuse
     end: utf8("big0"),
     prevKv: true,
   };
-  const refused = await node.ask(remove, { id: CALLER, sequence: 1, firstUnacked: 1 });
+  const refused = await node.send(remove, { id: CALLER, sequence: 1, firstUnacked: 1 });
   assert.ok(!refused.ok);
   assert.deepEqual([refused.failure.code, refused.failure.outcome], ["TOO_LARGE", "definite"]);
-  const after = await node.ask({
+  const after = await node.send({
     kind: "range",
     key: utf8("big/"),
     end: utf8("big0"),
     countOnly: true,
   });
   assert.ok(after.ok && "count" in after.response && after.response.count === 20);
-  const done = await node.ask(
+  const done = await node.send(
     { ...remove, prevKv: false },
     { id: CALLER, sequence: 2, firstUnacked: 2 },
   );
   assert.ok(done.ok && "deleted" in done.response && done.response.deleted === 20);
 });
 
-test("[HEAD-OVERLAY] large writes at once wait for the disk, in their order; beyond 64 MiB they are refused (one node)", async () => {
+test("[HEAD-OVERLAY] concurrent large writes queue in order, and are rejected beyond 64 MiB", async () => {
   const node = await withMebibytes(0);
-  const asked = Array.from({ length: 100 }, (_, at) => `v${at}`.padEnd(MIB) as Bytes);
-  const told: Reply[] = [];
-  for (const value of asked)
-    node.driver.submit(put("k", value), undefined, (reply) => told.push(reply));
+  const values = Array.from({ length: 100 }, (_, at) => `v${at}`.padEnd(MIB) as Bytes);
+  const replies: Reply[] = [];
+  for (const value of values)
+    node.driver.submit(put("k", value), undefined, (reply) => replies.push(reply));
   await node.pass(5_000);
-  assert.equal(told.length, asked.length);
-  const refused = told.flatMap((reply) => (reply.ok ? [] : [reply.failure]));
-  const taken = asked.length - refused.length;
-  assert.ok(taken >= 64 && taken < 80, `${taken} were taken`);
+  assert.equal(replies.length, values.length);
+  const refused = replies.flatMap((reply) => (reply.ok ? [] : [reply.failure]));
+  const taken = values.length - refused.length;
+  assert.ok(taken >= 64 && taken < 80, `${taken} writes were accepted`);
   for (const { code, outcome } of refused)
     assert.deepEqual([code, outcome], ["OVERLOADED", "definite"]);
-  const last = await node.ask({ kind: "range", key: utf8("k") });
+  const last = await node.send({ kind: "range", key: utf8("k") });
   assert.ok(last.ok && "kvs" in last.response);
   const [kv] = last.response.kvs;
   assert.deepEqual([kv?.version, kv?.value.trimEnd()], [taken, `v${taken - 1}`]);
 });
 
-test("[HEAD-LEASE] [DRV-10] leases that end together with more keys than one entry holds all end, a part at a time (one node)", async () => {
+test("[HEAD-LEASE] [DRV-10] leases that expire together are removed in batches if their keys exceed one entry", async () => {
   const node = await start();
   const [leases, keys] = [40, 500];
-  // Granted in one instant, so that they end in one.
+  // Grant all leases at the same instant, so that they expire together.
   for (let lease = 1; lease <= leases; lease++) {
     node.driver.submit(
       { kind: "leaseGrant", id: BigInt(lease), ttlMs: 60_000 },
@@ -133,7 +137,7 @@ test("[HEAD-LEASE] [DRV-10] leases that end together with more keys than one ent
       const success = Array.from({ length: 100 }, (_, n) =>
         put(`${lease}/${at + n}/`.padEnd(1_000, "k"), utf8(""), BigInt(lease)),
       );
-      await must(node, { kind: "txn", compare: [], success, failure: [] });
+      await mustSucceed(node, { kind: "txn", compare: [], success, failure: [] });
     }
   }
   assert.equal(node.driver.status().keys, leases * keys);
@@ -141,14 +145,14 @@ test("[HEAD-LEASE] [DRV-10] leases that end together with more keys than one ent
   assert.deepEqual([node.driver.status().keys, node.driver.status().leases], [0, 0]);
 });
 
-test("[HEAD-LEASE] a lease whose keys are longer than a transaction may change ends in pages (one node)", async () => {
+test("[HEAD-LEASE] a lease whose keys exceed the transaction size limit is removed in batches", async () => {
   const node = await start();
   for (const id of [1n, 2n]) {
-    await must(node, { kind: "leaseGrant", id, ttlMs: 60_000 });
+    await mustSucceed(node, { kind: "leaseGrant", id, ttlMs: 60_000 });
     for (let at = 0; at < 300; at++)
-      await must(node, put(`${id}/${at}/`.padEnd(30_000, "k"), utf8(""), id));
+      await mustSucceed(node, put(`${id}/${at}/`.padEnd(30_000, "k"), utf8(""), id));
   }
-  await must(node, { kind: "leaseRevoke", id: 1n });
+  await mustSucceed(node, { kind: "leaseRevoke", id: 1n });
   await node.pass(5_000);
   assert.deepEqual([node.driver.status().keys, node.driver.status().leases], [300, 1]);
   await node.pass(65_000);

@@ -1,4 +1,4 @@
-/** A simulated machine on which a driver runs, with a disk that outlives it. */
+/** A simulated machine that runs a driver. Its disk survives restarts. */
 import assert from "node:assert/strict";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
@@ -13,7 +13,7 @@ import { SimDisk } from "../../../src/testing/simulator/sim-disk.ts";
 
 export const SEGMENT_BYTES: number = 16 * 512;
 
-/** Lets the time of `clock` go by until `work` is settled. */
+/** Advances `clock` until `work` settles. */
 export async function until<T>(clock: SimClock, work: Promise<T>): Promise<T> {
   let settled = false;
   const done = (): void => {
@@ -22,12 +22,11 @@ export async function until<T>(clock: SimClock, work: Promise<T>): Promise<T> {
   work.then(done, done);
   while (!settled) {
     for (let turn = 0; turn < 64; turn++) await Promise.resolve();
-    if (!settled) assert.ok(clock.step(), "nothing is left that could go on");
+    if (!settled) assert.ok(clock.step(), "the promise is pending, but no timer is left");
   }
   return work;
 }
 
-/** One simulated machine: its disk, its clock and whatever runs on it now. */
 export class Machine {
   readonly disk: SimDisk;
   clock: SimClock = new SimClock();
@@ -51,12 +50,12 @@ export class Machine {
     );
   }
 
-  /** Lets the machine run until `work` is settled. */
+  /** Runs the machine until `work` settles. */
   until<T>(work: Promise<T>): Promise<T> {
     return until(this.clock, work);
   }
 
-  /** Lets `ms` go by. */
+  /** Advances simulated time by `ms`. */
   async pass(ms: number): Promise<void> {
     const until = this.clock.monotonicMs() + ms;
     do for (let turn = 0; turn < 64; turn++) await Promise.resolve();
@@ -67,7 +66,7 @@ export class Machine {
     return this.until(new Promise((resolve) => driver.submit(request, caller, resolve)));
   }
 
-  async ask<R extends Request>(
+  async send<R extends Request>(
     driver: Driver,
     request: R,
     caller?: CallerStamp,
@@ -77,13 +76,13 @@ export class Machine {
     return reply.response as ResponseOf[R["kind"]];
   }
 
-  /** The process ends, the machine goes on. */
+  /** Kills the process without cutting the power. */
   kill(): void {
     this.disk.end();
     this.clock = new SimClock(this.clock.monotonicMs() + 1, this.clock.wallMs() + 1);
   }
 
-  /** Power is lost; the machine is `offMs` without it, by its wall clock. */
+  /** Cuts the power for `offMs` of wall-clock time. */
   crash(offMs = 0): void {
     this.disk.crash();
     const now = this.clock.monotonicMs() + 1;

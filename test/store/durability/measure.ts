@@ -1,8 +1,9 @@
 /**
- * Measures recovery and the pump on this machine's disk: `node dist/test/store/durability/measure.js [keys]` (default 1e6).
+ * Benchmarks writes and recovery on the local disk:
+ * `node dist/test/store/durability/measure.js [keys]` (default 1e6).
  *
- * Prints one line per figure: throughput with 1, 64 and 256 puts in flight, the time to open after SIGKILL and after a
- * clean stop, and how long the event loop was blocked meanwhile. Not a test: it judges nothing.
+ * It prints the throughput with 1, 64 and 256 puts in flight, the time to open after SIGKILL and
+ * after a clean stop, and the event-loop delay. It asserts nothing.
  */
 import { spawn } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -31,7 +32,7 @@ function open(directory: string): Promise<Driver> {
   });
 }
 
-function ask(driver: Driver, request: Request): Promise<Response> {
+function send(driver: Driver, request: Request): Promise<Response> {
   return new Promise((resolve, reject) => {
     driver.submit(request, undefined, (reply) => {
       if (reply.ok) resolve(reply.response);
@@ -40,7 +41,10 @@ function ask(driver: Driver, request: Request): Promise<Response> {
   });
 }
 
-/** Puts `count` keys from `first` on with `inFlight` at a time; returns puts per second. */
+/**
+ * Puts `count` keys numbered from `first`, with `inFlight` concurrent requests. Returns puts per
+ * second.
+ */
 async function fill(
   driver: Driver,
   first: number,
@@ -51,7 +55,7 @@ async function fill(
   const put = async (): Promise<void> => {
     while (next < first + count) {
       const key = utf8(`key/${String(next++).padStart(9, "0")}`);
-      await ask(driver, { kind: "put", key, value: VALUE });
+      await send(driver, { kind: "put", key, value: VALUE });
     }
   };
   const started = performance.now();
@@ -59,7 +63,7 @@ async function fill(
   return (count * 1_000) / (performance.now() - started);
 }
 
-/** Does `work`; prints how long it took and the longest that the event loop was blocked. */
+/** Runs `work`, then prints its duration and the longest event-loop delay. */
 async function timed<T>(what: string, work: () => Promise<T>): Promise<T> {
   const delay = monitorEventLoopDelay({ resolution: 1 });
   delay.enable();
@@ -70,7 +74,7 @@ async function timed<T>(what: string, work: () => Promise<T>): Promise<T> {
   delay.disable();
   const [worstMs, usuallyMs] = [delay.max / 1e6 - 1, delay.percentile(99.9) / 1e6 - 1];
   console.log(
-    `${what}: ${Math.round(tookMs)} ms; loop held up to ${worstMs.toFixed(1)} ms, p99.9 ${usuallyMs.toFixed(1)} ms`,
+    `${what}: ${Math.round(tookMs)} ms; event-loop delay max ${worstMs.toFixed(1)} ms, p99.9 ${usuallyMs.toFixed(1)} ms`,
   );
   return result;
 }
@@ -98,12 +102,12 @@ async function main(keys: number): Promise<void> {
     }
     await ended;
     const killed = await timed(`open after SIGKILL, ${keys} keys`, () => open(directory));
-    await timed("hash", () => ask(killed, { kind: "hash" }));
+    await timed("hash", () => send(killed, { kind: "hash" }));
     await timed("compact", () =>
-      ask(killed, { kind: "compact", revision: killed.status().revision, physical: true }),
+      send(killed, { kind: "compact", revision: killed.status().revision, physical: true }),
     );
     await timed("delete 10,000 keys", () =>
-      ask(killed, { kind: "deleteRange", key: utf8("key/"), end: utf8("key/000010000") }),
+      send(killed, { kind: "deleteRange", key: utf8("key/"), end: utf8("key/000010000") }),
     );
     await timed("close with snapshot", () => killed.close());
     const stopped = await timed("open after a clean stop", () => open(directory));

@@ -1,4 +1,4 @@
-/** A world of the crash test, from its first power cut to its last. */
+/** Runs one simulation of crash.test.ts through all of its power cuts. */
 import { World } from "./world.ts";
 
 const CYCLES = 50;
@@ -8,7 +8,10 @@ export interface Cuts {
   readonly acknowledgements: number;
 }
 
-/** What world `seed` came to; `honest`: its disk keeps what it promises. Throws what the world found to be lost. */
+/**
+ * Runs the simulation for `seed` and throws if data is lost. If `honest` is false, the disk ignores
+ * O_DSYNC.
+ */
 export async function powerCuts(seed: number, honest: boolean): Promise<Cuts> {
   const world = new World({ seed, honest });
   try {

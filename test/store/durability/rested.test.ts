@@ -1,4 +1,7 @@
-/** A data directory that nobody opened for a week: what has a deadline has ended, and nothing has to be confirmed. */
+/**
+ * Tests a data directory that was unused for a week. It opens without manual confirmation, and
+ * overdue deadlines have fired.
+ */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,8 +15,8 @@ import { connect, Quorate } from "../../../src/sdk/index.ts";
 
 const WEEK_MS = 7 * 24 * 3_600_000;
 
-/** A connection to `path` as it was made a week ago. */
-async function aWeekAgo(path: string): Promise<Quorate> {
+/** Connects to `path` with the wall clock set back by one week. */
+async function connectAWeekAgo(path: string): Promise<Quorate> {
   const clock = { ...hostClock, wallMs: () => hostClock.wallMs() - WEEK_MS };
   const evaluate = (): Promise<never> => assert.fail("the replica knows every procedure");
   const own = { label: path, program: "test", strict: false, evaluate, clock };
@@ -22,10 +25,10 @@ async function aWeekAgo(path: string): Promise<Quorate> {
   return new Quorate(keyspace, { identity, sessionTtlMs: 10_000, clock, entropy: hostEntropy });
 }
 
-test("[DRV-5] the first call after a week gets what was held for an hour, and not what is held for a month (file:)", async () => {
+test("[DRV-5] after a week offline, a one-hour lease has expired and a five-week lease is still held (file:)", async () => {
   const path = mkdtempSync(join(tmpdir(), "quorate-rested-"));
-  const before = await aWeekAgo(path);
-  // More than are ended at once.
+  const before = await connectAWeekAgo(path);
+  // Take more leases than the store expires in one batch.
   for (let at = 0; at < 80; at++)
     assert.ok((await before.lock(`nightly/${at}`).lease({ ttlMs: 3_600_000 })).ok);
   assert.ok((await before.lock("monthly").lease({ ttlMs: 5 * WEEK_MS })).ok);

@@ -1,4 +1,4 @@
-/** Snapshots between members: read while newer ones take their place, kept while their member closes. */
+/** Tests snapshot transfers that race with a newer snapshot or with the member's shutdown. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "../../../src/base/prng.ts";
@@ -20,12 +20,13 @@ function baseAt(index: number): Base {
   return base;
 }
 
-test("[REP-11] a snapshot that is removed between being found and being opened is one that is not there: the transfer begins again", async () => {
+test("[REP-11] a transfer restarts if its snapshot is deleted just before it is opened", async () => {
   const disk = new SimDisk({ random: prng(1) }).mount(hostClock);
   const opened = await openDirectory(disk, hostClock, prng(2), { segmentBytes: 16 * 512 });
   await writeSnapshot(disk, hostClock, baseAt(3));
   await writeSnapshot(disk, hostClock, baseAt(5));
-  // Another write of a snapshot had listed what it removes before this one was pinned.
+  // Simulate a concurrent cleanup that chose this snapshot for deletion before the transfer pinned
+  // it.
   const replacing: Disk = {
     ...disk,
     open: async (name, options) => {
@@ -50,69 +51,72 @@ test("[REP-11] a snapshot that is removed between being found and being opened i
   ]);
 });
 
-/** Closes a member while `during` of the last chunk of a snapshot is under way; what was told, and what was done after the close. */
-async function closedDuring(during: "write" | "read"): Promise<readonly string[]> {
+/**
+ * Closes a member while it writes the last chunk of a snapshot or reads the snapshot back. Returns
+ * the reported events and errors, plus "renamed" for any rename after the close.
+ */
+async function closeDuring(during: "write" | "read"): Promise<readonly string[]> {
   const [from, to] = [1, 2].map((seed) => new SimDisk({ random: prng(seed) }).mount(hostClock));
   assert.ok(from !== undefined && to !== undefined);
   await writeSnapshot(from, hostClock, baseAt(5));
   const file = await from.open(snapshotName(5), { mode: "read" });
   const data = await file.read(0, 1 << 20);
   const opened = await openDirectory(to, hostClock, prng(3), { segmentBytes: 16 * 512 });
-  const heard: string[] = [];
-  let goOn = (): void => {};
-  const may = new Promise<void>((resolve) => (goOn = resolve));
+  const events: string[] = [];
+  let resume = (): void => {};
+  const resumed = new Promise<void>((resolve) => (resume = resolve));
   let isUnderWay = false;
-  const waits = (): Promise<void> => {
+  const block = (): Promise<void> => {
     isUnderWay = true;
-    return may;
+    return resumed;
   };
   let isClosed = false;
   const slow: Disk = {
     ...to,
     open: async (name, options) => {
-      if (during === "read" && options.mode === "read") await waits();
+      if (during === "read" && options.mode === "read") await block();
       const under = await to.open(name, options);
       const write = async (offset: number, bytes: Uint8Array): Promise<void> => {
         await under.write(offset, bytes);
-        if (during === "write") await waits();
+        if (during === "write") await block();
       };
       return { ...under, write };
     },
     rename: async (name, other) => {
-      if (isClosed) heard.push("renamed");
+      if (isClosed) events.push("renamed");
       await to.rename(name, other);
     },
   };
-  const catchUp = new SnapshotTransfer({
+  const transfer = new SnapshotTransfer({
     disk: slow,
     storage: new Storage(to, hostClock, opened),
     base: () => opened.base,
-    step: ({ kind }) => heard.push(kind),
-    failed: (error) => heard.push(String(error)),
+    step: ({ kind }) => events.push(kind),
+    failed: (error) => events.push(String(error)),
   });
   const config = { voters: [1, 2], outgoing: [], learners: [] };
   const snapshot = { index: 5, term: 1, source: 1, config };
-  catchUp.write({ snapshot, offset: 0, data, last: true });
+  transfer.write({ snapshot, offset: 0, data, last: true });
   await until(
     () => isUnderWay,
-    () => heard.join(),
+    () => events.join(),
   );
-  const closed = catchUp.close().then(() => (isClosed = true));
-  // As long as a close that waits for nothing would take.
+  const closed = transfer.close().then(() => (isClosed = true));
+  // Give `close()` enough time to finish if it wrongly does not wait.
   for (let turn = 0; turn < 20; turn++) await new Promise((done) => setImmediate(done));
-  goOn();
+  resume();
   await closed;
   await until(
-    () => heard.length > 0,
-    () => "nothing came of it",
+    () => events.length > 0,
+    () => "the transfer reported no event",
   );
-  return heard;
+  return events;
 }
 
-test("[DRV-8] closing waits for what is read back of a snapshot, which is not taken any more (one member)", async () => {
-  assert.deepEqual(await closedDuring("read"), ["chunkWritten"]);
+test("[DRV-8] close() waits while a received snapshot is read back, and does not install it", async () => {
+  assert.deepEqual(await closeDuring("read"), ["chunkWritten"]);
 });
 
-test("[DRV-8] closing while the last part of a snapshot is written is no failure of the disk (one member)", async () => {
-  assert.deepEqual(await closedDuring("write"), ["chunkWritten"]);
+test("[DRV-8] closing while the last chunk of a snapshot is written reports no disk error", async () => {
+  assert.deepEqual(await closeDuring("write"), ["chunkWritten"]);
 });

@@ -1,4 +1,4 @@
-/** When a driver writes snapshots by itself, and what they cost. */
+/** Tests when the driver takes automatic snapshots and how much it writes for them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
@@ -11,10 +11,10 @@ import { registry } from "../../../src/host/meter.ts";
 import { driverOptions } from "../../../src/server/options.ts";
 import { Machine, put, SEGMENT_BYTES } from "./machine.ts";
 
-test("[DRV-9] snapshots keep the log short while it grows, and older files go (one simulated node)", async () => {
+test("[DRV-9] automatic snapshots keep the log short, and old files are deleted", async () => {
   const machine = new Machine();
   const driver = await machine.open({ snapshotLogBytes: 2 * SEGMENT_BYTES });
-  for (let at = 0; at < 200; at++) await machine.ask(driver, put(`key-${at % 7}`, String(at)));
+  for (let at = 0; at < 200; at++) await machine.send(driver, put(`key-${at % 7}`, String(at)));
   await machine.pass(1_000);
   const names = await machine.until(machine.disk.mount(machine.clock).list());
   const numbers = segmentNumbers(names);
@@ -23,11 +23,11 @@ test("[DRV-9] snapshots keep the log short while it grows, and older files go (o
   assert.equal(snapshotNames(names).length, 1);
   machine.crash();
   const again = await machine.open();
-  const found = await machine.ask(again, { kind: "range", key: utf8(`key-${199 % 7}`) });
+  const found = await machine.send(again, { kind: "range", key: utf8(`key-${199 % 7}`) });
   assert.equal(found.kvs[0]?.value, "199");
 });
 
-test("[DRV-15] snapshots of a large state cost no more than three bytes for one of the log (one simulated node)", async () => {
+test("[DRV-15] snapshots of a large state write at most three bytes per byte of log", async () => {
   const costOf = async (snapshotLogShare: number): Promise<number> => {
     const machine = new Machine();
     const driver = await machine.open({ snapshotLogBytes: 2 * SEGMENT_BYTES, snapshotLogShare });
@@ -35,7 +35,7 @@ test("[DRV-15] snapshots of a large state cost no more than three bytes for one 
     const sizes = new Map<string, number>();
     const puts = 1_500;
     for (let at = 0; at < puts; at++) {
-      await machine.ask(driver, put(`key-${at}`, "v".repeat(300)));
+      await machine.send(driver, put(`key-${at}`, "v".repeat(300)));
       for (const name of snapshotNames(await machine.until(disk.list()))) {
         if (sizes.has(name)) continue;
         const file = await machine.until(disk.open(name, { mode: "read" }));
@@ -43,48 +43,54 @@ test("[DRV-15] snapshots of a large state cost no more than three bytes for one 
       }
     }
     const bytes = [...sizes.values()].reduce((sum, each) => sum + each, 0);
-    // Each put is a batch of its own, of one sector.
+    // Each put writes its own batch of one sector.
     return bytes / (puts * SECTOR_BYTES);
   };
   const [bounded, unbounded] = [await costOf(1 / 2), await costOf(0)];
-  assert.ok(bounded <= 3, `${bounded} bytes of snapshots for one of the log`);
-  assert.ok(unbounded > 4, `${unbounded} without the share`);
+  assert.ok(bounded <= 3, `${bounded} snapshot bytes per log byte`);
+  assert.ok(unbounded > 4, `${unbounded} snapshot bytes per log byte with snapshotLogShare 0`);
 });
 
-test("[DRV-15] a server keeps to that, whatever it is started with", () => {
+test("[DRV-15] a server sets snapshotLogShare to 1/2", () => {
   assert.equal(driverOptions({}, registry(), undefined).snapshotLogShare, 1 / 2);
 });
 
-/** A driver at which a snapshot that a client took has just held back a physical compaction. */
-async function heldBack(): Promise<{
+/**
+ * Blocks a physical compaction with a client's snapshot download, then lets the download finish.
+ */
+async function delayCompaction(): Promise<{
   readonly machine: Machine;
   readonly driver: Driver;
   readonly reply: () => Reply | undefined;
 }> {
   const machine = new Machine();
   const driver = await machine.open();
-  await machine.ask(driver, put("key", "once"));
-  const { revision } = await machine.ask(driver, put("key", "more"));
-  let goOn = (): void => {};
-  const taken = new Promise<void>((resolve) => (goOn = resolve));
+  await machine.send(driver, put("key", "once"));
+  const { revision } = await machine.send(driver, put("key", "more"));
+  let resume = (): void => {};
+  const taken = new Promise<void>((resolve) => (resume = resolve));
   const streaming = driver.snapshot(() => taken);
   let reply: Reply | undefined;
-  driver.submit({ kind: "compact", revision, physical: true }, undefined, (said) => (reply = said));
+  driver.submit(
+    { kind: "compact", revision, physical: true },
+    undefined,
+    (received) => (reply = received),
+  );
   await machine.pass(1_000);
-  assert.equal(reply, undefined, "the snapshot holds it back");
-  goOn();
+  assert.equal(reply, undefined, "the snapshot must block the compaction");
+  resume();
   await machine.until(streaming);
   return { machine, driver, reply: () => reply };
 }
 
-test("[DRV-12] a physical compaction is answered though a snapshot that a client takes held it back (one simulated node)", async () => {
-  const { machine, reply } = await heldBack();
+test("[DRV-12] a physical compaction completes after the snapshot download that blocked it ends", async () => {
+  const { machine, reply } = await delayCompaction();
   await machine.pass(60_000);
   assert.equal(reply()?.ok, true);
 });
 
-test("[DRV-8] closing ends though a snapshot that a client took held back a compaction (one simulated node)", async () => {
-  const { machine, driver } = await heldBack();
+test("[DRV-8] close() completes after a snapshot download has delayed a compaction", async () => {
+  const { machine, driver } = await delayCompaction();
   let closed = false;
   void driver.close().then(() => (closed = true));
   await machine.pass(60_000);

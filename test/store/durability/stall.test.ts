@@ -1,4 +1,4 @@
-/** What goes on while a disk is stalled, and when it goes on. */
+/** Tests the driver during and after a disk stall. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "../../../src/base/prng.ts";
@@ -10,39 +10,39 @@ import { openDriver } from "../../../src/store/driver/driver.ts";
 import type { Peers } from "../../../src/store/driver/peers.ts";
 import type { Clock } from "../../../src/base/ports/clock.ts";
 import { Cluster } from "../../../src/store/service/cluster/cluster.ts";
-import { forwarding } from "../../../src/store/service/cluster/forwarding.ts";
+import { withForwarding } from "../../../src/store/service/cluster/forwarding.ts";
 import { Forwarder } from "../../../src/store/service/peers/forwarder.ts";
 import { Machine, put, SEGMENT_BYTES } from "./machine.ts";
 
-/** As the clocks of hosts do, it moves between two looks. */
-function moving(clock: Clock): Clock {
-  let looks = 0;
+/** Wraps `clock` so that it advances between any two reads, as a real clock does. */
+function tickingClock(clock: Clock): Clock {
+  let reads = 0;
   return {
-    monotonicMs: () => clock.monotonicMs() + ++looks / 1e6,
+    monotonicMs: () => clock.monotonicMs() + ++reads / 1e6,
     wallMs: () => clock.wallMs(),
     after: (delayMs, fire) => clock.after(delayMs, fire),
     soon: (fire) => clock.soon(fire),
   };
 }
 
-const nobody: Peers = {
+const noPeers: Peers = {
   send: () => {},
   attach: () => {},
   members: () => {},
-  suppose: () => {},
+  setSeedPeers: () => {},
   close: () => Promise.resolve(),
 };
 
-test("[REP-12] [FWD-2] who decides alone goes on when its disk does, and carries out what waited (one simulated node)", async () => {
+test("[REP-12] [FWD-2] a single-member cluster recovers from a disk stall and runs the queued requests", async () => {
   const machine = new Machine();
-  const clock = moving(machine.clock);
+  const clock = tickingClock(machine.clock);
   const own = { name: "m1", clientUrls: [], peerUrls: ["http://h:1"] };
   const driver = await machine.until(
     openDriver({
       ...{ disk: machine.disk.mount(machine.clock), clock, entropy: prng(4) },
       ...{ procedures: procedureSet([]), label: "node", segmentBytes: SEGMENT_BYTES },
       cluster: {
-        ...{ id: 1, name: "m1", clientUrls: [], clusterId: 9n, peers: nobody },
+        ...{ id: 1, name: "m1", clientUrls: [], clusterId: 9n, peers: noPeers },
         initial: [{ id: 1, ...own, learner: false, identity: "" }],
       },
     }),
@@ -53,28 +53,28 @@ test("[REP-12] [FWD-2] who decides alone goes on when its disk does, and carries
     ...{ dial: () => Promise.reject(new Error("nobody")), clock, entropy: prng(5) },
     self: { id: 1, identity: "1", cluster: "9", formats: FORMATS, ...own },
     leader: () => cluster.leader(),
-    here: (asked, done) => {
-      assert.ok(asked.kind === "request");
-      driver.submit(asked.request, asked.caller, done, asked.identity);
+    runLocally: (forwarded, done) => {
+      assert.ok(forwarded.kind === "request");
+      driver.submit(forwarded.request, forwarded.caller, done, forwarded.identity);
     },
   });
   const cluster: Cluster = new Cluster({ driver, clock, entropy: prng(6), forwarder, own });
-  const asClients = forwarding(driver, forwarder);
+  const asClients = withForwarding(driver, forwarder);
   await machine.pass(2_000);
-  assert.equal(driver.standing().role, "leader");
+  assert.equal(driver.memberState().role, "leader");
   machine.disk.slowMs = 1_000;
   driver.submit(put("before"), undefined, () => {});
   await machine.pass(700);
   machine.disk.slowMs = 0;
-  assert.equal(driver.standing().leader, 0, "its disk is stalled");
+  assert.equal(driver.memberState().leader, 0, "there must be no leader during the stall");
   let reply: Reply | undefined;
-  asClients.submit(put("waits"), undefined, (said) => (reply = said));
+  asClients.submit(put("waits"), undefined, (received) => (reply = received));
   await machine.pass(5_000);
   assert.equal(stopped, undefined);
   assert.equal(reply?.ok, true);
 });
 
-test("[DRV-10] callers that are idle are closed in entries that fit the log, however long the disk is stalled (one simulated node)", async () => {
+test("[DRV-10] closing idle callers during a long disk stall never produces an oversized log entry", async () => {
   const machine = new Machine();
   const driver = await machine.open({ segmentBytes: 16 << 20, callerIdleMs: 5_000 });
   let stopped: Failure | undefined;

@@ -1,9 +1,13 @@
 /**
- * One simulated node under load that loses power at random points: what was acknowledged is written down outside, and
- * compared with what recovery finds.
+ * Simulates one node under load that loses power at random points. The simulation records
+ * acknowledged writes and compares them with the recovered state. See
+ * docs/internals/spec/replica.md.
  *
- * The invariants (docs/internals/spec/replica.md): DUR-1 every acknowledged write, lease and reply is there; DUR-2 no half
- * transaction; DUR-3 revisions never go back; DUR-4 a command repeated through its caller happens once.
+ * Invariants:
+ * - DUR-1 Every acknowledged write, lease and reply survives.
+ * - DUR-2 No transaction is partly applied.
+ * - DUR-3 The revision never decreases.
+ * - DUR-4 A command that is retried with the same caller stamp is applied once.
  */
 import assert from "node:assert/strict";
 import { inspect } from "node:util";
@@ -20,7 +24,7 @@ import type { Driver } from "../../../src/store/driver/api.ts";
 import { SimClock } from "../../support/sim-clock.ts";
 import { SimDisk } from "../../../src/testing/simulator/sim-disk.ts";
 
-/** Adds one to a counter: done twice, it shows. */
+/** Increments a counter, so that a duplicate execution is visible. */
 const count: Procedure<{ readonly key: string }, number> = procedure(
   "test/count@1",
   (tx, { key }) => {
@@ -37,11 +41,11 @@ const KEYS = 4;
 
 export interface WorldOptions {
   readonly seed: number;
-  /** False: the disk does not keep what a durable open promises. */
+  /** If false, the disk ignores O_DSYNC. */
   readonly honest?: boolean | undefined;
 }
 
-/** A command in flight when power was lost, to be repeated under its stamp. */
+/** A command that was in flight at the power cut. It is retried with the same stamp. */
 interface InFlight {
   readonly request: Request;
   readonly caller: CallerStamp;
@@ -53,7 +57,7 @@ export class World {
   #clock: SimClock;
   #driver: Driver | undefined;
   #nowMs = 0;
-  /** Latest acknowledged number of each key; numbers only grow. */
+  /** The latest acknowledged value of each key. Values only increase. */
   readonly #acknowledged = new Map<string, number>();
   readonly #leases = new Set<bigint>();
   #revision = 0;
@@ -72,12 +76,12 @@ export class World {
     this.#disk = new SimDisk({ random: this.#random, honest: options.honest });
   }
 
-  /** Opens, checks, works for a while, loses power. */
+  /** Opens the store, checks the recovered state, runs some load and cuts the power. */
   async cycle(): Promise<void> {
     await this.#open();
     if (this.#driver !== undefined) {
       await this.#check(this.#driver);
-      await this.#repeat(this.#driver);
+      await this.#retry(this.#driver);
       await this.#work(this.#driver);
     }
     this.#nowMs = this.#clock.monotonicMs() + 1;
@@ -87,7 +91,7 @@ export class World {
     this.crashes++;
   }
 
-  /** Opening itself can be interrupted: then the next cycle recovers from a half recovery. */
+  /** Opens the driver. Sometimes stops early, so that the power cut interrupts recovery. */
   async #open(): Promise<void> {
     const interrupted = this.#random.chance(1, 8) ? this.#random.below(12) : Infinity;
     const opening = openDriver({
@@ -125,39 +129,42 @@ export class World {
       `DUR-3 revision ${revision} after ${this.#revision} was acknowledged`,
     );
     for (const [key, number] of this.#acknowledged) {
-      const found = await this.#number(driver, key);
+      const found = await this.#readNumber(driver, key);
       assert.ok(found >= number, `DUR-1 ${key} is ${found}, ${number} was acknowledged`);
       this.#acknowledged.set(key, found);
     }
-    const [left, right] = [await this.#number(driver, "left"), await this.#number(driver, "right")];
+    const [left, right] = [
+      await this.#readNumber(driver, "left"),
+      await this.#readNumber(driver, "right"),
+    ];
     assert.equal(left, right, "DUR-2 two keys of one transaction differ");
-    const leases = await this.#ask(driver, { kind: "leases" });
+    const leases = await this.#send(driver, { kind: "leases" });
     assert.ok(leases !== undefined && "ids" in leases);
     for (const id of this.#leases)
       assert.ok(leases.ids.includes(id), `DUR-1 lease ${id} was acknowledged`);
-    // Sending the next command acknowledges the reply before it: only the last one may be asked for again.
+    // Only the latest command can be retried, because each command acknowledges the previous reply.
     if (this.#lastReply === undefined || this.#inFlight !== undefined) return;
     const { stamp, reply } = this.#lastReply;
     assert.deepEqual(
-      await this.#reply(driver, counting(), stamp),
+      await this.#reply(driver, countRequest(), stamp),
       reply,
-      "DUR-1 a stored reply is another one",
+      "DUR-1 the cached reply has changed",
     );
   }
 
-  /** What was in flight is sent again under its stamp: it must have happened once in the end. */
-  async #repeat(driver: Driver): Promise<void> {
+  /** Retries the command that was in flight, and checks that it was applied exactly once. */
+  async #retry(driver: Driver): Promise<void> {
     if (this.#inFlight !== undefined) {
       const { request, caller } = this.#inFlight;
       const reply = await this.#reply(driver, request, caller);
       if (reply === undefined) return;
       this.#counted++;
-      this.#answered(caller, reply);
+      this.#onReply(caller, reply);
     }
     assert.equal(
-      await this.#number(driver, "count"),
+      await this.#readNumber(driver, "count"),
       this.#counted,
-      "DUR-4 a repeated command happened twice or never",
+      "DUR-4 a retried command was not applied exactly once",
     );
   }
 
@@ -210,14 +217,14 @@ export class World {
     if (this.#inFlight !== undefined) return;
     const caller = { id: CALLER, sequence: this.#sequence, firstUnacked: this.#sequence };
     this.#sequence++;
-    this.#inFlight = { request: counting(), caller };
-    driver.submit(counting(), caller, (reply) => {
+    this.#inFlight = { request: countRequest(), caller };
+    driver.submit(countRequest(), caller, (reply) => {
       this.#counted++;
-      this.#answered(caller, reply);
+      this.#onReply(caller, reply);
     });
   }
 
-  #answered(stamp: CallerStamp, reply: Reply): void {
+  #onReply(stamp: CallerStamp, reply: Reply): void {
     if (!reply.ok) assert.fail(inspect(reply));
     this.acknowledgements++;
     this.#inFlight = undefined;
@@ -238,13 +245,13 @@ export class World {
     });
   }
 
-  async #number(driver: Driver, key: string): Promise<number> {
-    const found = await this.#ask(driver, { kind: "range", key: utf8(key) });
+  async #readNumber(driver: Driver, key: string): Promise<number> {
+    const found = await this.#send(driver, { kind: "range", key: utf8(key) });
     assert.ok(found !== undefined && "kvs" in found);
     return Number(found.kvs[0]?.value ?? "0");
   }
 
-  async #ask(driver: Driver, request: Request): Promise<Response | undefined> {
+  async #send(driver: Driver, request: Request): Promise<Response | undefined> {
     const reply = await this.#reply(driver, request);
     if (reply?.ok !== true) assert.fail(inspect(reply));
     return reply.response;
@@ -263,11 +270,11 @@ export class World {
   }
 }
 
-function counting(): Request {
+function countRequest(): Request {
   return { kind: "run", procedure: count.name, args: argsText({ key: "count" }, count.name) };
 }
 
-/** Lets every promise that can go on do so. */
+/** Lets pending promise callbacks run. */
 async function settle(): Promise<void> {
   for (let turn = 0; turn < 12; turn++) await Promise.resolve();
 }

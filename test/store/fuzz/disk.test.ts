@@ -1,7 +1,9 @@
 /**
- * The decoders of what lies on the disk, given bytes that are nearly right: they refuse or read, and do either quickly.
+ * Fuzzes the decoders of the on-disk formats. Each decoder must quickly accept or reject slightly
+ * corrupt input.
  *
- * Structure-aware: sectors keep valid checksums while their contents are changed, so the fuzz gets past them.
+ * The fuzzer recomputes checksums after most mutations, so that the input reaches the code behind
+ * the checksum test.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -15,13 +17,13 @@ import { Base } from "../../../src/store/keyspace/base.ts";
 import type { Change, Effects, Entry, MetaChange } from "../../../src/store/keyspace/effects.ts";
 import { decodeEntry, encodeEntry } from "../../../src/store/keyspace/entry-codec.ts";
 import { Importer } from "../../../src/store/keyspace/snapshot/import.ts";
-import type { Place, Position } from "../../../src/store/replica/log-format.ts";
+import type { SegmentId, Position } from "../../../src/store/replica/log-format.ts";
 import { encodeBatch, readBatch, SECTOR_BYTES } from "../../../src/store/replica/log-format.ts";
 import { fuzz, mutate } from "./inputs.ts";
 
 const SECTORS = 8;
-const PLACE: Place = { logId: 0xabcdef, segment: 3 };
-function someEffects(random: Prng): Effects {
+const PLACE: SegmentId = { logId: 0xabcdef, segment: 3 };
+function randomEffects(random: Prng): Effects {
   const key = `k${random.below(9)}` as Bytes;
   const id = BigInt(random.u32()) - BigInt(random.u32());
   const put: Change = {
@@ -47,8 +49,8 @@ function someEffects(random: Prng): Effects {
   return { revision: random.below(999), changes, meta: meta.slice(random.below(6)) };
 }
 
-function someEntry(random: Prng): Uint8Array {
-  const transactions = Array.from({ length: random.below(4) }, () => someEffects(random));
+function randomEntry(random: Prng): Uint8Array {
+  const transactions = Array.from({ length: random.below(4) }, () => randomEffects(random));
   const entry: Entry = {
     index: random.u32(),
     term: random.below(99),
@@ -60,22 +62,22 @@ function someEntry(random: Prng): Uint8Array {
   return writer.take();
 }
 
-test(`[LOG-4] damaged entries are read or refused as malformed`, () => {
-  const { accepted, inputs, isSpread } = fuzz((random) => {
-    const array = someEntry(random);
+test(`[LOG-4] a corrupt entry is either decoded or rejected as malformed`, () => {
+  const { accepted, inputs, hasEnoughInputs } = fuzz((random) => {
+    const array = randomEntry(random);
     const longer = random.chance(1, 8) ? Uint8Array.of(...array, ...array) : array;
     mutate(random, longer);
     decodeEntry(longer, 0, random.chance(1, 8) ? random.below(longer.length + 1) : longer.length);
     return true;
   });
-  if (isSpread)
+  if (hasEnoughInputs)
     assert.ok(
       accepted > inputs / 20 && accepted < inputs,
-      `${accepted} accepted: too tame or too wild`,
+      `${accepted} inputs were accepted: the mutations are too weak or too strong`,
     );
 });
 
-/** Gives a sector whose contents were changed the checksum that goes with them. */
+/** Recomputes the checksum of a mutated sector. */
 function reseal(segment: Uint8Array, sector: number): void {
   const at = sector * SECTOR_BYTES;
   const seed =
@@ -88,7 +90,7 @@ function reseal(segment: Uint8Array, sector: number): void {
   );
 }
 
-function someSegment(random: Prng): Uint8Array {
+function randomSegment(random: Prng): Uint8Array {
   const segment = new Uint8Array(SECTORS * SECTOR_BYTES);
   let sector = 0;
   let checksum = 0;
@@ -103,7 +105,7 @@ function someSegment(random: Prng): Uint8Array {
   return segment;
 }
 
-/** What a power cut leaves: some sectors at the end of what was written never arrived. */
+/** Simulates a torn write by zeroing some of the last written sectors. */
 function tear(random: Prng, segment: Uint8Array): void {
   let last = SECTORS - 1;
   while (last > 0 && segment[last * SECTOR_BYTES + 3] === 0) last--;
@@ -123,23 +125,23 @@ function mutateSegment(random: Prng, segment: Uint8Array): void {
     if (way < 4) array.fill(0);
     else if (way < 7)
       segment.copyWithin(at, random.below(SECTORS) * SECTOR_BYTES, at + SECTOR_BYTES);
-    // The header and the start of the payload are where lengths stand.
+    // Favour the first 24 bytes, which contain the length fields.
     else mutate(random, random.chance(1, 2) ? array.subarray(0, 24) : array);
     if (random.chance(3, 4)) reseal(segment, sector);
   }
 }
 
-test(`[LOG-4] damaged segments are read, cut or refused with a place inside them`, () => {
+test(`[LOG-4] a corrupt segment is read, truncated, or rejected with a valid sector number`, () => {
   const seen = { batch: 0, end: 0, torn: 0, damage: 0 };
-  const { inputs, isSpread } = fuzz((random) => {
-    const segment = someSegment(random);
+  const { inputs, hasEnoughInputs } = fuzz((random) => {
+    const segment = randomSegment(random);
     mutateSegment(random, segment);
     let position: Position = {
       nextNumber: random.chance(1, 4) ? undefined : 1,
       checksum: random.chance(1, 4) ? undefined : 0,
     };
     for (let sector = 0, reads = 0; ; reads++) {
-      assert.ok(reads <= SECTORS, "reading a segment comes to an end");
+      assert.ok(reads <= SECTORS, "reading a segment must terminate");
       const found = readBatch(segment, sector, PLACE, position);
       seen[found.kind]++;
       if (found.kind === "damage")
@@ -152,12 +154,12 @@ test(`[LOG-4] damaged segments are read, cut or refused with a place inside them
       position = { nextNumber: found.batch.number + 1, checksum: found.batch.checksum };
     }
   });
-  if (!isSpread) return;
+  if (!hasEnoughInputs) return;
   for (const [kind, times] of Object.entries(seen))
     assert.ok(times > inputs / 100, `${kind} was seen ${times} times`);
 });
 
-function someSnapshot(random: Prng): Uint8Array {
+function randomSnapshot(random: Prng): Uint8Array {
   const base = new Base();
   for (let index = 1; index < 5; index++) {
     const put: Change = {
@@ -182,7 +184,7 @@ function someSnapshot(random: Prng): Uint8Array {
   return writer.take();
 }
 
-/** Gives every frame that still has its bounds the checksum of what is in it. */
+/** Recomputes the checksum of each frame whose length still fits in `array`. */
 function resealFrames(array: Uint8Array): void {
   const view = new DataView(array.buffer, array.byteOffset, array.length);
   for (let at = 0; at + 8 <= array.length;) {
@@ -193,13 +195,14 @@ function resealFrames(array: Uint8Array): void {
   }
 }
 
-test(`[LOG-4] damaged snapshots are read or refused as malformed`, () => {
+test(`[LOG-4] a corrupt snapshot is either decoded or rejected as malformed`, () => {
   fuzz((random) => {
-    const array = someSnapshot(random);
+    const array = randomSnapshot(random);
     mutate(random, array);
     if (random.chance(7, 8)) resealFrames(array);
     const importer = new Importer();
-    if (addFrames(importer, array) !== array.length) throw new Malformed("it ends inside a record");
+    if (addFrames(importer, array) !== array.length)
+      throw new Malformed("the snapshot ends inside a record");
     importer.take();
     return true;
   });

@@ -1,8 +1,9 @@
 /**
- * The frames of the native protocol, given bytes that are nearly right and arrive in pieces: both sides read or refuse
- * them, and do either quickly; what is read can be written and reads the same.
+ * Fuzzes the native protocol with slightly corrupt frames that arrive in pieces. Client and server
+ * must quickly accept or reject them. An accepted message must survive a round trip through the
+ * codec.
  *
- * Structure-aware: real messages of every kind, most damage inside frames whose length is still right.
+ * The inputs start as real messages of every kind. Most mutations leave the frame length intact.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -22,13 +23,13 @@ import { fuzz, mutate } from "./inputs.ts";
 
 const FRAME_BYTES_MAX: number = 1 << 16;
 
-function someKey(random: Prng): Bytes {
+function randomKey(random: Prng): Bytes {
   return "k\xff\0\x80".repeat(random.below(20)).slice(0, random.below(60)) as Bytes;
 }
 
-function someTxn(random: Prng, depth: number): TxnRequest {
-  const key = someKey(random);
-  const inner: TxnRequest["success"] = depth > 0 ? [someTxn(random, depth - 1)] : [];
+function randomTxn(random: Prng, depth: number): TxnRequest {
+  const key = randomKey(random);
+  const inner: TxnRequest["success"] = depth > 0 ? [randomTxn(random, depth - 1)] : [];
   return {
     kind: "txn",
     compare: [
@@ -41,15 +42,15 @@ function someTxn(random: Prng, depth: number): TxnRequest {
   };
 }
 
-function someRequest(random: Prng): Request {
-  const key = someKey(random);
+function randomRequest(random: Prng): Request {
+  const key = randomKey(random);
   const id = BigInt(random.u32()) - BigInt(random.u32());
   return random.pick<Request>([
     { kind: "put", key, value: key, lease: id },
     { kind: "range", key, end: key, revision: random.below(99) },
     { kind: "run", procedure: "a/b@1", args: utf8('{"list":[1,"two",null]}'), prefix: key },
     { kind: "deleteRange", key },
-    someTxn(random, random.below(6)),
+    randomTxn(random, random.below(6)),
     { kind: "leaseGrant", id, ttlMs: random.u32() },
     { kind: "leaseKeepAlive", id },
     { kind: "alarm", action: "get" },
@@ -60,14 +61,14 @@ function someRequest(random: Prng): Request {
 
 function clientMessage(random: Prng): ClientMessage {
   const id = random.u32();
-  const key = someKey(random);
+  const key = randomKey(random);
   return random.pick<ClientMessage>([
     { kind: "hello", program: "billing", version: "0.1.0" },
-    { kind: "request", id, request: someRequest(random) },
+    { kind: "request", id, request: randomRequest(random) },
     {
       kind: "request",
       id,
-      request: someRequest(random),
+      request: randomRequest(random),
       caller: { id: 5n, sequence: id, firstUnacked: random.below(9) },
     },
     { kind: "watchOpen", id, request: { key, end: key, startRevision: -1, without: "put" } },
@@ -89,7 +90,7 @@ function clientMessage(random: Prng): ClientMessage {
   ]);
 }
 
-function someFailure(random: Prng): Failure {
+function randomFailure(random: Prng): Failure {
   return failure("COMPACTED", {
     object: "watch k",
     what: "is gone",
@@ -102,8 +103,8 @@ function someFailure(random: Prng): Failure {
 function serverMessage(random: Prng): ServerMessage {
   const id = random.u32();
   const kv: KeyValue = {
-    key: someKey(random),
-    value: someKey(random),
+    key: randomKey(random),
+    value: randomKey(random),
     createRevision: 1,
     modRevision: random.u32(),
     version: 2,
@@ -120,15 +121,15 @@ function serverMessage(random: Prng): ServerMessage {
       of: "range",
       reply: { ok: true, response: { revision: id, kvs, more: false, count: kvs.length } },
     },
-    { kind: "reply", id, of: "put", reply: { ok: false, failure: someFailure(random) } },
+    { kind: "reply", id, of: "put", reply: { ok: false, failure: randomFailure(random) } },
     { kind: "watchStarted", id, revision: random.below(99) },
     { kind: "watchBatch", id, batch: { revision: id, events, partial: false } },
-    { kind: "watchEnded", id, failure: someFailure(random) },
-    { kind: "goAway", failure: someFailure(random) },
+    { kind: "watchEnded", id, failure: randomFailure(random) },
+    { kind: "goAway", failure: randomFailure(random) },
     { kind: "snapshotPart", id, bytes: kv.value },
-    { kind: "snapshotEnded", id, failure: random.chance(1, 2) ? someFailure(random) : undefined },
+    { kind: "snapshotEnded", id, failure: random.chance(1, 2) ? randomFailure(random) : undefined },
     { kind: "members", urls: ["http://a:1", "http://b:2"], leaderUrls: ["http://a:1"] },
-    { kind: "ordered", id, reply: { ok: false, failure: someFailure(random) } },
+    { kind: "ordered", id, reply: { ok: false, failure: randomFailure(random) } },
     {
       kind: "ordered",
       id,
@@ -145,8 +146,8 @@ function serverMessage(random: Prng): ServerMessage {
   ]);
 }
 
-/** Some frames; most are damaged behind their length. */
-function someFrames<T>(codec: Codec<T>, random: Prng, make: (random: Prng) => T): Uint8Array {
+/** Returns a few mutated frames. The length prefixes usually stay intact. */
+function randomFrames<T>(codec: Codec<T>, random: Prng, make: (random: Prng) => T): Uint8Array {
   const writer = new FrameWriter(codec, FRAME_BYTES_MAX);
   const bounds = [0];
   for (let left = 1 + random.below(4); left > 0; left--) {
@@ -161,7 +162,7 @@ function someFrames<T>(codec: Codec<T>, random: Prng, make: (random: Prng) => T)
   return random.chance(1, 8) ? array.subarray(0, random.below(array.length + 1)) : array;
 }
 
-/** Reads `array` as it might arrive; how many messages there were. */
+/** Feeds `array` to a reader in random pieces. Returns the number of decoded messages. */
 function readPieces<T>(codec: Codec<T>, random: Prng, array: Uint8Array): number {
   const reader = new FrameReader(codec, FRAME_BYTES_MAX);
   const again = new FrameReader(codec, 2 * FRAME_BYTES_MAX);
@@ -192,14 +193,14 @@ for (const [side, codec, make] of [
   ["a client", clientCodec, clientMessage],
   ["a server", serverCodec, serverMessage],
 ] as const) {
-  test(`[NAT-7] damaged streams of frames from ${side} are read or refused as malformed`, () => {
+  test(`[NAT-7] corrupt frames from ${side} are either decoded or rejected as malformed`, () => {
     let messages = 0;
-    const { accepted, inputs, isSpread } = fuzz((random) => {
+    const { accepted, inputs, hasEnoughInputs } = fuzz((random) => {
       const read = codec as Codec<unknown>;
-      messages += readPieces(read, random, someFrames(read, random, make));
+      messages += readPieces(read, random, randomFrames(read, random, make));
       return true;
     });
-    if (!isSpread) return;
+    if (!hasEnoughInputs) return;
     assert.ok(accepted > inputs / 20 && accepted < inputs, `${accepted} accepted`);
     assert.ok(messages > inputs / 2, `${messages} messages were read`);
   });

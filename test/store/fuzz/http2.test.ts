@@ -1,8 +1,9 @@
 /**
- * HTTP/2, given bytes that are nearly right and arrive in pieces: header blocks are read or refused, and a connection ends
- * in an error that it tells its peer, or goes on; nothing is thrown, everybody who was told of a stream is told its end.
+ * Fuzzes the HTTP/2 server with slightly corrupt input that arrives in pieces. A connection must
+ * either continue or send GOAWAY. It must never throw, and must report the end of every stream that
+ * it opened.
  *
- * Structure-aware: whole conversations of real frames, most damage inside payloads whose length is still right.
+ * The inputs start as sequences of real frames. Most mutations leave the frame header intact.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,13 +14,13 @@ import { HpackDecoder } from "../../../src/server/http2/hpack-decoder.ts";
 import { encodeBlock } from "../../../src/server/http2/hpack-encoder.ts";
 import type { HeaderField } from "../../../src/server/http2/hpack-static.ts";
 import * as by from "../../server/http2/frames.ts";
-import { errorsOf, frame, POST, Served } from "../../server/http2/frames.ts";
+import { errorsOf, frame, POST, TestConnection } from "../../server/http2/frames.ts";
 import { ModelEncoder } from "../../server/http2/hpack-model.ts";
 import { fuzz, mutate } from "./inputs.ts";
 
 const HEAD = encodeBlock([[":status", "200"]]);
 
-function someFields(random: Prng): readonly HeaderField[] {
+function randomFields(random: Prng): readonly HeaderField[] {
   const more: readonly HeaderField[] = [
     ["content-type", "application/grpc"],
     ["grpc-timeout", `${random.below(99)}S`],
@@ -29,16 +30,16 @@ function someFields(random: Prng): readonly HeaderField[] {
   return [...POST, ...more.slice(random.below(5))];
 }
 
-test(`[H2-9] damaged header blocks are read or refused, and what is read reads the same when written`, () => {
-  const { accepted, inputs, isSpread } = fuzz((random) => {
-    const twin = new ModelEncoder(random);
+test(`[H2-9] a corrupt header block is rejected, or decodes to fields that survive a round trip`, () => {
+  const { accepted, inputs, hasEnoughInputs } = fuzz((random) => {
+    const encoder = new ModelEncoder(random);
     const decoder = new HpackDecoder();
     try {
       for (let left = 1 + random.below(3); left > 0; left--) {
-        const block = Uint8Array.from(twin.block(someFields(random), true));
+        const block = Uint8Array.from(encoder.block(randomFields(random), true));
         if (random.chance(1, 2)) mutate(random, block);
         const fields = decoder.decode(block, 0, block.length, 1 << 20);
-        assert.ok(fields !== undefined, "a short block has no long list");
+        assert.ok(fields !== undefined, "a short block cannot exceed the header list limit");
         const again = encodeBlock(fields);
         assert.deepEqual(new HpackDecoder().decode(again, 0, again.length, 1 << 20), fields);
       }
@@ -48,14 +49,14 @@ test(`[H2-9] damaged header blocks are read or refused, and what is read reads t
     }
     return true;
   });
-  if (!isSpread) return;
+  if (!hasEnoughInputs) return;
   assert.ok(accepted > inputs / 20 && accepted < inputs, `${accepted} accepted`);
 });
 
-/** What an honest client might send: `last` is the newest of its streams. */
-function honestFrame(random: Prng, twin: ModelEncoder, last: number, next: () => number): Buffer {
+/** Returns a frame that a well-behaved client might send. `last` is the id of its newest stream. */
+function validFrame(random: Prng, encoder: ModelEncoder, last: number, next: () => number): Buffer {
   const id = random.chance(3, 4) ? last : 1 + 2 * random.below((last + 1) / 2);
-  const block = (): number[] => twin.block(someFields(random), true);
+  const block = (): number[] => encoder.block(randomFields(random), true);
   if (last < 0 || random.chance(2, 5))
     return frame(FRAME.headers, FLAG.endHeaders | random.below(2), next(), block());
   return random.pick([
@@ -67,7 +68,7 @@ function honestFrame(random: Prng, twin: ModelEncoder, last: number, next: () =>
   ])();
 }
 
-function wildFrame(random: Prng, last: number, next: () => number): Buffer {
+function arbitraryFrame(random: Prng, last: number, next: () => number): Buffer {
   const id = random.pick([0, 1, last, last + 1, last + 2]);
   const octets = Buffer.alloc(random.below(300), random.below(256));
   return random.pick([
@@ -80,16 +81,16 @@ function wildFrame(random: Prng, last: number, next: () => number): Buffer {
   ])();
 }
 
-/** A client's side, most of whose damage is inside payloads. */
-function someConversation(random: Prng): Buffer {
+/** Returns all bytes that a client sends on one connection. Most mutations are inside payloads. */
+function randomConversation(random: Prng): Buffer {
   let last = -1;
   const nextId = (): number => (last += 2);
-  const twin = new ModelEncoder(random);
+  const encoder = new ModelEncoder(random);
   const frames = Array.from({ length: 1 + random.below(12) }, () => {
     const wild = random.chance(1, 12);
     const each = wild
-      ? wildFrame(random, Math.max(1, last), nextId)
-      : honestFrame(random, twin, last, nextId);
+      ? arbitraryFrame(random, Math.max(1, last), nextId)
+      : validFrame(random, encoder, last, nextId);
     if (random.chance(1, 12)) mutate(random, each.subarray(random.chance(1, 8) ? 0 : 9));
     return each;
   });
@@ -98,8 +99,8 @@ function someConversation(random: Prng): Buffer {
   return random.chance(1, 8) ? all.subarray(0, random.below(all.length + 1)) : all;
 }
 
-/** A service that answers, pauses, resets and writes at random. */
-function serve(served: Served, random: Prng): void {
+/** Installs a service that responds, pauses, resets and writes at random. */
+function serve(served: TestConnection, random: Prng): void {
   served.onOpened = ({ stream }) => {
     if (random.chance(1, 8)) return stream.reset(8);
     stream.respond(HEAD, random.chance(1, 8));
@@ -113,32 +114,39 @@ function serve(served: Served, random: Prng): void {
   };
 }
 
-test(`[H2-9] damaged conversations end in an error that is said, or go on`, () => {
+test(`[H2-9] a connection with corrupt input either continues or ends with one GOAWAY`, () => {
   const ends = new Map<string, number>();
   let streams = 0;
-  const { accepted, inputs, isSpread } = fuzz((random) => {
-    const served = new Served();
+  const { accepted, inputs, hasEnoughInputs } = fuzz((random) => {
+    const served = new TestConnection();
     serve(served, random);
-    const all = someConversation(random);
+    const all = randomConversation(random);
     const errors: string[] = [];
     for (let at = 0; at < all.length;) {
       const end = at + 1 + random.below(all.length);
       errors.push(...errorsOf(served.send(all.subarray(at, end))));
-      if (random.chance(1, 4)) for (const { stream } of served.told.values()) stream.resume();
+      if (random.chance(1, 4)) for (const { stream } of served.records.values()) stream.resume();
       at = end;
     }
     const away = errors.filter((each) => each.startsWith("GOAWAY"));
-    assert.equal(away.length, served.connection.over ? 1 : 0, "an end is said once");
+    assert.equal(
+      away.length,
+      served.connection.ended ? 1 : 0,
+      "GOAWAY must be sent once, and only when the connection ends",
+    );
     served.connection.lost();
-    for (const { closed } of served.told.values()) assert.equal(closed, 1);
-    streams += served.told.size;
-    const how = away[0] ?? "goes on";
+    for (const { closed } of served.records.values()) assert.equal(closed, 1);
+    streams += served.records.size;
+    const how = away[0] ?? "open";
     ends.set(how, (ends.get(how) ?? 0) + 1);
     return away.length === 0;
   });
-  if (!isSpread) return;
+  if (!hasEnoughInputs) return;
   assert.ok(accepted > inputs / 20 && accepted < inputs, `${accepted} accepted`);
   assert.ok(streams > inputs / 2, `${streams} streams`);
   for (const code of [1, 3, 5, 6, 9])
-    assert.ok((ends.get(`GOAWAY ${code}`) ?? 0) > inputs / 1_000, `GOAWAY ${code} was seen`);
+    assert.ok(
+      (ends.get(`GOAWAY ${code}`) ?? 0) > inputs / 1_000,
+      `GOAWAY ${code} occurred too rarely`,
+    );
 });

@@ -1,5 +1,6 @@
 /**
- * Bytes that are nearly right, for decoders: each input is made from a seed, so that a failure is repeated by one.
+ * Helpers for fuzzing decoders. Each input is generated from a seed, so the seed reproduces a
+ * failure.
  */
 import assert from "node:assert/strict";
 import { performance } from "node:perf_hooks";
@@ -11,12 +12,15 @@ import { seeds } from "../../support/effort.ts";
 const INPUTS = 1_000_000;
 const SHORT_MS = 1_000;
 const SLOWEST_MS = 100;
-/** Fewer inputs, as when one is repeated, say nothing about how the fuzz is spread. */
-const SPREAD_FROM = 5_000;
-/** Values at which lengths, counts and signs turn over. */
+/** The minimum number of inputs for checking the distribution of outcomes. */
+const SAMPLE_MIN = 5_000;
+/** Boundary values for lengths, counts and sign bits. */
 const EDGES: readonly number[] = [0, 1, 0x7f, 0x80, 0xff];
 
-/** Changes a few places of `array`: bits, edge values, runs of one byte, pieces copied elsewhere. */
+/**
+ * Mutates `array` in a few places: flips a bit, writes a boundary value, fills a run or copies a
+ * slice.
+ */
 export function mutate(random: Prng, array: Uint8Array): void {
   if (array.length === 0) return;
   for (let left = 1 + random.below(4); left > 0; left--) {
@@ -38,16 +42,17 @@ export function mutate(random: Prng, array: Uint8Array): void {
   }
 }
 
-/** What the inputs came to. */
-export interface Fuzzed {
+export interface FuzzResult {
   readonly inputs: number;
   readonly accepted: number;
-  /** Whether there were enough inputs to say how they are spread. */
-  readonly isSpread: boolean;
+  /** True if there were enough inputs to check the distribution of outcomes. */
+  readonly hasEnoughInputs: boolean;
 }
 
-/** Runs `read` on many inputs: any error but Malformed fails, and so does one that takes long. */
-export function fuzz(read: (random: Prng) => boolean): Fuzzed {
+/**
+ * Calls `read` with many seeds. Fails if a call is slow or throws anything other than `Malformed`.
+ */
+export function fuzz(read: (random: Prng) => boolean): FuzzResult {
   let accepted = 0;
   let inputs = 0;
   for (const seed of seeds({ count: INPUTS, ms: SHORT_MS })) {
@@ -60,20 +65,20 @@ export function fuzz(read: (random: Prng) => boolean): Fuzzed {
         throw new Error(`QUORATE_SEED=${seed}: ${String(error)}`, { cause: error });
     }
     let tookMs = performance.now() - started;
-    // A pause of the machine is not the decoder's: what is slow must be slow again.
-    if (tookMs > SLOWEST_MS) tookMs = Math.min(tookMs, again(read, seed));
+    // Measure a slow input again, because the machine may have paused.
+    if (tookMs > SLOWEST_MS) tookMs = Math.min(tookMs, cpuTimeMs(read, seed));
     assert.ok(tookMs <= SLOWEST_MS, `QUORATE_SEED=${seed} takes ${tookMs} ms`);
   }
-  return { inputs, accepted, isSpread: inputs >= SPREAD_FROM };
+  return { inputs, accepted, hasEnoughInputs: inputs >= SAMPLE_MIN };
 }
 
-/** How long the same input takes of the processor, ms: what the machine does meanwhile does not count. */
-function again(read: (random: Prng) => boolean, seed: number): number {
+/** Runs the input again and returns its CPU time in ms, which excludes other processes. */
+function cpuTimeMs(read: (random: Prng) => boolean, seed: number): number {
   const started = process.cpuUsage();
   try {
     read(prng(seed));
   } catch {
-    // Judged above.
+    // `fuzz` has already checked this error.
   }
   const { user, system } = process.cpuUsage(started);
   return (user + system) / 1_000;

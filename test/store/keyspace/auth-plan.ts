@@ -1,11 +1,14 @@
-/** Random orders about few users, roles and ranges: most meet something that is there. */
+/**
+ * Generates random auth commands. There are only a few users, roles and ranges, so most commands
+ * refer to existing ones.
+ */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { Prng } from "../../../src/base/prng.ts";
 import type { AuthOrder, KeyRange } from "../../../src/contract/auth.ts";
 
 export const USERS: readonly string[] = ["root", "ann", "bob", "Zoë"];
 export const ROLES: readonly string[] = ["root", "r1", "r2", "r3"];
-/** A hash in the form that is stored; of nothing in particular. */
+/** A well-formed password hash with arbitrary content. */
 export const SOME_HASH: string = `$scrypt$ln=4,r=8,p=1$${"A".repeat(22)}$${"B".repeat(43)}`;
 const KEYS = ["a", "a\0", "ab", "b", "c", "d"] as readonly string[] as readonly Bytes[];
 const ENDS = ["\0", "b", "c", "e", "a\0"] as readonly string[] as readonly Bytes[];
@@ -16,7 +19,7 @@ export function randomKeyRange(random: Prng): KeyRange {
   return random.chance(1, 3) ? { key } : { key, end: random.pick(ENDS) };
 }
 
-export function randomOrder(random: Prng): AuthOrder {
+export function randomAuthCommand(random: Prng): AuthOrder {
   const name = random.chance(1, 30) ? "" : random.pick(USERS);
   const role = random.chance(1, 30) ? "" : random.pick(ROLES);
   const dice = random.below(40);

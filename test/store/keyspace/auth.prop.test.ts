@@ -1,21 +1,24 @@
-/** Users and roles at the head and in the base against the twin, over commits, lost leaderships, logs and snapshots. */
+/**
+ * Compares users and roles with the reference model across commits, rollbacks, log replay and
+ * snapshots.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../../../src/base/codec.ts";
 import { prng } from "../../../src/base/prng.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
 import type { AuthShowRequest } from "../../../src/contract/requests.ts";
-import { shown, userHash } from "../../../src/store/keyspace/auth/show.ts";
+import { showAuth, userHash } from "../../../src/store/keyspace/auth/show.ts";
 import { namesOf } from "../../../src/store/keyspace/auth/users.ts";
 import { Base } from "../../../src/store/keyspace/base.ts";
 import { decodeEntry, encodeEntry } from "../../../src/store/keyspace/entry-codec.ts";
 import { exportWork } from "../../../src/store/keyspace/snapshot/export.ts";
 import { Importer } from "../../../src/store/keyspace/snapshot/import.ts";
 import { AuthModel } from "./auth-model.ts";
-import { randomOrder, ROLES, USERS } from "./auth-plan.ts";
-import { Bench } from "./head-bench.ts";
+import { randomAuthCommand, ROLES, USERS } from "./auth-plan.ts";
+import { HeadFixture } from "./head-bench.ts";
 
-const QUESTIONS: readonly AuthShowRequest[] = [
+const QUERIES: readonly AuthShowRequest[] = [
   { kind: "authShow", of: "state" },
   { kind: "authShow", of: "users" },
   { kind: "authShow", of: "roles" },
@@ -23,29 +26,29 @@ const QUESTIONS: readonly AuthShowRequest[] = [
   ...ROLES.map((name) => ({ kind: "authShow", of: "role", name }) as const),
 ];
 
-/** All that is told of users and roles. */
-function told(base: Base): readonly unknown[] {
-  return QUESTIONS.map((question) => {
-    const answer = shown(base.users, question, 0);
-    return "code" in answer ? answer.details : answer;
+/** Returns the results of all `QUERIES`. */
+function queryAll(base: Base): readonly unknown[] {
+  return QUERIES.map((query) => {
+    const result = showAuth(base.users, query, 0);
+    return "code" in result ? result.details : result;
   });
 }
 
-function toldByTwin(twin: AuthModel): readonly unknown[] {
-  const { enabled, revision: authRevision } = twin;
+function queryModel(model: AuthModel): readonly unknown[] {
+  const { enabled, revision: authRevision } = model;
   const nothing = { revision: 0, enabled, authRevision, names: [], permissions: [] };
   const byKey = (a: { readonly key: string }, b: { readonly key: string }): number =>
     a.key < b.key ? -1 : a.key > b.key ? 1 : 0;
-  return QUESTIONS.map(({ of, name = "" }) => {
-    const user = twin.users.find((each) => each.name === name);
-    const role = twin.roles.find((each) => each.name === name);
+  return QUERIES.map(({ of, name = "" }) => {
+    const user = model.users.find((each) => each.name === name);
+    const role = model.roles.find((each) => each.name === name);
     switch (of) {
       case "state":
         return nothing;
       case "users":
-        return { ...nothing, names: namesOf(twin.users) };
+        return { ...nothing, names: namesOf(model.users) };
       case "roles":
-        return { ...nothing, names: namesOf(twin.roles) };
+        return { ...nothing, names: namesOf(model.roles) };
       case "user":
         if (user === undefined) return { reason: "userMissing" };
         return { ...nothing, names: [...user.roles].sort() };
@@ -57,30 +60,30 @@ function toldByTwin(twin: AuthModel): readonly unknown[] {
   });
 }
 
-function copied(base: Base): Base {
+function restoreFromSnapshot(base: Base): Base {
   const importer = new Importer();
   for (const record of exportWork(base)) importer.add(record);
   return importer.take();
 }
 
 for (let seed = 1; seed <= 60; seed++) {
-  test(`[AUTH-2] orders do what the twin says, or are refused as it refuses them (seed ${seed})`, () => {
+  test(`[AUTH-2] auth commands have the same results and errors as in the reference model (seed ${seed})`, () => {
     const random = prng(seed);
-    const bench = new Bench();
+    const fixture = new HeadFixture();
     const follower = new Base();
-    const committed = { twin: new AuthModel() };
-    let head = committed.twin.copy();
+    const committed = { model: new AuthModel() };
+    let head = committed.model.copy();
     for (let step = 0; step < 120; step++) {
-      const order = randomOrder(random);
-      const refused = head.copy().order(order);
-      const reply = bench.head.evaluate(
+      const order = randomAuthCommand(random);
+      const refused = head.copy().apply(order);
+      const reply = fixture.head.evaluate(
         { kind: "auth", order },
         undefined,
-        bench.time,
+        fixture.time,
         SYSTEM,
       ).reply;
       if (refused === undefined) {
-        head.order(order);
+        head.apply(order);
         assert.ok(reply.ok, reply.ok ? "" : `${order.kind}: ${reply.failure.what}`);
         assert.deepEqual(reply.response, { revision: 1, authRevision: head.revision });
       } else {
@@ -88,28 +91,28 @@ for (let seed = 1; seed <= 60; seed++) {
         assert.equal(reply.failure.details?.["reason"], refused);
       }
       if (random.chance(1, 12)) {
-        bench.head.rollback();
-        head = committed.twin.copy();
+        fixture.head.rollback();
+        head = committed.model.copy();
       }
       if (random.chance(1, 3)) {
-        const transactions = bench.head.seal(++bench.index);
+        const transactions = fixture.head.seal(++fixture.index);
         const writer = new ByteWriter();
-        const entry = { index: bench.index, term: 1, time: bench.time, transactions };
+        const entry = { index: fixture.index, term: 1, time: fixture.time, transactions };
         encodeEntry(writer, entry);
-        bench.base.apply(entry, bench.time);
-        bench.head.committed(bench.index);
+        fixture.base.apply(entry, fixture.time);
+        fixture.head.committed(fixture.index);
         follower.apply({ index: entry.index, term: entry.term, ...decodeEntry(writer.view()) }, 0);
-        committed.twin = head.copy();
-        assert.deepEqual(told(bench.base), toldByTwin(committed.twin));
+        committed.model = head.copy();
+        assert.deepEqual(queryAll(fixture.base), queryModel(committed.model));
       }
     }
-    // What follows the log, and what is read from a snapshot, is the same to the last record.
-    assert.equal(userHash(follower.users), userHash(bench.base.users));
-    assert.equal(follower.users.bytes, bench.base.users.bytes);
-    const restored = copied(bench.base);
-    assert.equal(userHash(restored.users), userHash(bench.base.users));
-    assert.deepEqual(told(restored), told(bench.base));
-    assert.equal(restored.bytes, bench.base.bytes);
-    assert.equal(bench.base.revision, 1, "no order takes a revision of the keyspace");
+    // The follower and a restored snapshot must have exactly the leader's users and roles.
+    assert.equal(userHash(follower.users), userHash(fixture.base.users));
+    assert.equal(follower.users.bytes, fixture.base.users.bytes);
+    const restored = restoreFromSnapshot(fixture.base);
+    assert.equal(userHash(restored.users), userHash(fixture.base.users));
+    assert.deepEqual(queryAll(restored), queryAll(fixture.base));
+    assert.equal(restored.bytes, fixture.base.bytes);
+    assert.equal(fixture.base.revision, 1, "auth commands must not advance the keyspace revision");
   });
 }

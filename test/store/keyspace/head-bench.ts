@@ -1,4 +1,7 @@
-/** A head over a base without a replica: the test seals, applies and rolls back itself. */
+/**
+ * A test fixture with a `Head` and a `Base` but no replica. The test itself seals, applies and
+ * rolls back entries.
+ */
 import assert from "node:assert/strict";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { ErrorCode } from "../../../src/base/errors.ts";
@@ -17,11 +20,11 @@ import { Base } from "../../../src/store/keyspace/base.ts";
 import type { HeadOptions } from "../../../src/store/keyspace/head.ts";
 import { Head } from "../../../src/store/keyspace/head.ts";
 
-/** Text as bytes. */
+/** Casts `text` to `Bytes`. */
 export const b = (text: string): Bytes => text as Bytes;
 
-/** A base with its head and what the replica would do between them. */
-export class Bench {
+/** Connects a `Head` to its `Base`, as the replica would. */
+export class HeadFixture {
   readonly base = new Base();
   readonly head: Head;
   index = 0;
@@ -48,11 +51,11 @@ export class Bench {
     assert.ok(reply.ok, reply.ok ? "" : reply.failure.what);
     return reply.response as ResponseOf[C["kind"]];
   }
-  /** What the procedure gave back. */
+  /** Runs a procedure and returns its result. */
   result(command: RunRequest): unknown {
     return dataOf(this.ok(command).result);
   }
-  refused(command: Command, code: ErrorCode, caller?: CallerStamp): void {
+  assertRejects(command: Command, code: ErrorCode, caller?: CallerStamp): void {
     const reply = this.send(command, caller);
     assert.ok(!reply.ok, "should have been refused");
     assert.equal(reply.failure.code, code, reply.failure.what);

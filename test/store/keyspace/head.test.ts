@@ -3,13 +3,13 @@ import { test } from "node:test";
 import { after } from "../../../src/base/bytes.ts";
 import type { Command } from "../../../src/contract/requests.ts";
 import { finish } from "../../../src/contract/range.ts";
-import { b, Bench, proc, put, run, stamp } from "./head-bench.ts";
+import { b, HeadFixture, proc, put, run, stamp } from "./head-bench.ts";
 
-test("[HEAD-OVERLAY] the base sees nothing before apply; later evaluations do (one replica)", () => {
-  const bench = new Bench();
-  bench.ok(put("k", "1"));
-  assert.equal(bench.read("k"), undefined);
-  const seen = bench.ok({
+test("[HEAD-OVERLAY] an uncommitted write is visible to later commands, but not in the base", () => {
+  const fixture = new HeadFixture();
+  fixture.ok(put("k", "1"));
+  assert.equal(fixture.read("k"), undefined);
+  const seen = fixture.ok({
     kind: "txn",
     compare: [],
     success: [{ kind: "range", key: b("k") }],
@@ -17,15 +17,15 @@ test("[HEAD-OVERLAY] the base sees nothing before apply; later evaluations do (o
   });
   const [first] = seen.responses;
   assert.ok(first?.kind === "range" && first.kvs[0]?.value === "1");
-  bench.commit();
-  assert.equal(bench.read("k"), "1");
+  fixture.commit();
+  assert.equal(fixture.read("k"), "1");
 });
 
-test("[HEAD-OVERLAY] a transaction reads a past revision that is not committed yet (one replica)", () => {
-  const bench = new Bench();
-  const { revision } = bench.ok(put("k", "1"));
-  bench.ok(put("k", "2"));
-  const past = bench.ok({
+test("[HEAD-OVERLAY] a transaction can read a past revision that is not yet committed", () => {
+  const fixture = new HeadFixture();
+  const { revision } = fixture.ok(put("k", "1"));
+  fixture.ok(put("k", "2"));
+  const past = fixture.ok({
     kind: "txn",
     compare: [],
     success: [{ kind: "range", key: b("k"), revision }],
@@ -34,13 +34,13 @@ test("[HEAD-OVERLAY] a transaction reads a past revision that is not committed y
   assert.ok(past?.kind === "range" && past.kvs[0]?.value === "1");
 });
 
-test("[HEAD-ROLLBACK] a rollback leaves keys, leases, callers and alarms as if never evaluated (one replica)", () => {
-  const used = new Bench();
-  const fresh = new Bench();
-  for (const bench of [used, fresh]) {
-    bench.ok({ kind: "leaseGrant", id: 5n, ttlMs: 60_000 });
-    bench.ok(put("k", "1", 5n));
-    bench.commit();
+test("[HEAD-ROLLBACK] a rollback undoes all uncommitted changes to keys, leases, callers and alarms", () => {
+  const used = new HeadFixture();
+  const fresh = new HeadFixture();
+  for (const fixture of [used, fresh]) {
+    fixture.ok({ kind: "leaseGrant", id: 5n, ttlMs: 60_000 });
+    fixture.ok(put("k", "1", 5n));
+    fixture.commit();
   }
   used.ok({ kind: "leaseRevoke", id: 5n });
   used.ok({ kind: "leaseGrant", id: 6n, ttlMs: 60_000 });
@@ -61,85 +61,85 @@ test("[HEAD-ROLLBACK] a rollback leaves keys, leases, callers and alarms as if n
   ] as readonly Command[]) {
     assert.deepEqual(used.send(command), fresh.send(command));
   }
-  used.refused(put("x", "1"), "CALLER_UNKNOWN", stamp(1));
+  used.assertRejects(put("x", "1"), "CALLER_UNKNOWN", stamp(1));
 });
 
-test("[HEAD-OVERLAY] uncommitted bytes are bounded: OVERLOADED until a commit (one replica)", () => {
-  const bench = new Bench();
+test("[HEAD-OVERLAY] at the limit of uncommitted bytes, writes fail with OVERLOADED until the next commit", () => {
+  const fixture = new HeadFixture();
   const value = "v".repeat(1 << 20);
   let sent = 0;
   for (; sent < 100; sent++) {
-    const reply = bench.send(put(`k${sent}`, value));
+    const reply = fixture.send(put(`k${sent}`, value));
     if (reply.ok) continue;
     assert.deepEqual([reply.failure.code, reply.failure.outcome], ["OVERLOADED", "definite"]);
     break;
   }
-  assert.ok(sent > 1 && sent < 20, `${sent} MiB were taken`);
-  bench.commit();
-  bench.ok(put("after", "1"));
+  assert.ok(sent > 1 && sent < 20, `${sent} MiB were accepted`);
+  fixture.commit();
+  fixture.ok(put("after", "1"));
 });
 
-test("[HEAD-OVERLAY] answers that are kept count as uncommitted bytes (one replica)", () => {
-  const bench = new Bench();
-  bench.ok({ kind: "callerOpen", id: 7n });
-  bench.ok(put("big", "v".repeat(1 << 20)));
-  bench.commit();
+test("[HEAD-OVERLAY] cached replies count as uncommitted bytes", () => {
+  const fixture = new HeadFixture();
+  fixture.ok({ kind: "callerOpen", id: 7n });
+  fixture.ok(put("big", "v".repeat(1 << 20)));
+  fixture.commit();
   let sent = 0;
-  for (; !bench.head.full; sent++) {
+  for (; !fixture.head.full; sent++) {
     const success = [put("small", "x"), { kind: "range", key: b("big") }] as const;
-    bench.ok({ kind: "txn", compare: [], success, failure: [] }, stamp(sent + 1));
+    fixture.ok({ kind: "txn", compare: [], success, failure: [] }, stamp(sent + 1));
   }
-  assert.ok(sent > 1 && sent < 20, `${sent} answers were kept`);
+  assert.ok(sent > 1 && sent < 20, `${sent} replies were cached`);
 });
 
-test("[HEAD-LIMITS] a transaction changes at most 10,000 keys, whole or not at all (one replica)", () => {
-  const bench = new Bench();
+test("[HEAD-LIMITS] a transaction that would change more than 10,000 keys fails and changes nothing", () => {
+  const fixture = new HeadFixture();
   for (let at = 0; at <= 10_000; at++) {
-    bench.ok(put(`k/${at}`, ""));
-    if (at % 2_000 === 0) bench.commit();
+    fixture.ok(put(`k/${at}`, ""));
+    if (at % 2_000 === 0) fixture.commit();
   }
-  bench.commit();
-  bench.refused({ kind: "deleteRange", key: b("k/"), end: b("k0") }, "TOO_LARGE");
-  const { revision } = bench.ok({ kind: "alarm", action: "get" });
-  assert.equal(revision, bench.base.revision, "nothing was changed");
-  bench.ok({ kind: "deleteRange", key: b("k/0") });
-  assert.equal(bench.ok({ kind: "deleteRange", key: b("k/"), end: b("k0") }).deleted, 10_000);
+  fixture.commit();
+  fixture.assertRejects({ kind: "deleteRange", key: b("k/"), end: b("k0") }, "TOO_LARGE");
+  const { revision } = fixture.ok({ kind: "alarm", action: "get" });
+  assert.equal(revision, fixture.base.revision, "nothing was changed");
+  fixture.ok({ kind: "deleteRange", key: b("k/0") });
+  assert.equal(fixture.ok({ kind: "deleteRange", key: b("k/"), end: b("k0") }).deleted, 10_000);
 });
 
-test("[HEAD-LIMITS] a range with too many keys to delete is refused whole, and the remedy named empties it page by page (one replica)", () => {
-  const bench = new Bench();
+test("[HEAD-LIMITS] deleting too many keys fails, and deleting them page by page as the error suggests works", () => {
+  const fixture = new HeadFixture();
   for (let at = 0; at < 25_000; at++) {
-    bench.ok(put(`k/${at}`, ""));
-    if (at % 2_000 === 0) bench.commit();
+    fixture.ok(put(`k/${at}`, ""));
+    if (at % 2_000 === 0) fixture.commit();
   }
-  bench.commit();
+  fixture.commit();
   const range = { key: b("k/"), end: b("k0") };
-  const reply = bench.send({ kind: "deleteRange", ...range });
+  const reply = fixture.send({ kind: "deleteRange", ...range });
   assert.ok(!reply.ok && reply.failure.code === "TOO_LARGE");
-  assert.match(reply.failure.remedy, /page by page: read 10000 keys .* up to just behind the last/);
+  assert.match(reply.failure.remedy, /page by page: read 10000 keys .* through the last/);
   let pages = 0;
   for (;;) {
-    const read = bench.base.range({ kind: "range", ...range, keysOnly: true, limit: 10_000 });
+    const read = fixture.base.range({ kind: "range", ...range, keysOnly: true, limit: 10_000 });
     assert.ok(!("code" in read));
     const { kvs } = finish(read);
     const [first, last] = [kvs[0], kvs.at(-1)];
     if (first === undefined || last === undefined) break;
-    bench.ok({ kind: "deleteRange", key: first.key, end: after(last.key) });
-    bench.commit();
+    fixture.ok({ kind: "deleteRange", key: first.key, end: after(last.key) });
+    fixture.commit();
     pages++;
   }
   assert.equal(pages, 3);
-  assert.equal(bench.base.versions.liveKeys, 0);
+  assert.equal(fixture.base.versions.liveKeys, 0);
 });
 
-test("[HEAD-LIMITS] a request holds at most 1.5 MiB (one replica)", () => {
-  const bench = new Bench();
-  bench.refused(put("k", "v".repeat(1.5 * (1 << 20))), "TOO_LARGE");
-  bench.ok(put("k", "v".repeat(1.5 * (1 << 20) - 1)));
+test("[HEAD-LIMITS] a request larger than 1.5 MiB is rejected", () => {
+  const fixture = new HeadFixture();
+  fixture.assertRejects(put("k", "v".repeat(1.5 * (1 << 20))), "TOO_LARGE");
+  fixture.ok(put("k", "v".repeat(1.5 * (1 << 20) - 1)));
 });
 
-test("[HEAD-LIMITS] nested transactions share the budget of 128 operations (one replica)", () => {
-  const bench = new Bench();
+test("[HEAD-LIMITS] nested transactions share the limit of 128 operations", () => {
+  const fixture = new HeadFixture();
   const ranges = (count: number) =>
     Array.from({ length: count }, () => ({ kind: "range" as const, key: b("k") }));
   const txn = (outer: number, inner: number): Command => ({
@@ -151,68 +151,72 @@ test("[HEAD-LIMITS] nested transactions share the budget of 128 operations (one 
     ],
     failure: [],
   });
-  bench.ok(txn(100, 28));
-  bench.refused(txn(100, 29), "TOO_MANY_OPERATIONS");
-  bench.refused(txn(129, 0), "TOO_MANY_OPERATIONS");
+  fixture.ok(txn(100, 28));
+  fixture.assertRejects(txn(100, 29), "TOO_MANY_OPERATIONS");
+  fixture.assertRejects(txn(129, 0), "TOO_MANY_OPERATIONS");
 });
 
-test("[HEAD-LEASE] a lease with many keys goes in pages, and no key joins it meanwhile (one replica)", () => {
-  const bench = new Bench();
-  bench.ok({ kind: "leaseGrant", id: 5n, ttlMs: 3_600_000 });
+test("[HEAD-LEASE] a lease with many keys is revoked in batches, and accepts no new key meanwhile", () => {
+  const fixture = new HeadFixture();
+  fixture.ok({ kind: "leaseGrant", id: 5n, ttlMs: 3_600_000 });
   for (let at = 0; at < 11_000; at++) {
-    bench.ok(put(`k/${at}`, "", 5n));
-    if (at % 2_000 === 0) bench.commit();
+    fixture.ok(put(`k/${at}`, "", 5n));
+    if (at % 2_000 === 0) fixture.commit();
   }
-  bench.commit();
-  bench.ok({ kind: "leaseRevoke", id: 5n });
-  bench.refused(put("late", "", 5n), "LEASE_NOT_FOUND");
-  bench.commit();
-  assert.deepEqual(bench.base.leases.expired(bench.time, 10), [5n], "the rest is due at once");
+  fixture.commit();
+  fixture.ok({ kind: "leaseRevoke", id: 5n });
+  fixture.assertRejects(put("late", "", 5n), "LEASE_NOT_FOUND");
+  fixture.commit();
+  assert.deepEqual(
+    fixture.base.leases.expired(fixture.time, 10),
+    [5n],
+    "the partly revoked lease must expire at once",
+  );
   let pages = 1;
-  for (; bench.head.expire(5n); pages++) bench.commit();
+  for (; fixture.head.expire(5n); pages++) fixture.commit();
   assert.equal(pages, 3);
-  assert.equal(bench.base.versions.liveKeys, 0);
-  assert.deepEqual(bench.base.leases.ids(), []);
-  assert.equal(bench.head.expire(5n), false);
+  assert.equal(fixture.base.versions.liveKeys, 0);
+  assert.deepEqual(fixture.base.leases.ids(), []);
+  assert.equal(fixture.head.expire(5n), false);
 });
 
-test("[HEAD-LEASE] id 0 gets a free id; a key put again without the lease survives it (one replica)", () => {
-  const bench = new Bench();
-  bench.ok({ kind: "leaseGrant", id: 100n, ttlMs: 1 });
-  const { id, ttlMs } = bench.ok({ kind: "leaseGrant", id: 0n, ttlMs: 1 });
+test("[HEAD-LEASE] a grant with id 0 gets an unused id, and a put without the lease detaches a key", () => {
+  const fixture = new HeadFixture();
+  fixture.ok({ kind: "leaseGrant", id: 100n, ttlMs: 1 });
+  const { id, ttlMs } = fixture.ok({ kind: "leaseGrant", id: 0n, ttlMs: 1 });
   assert.deepEqual([id, ttlMs], [101n, 1_000]);
-  bench.ok(put("a", "1", id));
-  bench.ok(put("b", "1", id));
-  bench.ok(put("a", "2"));
-  bench.ok({ kind: "leaseRevoke", id });
-  bench.commit();
-  assert.deepEqual([bench.read("a"), bench.read("b")], ["2", undefined]);
+  fixture.ok(put("a", "1", id));
+  fixture.ok(put("b", "1", id));
+  fixture.ok(put("a", "2"));
+  fixture.ok({ kind: "leaseRevoke", id });
+  fixture.commit();
+  assert.deepEqual([fixture.read("a"), fixture.read("b")], ["2", undefined]);
 });
 
-test("[HEAD-QUOTA] 256 writers never exceed the quota, and raise the alarm (one replica)", () => {
+test("[HEAD-QUOTA] uncommitted writes cannot exceed the quota, and reaching it raises NOSPACE", () => {
   const quotaBytes = 100_000;
-  const bench = new Bench({ quotaBytes });
+  const fixture = new HeadFixture({ quotaBytes });
   let taken = 0;
   for (let at = 0; at < 256; at++) {
-    const reply = bench.send(put(`k${at}`, "v".repeat(900)));
+    const reply = fixture.send(put(`k${at}`, "v".repeat(900)));
     if (reply.ok) taken++;
     else assert.deepEqual([reply.failure.code, reply.failure.outcome], ["QUOTA", "definite"]);
-    if (at % 64 === 63) bench.commit();
-    assert.ok(bench.base.bytes <= quotaBytes, `${bench.base.bytes} bytes`);
+    if (at % 64 === 63) fixture.commit();
+    assert.ok(fixture.base.bytes <= quotaBytes, `${fixture.base.bytes} bytes`);
   }
-  bench.commit();
-  assert.ok(taken > 80 && taken < 112, `${taken} were taken`);
-  assert.deepEqual([...bench.base.alarms], ["NOSPACE"]);
+  fixture.commit();
+  assert.ok(taken > 80 && taken < 112, `${taken} writes were accepted`);
+  assert.deepEqual([...fixture.base.alarms], ["NOSPACE"]);
 });
 
-test("[HEAD-QUOTA] with the alarm on only what grows the store fails (one replica)", () => {
+test("[HEAD-QUOTA] during a NOSPACE alarm, only commands that grow the store fail", () => {
   const grow = proc("t/grow@1", (tx) => tx.put(b("p"), b("1")));
   const shrink = proc("t/shrink@1", (tx) => tx.delete(b("a")));
-  const bench = new Bench({}, [grow, shrink]);
-  bench.ok(put("a", "1"));
-  bench.ok(put("b", "1"));
-  bench.ok({ kind: "alarm", action: "activate", alarm: "NOSPACE" });
-  bench.commit();
+  const fixture = new HeadFixture({}, [grow, shrink]);
+  fixture.ok(put("a", "1"));
+  fixture.ok(put("b", "1"));
+  fixture.ok({ kind: "alarm", action: "activate", alarm: "NOSPACE" });
+  fixture.commit();
   const withPut: Command = { kind: "txn", compare: [], success: [put("c", "")], failure: [] };
   for (const command of [
     put("c", ""),
@@ -220,21 +224,24 @@ test("[HEAD-QUOTA] with the alarm on only what grows the store fails (one replic
     run("t/grow@1"),
     { kind: "leaseGrant", id: 1n, ttlMs: 1 } as const,
   ]) {
-    bench.refused(command, "QUOTA");
+    fixture.assertRejects(command, "QUOTA");
   }
-  bench.ok(run("t/shrink@1"));
-  bench.ok({ kind: "deleteRange", key: b("b") });
-  bench.ok({ kind: "compact", revision: bench.base.revision });
-  assert.deepEqual(bench.ok({ kind: "alarm", action: "deactivate", alarm: "NOSPACE" }).alarms, []);
-  bench.ok(put("c", ""));
+  fixture.ok(run("t/shrink@1"));
+  fixture.ok({ kind: "deleteRange", key: b("b") });
+  fixture.ok({ kind: "compact", revision: fixture.base.revision });
+  assert.deepEqual(
+    fixture.ok({ kind: "alarm", action: "deactivate", alarm: "NOSPACE" }).alarms,
+    [],
+  );
+  fixture.ok(put("c", ""));
 });
 
-test("[HEAD-COMPACT] takes effect at the head at once, and refuses what is gone or not yet there (one replica)", () => {
-  const bench = new Bench();
-  for (const value of ["1", "2", "3"]) bench.ok(put("k", value));
-  bench.refused({ kind: "compact", revision: 5 }, "FUTURE_REVISION");
-  bench.ok({ kind: "compact", revision: 3 });
-  bench.refused({ kind: "compact", revision: 3 }, "COMPACTED");
+test("[HEAD-COMPACT] a compaction takes effect before it commits, and rejects compacted or future revisions", () => {
+  const fixture = new HeadFixture();
+  for (const value of ["1", "2", "3"]) fixture.ok(put("k", value));
+  fixture.assertRejects({ kind: "compact", revision: 5 }, "FUTURE_REVISION");
+  fixture.ok({ kind: "compact", revision: 3 });
+  fixture.assertRejects({ kind: "compact", revision: 3 }, "COMPACTED");
   const old: Command = {
     kind: "txn",
     compare: [],
@@ -244,9 +251,9 @@ test("[HEAD-COMPACT] takes effect at the head at once, and refuses what is gone 
     ],
     failure: [],
   };
-  bench.refused(old, "COMPACTED");
-  bench.commit();
-  finish(bench.base.compactWork());
-  bench.refused(old, "COMPACTED");
-  assert.equal(bench.read("x"), undefined);
+  fixture.assertRejects(old, "COMPACTED");
+  fixture.commit();
+  finish(fixture.base.compactWork());
+  fixture.assertRejects(old, "COMPACTED");
+  assert.equal(fixture.read("x"), undefined);
 });

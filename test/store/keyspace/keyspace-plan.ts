@@ -1,6 +1,6 @@
 /**
- * Random requests for the comparison of keyspaces: few keys, few leases, so that collisions are the rule, and a share
- * of requests that must be refused.
+ * Generates random requests for comparing keyspaces. There are only a few keys and leases, so
+ * requests often collide. Some requests are invalid on purpose.
  */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { Prng } from "../../../src/base/prng.ts";
@@ -28,15 +28,15 @@ const ENDS = ["b", "c", "\0", "e", "a"] as readonly string[] as readonly Bytes[]
 const VALUES = ["", "1", "2", "\u00ff"] as readonly string[] as readonly Bytes[];
 const LEASES = [1n, 2n, -3n, 9n];
 
-/** Bounds of a single key, of a range (empty ones too) or of everything from a key on. */
-export function bounds(random: Prng): { readonly key: Bytes; readonly end?: Bytes } {
+/** Returns a single key, a range (possibly empty) or an open-ended range. */
+export function randomBounds(random: Prng): { readonly key: Bytes; readonly end?: Bytes } {
   const key = random.chance(1, 60) ? ("" as Bytes) : random.pick(KEYS);
   if (random.chance(1, 2)) return { key };
   if (random.chance(1, 6)) return { key: "\0" as Bytes, end: "\0" as Bytes };
   return { key, end: random.pick(ENDS) };
 }
 
-/** A past, present or not yet existing revision, or none. */
+/** Returns a past, current or future revision, or `undefined`. */
 function revisionNear(random: Prng, revision: number): number | undefined {
   if (random.chance(1, 2)) return undefined;
   if (random.chance(1, 20)) return revision + 1 + random.below(3);
@@ -48,7 +48,7 @@ export function randomRange(random: Prng, revision: number): RangeRequest {
     random.chance(1, 8) ? random.below(revision + 2) : undefined;
   return {
     kind: "range",
-    ...bounds(random),
+    ...randomBounds(random),
     revision: revisionNear(random, revision),
     limit: random.chance(1, 3) ? random.below(4) : undefined,
     sort: random.chance(1, 3)
@@ -85,12 +85,12 @@ function randomPut(random: Prng): PutRequest {
 }
 
 function randomDelete(random: Prng): DeleteRangeRequest {
-  return { kind: "deleteRange", ...bounds(random), prevKv: random.chance(1, 2) };
+  return { kind: "deleteRange", ...randomBounds(random), prevKv: random.chance(1, 2) };
 }
 
 function randomCompare(random: Prng, revision: number): Compare {
   const result = random.pick(["equal", "greater", "less", "notEqual"] as const);
-  const where = bounds(random);
+  const where = randomBounds(random);
   switch (random.below(5)) {
     case 0:
       return { ...where, result, target: { kind: "version", value: random.below(3) } };
@@ -124,7 +124,9 @@ export function randomTxn(random: Prng, revision: number, depth: number): TxnReq
   };
 }
 
-/** Any command that the twin knows, seen from a head at `revision`. */
+/**
+ * Returns a random command that the reference model supports. `revision` is the current revision.
+ */
 export function randomCommand(random: Prng, revision: number): Command {
   const dice = random.below(40);
   if (dice < 14) return randomPut(random);

@@ -7,10 +7,10 @@ import { dataOf } from "../../../src/contract/json-data.ts";
 import type { Tx } from "../../../src/contract/procedure.ts";
 import { Suspension } from "../../../src/contract/suspension.ts";
 import { ProcedureTx } from "../../../src/contract/procedure-tx.ts";
-import { b, Bench, proc, put, run } from "./head-bench.ts";
+import { b, HeadFixture, proc, put, run } from "./head-bench.ts";
 
-test("[PROC-ATOMIC] a throw drops the procedure's own writes and nothing else (one replica)", () => {
-  const bench = new Bench({}, [
+test("[PROC-ATOMIC] when a procedure throws, only its own writes are discarded", () => {
+  const fixture = new HeadFixture({}, [
     proc("t/throws@1", (tx) => {
       tx.put(b("half"), b("1"));
       throw new TypeError("boom");
@@ -20,31 +20,31 @@ test("[PROC-ATOMIC] a throw drops the procedure's own writes and nothing else (o
       return { at: tx.commitRevision, now: tx.now, list: [tx.commitRevision] };
     }),
   ]);
-  const { result, revision } = bench.ok(run("t/writes@1"));
-  assert.deepEqual(dataOf(result), { at: revision, now: bench.time, list: [revision] });
-  const reply = bench.send(run("t/throws@1"));
+  const { result, revision } = fixture.ok(run("t/writes@1"));
+  assert.deepEqual(dataOf(result), { at: revision, now: fixture.time, list: [revision] });
+  const reply = fixture.send(run("t/throws@1"));
   assert.ok(!reply.ok);
   assert.deepEqual([reply.failure.code, reply.failure.outcome], ["INVALID", "definite"]);
   assert.match(reply.failure.what, /boom/);
-  bench.refused(run("t/none@1"), "PROCEDURE_UNKNOWN");
-  bench.commit();
-  assert.deepEqual([bench.read("half"), bench.read("whole")], [undefined, "1"]);
+  fixture.assertRejects(run("t/none@1"), "PROCEDURE_UNKNOWN");
+  fixture.commit();
+  assert.deepEqual([fixture.read("half"), fixture.read("whole")], [undefined, "1"]);
 });
 
-test("[PROC-REVISION] the commit's revision cannot be compared, calculated with or stored (one replica)", () => {
-  const bench = new Bench({}, [
+test("[PROC-REVISION] a procedure cannot compare, add to, store or print commitRevision", () => {
+  const fixture = new HeadFixture({}, [
     proc("t/compares@1", (tx) => tx.commitRevision > 3),
     proc("t/adds@1", (tx) => tx.commitRevision + 1),
     proc("t/stores@1", (tx) => tx.put(b("k"), b(JSON.stringify({ at: tx.commitRevision })))),
     proc("t/prints@1", (tx) => `${tx.commitRevision}`),
   ]);
   for (const name of ["compares", "adds", "stores", "prints"])
-    bench.refused(run(`t/${name}@1`), "INVALID");
-  assert.equal(bench.head.openCount, 0);
+    fixture.assertRejects(run(`t/${name}@1`), "INVALID");
+  assert.equal(fixture.head.openCount, 0);
 });
 
-test("[PROC-JSON] arguments are the procedure's own copy, and results must be JSON data (one replica)", () => {
-  const bench = new Bench({}, [
+test("[PROC-JSON] a procedure gets a copy of its arguments and must return JSON data", () => {
+  const fixture = new HeadFixture({}, [
     proc("t/mutates@1", (_tx, args: { n: number }) => ++args.n),
     proc("t/bigint@1", () => ({ id: 5n })),
     proc("t/nan@1", () => Number.NaN),
@@ -55,34 +55,35 @@ test("[PROC-JSON] arguments are the procedure's own copy, and results must be JS
     }),
   ]);
   const args = { n: 1 };
-  assert.equal(bench.result(run("t/mutates@1", args)), 2);
+  assert.equal(fixture.result(run("t/mutates@1", args)), 2);
   assert.equal(args.n, 1);
-  for (const name of ["bigint", "nan", "cycle"]) bench.refused(run(`t/${name}@1`), "INVALID");
+  for (const name of ["bigint", "nan", "cycle"])
+    fixture.assertRejects(run(`t/${name}@1`), "INVALID");
 });
 
-test("[PROC-LIMITS] at most 96 reads and 96 writes; leases must exist (one replica)", () => {
+test("[PROC-LIMITS] a procedure fails with more than 96 reads or 96 writes, or with an unknown lease", () => {
   const many = (count: number, step: (tx: Tx, at: number) => void) => (tx: Tx) => {
     for (let at = 0; at < count; at++) step(tx, at);
   };
   const reads = (tx: Tx, at: number): void => void tx.get(b(`k${at}`));
   const writes = (tx: Tx, at: number): void => tx.put(b(`k${at}`), b(""));
-  const bench = new Bench({}, [
+  const fixture = new HeadFixture({}, [
     proc("t/r96@1", many(96, reads)),
     proc("t/r97@1", many(97, reads)),
     proc("t/w96@1", many(96, writes)),
     proc("t/w97@1", many(97, writes)),
     proc("t/lease@1", (tx) => tx.put(b("k"), b(""), { lease: 5n })),
   ]);
-  bench.ok(run("t/r96@1"));
-  bench.ok(run("t/w96@1"));
-  bench.refused(run("t/r97@1"), "TOO_MANY_OPERATIONS");
-  bench.refused(run("t/w97@1"), "TOO_MANY_OPERATIONS");
-  bench.refused(run("t/lease@1"), "LEASE_NOT_FOUND");
+  fixture.ok(run("t/r96@1"));
+  fixture.ok(run("t/w96@1"));
+  fixture.assertRejects(run("t/r97@1"), "TOO_MANY_OPERATIONS");
+  fixture.assertRejects(run("t/w97@1"), "TOO_MANY_OPERATIONS");
+  fixture.assertRejects(run("t/lease@1"), "LEASE_NOT_FOUND");
 });
 
-test("[PROC-TX] reads see own writes, ranges merge them, age puts them last (one replica)", () => {
+test("[PROC-TX] get, range and byAge see the procedure's own writes", () => {
   const keys = (kvs: readonly { readonly key: Bytes }[]): string => kvs.map((kv) => kv.key).join();
-  const bench = new Bench({}, [
+  const fixture = new HeadFixture({}, [
     proc("t/reads@1", (tx) => {
       tx.delete(b("b"));
       tx.put(b("a"), b("new"));
@@ -96,14 +97,14 @@ test("[PROC-TX] reads see own writes, ranges merge them, age puts them last (one
       ];
     }),
   ]);
-  for (const key of ["d", "c", "b"]) bench.ok(put(key, ""));
-  bench.commit();
-  assert.deepEqual(bench.result(run("t/reads@1")), [true, 1, "a,c,d", "d,c", "d,c,a", "d"]);
+  for (const key of ["d", "c", "b"]) fixture.ok(put(key, ""));
+  fixture.commit();
+  assert.deepEqual(fixture.result(run("t/reads@1")), [true, 1, "a,c,d", "d,c", "d,c,a", "d"]);
 });
 
-test("[PROC-TX] a limited range looks past what the procedure has deleted (one replica)", () => {
+test("[PROC-TX] a range with a limit skips the keys that the procedure has deleted", () => {
   const first = (kvs: readonly { readonly key: Bytes }[]): string | undefined => kvs[0]?.key;
-  const bench = new Bench({}, [
+  const fixture = new HeadFixture({}, [
     proc("t/limits@1", (tx) => {
       tx.delete(b("b"));
       tx.delete(b("d"));
@@ -114,41 +115,41 @@ test("[PROC-TX] a limited range looks past what the procedure has deleted (one r
       ];
     }),
   ]);
-  for (const key of ["d", "c", "b"]) bench.ok(put(key, ""));
-  assert.deepEqual(bench.result(run("t/limits@1")), ["c", "c", "c"]);
+  for (const key of ["d", "c", "b"]) fixture.ok(put(key, ""));
+  assert.deepEqual(fixture.result(run("t/limits@1")), ["c", "c", "c"]);
 });
 
-test("[PROC-PREFIX] a prefix confines all keys, and due records carry it to their procedure (one replica)", () => {
+test("[PROC-PREFIX] a prefix applies to a procedure's keys and to the procedures that it schedules", () => {
   const target = proc("t/target@1", (tx, args: { to: string }) => tx.put(b("hit"), b(args.to)));
-  const bench = new Bench({}, [
+  const fixture = new HeadFixture({}, [
     target,
     proc("t/arm@1", (tx) => {
       tx.due(5_000, "o", target, { to: "x" } as never);
       return tx.range(b("a"), b("z")).map((kv) => kv.key);
     }),
   ]);
-  bench.ok(put("in/k", "1"));
-  bench.ok(put("k", "1"));
-  assert.deepEqual(bench.result(run("t/arm@1", null, "in/")), ["k"]);
-  bench.commit();
+  fixture.ok(put("in/k", "1"));
+  fixture.ok(put("k", "1"));
+  assert.deepEqual(fixture.result(run("t/arm@1", null, "in/")), ["k"]);
+  fixture.commit();
   const key = dueKey(5_000, "in/o");
-  const record = bench.base.get(key);
-  assert.ok(record !== undefined, "the record is in the one index");
+  const record = fixture.base.get(key);
+  assert.ok(record !== undefined, "the due record must be in the global index");
   const fire = run("ordering/due/fire@1", { key, modRevision: record.modRevision });
-  assert.equal(bench.result(fire), "early");
-  bench.time = 5_000;
-  assert.equal(bench.result(fire), "fired");
-  assert.equal(bench.result(fire), "gone");
-  bench.commit();
+  assert.equal(fixture.result(fire), "early");
+  fixture.time = 5_000;
+  assert.equal(fixture.result(fire), "fired");
+  assert.equal(fixture.result(fire), "gone");
+  fixture.commit();
   assert.deepEqual(
-    [bench.read("in/hit"), bench.read("hit"), bench.base.get(key)],
+    [fixture.read("in/hit"), fixture.read("hit"), fixture.base.get(key)],
     ["x", undefined, undefined],
   );
 });
 
-test("[PROC-STRICT] a procedure with a state of its own is named; a pure one is not disturbed (one replica)", () => {
+test("[PROC-STRICT] strict mode rejects a stateful procedure by name and accepts a pure procedure", () => {
   let calls = 0;
-  const strict = new Bench({ strict: prng(1) }, [
+  const strict = new HeadFixture({ strict: prng(1) }, [
     proc("t/counts@1", (tx) => tx.put(b("n"), b(String(++calls)))),
     proc("t/pure@1", (tx) => {
       const before = tx.get(b("n"))?.value ?? "0";
@@ -163,26 +164,26 @@ test("[PROC-STRICT] a procedure with a state of its own is named; a pure one is 
   assert.equal(strict.base.get(b("n"))?.version, 20);
 });
 
-test("[PROC-STRICT] an attempt that swallows its suspension is discarded all the same (one replica)", () => {
-  const bench = new Bench({ strict: prng(1) }, [
+test("[PROC-STRICT] an attempt that catches its Suspension is still discarded", () => {
+  const fixture = new HeadFixture({ strict: prng(1) }, [
     proc("t/swallows@1", (tx) => {
       for (let at = 0; at < 6; at++) {
         try {
           tx.get(b(`k${at}`));
         } catch {
-          // What rule R5 is about.
+          // Swallow the `Suspension` on purpose. See rule R5 in src/contract/procedure.ts.
         }
       }
       tx.put(b("n"), b("1"));
       return "done";
     }),
   ]);
-  for (let at = 0; at < 50; at++) assert.equal(bench.result(run("t/swallows@1")), "done");
-  bench.commit();
-  assert.equal(bench.base.get(b("n"))?.version, 50);
+  for (let at = 0; at < 50; at++) assert.equal(fixture.result(run("t/swallows@1")), "done");
+  fixture.commit();
+  assert.equal(fixture.base.get(b("n"))?.version, 50);
 });
 
-test("[PROC-STRICT] after a suspension the transaction is poisoned: reads and writes suspend again (any)", () => {
+test("[PROC-STRICT] after a Suspension, every read and write of the transaction throws it again", () => {
   const absent = (): never => {
     throw new Suspension();
   };

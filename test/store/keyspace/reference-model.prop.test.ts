@@ -1,6 +1,7 @@
 /**
- * The keyspace against its slow twin: random commands at the head, entries sealed, applied and rolled back at random;
- * every answer, every readable revision and every watch must be equal. A failure names its seed.
+ * Compares the keyspace with the reference model. The test runs random commands, and seals, applies
+ * and rolls back entries at random. Every reply, readable revision and watch event must match. A
+ * failure prints its seed.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -18,14 +19,14 @@ import { finish } from "../../../src/contract/range.ts";
 import { WatchHub } from "../../../src/store/keyspace/watch-hub.ts";
 import { seeds } from "../../support/effort.ts";
 import { ReferenceModel } from "../../support/reference-model.ts";
-import { bounds, randomCommand, randomRange } from "./keyspace-plan.ts";
+import { randomBounds, randomCommand, randomRange } from "./keyspace-plan.ts";
 
 const MIN_TTL_MS = 1_000;
 const SEQUENCES = 6_000;
 const STEPS = 50;
 
-/** One watch and what it has been given. */
-interface Watched {
+/** A watch and the events that it has received. */
+interface WatchState {
   readonly request: WatchRequest;
   next: number;
   events: WatchEvent[];
@@ -36,10 +37,10 @@ interface Watched {
 interface Sealed {
   readonly index: number;
   readonly transactions: readonly Effects[];
-  readonly twin: ReferenceModel;
+  readonly model: ReferenceModel;
 }
 
-/** The least that a sequence must contain on average. */
+/** The minimum average count of each case per sequence. */
 const COVERAGE: readonly (readonly [string, number])[] = [
   ["put wrote", 3],
   ["deleteRange wrote", 0.5],
@@ -57,7 +58,7 @@ const COVERAGE: readonly (readonly [string, number])[] = [
   ["keys read", 10],
 ];
 
-/** How often each thing was compared: a generator that only makes trivial cases must not pass. */
+/** Counts each case, so that the test fails if the generator produces only trivial cases. */
 const tally = new Map<string, number>();
 function count(what: string, by = 1): void {
   tally.set(what, (tally.get(what) ?? 0) + by);
@@ -68,9 +69,9 @@ class Pair {
   readonly base = new Base();
   readonly hub = new WatchHub(this.base, () => undefined);
   readonly head: Head;
-  readonly watches: Watched[] = [];
+  readonly watches: WatchState[] = [];
   sealed: Sealed[] = [];
-  /** The twin of the head, and that of the base. */
+  /** `atHead` models the head, and `committed` models the base. */
   atHead = new ReferenceModel(MIN_TTL_MS);
   committed = this.atHead.clone();
   index = 0;
@@ -115,16 +116,16 @@ class Pair {
   seal(): void {
     if (this.head.openCount === 0) return;
     const index = ++this.index;
-    this.sealed.push({ index, transactions: this.head.seal(index), twin: this.atHead.clone() });
+    this.sealed.push({ index, transactions: this.head.seal(index), model: this.atHead.clone() });
   }
 
   apply(): void {
     const entry = this.sealed.shift();
     if (entry === undefined) return;
-    const { index, transactions, twin } = entry;
+    const { index, transactions, model } = entry;
     this.base.apply({ index, term: 1, time: index, transactions }, index);
     this.head.committed(index);
-    this.committed = twin;
+    this.committed = model;
     this.deliver();
   }
 
@@ -148,7 +149,7 @@ class Pair {
 
   watch(): void {
     const { random } = this;
-    const where = bounds(random);
+    const where = randomBounds(random);
     if (
       where.key === "" ||
       (where.end !== undefined && where.end !== OPEN_END && where.key >= where.end)
@@ -162,7 +163,7 @@ class Pair {
       prevKv: random.chance(1, 2),
       without: random.chance(1, 6) ? random.pick(["put", "delete"] as const) : undefined,
     };
-    const watched: Watched = { request, next, events: [], upTo: 0, ended: undefined };
+    const watched: WatchState = { request, next, events: [], upTo: 0, ended: undefined };
     this.watches.push(watched);
     this.hub.open(request, {
       started: () => undefined,
@@ -172,7 +173,10 @@ class Pair {
     this.deliver();
   }
 
-  /** Every watch must be given exactly what the twin says, or end because of a compaction that passed it. */
+  /**
+   * Delivers pending events. Each watch must get exactly the model's events, unless a compaction
+   * has overtaken the watch.
+   */
   deliver(): void {
     while (this.hub.deliver());
     for (const watched of this.watches) {
@@ -180,12 +184,12 @@ class Pair {
         assert.equal(watched.ended.code, "COMPACTED");
         assert.ok(
           watched.next < this.committed.compactRevision,
-          "ended though nothing it needs was compacted",
+          "the watch ended although its next revision was not compacted",
         );
         continue;
       }
       count("watched", watched.events.length);
-      assert.deepEqual(watched.events, this.committed.watched(watched.request, watched.next));
+      assert.deepEqual(watched.events, this.committed.watchEvents(watched.request, watched.next));
       watched.next = Math.max(watched.next, this.committed.revision + 1);
       watched.events = [];
     }
@@ -194,7 +198,7 @@ class Pair {
     }
   }
 
-  /** Commits everything and compares all that can be read. */
+  /** Commits all entries, then compares every readable revision and every lease. */
   end(): void {
     this.seal();
     while (this.sealed.length > 0) this.apply();
@@ -217,16 +221,16 @@ class Pair {
   }
 }
 
-function take(watched: Watched, batch: WatchBatch): boolean {
-  assert.ok(batch.revision >= watched.upTo, "batches go forward");
+function take(watched: WatchState, batch: WatchBatch): boolean {
+  assert.ok(batch.revision >= watched.upTo, "batch revisions must not decrease");
   const first = batch.events[0]?.kv.modRevision ?? Infinity;
-  assert.ok(first > watched.upTo, "a revision is not split");
+  assert.ok(first > watched.upTo, "a revision must not span two batches");
   watched.upTo = batch.revision;
   watched.events.push(...batch.events);
   return true;
 }
 
-test("[KS-TWIN] head, base and watches equal the slow twin (random commands, seals, rollbacks)", () => {
+test("[KS-TWIN] head, base and watches match the reference model under random commands and rollbacks", () => {
   let done = 0;
   for (const seed of seeds({ count: SEQUENCES, ms: 4_000 })) {
     done++;

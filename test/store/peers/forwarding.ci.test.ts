@@ -1,6 +1,6 @@
 /**
- * Requests that one member carries to another over real sockets: answered once, with the caller's identity; what may have
- * happened is not sent again.
+ * Tests forwarding to the leader over real sockets. A forwarded request keeps the client's identity
+ * and gets one reply. A command that may have been applied is never resent.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -21,15 +21,18 @@ const PUT: Request = { kind: "put", key: utf8("k"), value: utf8("v") };
 const GET: Request = { kind: "range", key: utf8("k") };
 const USER: Identity = { kind: "user", name: "ann", revision: 7 };
 
-interface Asked {
+interface ReceivedRequest {
   readonly request: Request;
   readonly identity: Identity;
   readonly done: (reply: Reply) => void;
 }
 
-/** Members that take what is asked of them and answer when the test says so, and one that forwards. */
+/**
+ * A forwarder and two fake members. The members record each request, and the test supplies the
+ * reply.
+ */
 class World {
-  readonly asked: Asked[][] = [];
+  readonly received: ReceivedRequest[][] = [];
   readonly forwarder: Forwarder;
   leader = 0;
   readonly #members: readonly SocketMember[];
@@ -37,11 +40,11 @@ class World {
   private constructor(members: readonly SocketMember[]) {
     this.#members = members;
     for (const { links } of members) {
-      const taken: Asked[] = [];
-      this.asked.push(taken);
-      links.answerBy({
+      const taken: ReceivedRequest[] = [];
+      this.received.push(taken);
+      links.setRequestHandler({
         submit: (request, _caller, done, identity) => taken.push({ request, identity, done }),
-        order: (_order, done) =>
+        submitCommand: (_order, done) =>
           done({ ok: true, answer: { members: [], leader: 2, term: 1, added: 0 } }),
       });
     }
@@ -54,7 +57,7 @@ class World {
         ...{ peerUrls: [], clientUrls: [], formats: FORMATS },
       },
       leader: () => this.addressOf(this.leader),
-      here: () => assert.fail("it leads not"),
+      runLocally: () => assert.fail("the forwarding member is never the leader"),
     });
   }
 
@@ -66,7 +69,7 @@ class World {
     return this.#members.find((each) => each.id === id)?.address;
   }
 
-  lead(id: number): void {
+  setLeader(id: number): void {
     this.leader = id;
     this.forwarder.leaderChanged();
   }
@@ -77,13 +80,16 @@ class World {
     );
   }
 
-  /** What the member at `at` is asked as number `count`. */
-  async taken(at: number, count = 1): Promise<Asked> {
+  /**
+   * Waits until the member at index `at` has received `count` requests, and returns the last of
+   * them.
+   */
+  async waitForRequest(at: number, count = 1): Promise<ReceivedRequest> {
     await until(
-      () => (this.asked[at]?.length ?? 0) >= count,
-      () => `member ${at + 1} was asked ${this.asked[at]?.length} times`,
+      () => (this.received[at]?.length ?? 0) >= count,
+      () => `member ${at + 1} received ${this.received[at]?.length} requests`,
     );
-    return this.asked[at]?.[count - 1] ?? assert.fail("it was asked");
+    return this.received[at]?.[count - 1] ?? assert.fail("the request is missing");
   }
 
   async close(): Promise<void> {
@@ -107,70 +113,70 @@ const notLeader: Reply = {
   failure: failure("NOT_LEADER", { object: "o", what: "w", remedy: "r" }),
 };
 
-test("[FWD-1] a request goes to the member that leads as its caller's, and its answer comes back (2 members)", async () => {
+test("[FWD-1] a request reaches the leader with the client's identity, and the reply comes back", async () => {
   await inWorld(async (world) => {
     const reply = world.submit(PUT);
-    world.lead(1);
-    const { request, identity, done } = await world.taken(0);
+    world.setLeader(1);
+    const { request, identity, done } = await world.waitForRequest(0);
     assert.deepEqual([request.kind, identity], ["put", USER]);
     done(ok);
     assert.deepEqual(await reply, ok);
     const ordered = await new Promise((resolve) =>
-      world.forwarder.order({ kind: "list" }, resolve),
+      world.forwarder.submitCommand({ kind: "list" }, resolve),
     );
     assert.deepEqual(ordered, { ok: true, answer: { members: [], leader: 2, term: 1, added: 0 } });
   });
 });
 
-test("[FWD-2] what was certainly not carried out goes to the next leader (2 members)", async () => {
+test("[FWD-2] a request rejected with NOT_LEADER is retried at the next leader", async () => {
   await inWorld(async (world) => {
-    world.lead(1);
+    world.setLeader(1);
     const reply = world.submit(PUT);
-    const first = await world.taken(0);
-    world.lead(1);
+    const first = await world.waitForRequest(0);
+    world.setLeader(1);
     first.done(notLeader);
-    const again = await world.taken(0, 2);
+    const again = await world.waitForRequest(0, 2);
     world.leader = 2;
     again.done(notLeader);
-    const { done } = await world.taken(1);
+    const { done } = await world.waitForRequest(1);
     done(ok);
     assert.deepEqual(await reply, ok);
   });
 });
 
-test("[FWD-3] a command on its way to a leader that is gone is indefinite and not sent again; a read is (2 members)", async () => {
+test("[FWD-3] on a leader change, a pending command fails with an indefinite error and a read is retried", async () => {
   await inWorld(async (world) => {
-    world.lead(1);
+    world.setLeader(1);
     const [put, get] = [world.submit(PUT), world.submit(GET)];
-    await world.taken(0, 2);
-    world.lead(2);
+    await world.waitForRequest(0, 2);
+    world.setLeader(2);
     const reply = await put;
     assert.ok(!reply.ok);
     assert.deepEqual([reply.failure.code, reply.failure.outcome], ["LEADER_CHANGED", "indefinite"]);
-    const read = await world.taken(1);
+    const read = await world.waitForRequest(1);
     assert.equal(read.request.kind, "range");
     const found: Reply = { ok: true, response: { revision: 5, kvs: [], more: false, count: 0 } };
     read.done(found);
     assert.deepEqual(await get, found);
-    assert.equal(world.asked[1]?.length, 1, "the command was not sent again");
+    assert.equal(world.received[1]?.length, 1, "the command was not sent again");
   });
 });
 
-test("[FWD-3] a command on its way when the member closes is indefinite; a read is not (2 members)", async () => {
+test("[FWD-3] on close, a pending command fails with an indefinite error and a read with a definite error", async () => {
   await inWorld(async (world) => {
-    world.lead(1);
+    world.setLeader(1);
     const sent = [world.submit(PUT), world.submit(GET)];
-    await world.taken(0, 2);
+    await world.waitForRequest(0, 2);
     world.forwarder.close();
-    const told = (await Promise.all(sent)).map((reply) => {
+    const errors = (await Promise.all(sent)).map((reply) => {
       assert.ok(!reply.ok);
       return `${reply.failure.code} ${reply.failure.outcome}`;
     });
-    assert.deepEqual(told, ["SHUTDOWN indefinite", "SHUTDOWN definite"]);
+    assert.deepEqual(errors, ["SHUTDOWN indefinite", "SHUTDOWN definite"]);
   });
 });
 
-test("[FWD-4] without a leader a command certainly did not happen, and says so in its time (2 members)", async () => {
+test("[FWD-4] a command fails with a definite NOT_LEADER if no leader appears in time", async () => {
   await inWorld(async (world) => {
     const reply = await world.submit(PUT);
     assert.ok(!reply.ok);
@@ -178,12 +184,12 @@ test("[FWD-4] without a leader a command certainly did not happen, and says so i
   });
 });
 
-test("[FWD-4] a leader that does not answer leaves a command indefinite (2 members)", async () => {
+test("[FWD-4] a command fails with an indefinite TIMEOUT if the leader does not reply", async () => {
   await inWorld(async (world) => {
-    world.lead(1);
+    world.setLeader(1);
     const reply = await world.submit(PUT);
     assert.ok(!reply.ok);
     assert.deepEqual([reply.failure.code, reply.failure.outcome], ["TIMEOUT", "indefinite"]);
-    assert.equal(world.asked[0]?.length, 1);
+    assert.equal(world.received[0]?.length, 1);
   });
 });

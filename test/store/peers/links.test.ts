@@ -1,4 +1,7 @@
-/** Members over loopback sockets: they elect, commit, part and meet again; who is not meant is turned away. */
+/**
+ * Tests peer links over loopback sockets: elections, replication, partitions and the rejection of
+ * invalid peers.
+ */
 import assert from "node:assert/strict";
 import { connect as connectNet, createServer } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
@@ -8,10 +11,10 @@ import type { DialPeer } from "../../../src/store/service/peers/peer-dial.ts";
 import { QUEUE_BYTES_MAX } from "../../../src/store/service/peers/outgoing.ts";
 import type { RefusalReason } from "../../../src/store/service/peers/peer-handshake.ts";
 import type { SocketMemberOptions } from "./socket-member.ts";
-import { elected, SocketMember } from "./socket-member.ts";
+import { waitForLeader, SocketMember } from "./socket-member.ts";
 import { until } from "../../support/until.ts";
 
-async function cluster(
+async function startCluster(
   count: number,
   options: (id: number) => SocketMemberOptions = () => ({}),
 ): Promise<readonly SocketMember[]> {
@@ -21,11 +24,11 @@ async function cluster(
   return members;
 }
 
-async function ended(members: readonly SocketMember[]): Promise<void> {
+async function closeAll(members: readonly SocketMember[]): Promise<void> {
   await Promise.all(members.map((member) => member.close()));
 }
 
-const committed = (members: readonly SocketMember[], text: string): Promise<unknown> =>
+const waitForCommit = (members: readonly SocketMember[], text: string): Promise<unknown> =>
   until(
     () => members.every(({ sim }) => sim.state.includes(text)),
     () => members.map(({ state }) => state).join(", "),
@@ -37,23 +40,23 @@ function reasons(member: SocketMember): ReadonlySet<RefusalReason> {
 
 for (const count of [2, 3])
   test(`[PEER-7] members elect one leader and commit over sockets (${count} members)`, async () => {
-    const members = await cluster(count);
+    const members = await startCluster(count);
     try {
-      const leader = await elected(members);
+      const leader = await waitForLeader(members);
       for (let at = 0; at < 100; at++) assert.ok(leader.propose(`entry ${at}`)?.ok);
-      await committed(members, "entry 99");
+      await waitForCommit(members, "entry 99");
       assert.equal(new Set(members.map(({ sim }) => sim.state)).size, 1);
       for (const member of members)
         for (const other of members)
           if (other !== member)
             assert.equal(member.identified.get(other.id), String(1_000 + other.id));
     } finally {
-      await ended(members);
+      await closeAll(members);
     }
   });
 
-test("[PEER-8] a leader that is cut off is told at once of each lost connection, and another is elected (3 members)", async () => {
-  // Each member's dials can be cut and forbidden.
+test("[PEER-8] a partitioned leader is notified of each lost connection, and the others elect a new leader", async () => {
+  // Wrap each member's dialler, so that the test can break connections and block new ones.
   const open = new Set<{ destroy(): void }>();
   let isCut: (from: number, url: string) => boolean = () => false;
   const cutting =
@@ -75,9 +78,9 @@ test("[PEER-8] a leader that is cut off is told at once of each lost connection,
         signal,
       );
     };
-  const members = await cluster(3, (id) => ({ dial: cutting(id) }));
+  const members = await startCluster(3, (id) => ({ dial: cutting(id) }));
   try {
-    const first = await elected(members);
+    const first = await waitForLeader(members);
     const others = members.filter((each) => each !== first);
     const url = first.address.peerUrls[0];
     isCut = (from, to): boolean => from === first.id || to === url;
@@ -86,23 +89,23 @@ test("[PEER-8] a leader that is cut off is told at once of each lost connection,
       () => others.every(({ lost }) => lost.includes(first.id)) && first.lost.length >= 2,
       () => JSON.stringify(members.map(({ lost }) => lost)),
     );
-    const second = await elected(others);
+    const second = await waitForLeader(others);
     assert.ok(second.propose("while apart")?.ok);
-    await committed(others, "while apart");
+    await waitForCommit(others, "while apart");
     await until(
       () => !first.isLeader,
       () => first.state,
     );
     assert.ok(!first.sim.state.includes("while apart"));
     isCut = (): boolean => false;
-    await committed(members, "while apart");
+    await waitForCommit(members, "while apart");
   } finally {
-    await ended(members);
+    await closeAll(members);
   }
 });
 
-test("[PEER-9] what a member that does not read is sent is bounded, and heartbeats do not wait behind it (2 members)", async () => {
-  // Passes a handshake on and then stops reading, until it is told to go on.
+test("[PEER-9] the send queue for a peer that stops reading is bounded, and heartbeats bypass it", async () => {
+  // The proxy forwards the handshake, then stops reading while `isStalling` is true.
   let isStalling = true;
   const [one, other] = [await SocketMember.open(1, [1, 2]), await SocketMember.open(2, [1, 2])];
   const stalled: Socket[] = [];
@@ -134,9 +137,9 @@ test("[PEER-9] what a member that does not read is sent is bounded, and heartbea
       () => one.links.stateOf(2).isConnected,
       () => JSON.stringify(one.links.stateOf(2)),
     );
-    const heard: Message[] = [];
+    const delivered: Message[] = [];
     other.links.attach({
-      received: (message) => heard.push(message),
+      received: (message) => delivered.push(message),
       lost: () => {},
       identified: () => {},
     });
@@ -148,40 +151,40 @@ test("[PEER-9] what a member that does not read is sent is bounded, and heartbea
     for (let index = 1; index <= 200; index++) one.links.send([append(index)]);
     await until(
       () => stalled.length > 0,
-      () => "nobody reads",
+      () => "the proxy has not stalled",
     );
     for (let index = 201; index <= 400; index++) one.links.send([append(index)]);
     const bound = QUEUE_BYTES_MAX.bulk + QUEUE_BYTES_MAX.prompt;
     assert.ok(one.links.stateOf(2).queuedBytes <= bound, `${one.links.stateOf(2).queuedBytes}`);
     one.links.send([{ from: 1, to: 2, term: 1, kind: "heartbeat", commit: 0, round: 9 }]);
     await until(
-      () => heard.some((message) => message.kind === "heartbeat" && message.round === 9),
-      () => `${heard.length} messages`,
+      () => delivered.some((message) => message.kind === "heartbeat" && message.round === 9),
+      () => `${delivered.length} messages`,
     );
-    // The newest are kept: once it reads again, they arrive.
+    // The queue keeps the newest messages, so they arrive when the proxy resumes.
     isStalling = false;
     for (const socket of stalled) socket.resume();
     await until(
-      () => heard.some((message) => message.kind === "append" && message.prevIndex === 399),
-      () => `${heard.length} messages`,
+      () => delivered.some((message) => message.kind === "append" && message.prevIndex === 399),
+      () => `${delivered.length} messages`,
     );
-    const indexes = heard.flatMap((message) =>
+    const indexes = delivered.flatMap((message) =>
       message.kind === "append" ? message.prevIndex : [],
     );
-    assert.ok(indexes.length < 400, "some were dropped");
+    assert.ok(indexes.length < 400, "some appends must have been dropped");
     assert.deepEqual(
       indexes,
       indexes.toSorted((a, b) => a - b),
-      "in order",
+      "appends must arrive in order",
     );
   } finally {
-    await ended([one, other]);
+    await closeAll([one, other]);
     proxy.close();
   }
 });
 
-test("[PEER-4] a member of another cluster is refused with the reason, and dials again (2 members)", async () => {
-  const members = await cluster(2, (id) => ({ cluster: String(id) }));
+test("[PEER-4] a member of another cluster is refused, and both sides report the reason", async () => {
+  const members = await startCluster(2, (id) => ({ cluster: String(id) }));
   try {
     await until(
       () => members.every((member) => reasons(member).has("cluster")),
@@ -190,14 +193,14 @@ test("[PEER-4] a member of another cluster is refused with the reason, and dials
     assert.ok(members.every(({ sim }) => sim.raft.leader === 0));
     assert.ok(members.every(({ identified }) => identified.size === 0));
   } finally {
-    await ended(members);
+    await closeAll(members);
   }
 });
 
-test("[PEER-5] a member that comes back without its storage is refused by those who knew it (3 members)", async () => {
-  const members = await cluster(3);
-  const leader = await elected(members);
-  const victim = members.find((each) => each !== leader) ?? assert.fail("there are three");
+test("[PEER-5] peers refuse a known member that returns without its storage", async () => {
+  const members = await startCluster(3);
+  const leader = await waitForLeader(members);
+  const victim = members.find((each) => each !== leader) ?? assert.fail("there is no follower");
   const rest = members.filter((each) => each !== victim);
   await victim.close();
   const reborn = await SocketMember.open(victim.id, [1, 2, 3], { identity: "5" });
@@ -210,19 +213,19 @@ test("[PEER-5] a member that comes back without its storage is refused by those 
       () => JSON.stringify(all.map(({ refusals }) => refusals)),
     );
     assert.ok(leader.propose("without it")?.ok);
-    await committed(rest, "without it");
-    assert.equal(reborn.sim.raft.log.last, 0, "it was told nothing");
+    await waitForCommit(rest, "without it");
+    assert.equal(reborn.sim.raft.log.last, 0, "the refused member must receive no entries");
     assert.equal(reborn.sim.raft.leader, 0);
   } finally {
-    await ended([...rest, reborn]);
+    await closeAll([...rest, reborn]);
   }
 });
 
-test("[PEER-10] a removed member is refused and told so; one that nobody knows yet is let in (3 members)", async () => {
-  const members = await cluster(3);
+test("[PEER-10] a removed member is refused with that reason, and an unknown member may connect", async () => {
+  const members = await startCluster(3);
   const stranger = await SocketMember.open(4, []);
   try {
-    await elected(members);
+    await waitForLeader(members);
     const [one, two, removed] = members as [SocketMember, SocketMember, SocketMember];
     for (const each of [one, two]) each.links.members([one.address, two.address]);
     await until(
@@ -236,7 +239,7 @@ test("[PEER-10] a removed member is refused and told so; one that nobody knows y
       () => JSON.stringify(stranger.refusals),
     );
   } finally {
-    await ended([...members, stranger]);
+    await closeAll([...members, stranger]);
   }
 });
 
@@ -244,29 +247,29 @@ function connectTo(port: number): Socket {
   return connectNet({ host: "127.0.0.1", port });
 }
 
-test("[PEER-13] whom an older state does not name yet was not removed: a member that joins goes on hearing it (3 members)", async () => {
+test("[PEER-13] a joining member does not treat a peer as removed just because an old snapshot lacks it", async () => {
   const opened = await Promise.all([1, 2, 3].map((id) => SocketMember.open(id, [])));
   const [joining, old, recent] = opened as [SocketMember, SocketMember, SocketMember];
   const addresses = opened.map(({ address }) => address);
   try {
-    joining.links.suppose(addresses);
+    joining.links.setSeedPeers(addresses);
     for (const each of [old, recent]) each.links.members(addresses);
     await until(
       () => recent.links.stateOf(1).isConnected && joining.links.stateOf(3).isConnected,
       () => JSON.stringify(recent.refusals),
     );
-    // The snapshot that it gets was made before the third one came.
+    // The joining member receives a snapshot from before member 3 was added.
     joining.links.members([joining.address, old.address]);
     assert.ok(!joining.links.wasRemoved(3));
-    const heard = new Promise<Message>((received) =>
+    const delivered = new Promise<Message>((received) =>
       joining.links.attach({ received, lost: () => {}, identified: () => {} }),
     );
     recent.links.send([{ from: 3, to: 1, term: 1, kind: "heartbeat", commit: 0, round: 4 }]);
-    assert.equal((await heard).from, 3);
-    // What the configuration itself named before was.
+    assert.equal((await delivered).from, 3);
+    // Member 2 does count as removed, because an earlier configuration included it.
     joining.links.members([joining.address]);
     assert.ok(joining.links.wasRemoved(2));
   } finally {
-    await ended(opened);
+    await closeAll(opened);
   }
 });

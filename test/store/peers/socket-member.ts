@@ -1,4 +1,4 @@
-/** Raft machines that speak over real sockets: storage is simulated and instant, the network between them is not. */
+/** A Raft member that uses real sockets and simulated storage with instant writes. */
 import assert from "node:assert/strict";
 import type { PeerAddress } from "../../../src/store/driver/peers.ts";
 import { FORMATS } from "../../../src/contract/formats.ts";
@@ -11,7 +11,7 @@ import { peerDialler, PeerListener } from "../../../src/server/cluster/peer-sock
 import type { DialPeer } from "../../../src/store/service/peers/peer-dial.ts";
 import { PeerLinks } from "../../../src/store/service/peers/peer-links.ts";
 import { FairScheduler } from "../../../src/store/service/fair-scheduler.ts";
-import { blank, SimMember } from "../../support/raft/sim-member.ts";
+import { emptyDisk, SimMember } from "../../support/raft/sim-member.ts";
 import type { Refusal } from "../../../src/store/service/peers/peer-handshake.ts";
 import { until } from "../../support/until.ts";
 
@@ -22,7 +22,7 @@ export interface SocketMemberOptions {
   readonly identity?: string | undefined;
   readonly cluster?: string | undefined;
   readonly tls?: PeerTlsOptions | undefined;
-  /** Stands between the member and its sockets. */
+  /** Wraps the member's dialler. */
   readonly dial?: ((dial: DialPeer) => DialPeer) | undefined;
 }
 
@@ -43,10 +43,10 @@ export class SocketMember {
     options: SocketMemberOptions = {},
   ): Promise<SocketMember> {
     const tls = options.tls ?? {};
-    const turns = new FairScheduler(hostClock);
+    const scheduler = new FairScheduler(hostClock);
     const warn = (): void => {};
     const where = [{ host: "127.0.0.1", port: 0 }];
-    const listener = await PeerListener.open(where, tls, { insecureBind: false, turns, warn });
+    const listener = await PeerListener.open(where, tls, { insecureBind: false, scheduler, warn });
     return new SocketMember(id, voters, listener, options);
   }
 
@@ -73,7 +73,7 @@ export class SocketMember {
       onRefused: (member, refusal) => this.refusals.push({ member, refusal }),
     });
     const random = (bound: number): number => hostEntropy.u32() % bound;
-    this.sim = new SimMember({ id, random }, blank(voters));
+    this.sim = new SimMember({ id, random }, emptyDisk(voters));
     this.links.attach({
       received: (message) => this.step(() => this.sim.step({ kind: "message", message })),
       lost: (member) => {
@@ -123,8 +123,8 @@ export class SocketMember {
   }
 }
 
-/** The leader, once there is one and the others follow it. */
-export async function elected(members: readonly SocketMember[]): Promise<SocketMember> {
+/** Waits until all members follow the same leader, and returns that leader. */
+export async function waitForLeader(members: readonly SocketMember[]): Promise<SocketMember> {
   const leads = (): SocketMember | undefined =>
     members.find(
       (each) =>
@@ -135,5 +135,5 @@ export async function elected(members: readonly SocketMember[]): Promise<SocketM
     () => leads() !== undefined,
     () => members.map(({ state }) => state).join(", "),
   );
-  return leads() ?? assert.fail("it led");
+  return leads() ?? assert.fail("the leader stepped down");
 }

@@ -1,4 +1,4 @@
-/** Members know each other by certificates: only those of the right authority are heard. */
+/** Tests mutual TLS between members. A member accepts only certificates from its trusted CA. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,7 +10,7 @@ import type { PeerTlsOptions } from "../../../src/server/cluster/peer-sockets.ts
 import { parsePeerUrl, PeerListener } from "../../../src/server/cluster/peer-sockets.ts";
 import { FairScheduler } from "../../../src/store/service/fair-scheduler.ts";
 import { Authority, noOpenssl } from "../../server/authority.ts";
-import { elected, SocketMember } from "./socket-member.ts";
+import { waitForLeader, SocketMember } from "./socket-member.ts";
 import { until } from "../../support/until.ts";
 
 const skip = noOpenssl();
@@ -46,14 +46,14 @@ async function inClusterOf(
 }
 
 test(
-  "[PEER-TLS-1] members with certificates of one authority elect and commit (3 members)",
+  "[PEER-TLS-1] members with certificates from the same CA elect a leader and commit",
   { skip },
   async () => {
     await withDirectory(async (directory) => {
       const authority = new Authority(join(directory, "ca"));
       const tls = ["m1", "m2", "m3"].map((name) => identity(authority, name));
       await inClusterOf(tls, async (members) => {
-        const leader = await elected(members);
+        const leader = await waitForLeader(members);
         assert.ok(leader.propose("over TLS")?.ok);
         await until(
           () => members.every(({ sim }) => sim.state.includes("over TLS")),
@@ -65,18 +65,18 @@ test(
 );
 
 test(
-  "[PEER-TLS-2] a member with a certificate of another authority, or with another name, is not heard (3 members)",
+  "[PEER-TLS-2] a peer whose certificate has the wrong CA and name cannot connect",
   { skip },
   async () => {
     await withDirectory(async (directory) => {
       const authority = new Authority(join(directory, "ca"));
       const other = new Authority(join(directory, "other"));
       const named = { ...identity(authority, "m1"), peerCertAllowedCn: "m2" };
-      // It trusts the members, which do not trust it.
+      // This member trusts the cluster's CA, but its own certificate is from another CA.
       const stranger = identity(other, "m3", authority);
       await inClusterOf([named, identity(authority, "m2"), stranger], async (members) => {
         const [one, two, three] = members as [SocketMember, SocketMember, SocketMember];
-        await elected([one, two]);
+        await waitForLeader([one, two]);
         assert.equal(three.sim.raft.leader, 0);
         assert.deepEqual([...three.identified.keys()], []);
         assert.ok(!one.links.stateOf(3).isConnected && !three.links.stateOf(1).isConnected);
@@ -87,7 +87,7 @@ test(
 );
 
 test(
-  "[PEER-TLS-3] an address that others can reach is refused without certificates of members (no members)",
+  "[PEER-TLS-3] listening for peers on a public address requires mutual TLS or insecureBind",
   { skip },
   async () => {
     await withDirectory(async (directory) => {
@@ -96,21 +96,25 @@ test(
         "m1",
       );
       const where = [{ host: "0.0.0.0", port: 0 }];
-      const turns = new FairScheduler(hostClock);
+      const scheduler = new FairScheduler(hostClock);
       const warn = (): void => {};
       for (const tls of [{}, oneSided]) {
         await assert.rejects(
-          PeerListener.open(where, tls, { insecureBind: false, turns, warn }),
+          PeerListener.open(where, tls, { insecureBind: false, scheduler, warn }),
           (error) => QuorateError.is(error, "CONFIG"),
         );
-        const listener = await PeerListener.open(where, tls, { insecureBind: true, turns, warn });
+        const listener = await PeerListener.open(where, tls, {
+          insecureBind: true,
+          scheduler,
+          warn,
+        });
         await listener.close();
       }
     });
   },
 );
 
-test("[PEER-11] peer urls are scheme, host and port, and nothing else (no members)", () => {
+test("[PEER-11] a peer URL must consist of exactly a scheme, a host and a port", () => {
   assert.deepEqual(parsePeerUrl("https://[::1]:2380"), { host: "::1", port: 2380, isSecure: true });
   assert.deepEqual(parsePeerUrl("http://a.b:1/"), { host: "a.b", port: 1, isSecure: false });
   for (const url of ["", "a:1", "http://a", "http://a:70000", "http://a:1/x", "ftp://a:1"])

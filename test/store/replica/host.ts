@@ -1,4 +1,7 @@
-/** One replica whose machine is the test: it hears what the test says, its disk is as quick as the test wants. */
+/**
+ * Hosts one replica for a test. The test delivers its messages and decides when its disk writes
+ * complete.
+ */
 import type { HeadOptions } from "../../../src/store/keyspace/head.ts";
 import { procedureSet } from "../../../src/contract/procedure.ts";
 import type { Reply } from "../../../src/contract/requests.ts";
@@ -29,20 +32,23 @@ export interface HostOptions {
   readonly config: Configuration;
   readonly tailBytes?: number;
   readonly readsMax?: number;
-  /** What the machine does with an output; absent: writes end at once. */
-  readonly heed?: (output: ReplicaOutput) => readonly ReplicaInput[];
+  /**
+   * Handles an output of the replica and returns the resulting inputs. By default, writes complete
+   * at once.
+   */
+  readonly onOutput?: (output: ReplicaOutput) => readonly ReplicaInput[];
 }
 
 export class Host {
   readonly replica: Replica;
   readonly raft: Raft;
   readonly replies = new Map<number, Reply>();
-  /** What it sent and nobody took yet. */
+  /** Sent messages that the test has not yet delivered. */
   sent: Message[] = [];
   readonly #id: number;
-  readonly #heed: (output: ReplicaOutput) => readonly ReplicaInput[];
+  readonly #onOutput: (output: ReplicaOutput) => readonly ReplicaInput[];
 
-  constructor({ id, config, tailBytes = 1 << 20, readsMax, heed }: HostOptions) {
+  constructor({ id, config, tailBytes = 1 << 20, readsMax, onOutput }: HostOptions) {
     const base = new Base();
     base.members.configure(config);
     this.raft = startRaft(
@@ -57,7 +63,7 @@ export class Host {
     const parts = { raft: this.raft, base, head: HEAD, time, retention: FOREVER };
     this.replica = new Replica({ ...parts, logged: true, tailBytes });
     this.#id = id;
-    this.#heed = heed ?? written;
+    this.#onOutput = onOutput ?? completeWrite;
   }
 
   step(input: ReplicaInput): void {
@@ -66,19 +72,19 @@ export class Host {
       for (const output of this.replica.step(next, NOW)) {
         if (output.kind === "send") this.sent.push(...output.messages);
         else if (output.kind === "reply") this.replies.set(output.id, output.reply);
-        else inputs.push(...this.#heed(output));
+        else inputs.push(...this.#onOutput(output));
       }
-      if (this.replica.behind) inputs.unshift({ kind: "apply" });
+      if (this.replica.hasUnapplied) inputs.unshift({ kind: "apply" });
     }
   }
 
-  /** It hears `body` from another member, in its own term unless the test says of which. */
-  hear(from: number, body: MessageBody, term: number = this.raft.term): void {
+  /** Delivers a message from the member `from`. The term defaults to the replica's current term. */
+  receive(from: number, body: MessageBody, term: number = this.raft.term): void {
     this.step({ kind: "message", message: { from, to: this.#id, term, ...body } as Message });
   }
 }
 
-/** A disk that is quick. */
-export function written(output: ReplicaOutput): readonly ReplicaInput[] {
+/** Completes a write at once, and ignores other outputs. */
+export function completeWrite(output: ReplicaOutput): readonly ReplicaInput[] {
   return output.kind === "write" ? [{ kind: "written", ticket: output.ticket }] : [];
 }

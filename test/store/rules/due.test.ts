@@ -1,20 +1,23 @@
-/** How a leader fires due records: on time, in batches and slices, and past those that fail. */
+/**
+ * Tests how the leader fires due records (scheduled procedure calls): timing, batching and
+ * failures.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
-import { Simulated } from "./simulated.ts";
+import { SimMachine } from "./simulated.ts";
 
 interface Work {
   readonly name: string;
-  /** Each page makes the next one due at once. */
+  /** The number of runs. Each run schedules the next run to fire at once. */
   readonly pages?: number;
-  /** It throws, after its write, while this key is missing. */
+  /** While this key is missing, the procedure throws after its write. */
   readonly needs?: string;
 }
 
-/** Writes the time to `done/<name>`: the version of that key counts the firings. */
+/** Writes the current time to `done/<name>`. The version of that key counts the runs. */
 const work: Procedure<Work, void> = procedure(
   "test/due/work@1",
   (tx, { name, pages = 1, needs }) => {
@@ -31,8 +34,8 @@ const plan: Procedure<Work & { readonly atMs: number }, void> = procedure(
   ({ name }) => name,
 );
 
-async function started(segmentBytes = 4 << 20) {
-  const machine = new Simulated();
+async function startNode(segmentBytes = 4 << 20) {
+  const machine = new SimMachine();
   const { driver, keyspace } = await machine.start([work, plan], segmentBytes);
   const planIn = async (delayMs: number, all: readonly Work[]): Promise<number> => {
     const atMs = Math.ceil(driver.status().time) + delayMs;
@@ -46,8 +49,8 @@ async function started(segmentBytes = 4 << 20) {
   return { machine, driver, planIn, done, put, keyspace };
 }
 
-test("[DUE-1] a record is fired at its time, also between two ticks (one simulated node)", async () => {
-  const { machine, planIn, done } = await started();
+test("[DUE-1] a due record fires on time, even between two ticks", async () => {
+  const { machine, planIn, done } = await startNode();
   for (const delayMs of [30, 40.999, 133, 2_471]) {
     const atMs = await planIn(delayMs, [{ name: "größe" }]);
     await machine.pass(delayMs + 200);
@@ -56,8 +59,8 @@ test("[DUE-1] a record is fired at its time, also between two ticks (one simulat
   }
 });
 
-test("[DUE-1] 1,000 records and 500 pages are fired once each, in a few log entries (one simulated node)", async () => {
-  const { machine, driver, planIn, done } = await started();
+test("[DUE-1] 1,000 due records and a chain of 500 more fire once each, in at most 8 log entries", async () => {
+  const { machine, driver, planIn, done } = await startNode();
   const many = Array.from({ length: 1_000 }, (_, at) => ({ name: `n${at}` }));
   await planIn(1_000, [...many, { name: "paged", pages: 500 }]);
   const before = driver.status().commitIndex;
@@ -68,8 +71,8 @@ test("[DUE-1] 1,000 records and 500 pages are fired once each, in a few log entr
   assert.ok(entries <= 8, `${entries} entries`);
 });
 
-test("[DUE-2] records that fail write nothing, let the others pass, and are fired once they can be (one simulated node)", async () => {
-  const { machine, planIn, done, put } = await started();
+test("[DUE-2] a failing due record writes nothing, blocks no other record and is retried", async () => {
+  const { machine, planIn, done, put } = await startNode();
   for (const key of ["due/", "due/00-no-time", "due/0000000000000001/no-json"]) await put(key);
   const failing = Array.from({ length: 300 }, (_, at) => ({ name: `a${at}`, needs: "repaired" }));
   await planIn(500, [...failing, { name: "z" }]);
@@ -83,8 +86,8 @@ test("[DUE-2] records that fail write nothing, let the others pass, and are fire
   assert.equal((await done()).filter(({ version }) => version === 1).length, 301);
 });
 
-test("[DUE-3] work that never ends delays neither requests, nor other records, nor closing (one simulated node)", async () => {
-  const { machine, driver, planIn, done } = await started(64 * 512);
+test("[DUE-3] an endless chain of due records does not block requests, other records or close()", async () => {
+  const { machine, driver, planIn, done } = await startNode(64 * 512);
   await planIn(0, [{ name: "endless", pages: Number.MAX_SAFE_INTEGER }]);
   await planIn(0, [{ name: "other" }]);
   await machine.pass(10);
@@ -92,8 +95,8 @@ test("[DUE-3] work that never ends delays neither requests, nor other records, n
   await machine.until(driver.close());
 });
 
-test("[DUE-3] a record is fired ahead of writes that keep the log full (one simulated node)", async () => {
-  const { machine, planIn, done, keyspace } = await started(16 << 20);
+test("[DUE-3] a due record fires ahead of a backlog of large writes", async () => {
+  const { machine, planIn, done, keyspace } = await startNode(16 << 20);
   await planIn(0, [{ name: "urgent" }]);
   const write = { kind: "put", key: utf8("big"), value: utf8("x".repeat(1 << 20)) } as const;
   const flood = Array.from({ length: 20 }, () => keyspace.call(write));

@@ -1,4 +1,4 @@
-/** A backend that gives no answers for a while, and calls that wait meanwhile. */
+/** Tests calls that wait while the backend is unreachable. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { pending } from "../../../src/contract/pending.ts";
@@ -13,7 +13,7 @@ import type { OwnedLayer } from "../../../src/sdk/layer.ts";
 import { commitmentLayer } from "../../../src/sdk/layer.ts";
 import type { CommitmentLayer } from "../../../src/contract/layer.ts";
 import { sleep } from "../../../src/base/ports/clock.ts";
-import { Simulated } from "./simulated.ts";
+import { SimMachine } from "./simulated.ts";
 
 const REFUSED = fail("UNAVAILABLE", {
   object: "server here:1",
@@ -21,14 +21,17 @@ const REFUSED = fail("UNAVAILABLE", {
   remedy: "Check that a Quorate server listens there.",
 });
 
-/** A connection to `keyspace` that can be cut: calls and watches then wait until it is mended. */
-class Cuttable {
+/**
+ * A connection to `keyspace` that the test can cut. Calls then block until the test restores the
+ * connection.
+ */
+class CuttableConnection {
   readonly layer: OwnedLayer;
-  #mended: Promise<void> = Promise.resolve();
+  #restored: Promise<void> = Promise.resolve();
   #isCut = false;
-  mend: () => void = () => {};
+  restore: () => void = () => {};
 
-  constructor({ clock }: Simulated, keyspace: Keyspace) {
+  constructor({ clock }: SimMachine, keyspace: Keyspace) {
     const trouble = (): QuorateError | undefined => (this.#isCut ? REFUSED : undefined);
     const cuttable: Keyspace = {
       ...keyspace,
@@ -40,7 +43,7 @@ class Cuttable {
           request,
           options,
           (_, done) =>
-            void this.#mended
+            void this.#restored
               .then(() => keyspace.call(request))
               .then(
                 (response) => done({ ok: true, response }),
@@ -51,10 +54,10 @@ class Cuttable {
       run: async (procedure, args, options) => {
         const over = new AbortController();
         const late = sleep(clock, options?.timeoutMs ?? Infinity, over.signal);
-        const answer = this.#mended.then(() => keyspace.run(procedure, args, options));
-        const first = await Promise.race([answer, late]).finally(() => over.abort());
+        const reply = this.#restored.then(() => keyspace.run(procedure, args, options));
+        const first = await Promise.race([reply, late]).finally(() => over.abort());
         if (first !== undefined) return first;
-        throw fail("TIMEOUT", { object: "run", what: "had no answer", remedy: "Try again." });
+        throw fail("TIMEOUT", { object: "run", what: "got no reply", remedy: "Try again." });
       },
     };
     const identity = { service: "test", host: "here", pid: 1 };
@@ -64,8 +67,8 @@ class Cuttable {
 
   cut(): void {
     this.#isCut = true;
-    this.#mended = new Promise((resolve) => {
-      this.mend = () => {
+    this.#restored = new Promise((resolve) => {
+      this.restore = () => {
         this.#isCut = false;
         resolve();
       };
@@ -73,11 +76,11 @@ class Cuttable {
   }
 }
 
-test("[SEL-35] a call that waits outlasts its session: it queues again in the next one (lock and locks)", async () => {
-  const simulated = new Simulated();
+test("[SEL-35] a lock waiter that loses its session queues again with a new session", async () => {
+  const simulated = new SimMachine();
   const { keyspace } = await simulated.start();
   const held = await simulated.until(lock(simulated.client(keyspace, "owner"), "a").acquire());
-  const connection = new Cuttable(simulated, keyspace);
+  const connection = new CuttableConnection(simulated, keyspace);
   const commitment = connection.layer;
   const waiting = [
     lock({ commitment }, "a").acquire(),
@@ -88,7 +91,7 @@ test("[SEL-35] a call that waits outlasts its session: it queues again in the ne
   connection.cut();
   await simulated.pass(30_000);
   assert.ok(QuorateError.is(first.signal.reason, "LOST"));
-  connection.mend();
+  connection.restore();
   await simulated.until(held.release());
   const next = await simulated.until(Promise.race(waiting));
   assert.ok(next.token > held.token);
@@ -97,10 +100,10 @@ test("[SEL-35] a call that waits outlasts its session: it queues again in the ne
 });
 
 for (const primitive of ["barrier", "doubleBarrier"] as const)
-  test(`[SEL-35] a ${primitive} that waits outlasts its session, and no party counts twice (3 parties, connection cut)`, async () => {
-    const simulated = new Simulated();
+  test(`[SEL-35] a party at a ${primitive} keeps waiting after it loses its session, and is counted once`, async () => {
+    const simulated = new SimMachine();
     const { keyspace } = await simulated.start();
-    const connection = new Cuttable(simulated, keyspace);
+    const connection = new CuttableConnection(simulated, keyspace);
     const meet = (commitment: CommitmentLayer): Promise<{ readonly ok: boolean }> =>
       primitive === "barrier"
         ? barrier({ commitment }, "all", { parties: 3 }).arrive()
@@ -109,25 +112,25 @@ for (const primitive of ["barrier", "doubleBarrier"] as const)
     await simulated.pass(1_000);
     const first = await connection.layer.session();
     connection.cut();
-    // Its own time is over a while before that of its lease.
+    // The client considers the session lost some time before its lease expires on the server.
     await simulated.pass(8_200);
     assert.ok(first.signal.aborted);
-    connection.mend();
+    connection.restore();
     await simulated.pass(200);
     const second = meet(simulated.client(keyspace, "second").commitment);
     let isComplete = false;
     void second.then(() => (isComplete = true));
     await simulated.pass(2_000);
-    assert.ok(!isComplete, "two parties are not three");
+    assert.ok(!isComplete, "the barrier opened with two of three parties");
     const third = meet(simulated.client(keyspace, "third").commitment);
     for (const each of await simulated.until(Promise.all([waiting, second, third])))
       assert.ok(each.ok);
   });
 
-test("[SEL-35] the end of its own time ends the wait (no backend)", async () => {
-  const simulated = new Simulated();
+test("[SEL-35] a call fails with a definite TIMEOUT after waitMs if the backend is unreachable", async () => {
+  const simulated = new SimMachine();
   const { keyspace } = await simulated.start();
-  const connection = new Cuttable(simulated, keyspace);
+  const connection = new CuttableConnection(simulated, keyspace);
   connection.cut();
   const before = simulated.clock.monotonicMs();
   const waiting = lock({ commitment: connection.layer }, "a").tryAcquire({ waitMs: 30_000 });
@@ -140,21 +143,21 @@ test("[SEL-35] the end of its own time ends the wait (no backend)", async () => 
   assert.equal(simulated.clock.monotonicMs() - before, 30_000);
 });
 
-test("[SEL-32] the first call of a connection may take its timeoutMs too, above the default (slow backend)", async () => {
-  const simulated = new Simulated();
+test("[SEL-32] the first call on a connection honours a timeoutMs above the default", async () => {
+  const simulated = new SimMachine();
   const { keyspace } = await simulated.start();
-  const connection = new Cuttable(simulated, keyspace);
+  const connection = new CuttableConnection(simulated, keyspace);
   connection.cut();
   const first = lock({ commitment: connection.layer }, "a").tryAcquire({ timeoutMs: 20_000 });
   await simulated.pass(15_000);
-  connection.mend();
+  connection.restore();
   assert.ok((await simulated.until(first)).ok);
 });
 
-test("[SEL-25] a finished result and close() wait for a release at most a second (server away)", async () => {
-  const simulated = new Simulated();
+test("[SEL-25] run() and close() wait at most a second for a release if the server is unreachable", async () => {
+  const simulated = new SimMachine();
   const { keyspace } = await simulated.start();
-  const connection = new Cuttable(simulated, keyspace);
+  const connection = new CuttableConnection(simulated, keyspace);
   const { layer: commitment } = connection;
   const took = async (ended: Promise<unknown>): Promise<number> => {
     const beganAt = simulated.clock.monotonicMs();
@@ -163,14 +166,14 @@ test("[SEL-25] a finished result and close() wait for a release at most a second
   };
   const ranMs = await took(lock({ commitment }, "a").run(() => connection.cut()));
   assert.ok(ranMs < 1_100, `${ranMs} ms`);
-  connection.mend();
+  connection.restore();
   const other = simulated.client(keyspace, "other");
   const next = await simulated.until(lock(other, "a").acquire());
   assert.ok(simulated.clock.monotonicMs() < 5_000, "released in the background");
   await simulated.until(next.release());
   connection.cut();
   assert.ok((await took(connection.layer.close(undefined))) < 1_100);
-  const fresh = new Cuttable(simulated, keyspace);
+  const fresh = new CuttableConnection(simulated, keyspace);
   fresh.cut();
   lock({ commitment: fresh.layer }, "a")
     .acquire()
@@ -179,10 +182,10 @@ test("[SEL-25] a finished result and close() wait for a release at most a second
   assert.ok((await took(fresh.layer.close(undefined))) < 1_100, "while a session is being opened");
 });
 
-test("[SEL-32] each call ends within its timeoutMs, also if its session is lost meanwhile (server killed)", async () => {
-  const simulated = new Simulated();
+test("[SEL-32] a call ends within its timeoutMs, even if its session is lost meanwhile", async () => {
+  const simulated = new SimMachine();
   const { keyspace } = await simulated.start();
-  const connection = new Cuttable(simulated, keyspace);
+  const connection = new CuttableConnection(simulated, keyspace);
   const { layer: commitment } = connection;
   await simulated.until(lock({ commitment }, "a").run(() => {}));
   connection.cut();
@@ -195,10 +198,10 @@ test("[SEL-32] each call ends within its timeoutMs, also if its session is lost 
   }
 });
 
-test("[SES-3] a loss says what kept the renewals from the backend (connection refused)", async () => {
-  const simulated = new Simulated();
+test("[SES-3] a LOST error says why the renewals did not reach the backend", async () => {
+  const simulated = new SimMachine();
   const { keyspace } = await simulated.start();
-  const connection = new Cuttable(simulated, keyspace);
+  const connection = new CuttableConnection(simulated, keyspace);
   const held = await simulated.until(lock({ commitment: connection.layer }, "a").acquire());
   connection.cut();
   await simulated.pass(10_000);

@@ -1,4 +1,7 @@
-/** Tokens over a restore: whatever is given afterwards is above whatever was given before, also after the snapshot. */
+/**
+ * Tests that fencing tokens keep increasing across a restore, even past tokens issued after the
+ * snapshot was taken.
+ */
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { QuorateError } from "../../../src/base/errors.ts";
@@ -15,14 +18,14 @@ describe("restore", { timeout: 240_000 }, () => {
   });
   afterEach(() => shell.close());
 
-  /** The token of one hold, by the command line. */
+  /** Acquires a lock with the CLI and returns its token. */
   async function tokenByCommand(): Promise<number> {
     const { stdout, stderr } = await shell.run("quorate lock job -- sh -c 'echo $QUORATE_TOKEN'");
     assert.match(stdout, /^\d+\n$/, stderr);
     return Number(stdout);
   }
 
-  /** The tokens of a lock, an election and a lease, by the SDK. */
+  /** Returns the tokens of a lock, an election and a lease acquired with the SDK. */
   async function tokensByProgram(): Promise<readonly number[]> {
     const q = await connect(shell.environment["QUORATE_URL"]);
     const held = await q.lock("job").acquire();
@@ -36,14 +39,14 @@ describe("restore", { timeout: 240_000 }, () => {
     return tokens;
   }
 
-  test("[CLI-12] [SEL-6] a token given after a restore is above every token given before it (two servers)", async () => {
+  test("[CLI-12] [SEL-6] a token issued after a restore is greater than every earlier token", async () => {
     const first = await shell.serve("--data-dir ./data");
     const given = [await tokenByCommand(), ...(await tokensByProgram())];
     first.signal("SIGTERM");
     await first.ended;
     assert.equal((await shell.run("quorate snapshot save all.snap --data-dir ./data")).code, 0);
 
-    // Holders whom the snapshot does not know: their tokens were given all the same.
+    // Issue more tokens, which the snapshot does not contain.
     const second = await shell.serve("--data-dir ./data");
     for (let round = 0; round < 5; round++) given.push(await tokenByCommand());
     given.push(...(await tokensByProgram()));
@@ -61,7 +64,7 @@ describe("restore", { timeout: 240_000 }, () => {
     );
     assert.ok(after.every(Number.isSafeInteger));
     resource.admit(after[0] as number, "the first holder after it");
-    // A watch does not go back either: what was before is gone, and says so.
+    // A watch from a revision before the restore fails with COMPACTED.
     const q = await connect(shell.environment["QUORATE_URL"]);
     const old = q.commitment.keyspace.watch({
       key: utf8("job"),
@@ -77,7 +80,7 @@ describe("restore", { timeout: 240_000 }, () => {
     third.signal("SIGTERM");
     await third.ended;
 
-    // Restored twice, it grows again.
+    // A second restore raises the tokens again.
     await shell.run("quorate snapshot save again.snap --data-dir ./new");
     await shell.run("quorate snapshot restore again.snap --data-dir ./newer");
     await shell.serve("--data-dir ./newer");

@@ -1,6 +1,5 @@
 /**
- * The rules that a plausible implementation breaks, each by one test that is named for it and fails when it is broken, in
- * simulated time where time is the point.
+ * Tests rules that a plausible implementation could easily break. The tests run in simulated time.
  */
 import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
@@ -11,7 +10,7 @@ import { QuorateError } from "../../../src/base/errors.ts";
 import { prng } from "../../../src/base/prng.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import { optimisticKeyspace } from "../../support/optimistic-keyspace.ts";
-import { Simulated } from "./simulated.ts";
+import { SimMachine } from "./simulated.ts";
 
 const DAY_MS = 24 * 3_600_000;
 const contenders = {
@@ -21,8 +20,8 @@ const contenders = {
   countOnly: true,
 } as const;
 
-test("[SEL-19] an expired hold is acted on with no client present (one simulated node)", async () => {
-  const machine = new Simulated();
+test("[SEL-19] the store releases an expired lock without any client request", async () => {
+  const machine = new SimMachine();
   const { driver, keyspace } = await machine.start();
   const lease = await machine.until(
     lock(machine.client(keyspace, "ann"), "seat").lease({ ttlMs: 300_000 }),
@@ -30,18 +29,18 @@ test("[SEL-19] an expired hold is acted on with no client present (one simulated
   assert.ok(lease.ok);
   const created = driver.status().revision;
   await machine.pass(299_000);
-  assert.equal(driver.status().keys, 2, "the hold and its due record");
+  assert.equal(driver.status().keys, 2, "the lock key and its due record");
   await machine.pass(3_000);
-  // Nobody has looked: no request has been made since the hold was given, and yet it was ended.
+  // The lock was released although no request has arrived since it was granted.
   assert.equal(driver.status().keys, 0);
-  assert.equal(driver.status().revision, created + 1, "by one transaction");
+  assert.equal(driver.status().revision, created + 1, "the expiry must be one transaction");
 });
 
-test("[SEL-19] deadlines that nobody here can act on do not hold up the others (one simulated node)", async () => {
-  const machine = new Simulated();
+test("[SEL-19] deadlines with an unknown procedure do not delay other deadlines", async () => {
+  const machine = new SimMachine();
   const { driver, keyspace } = await machine.start();
   const later = JSON.stringify({ layout: 1, procedure: "of/a/later@9", args: {}, prefix: "" });
-  // All of them are before any other.
+  // These records sort before every other deadline.
   for (let at = 1; at <= 150; at++) {
     const key = utf8(`due/${String(at).padStart(16, "0")}/later/${at}`);
     await machine.until(keyspace.call({ kind: "put", key, value: utf8(later) }));
@@ -51,11 +50,15 @@ test("[SEL-19] deadlines that nobody here can act on do not hold up the others (
   );
   assert.ok(lease.ok);
   await machine.pass(10_000);
-  assert.equal(driver.status().keys, 150, "the hold has ended; what cannot be acted on stays");
+  assert.equal(
+    driver.status().keys,
+    150,
+    "only the records with the unknown procedure must remain",
+  );
 });
 
-test("[DRV-4] a lease whose process is gone ends with its keys though nobody is connected (one simulated node)", async () => {
-  const machine = new Simulated();
+test("[DRV-4] a lease and its keys expire even if no client is connected", async () => {
+  const machine = new SimMachine();
   const { driver, keyspace } = await machine.start();
   const { id } = await machine.until(keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 60_000 }));
   await machine.until(
@@ -72,8 +75,8 @@ for (const [name, jumpMs] of [
   ["a year ahead", 365 * DAY_MS],
   ["two days back", -2 * DAY_MS],
 ] as const) {
-  test(`[DRV-11] a clock that jumps ${name} expires nothing, neither sessions nor deadlines (one simulated node)`, async () => {
-    const machine = new Simulated();
+  test(`[DRV-11] a wall clock that jumps ${name} expires no session or deadline early`, async () => {
+    const machine = new SimMachine();
     const { driver, keyspace } = await machine.start();
     const client = machine.client(keyspace, "ann");
     const held = await machine.until(lock(client, "session-held").acquire());
@@ -84,7 +87,7 @@ for (const [name, jumpMs] of [
     assert.equal(held.signal.aborted, false);
     const { count } = await machine.until(keyspace.call(contenders));
     assert.equal(count, 2, "both are still held");
-    // The slew is at most a tenth: 720 s of this clock are at least 648 s of keyspace time.
+    // Keyspace time slews by at most 10%, so it advances at least 648 s in these 720 s.
     await machine.pass(600_000);
     assert.equal(
       (await machine.until(keyspace.call(contenders))).count,
@@ -97,8 +100,8 @@ for (const [name, jumpMs] of [
   });
 }
 
-test("[SEL-10] two acquires in one process exclude each other (one simulated session)", async () => {
-  const machine = new Simulated();
+test("[SEL-10] two acquires in one session exclude each other", async () => {
+  const machine = new SimMachine();
   const { keyspace } = await machine.start();
   const client = machine.client(keyspace, "ann");
   const first = await machine.until(lock(client, "a").tryAcquire());
@@ -108,19 +111,19 @@ test("[SEL-10] two acquires in one process exclude each other (one simulated ses
   const waiting = lock(client, "a").acquire();
   await machine.pass(1_000);
   const { count } = await machine.until(keyspace.call(contenders));
-  assert.equal(count, 2, "each has a key of its own");
+  assert.equal(count, 2, "each acquire must have its own key");
   await machine.until(first.release());
   const next = await machine.until(waiting);
   assert.ok(next.token > first.token);
 });
 
-for (const order of ["the outer first", "the inner first"]) {
-  test(`[SEL-1] orders and orders/42 do not block each other, ${order} (one simulated session)`, async () => {
-    const machine = new Simulated();
+for (const order of ["outer name first", "inner name first"]) {
+  test(`[SEL-1] the locks "orders" and "orders/42" do not block each other (${order})`, async () => {
+    const machine = new SimMachine();
     const { keyspace } = await machine.start();
     const client = machine.client(keyspace, "ann");
     const names = ["orders", "orders/42", "orders/42/x", "orders%2F42", "orders%"];
-    if (order === "the inner first") names.reverse();
+    if (order === "inner name first") names.reverse();
     for (const name of names) {
       const held = await machine.until(lock(client, name).tryAcquire());
       assert.ok(
@@ -132,7 +135,7 @@ for (const order of ["the outer first", "the inner first"]) {
       assert.ok(!(await machine.until(lock(client, name).tryAcquire())).ok, name);
     const outer = { kind: "range", key: utf8("lock/orders/"), end: utf8("lock/orders0") } as const;
     const { kvs } = await machine.until(keyspace.call(outer));
-    assert.equal(kvs.length, 1, "no key of an inner one lies under the outer one's prefix");
+    assert.equal(kvs.length, 1, "the outer lock's prefix must contain no key of an inner lock");
   });
 }
 
@@ -140,8 +143,8 @@ for (const [timeoutMs, succeeds] of [
   [60_000, true],
   [10_000, false],
 ] as const)
-  test(`[SEL-32] a call that waits ends within timeoutMs, ${timeoutMs} ms (a backend that takes 12 s to answer)`, async () => {
-    const machine = new Simulated();
+  test(`[SEL-32] a waiting call honours a timeoutMs of ${timeoutMs} when the backend takes 12 s to reply`, async () => {
+    const machine = new SimMachine();
     const { keyspace } = await machine.start();
     const { clock } = machine;
     let delayMs = 0;
@@ -166,8 +169,8 @@ for (const [timeoutMs, succeeds] of [
     }
   });
 
-test("[SEL-32] a call that still waits after timeoutMs fails with a definite TIMEOUT that names the holder (5 primitives)", async () => {
-  const machine = new Simulated();
+test("[SEL-32] a call that still waits after timeoutMs fails with a definite TIMEOUT that names the holder", async () => {
+  const machine = new SimMachine();
   const { keyspace } = await machine.start();
   const [ann, bob] = [machine.client(keyspace, "ann"), machine.client(keyspace, "bob")];
   await machine.until(locks(ann, ["a", "b"]).acquire());
@@ -179,12 +182,12 @@ test("[SEL-32] a call that still waits after timeoutMs fails with a definite TIM
     [/barrier all/, () => barrier(bob, "all", { parties: 2 }).arrive(given)],
     [/latch all/, () => latch(bob, "all", { count: 1 }).wait(given)],
   ];
-  for (const [says, call] of calls) {
+  for (const [pattern, call] of calls) {
     const beganAt = machine.clock.monotonicMs();
     await assert.rejects(machine.until(call()), (error: unknown) => {
       assert.ok(QuorateError.is(error, "TIMEOUT"));
       assert.equal(error.outcome, "definite");
-      assert.match(error.message, says);
+      assert.match(error.message, pattern);
       return true;
     });
     assert.ok(machine.clock.monotonicMs() - beganAt < 350);
@@ -194,32 +197,32 @@ test("[SEL-32] a call that still waits after timeoutMs fails with a definite TIM
 });
 
 for (const primitive of ["barrier", "latch"] as const)
-  test(`[SEL-32] who waits at a ${primitive} reads it within what is left of timeoutMs, because its watch ended (history forgotten meanwhile)`, async () => {
-    const machine = new Simulated();
+  test(`[SEL-32] after its watch is compacted, a waiter rereads the ${primitive} with the remaining timeoutMs`, async () => {
+    const machine = new SimMachine();
     const { keyspace } = await machine.start();
-    const asked: (number | undefined)[] = [];
-    const forget = async (): Promise<void> => {
+    const timeouts: (number | undefined)[] = [];
+    const compact = async (): Promise<void> => {
       for (const value of ["1", "2"])
         await keyspace.call({ kind: "put", key: utf8("other"), value: utf8(value) });
       const { revision } = await keyspace.call({ kind: "range", key: utf8("other") });
       await keyspace.call({ kind: "compact", revision });
     };
-    const forgetful: Keyspace = {
+    const compacting: Keyspace = {
       ...keyspace,
       call: async (request, given) => {
-        const answer = await keyspace.call(request, given);
-        if (request.kind !== "range") return answer;
-        asked.push(given?.timeoutMs);
-        if (asked.length === 1 && primitive === "latch") await forget();
-        return answer;
+        const reply = await keyspace.call(request, given);
+        if (request.kind !== "range") return reply;
+        timeouts.push(given?.timeoutMs);
+        if (timeouts.length === 1 && primitive === "latch") await compact();
+        return reply;
       },
       run: async (procedure, args, given) => {
         const ran = await keyspace.run(procedure, args, given);
-        await forget();
+        await compact();
         return ran;
       },
     };
-    const [ann, bob] = [machine.client(keyspace, "ann"), machine.client(forgetful, "bob")];
+    const [ann, bob] = [machine.client(keyspace, "ann"), machine.client(compacting, "bob")];
     const wait = { timeoutMs: 60_000 };
     const waits =
       primitive === "barrier"
@@ -227,15 +230,16 @@ for (const primitive of ["barrier", "latch"] as const)
         : latch(bob, "all", { count: 1 }).wait(wait);
     await machine.pass(1_000);
     const reads = primitive === "barrier" ? 1 : 2;
-    assert.equal(asked.length, reads);
-    for (const each of asked) assert.ok((each ?? 0) > 58_000 && (each ?? 0) <= 60_000, `${each}`);
+    assert.equal(timeouts.length, reads);
+    for (const each of timeouts)
+      assert.ok((each ?? 0) > 58_000 && (each ?? 0) <= 60_000, `${each}`);
     if (primitive === "barrier") await machine.until(barrier(ann, "all", { parties: 2 }).arrive());
     else await machine.until(latch(ann, "all", { count: 1 }).countDown());
     assert.equal((await machine.until<{ readonly ok: boolean }>(waits)).ok, true);
   });
 
-test("[GNT-9] a claim on several names that was not seen behind many others when one was handed over owns beside nobody (68 contenders)", async () => {
-  const machine = new Simulated();
+test("[GNT-9] a locks() waiter that a handover missed in a long queue fails instead of becoming a second holder", async () => {
+  const machine = new SimMachine();
   const { keyspace } = await machine.start();
   const [ann, bob, cat] = ["ann", "bob", "cat"].map((each) => machine.client(keyspace, each));
   assert.ok(ann !== undefined && bob !== undefined && cat !== undefined);
@@ -251,7 +255,10 @@ test("[GNT-9] a claim on several names that was not seen behind many others when
   const several = locks(cat, ["one", "two"]).acquire();
   several.catch(() => {});
   await machine.pass(100);
-  assert.ok((await machine.until(held.handover())).ok, "it cannot see all who wait");
+  assert.ok(
+    (await machine.until(held.handover())).ok,
+    "the handover succeeds because it does not read the whole queue",
+  );
   const second = await machine.until(next.waits);
   const eager = lock(ann, "one").acquire({ priority: 1 });
   for (const { stop } of others) stop.abort();
@@ -261,11 +268,14 @@ test("[GNT-9] a claim on several names that was not seen behind many others when
   assert.ok((await machine.until(eager)).remainingMs() > 0);
   const { holders, waiters } = await machine.until(lock(ann, "one").explain());
   assert.deepEqual([holders.length, waiters.length], [1, 0]);
-  assert.ok((await machine.until(lock(ann, "two").tryAcquire())).ok, "it has left both");
+  assert.ok(
+    (await machine.until(lock(ann, "two").tryAcquire())).ok,
+    "the failed call must leave both queues",
+  );
 });
 
-test("[ELE-3] lead ends when its signal aborts, whenever that is (each of 60 turns after the answer that elects)", async () => {
-  const machine = new Simulated();
+test("[ELE-3] lead() returns if its signal aborts in any of the 60 microtasks after it is elected", async () => {
+  const machine = new SimMachine();
   const { keyspace } = await machine.start();
   for (let turns = 0; turns < 60; turns++) {
     const stop = new AbortController();
@@ -274,13 +284,17 @@ test("[ELE-3] lead ends when its signal aborts, whenever that is (each of 60 tur
       stop.abort();
     };
     const run: Keyspace["run"] = (procedure, args, given) => {
-      const answer = keyspace.run(procedure, args, given);
-      if (procedure.name.includes("/enter@")) void answer.then(abort);
-      return answer;
+      const reply = keyspace.run(procedure, args, given);
+      if (procedure.name.includes("/enter@")) void reply.then(abort);
+      return reply;
     };
     const leading = election(machine.client({ ...keyspace, run }, "ann"), "led").lead(
       async ({ signal }) => {
-        assert.equal(stop.signal.aborted, false, `it begins after ${turns} turns`);
+        assert.equal(
+          stop.signal.aborted,
+          false,
+          `the callback started despite an abort after ${turns} microtasks`,
+        );
         await new Promise((resolve) => signal.addEventListener("abort", resolve));
       },
       { signal: stop.signal },
@@ -289,8 +303,8 @@ test("[ELE-3] lead ends when its signal aborts, whenever that is (each of 60 tur
   }
 });
 
-test("[ELE-2] a loop over leaders that is left at its first turn leaves no watch and no listener (10 loops)", async () => {
-  const machine = new Simulated();
+test("[ELE-2] leaving observe() after the first value leaks no watch or listener", async () => {
+  const machine = new SimMachine();
   const { driver, keyspace } = await machine.start();
   const { signal } = new AbortController();
   await machine.pass(100);

@@ -1,5 +1,6 @@
 /**
- * One simulated machine with an embedded backend and connections on it: time passes only when a test says so.
+ * A simulated machine with an embedded backend and its clients. Time passes only when the test
+ * advances it.
  */
 import { hostSha256 } from "../../../src/host/digest.ts";
 import assert from "node:assert/strict";
@@ -16,11 +17,11 @@ import { allProcedures } from "../../../src/mechanisms/procedures.ts";
 import { SimClock } from "../../support/sim-clock.ts";
 import { SimDisk } from "../../../src/testing/simulator/sim-disk.ts";
 
-export class Simulated {
+export class SimMachine {
   readonly disk: SimDisk = new SimDisk({ random: prng(5) });
   clock: SimClock = new SimClock();
 
-  /** Starts the backend. `more`: procedures of the test. */
+  /** Starts the backend. `more` lists extra procedures to register. */
   async start(
     more: typeof allProcedures = [],
     segmentBytes: number = 64 * 512,
@@ -40,7 +41,7 @@ export class Simulated {
     return { driver, keyspace };
   }
 
-  /** Another process on it: a connection with a session of its own, opened at first use. */
+  /** Returns a new client with its own session, which opens on first use. */
   client(keyspace: Keyspace, service: string, ttlMs = 10_000): OnCommitment {
     const closing = new AbortController();
     let session: ReturnType<typeof openSession> | undefined;
@@ -63,7 +64,7 @@ export class Simulated {
     return { commitment };
   }
 
-  /** Lets the machine run until `work` is settled. */
+  /** Runs the machine until `work` settles. */
   async until<T>(work: Promise<T>): Promise<T> {
     let settled = false;
     const done = (): void => {
@@ -71,11 +72,11 @@ export class Simulated {
     };
     work.then(done, done);
     for (await turn(); !settled; await turn())
-      assert.ok(this.clock.step(), "nothing is left that could go on");
+      assert.ok(this.clock.step(), "the promise is pending, but no timer is left");
     return work;
   }
 
-  /** Lets `ms` go by. */
+  /** Advances simulated time by `ms`. */
   async pass(ms: number): Promise<void> {
     const until = this.clock.monotonicMs() + ms;
     do await turn();

@@ -1,30 +1,26 @@
-/** The swarms find injected bugs: every tenth, in long runs all. `npm run injected-bugs` measures how soon. */
+/** The simulations must find the injected bugs. The long tier checks all, the others every tenth. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { INJECTED_BUGS } from "../../support/injected-bugs/table.ts";
 import { isLong } from "../../support/effort.ts";
+import { SEEDS } from "../../support/injected-bugs/seeds.ts";
+import { INJECTED_BUGS } from "../../support/injected-bugs/table.ts";
 import { OffThread } from "../../support/off-thread.ts";
 import type * as swarms from "./swarms.ts";
 
-/** More than any of them needs from where its search begins, while the swarm stays as it is. */
+/** A change to the store can make a recorded seed stale, so the following seeds are tried too. */
 const SEEDS_MAX = 150;
 
-const rows = INJECTED_BUGS.filter(({ swarm }) => swarm !== "none").filter(
-  (_, at) => isLong || at % 10 === 0,
-);
+const runs = new OffThread<typeof swarms>(import.meta.resolve("./swarms.js"));
+after(() => runs.end());
 
-const hunts = new OffThread<typeof swarms>(import.meta.resolve("./swarms.js"));
-after(() => hunts.end());
-
-test("[PLANT-1] every row is planted, or says why not, and has an id of its own", () => {
-  assert.equal(new Set(INJECTED_BUGS.map(({ id }) => id)).size, INJECTED_BUGS.length);
-  for (const row of INJECTED_BUGS) assert.ok(row.swarm !== "none" || row.why.length > 40, row.id);
+test("[PLANT-1] every injected bug has a unique id and a recorded seed", () => {
+  assert.deepEqual(INJECTED_BUGS.map(({ id }) => id).sort(), Object.keys(SEEDS).sort());
 });
 
-for (const row of rows) {
-  test(`[PLANT-2] ${row.id} is found: ${row.title}`, async (t) => {
-    const { seeds, what } = await hunts.call("planted", row.id, SEEDS_MAX);
-    assert.ok(seeds !== undefined, `not within ${SEEDS_MAX} seeds`);
-    t.diagnostic(`seed ${seeds}: ${what.split("\n")[0]}`);
+for (const { id, title } of INJECTED_BUGS.filter((_, index) => isLong || index % 10 === 0)) {
+  test(`[PLANT-2] the simulation finds bug ${id}: ${title}`, async (t) => {
+    const finding = await runs.call("findBug", id, SEEDS_MAX);
+    assert.ok(finding, `not found; renew its seed with: npm run injected-bugs -- --only ${id}`);
+    t.diagnostic(`seed ${finding.seed}: ${finding.violation}`);
   });
 }

@@ -1,4 +1,4 @@
-/** What a cluster remembers of its members over changes of leader and restarts, under virtual time. */
+/** Tests that membership state survives leader changes and restarts, in simulated time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FORMATS } from "../../../src/contract/formats.ts";
@@ -6,58 +6,62 @@ import { FaultFreeCluster, must, put } from "../../support/cluster/fault-free.ts
 import type { Node } from "../../support/cluster/node.ts";
 import { recordOf } from "../../support/cluster/node.ts";
 
-/** Power is lost everywhere, and comes back. */
+/** Cuts the power of `nodes`, restarts them and returns the new leader. */
 async function restart(run: FaultFreeCluster, nodes: readonly Node[]): Promise<Node> {
   for (const node of nodes) node.crash();
   for (const node of nodes) node.start();
-  return run.led();
+  return run.waitForLeader();
 }
 
-test("[REP-20] who was removed stays removed: with its old data or an empty disk it is refused, and its id is not given again (three members and one)", async () => {
+test("[REP-20] a removed member cannot rejoin, with or without its data, and its id cannot be reused", async () => {
   for (const snapshotLogBytes of [1 << 20, 4 << 10]) {
     const run = new FaultFreeCluster({
       shape: { tailBytes: 1, chunkBytes: 1_000, snapshotLogBytes },
     });
-    await run.led();
+    await run.waitForLeader();
     const gone = run.add(4);
     gone.start();
-    await run.orderedInTheEnd({ kind: "add", member: recordOf(4) });
-    await run.orderedInTheEnd({ kind: "promote", id: 4 });
-    await run.ok(await run.led(), put("a"));
-    await run.until("it has all", () => run.isAgreed());
+    await run.retryCommand({ kind: "add", member: recordOf(4) });
+    await run.retryCommand({ kind: "promote", id: 4 });
+    await run.ok(await run.waitForLeader(), put("a"));
+    await run.until("the members converge", () => run.hasConverged());
     gone.crash();
-    await run.orderedInTheEnd({ kind: "remove", id: 4 });
+    await run.retryCommand({ kind: "remove", id: 4 });
     for (let at = 0; at < 40; at++)
-      await run.ok(await run.led(), put(`key-${at}`, "v".repeat(200)));
-    // Nobody who was told of the removal lives on.
+      await run.ok(await run.waitForLeader(), put(`key-${at}`, "v".repeat(200)));
+    // Restart all members, so that they know of the removal only from their disks.
     await restart(run, run.nodes.slice(0, 3));
     for (const isEmpty of [false, true]) {
       if (isEmpty) gone.loseDisk();
       run.network.refused.clear();
       gone.start();
-      if (!isEmpty) await run.until("it is refused", () => run.network.refused.has(4));
+      if (!isEmpty)
+        await run.until("the removed member is refused", () => run.network.refused.has(4));
       await run.pass(3_000);
-      assert.ok(must(gone.driver).status().keys <= 1, "it hears of nothing");
+      assert.ok(
+        must(gone.driver).status().keys <= 1,
+        "the removed member must receive no new keys",
+      );
       gone.crash();
     }
-    const again = await run.ordered({ kind: "add", member: recordOf(4) });
+    const again = await run.runCommand({ kind: "add", member: recordOf(4) });
     assert.ok(!again.ok);
     assert.deepEqual([again.failure.code, again.failure.outcome], ["INVALID", "definite"]);
-    assert.match(again.failure.what, /was removed, and an id is given once/);
-    await run.sameState();
+    assert.match(again.failure.what, /was removed, and its id cannot be reused/);
+    await run.checkSameState();
   }
 });
 
-test("[REP-21] a learner that was promised a vote gets it, whoever leads by then and after a restart of all (three members and one)", async () => {
+test("[REP-21] a learner added with toVote is promoted, even after the whole cluster restarts", async () => {
   for (const snapshotLogBytes of [1 << 20, 4 << 10]) {
     const run = new FaultFreeCluster({
       shape: { tailBytes: 1, chunkBytes: 1_000, snapshotLogBytes },
     });
-    const leader = await run.led();
+    const leader = await run.waitForLeader();
     run.add(4);
     run.add(5);
-    await run.orderedInTheEnd({ kind: "add", member: recordOf(4), toVote: true });
-    await run.orderedInTheEnd({ kind: "add", member: recordOf(5) });
+    await run.retryCommand({ kind: "add", member: recordOf(4), toVote: true });
+    await run.retryCommand({ kind: "add", member: recordOf(5) });
     for (let at = 0; at < 40; at++) await run.ok(leader, put(`key-${at}`, "v".repeat(200)));
     await restart(run, run.nodes.slice(0, 3));
     for (const id of [4, 5]) (run.nodes[id - 1] as Node).start();
@@ -65,18 +69,21 @@ test("[REP-21] a learner that was promised a vote gets it, whoever leads by then
       must(run.leader()?.driver)
         .members()
         .flatMap(({ id, learner }) => (learner ? [id] : []));
-    await run.until("it votes", () => run.leader() !== undefined && !learners().includes(4));
+    await run.until(
+      "member 4 is promoted",
+      () => run.leader() !== undefined && !learners().includes(4),
+    );
     await run.pass(2_000);
-    assert.deepEqual(learners(), [5], "nobody promised a vote to the other");
-    await run.sameState();
+    assert.deepEqual(learners(), [5], "member 5 was added without toVote");
+    await run.checkSameState();
   }
 });
 
-test("[FMT-2] what the format before cannot say is not written until every member reads the next one (three members)", async () => {
+test("[FMT-2] a cluster upgrades its format only when every member supports the new format", async () => {
   const old = { oldest: FORMATS.newest - 1, newest: FORMATS.newest - 1 };
   const run = new FaultFreeCluster({ formats: old });
   for (const node of run.nodes) assert.equal(node.formats, old);
-  const leader = await run.led();
+  const leader = await run.waitForLeader();
   await run.ok(leader, put("a"));
   const formatOf = ({ disk }: Node): unknown =>
     (
@@ -89,40 +96,40 @@ test("[FMT-2] what the format before cannot say is not written until every membe
     assert.deepEqual(
       run.nodes.map(formatOf),
       run.nodes.map(() => old.newest),
-      "the gate is shut",
+      "the format must not be upgraded yet",
     );
     node.crash();
     node.formats = FORMATS;
     node.start();
-    await run.ok(await run.led(), put(`after-${node.id}`));
+    await run.ok(await run.waitForLeader(), put(`after-${node.id}`));
   }
-  await run.until("the gate opens", () =>
+  await run.until("the format is upgraded", () =>
     run.nodes.every((node) => formatOf(node) === FORMATS.newest),
   );
   const [downgraded] = run.nodes as [Node];
   downgraded.crash();
   downgraded.formats = old;
   downgraded.start();
-  await run.until("it is refused", () => downgraded.failure !== undefined);
+  await run.until("the old version fails to start", () => downgraded.failure !== undefined);
   assert.match(
     downgraded.failure ?? "",
-    /^LAYOUT .*is of format 3, and this version reads formats 2 to 2/,
+    /^LAYOUT .*has format 3, but this version reads formats 2 to 2/,
   );
-  await run.ok(await run.led(), put("goes-on"));
-  await run.sameState();
+  await run.ok(await run.waitForLeader(), put("goes-on"));
+  await run.checkSameState();
 });
 
-test("[REP-21] in the format before the leader that promised a vote keeps its word for as long as it leads (three members and one)", async () => {
+test("[REP-21] in the previous format, the leader that added a learner with toVote promotes it", async () => {
   const old = { oldest: FORMATS.newest - 1, newest: FORMATS.newest - 1 };
   const run = new FaultFreeCluster({ formats: old });
-  const leader = await run.led();
+  const leader = await run.waitForLeader();
   run.add(4).start();
-  await run.orderedInTheEnd({ kind: "add", member: recordOf(4), toVote: true });
-  await run.until("it votes", () =>
+  await run.retryCommand({ kind: "add", member: recordOf(4), toVote: true });
+  await run.until("member 4 is promoted", () =>
     must(leader.driver)
       .members()
       .some(({ id, learner }) => id === 4 && !learner),
   );
-  await run.until("all are equal", () => run.isAgreed());
-  await run.sameState();
+  await run.until("the members converge", () => run.hasConverged());
+  await run.checkSameState();
 });

@@ -3,8 +3,9 @@ import { DamagedRun } from "../../support/cluster/damaged-run.ts";
 import type { Node } from "../../support/cluster/node.ts";
 import type { RunReport } from "../../support/cluster/run.ts";
 import { runCluster } from "../../support/cluster/run.ts";
-import type { SearchResult } from "../../support/injected-bugs/search.ts";
+import type { Finding } from "../../support/injected-bugs/search.ts";
 import { searchForBug } from "../../support/injected-bugs/search.ts";
+import { SEEDS } from "../../support/injected-bugs/seeds.ts";
 import { INJECTED_BUGS } from "../../support/injected-bugs/table.ts";
 
 export async function cluster(seed: number): Promise<RunReport> {
@@ -32,11 +33,11 @@ function wasRepaired({ disk }: Node): boolean {
   return disk.names().some((name) => name.endsWith(".damaged"));
 }
 
-/** Looks for the planted mistake `id`, from the seed of its row on. */
-export async function planted(id: string, most: number): Promise<SearchResult> {
-  const row = INJECTED_BUGS.find((each) => each.id === id);
-  if (row === undefined || row.swarm === "none") throw new Error(`${id} is not planted`);
-  return await searchForBug(row, row.from ?? 1, most);
+/** Searches for the injected bug `id`, starting at its recorded seed. */
+export async function findBug(id: string, seedsMax: number): Promise<Finding | undefined> {
+  const bug = INJECTED_BUGS.find((each) => each.id === id);
+  if (bug === undefined) throw new Error(`there is no injected bug ${id}`);
+  return await searchForBug(bug, SEEDS[id] ?? 1, seedsMax);
 }
 
 /** What `work` throws says how it is repeated. */

@@ -1,36 +1,38 @@
 /**
- * A simulated cluster of which a log is damaged now and then, at one member at a time and while it is down, in a way that
- * the others can mend: whatever else goes wrong.
+ * A cluster simulation that adds log corruption to the other faults. It corrupts one stopped member
+ * at a time, and only in ways that the other members can repair.
  */
-import { damageLog } from "./disk-corruption.ts";
+import { corruptLog } from "./disk-corruption.ts";
 import type { Node } from "./node.ts";
 import type { RunOptions } from "./run.ts";
 import { ClusterRun } from "./run.ts";
 
-/** In ten thousand, at each beat. */
+/** The chance of a corruption per tick, out of 10,000. */
 const RATE = 400;
-/** Of two voters the other one alone does not decide, and what a leader alone had is nowhere else. */
+/**
+ * With only two voters, the intact member has no quorum, and may lack entries that the leader had.
+ */
 const VOTERS_MIN = 3;
 
 export class DamagedRun extends ClusterRun {
-  /** How often something was damaged. */
+  /** The number of corruptions so far. */
   harmed = 0;
-  #patient: Node | undefined;
+  #victim: Node | undefined;
   #voters = VOTERS_MIN;
 
   constructor(options: RunOptions) {
-    super({ ...options, members: VOTERS_MIN, faults: { harm: 0, ...options.faults } });
+    super({ ...options, members: VOTERS_MIN, faults: { corruption: 0, ...options.faults } });
   }
 
   override async pass(ms: number): Promise<void> {
     await super.pass(ms);
-    if (this.#patient?.driver?.standing().isRepairing === false) this.#patient = undefined;
+    if (this.#victim?.driver?.memberState().isRepairing === false) this.#victim = undefined;
     this.#voters = this.leader()?.raft?.config.voters.length ?? this.#voters;
     const isDue = this.random.chance(RATE, 10_000) && this.#voters >= VOTERS_MIN;
-    const down = this.nodes.filter(({ life }) => life === undefined);
-    if (!isDue || this.#patient !== undefined || down.length === 0) return;
-    this.#patient = this.random.pick(down);
-    damageLog(this.#patient.disk, this.random);
+    const down = this.nodes.filter(({ incarnation }) => incarnation === undefined);
+    if (!isDue || this.#victim !== undefined || down.length === 0) return;
+    this.#victim = this.random.pick(down);
+    corruptLog(this.#victim.disk, this.random);
     this.harmed++;
   }
 }

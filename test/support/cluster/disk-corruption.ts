@@ -1,9 +1,10 @@
 /**
- * What a disk does behind everybody's back: bits flip, blocks read as zeros, a write lands where another belongs.
+ * Simulates silent disk corruption: flipped bits, zeroed sectors and misdirected writes. It
+ * corrupts only files that recovery is certain to read.
  *
- * Only files that are sure to be read again are harmed. The last batch of a log, without which a member cannot tell how it
- * voted, is harmed by itself, and only by flipped bits: one that reads as zeros looks like one that was never written, which
- * is a declared limit.
+ * The last batch of the log is a separate case, because a member needs it to know how it voted.
+ * That batch gets only bit flips. A zeroed last batch looks as if it was never written, which is a
+ * documented limitation.
  */
 import { must } from "../../../src/base/assert.ts";
 import type { Prng } from "../../../src/base/prng.ts";
@@ -12,9 +13,9 @@ import { snapshotNames } from "../../../src/store/driver/snapshot-files.ts";
 import { isZero, SECTOR_BYTES } from "../../../src/store/replica/log-format.ts";
 import type { SimDisk } from "../../../src/testing/simulator/sim-disk.ts";
 
-/** Damages the log before its last batches: what it held the others can tell. */
-export function damageLog(disk: SimDisk, random: Prng): void {
-  const older = withoutLast(disk, withoutLast(disk, writtenSectors(disk)));
+/** Corrupts the log before its last two batches, where the other members can repair it. */
+export function corruptLog(disk: SimDisk, random: Prng): void {
+  const older = withoutLastBatch(disk, withoutLastBatch(disk, writtenSectors(disk)));
   if (older.length < 2) return;
   const kind = random.pick(["flip", "flip", "zero", "misplace"] as const);
   const { name, sector } = random.pick(older);
@@ -26,25 +27,27 @@ export function damageLog(disk: SimDisk, random: Prng): void {
   } else flip(disk, name, at, SECTOR_BYTES, random);
 }
 
-/** Damages the newest snapshot, which may be all that tells who the others are. */
-export function damageSnapshot(disk: SimDisk, random: Prng): void {
+/** Corrupts the newest snapshot, which may be the member's only record of its peers. */
+export function corruptSnapshot(disk: SimDisk, random: Prng): void {
   const [name] = snapshotNames(disk.names());
   if (name !== undefined) flip(disk, name, 0, disk.stable(name).length, random);
 }
 
-/** Damages the last batch of the log. */
-export function damageEnd(disk: SimDisk, random: Prng): void {
+/** Corrupts the last batch of the log. */
+export function corruptLastBatch(disk: SimDisk, random: Prng): void {
   const last = writtenSectors(disk).at(-1);
   if (last !== undefined) flip(disk, last.name, last.sector * SECTOR_BYTES, SECTOR_BYTES, random);
 }
 
-interface Written {
+interface SectorRef {
   readonly name: string;
   readonly sector: number;
 }
 
-/** Without the last batch, as far as its last sector says how long it is. */
-function withoutLast(disk: SimDisk, written: readonly Written[]): readonly Written[] {
+/**
+ * Returns `written` without the last batch. The header of the last sector gives the batch's length.
+ */
+function withoutLastBatch(disk: SimDisk, written: readonly SectorRef[]): readonly SectorRef[] {
   const last = written.at(-1);
   if (last === undefined) return written;
   const bytes = disk.stable(last.name);
@@ -53,19 +56,19 @@ function withoutLast(disk: SimDisk, written: readonly Written[]): readonly Writt
   return written.slice(0, -before - 1);
 }
 
-/** Where a sector says which one of its batch it is. */
+/** The offset of the header field that gives a sector's index within its batch. */
 const INDEX_AT = 4;
 
 function flip(disk: SimDisk, name: string, from: number, length: number, random: Prng): void {
   const at = from + random.below(length);
   disk.damage(name, (bytes) => {
-    bytes[at] = must(bytes[at], "there is a byte") ^ (1 << random.below(8));
+    bytes[at] = must(bytes[at], "the offset is inside the file") ^ (1 << random.below(8));
   });
 }
 
-/** Sectors of the log that hold something. */
-function writtenSectors(disk: SimDisk): readonly Written[] {
-  const found: Written[] = [];
+/** Returns the non-zero sectors of the log. */
+function writtenSectors(disk: SimDisk): readonly SectorRef[] {
+  const found: SectorRef[] = [];
   for (const name of segmentNumbers(disk.names()).map(segmentName)) {
     const bytes = disk.stable(name);
     for (let sector = 0; (sector + 1) * SECTOR_BYTES <= bytes.length; sector++) {

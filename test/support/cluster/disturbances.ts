@@ -1,25 +1,25 @@
-/** What disturbs a simulated cluster, at random, beat by beat. */
+/** Injects random faults into a simulated cluster on each tick. */
 import type { Prng } from "../../../src/base/prng.ts";
 import type { ClusterFaults } from "./faults.ts";
-import { damageEnd, damageLog, damageSnapshot } from "./disk-corruption.ts";
+import { corruptLastBatch, corruptLog, corruptSnapshot } from "./disk-corruption.ts";
 import type { Node } from "./node.ts";
 import { recordOf } from "./node.ts";
 import type { ClusterRun } from "./run.ts";
 
-/** Of those that are down, how many come back in a beat; in ten thousand. */
-const COMES_BACK = 800;
-/** Within this others have found a machine again that was paused. */
+/** The chance per tick that a stopped node restarts, out of 10,000. */
+const RESTART_RATE = 800;
+/** The maximum time that peers take to reconnect to a node after its pause. */
 const RECONNECTS_MS = 300;
-/** Most machines of a run. */
+/** The maximum number of nodes in a run. */
 const NODES_MAX = 9;
 
-type Act = (node: Node) => void;
+type Fault = (node: Node) => void;
 
-export class Disturbances {
+export class FaultInjector {
   readonly #run: ClusterRun;
   readonly #faults: ClusterFaults;
   readonly #random: Prng;
-  readonly #acts: readonly (readonly [number, Act])[];
+  readonly #acts: readonly (readonly [number, Fault])[];
   #cutUntil = 0;
   readonly counts = { crashes: 0, kills: 0, cuts: 0, changes: 0, transfers: 0, harms: 0 };
 
@@ -30,25 +30,29 @@ export class Disturbances {
     this.#acts = this.#plan();
   }
 
-  beat(): void {
+  tick(): void {
     const { network, nodes, scheduler } = this.#run;
     if (scheduler.nowMs >= this.#cutUntil && network.cut.size > 0) network.cut.clear();
     for (const [rate, act] of this.#acts)
       if (this.#random.chance(rate, 10_000)) act(this.#victim());
-    this.#run.note();
+    this.#run.collectErrors();
     for (const node of nodes)
-      if (node.life === undefined && !node.isRetired && this.#random.chance(COMES_BACK, 10_000))
+      if (
+        node.incarnation === undefined &&
+        !node.isRetired &&
+        this.#random.chance(RESTART_RATE, 10_000)
+      )
         node.start();
-    if (this.#faults.harm > 0) this.replaceHarmed();
+    if (this.#faults.corruption > 0) this.replaceCorrupt();
   }
 
-  /** Somebody, or whoever leads: what befalls a leader shows more. */
+  /** Picks a random node. Favours the leader, because faults there reveal more bugs. */
   #victim(): Node {
     const leader = this.#random.chance(1, 3) ? this.#run.leader() : undefined;
     return leader ?? this.#random.pick(this.#run.nodes);
   }
 
-  #plan(): readonly (readonly [number, Act])[] {
+  #plan(): readonly (readonly [number, Fault])[] {
     const random = this.#random;
     const faults = this.#faults;
     const { counts } = this;
@@ -58,7 +62,7 @@ export class Disturbances {
       [
         faults.kill,
         (node) => {
-          if (node.life !== undefined) counts.kills++;
+          if (node.incarnation !== undefined) counts.kills++;
           node.kill();
         },
       ],
@@ -80,22 +84,23 @@ export class Disturbances {
       ],
       [
         faults.jump,
-        ({ life }) => life?.jump(random.pick([-86_400_000, -3_600_000, 3_600_000, 86_400_000])),
+        ({ incarnation }) =>
+          incarnation?.jump(random.pick([-86_400_000, -3_600_000, 3_600_000, 86_400_000])),
       ],
       [faults.change, () => this.#change()],
       [
         faults.transfer,
         ({ id }) => {
           counts.transfers++;
-          this.#run.order({ kind: "transfer", to: id });
+          this.#run.submitCommand({ kind: "transfer", to: id });
         },
       ],
-      [faults.harm, (node) => this.#harm(node)],
+      [faults.corruption, (node) => this.#corrupt(node)],
     ];
   }
 
   #crash(node: Node): void {
-    if (node.life === undefined) return;
+    if (node.incarnation === undefined) return;
     this.counts.crashes++;
     if (this.#random.chance(1, 2)) node.crash();
     else node.crashInWrite();
@@ -103,19 +108,19 @@ export class Disturbances {
 
   #pause(node: Node): void {
     const random = this.#random;
-    // While others are paused as well nobody can take over, mostly.
-    const isOnly = this.#run.nodes.every(({ life }) => life?.isPaused !== true);
+    // Rarely pause a second node, because the rest then usually cannot elect a leader.
+    const isOnly = this.#run.nodes.every(({ incarnation }) => incarnation?.isPaused !== true);
     if (!isOnly && random.chance(7, 8)) return;
     const leader = random.chance(3, 4) ? this.#run.leader() : undefined;
-    const { life } = leader ?? node;
+    const { incarnation } = leader ?? node;
     const deafMs = random.chance(3, 4) ? random.below(RECONNECTS_MS) : undefined;
-    life?.pause(random.below(random.pick([400, 2_000, 2_000])), deafMs);
+    incarnation?.pause(random.below(random.pick([400, 2_000, 2_000])), deafMs);
   }
 
   #cutLinks(): void {
     const random = this.#random;
     const { nodes, network, scheduler } = this.#run;
-    // Half of all, or whoever leads with few others.
+    // Partition off either about half of the nodes, or the leader and a few others.
     const leader = random.chance(1, 2) ? this.#run.leader() : undefined;
     const outOf = leader === undefined ? 2 : 4;
     const aside = new Set(
@@ -130,39 +135,40 @@ export class Disturbances {
         if (isCut) network.cut.add(`${from}>${to}`);
       }
     }
-    if (random.chance(1, 2)) network.tellCut();
+    if (random.chance(1, 2)) network.notifyCuts();
     this.#cutUntil = scheduler.nowMs + random.below(random.pick([400, 2_500]));
     this.counts.cuts++;
   }
 
-  /** Takes a member in, has one that learns vote, or lets one go. */
+  /** Adds, promotes or removes a member. */
   #change(): void {
     const random = this.#random;
     const members = this.#run.leader()?.driver?.members() ?? [];
     const learner = members.find((member) => member.learner);
     if (learner !== undefined && random.chance(3, 4))
-      return this.#run.order({ kind: "promote", id: learner.id });
+      return this.#run.submitCommand({ kind: "promote", id: learner.id });
     if (members.length > 1 && random.chance(members.length - 1, 5))
-      return this.#run.order({ kind: "remove", id: random.pick(members).id });
-    this.#takeIn();
+      return this.#run.submitCommand({ kind: "remove", id: random.pick(members).id });
+    this.#addMember();
   }
 
-  #takeIn(): void {
+  #addMember(): void {
     const { nodes } = this.#run;
     if (nodes.length >= NODES_MAX) return;
     const id = nodes.length + 1;
-    this.#run.order({ kind: "add", member: recordOf(id) });
+    this.#run.submitCommand({ kind: "add", member: recordOf(id) });
     this.#run.add(id).start();
   }
 
-  /** Damages a member's disk while it is down, or takes it away, where the others can do without. */
-  #harm(node: Node): void {
+  /** Crashes a member and corrupts or wipes its disk, if the cluster can tolerate that. */
+  #corrupt(node: Node): void {
     const random = this.#random;
     const members = this.#run.leader()?.driver?.members() ?? [];
     const voters = members.filter(({ learner }) => !learner);
-    // As long as nobody else is missing, and everybody knows everybody's directory, what is gone is not needed.
-    const isWhole = voters.length >= 3 && members.length === voters.length && this.#areWhole();
-    if (!isWhole || !voters.some(({ id }) => id === node.id)) return;
+    // Losing one disk is safe only if all members are healthy and know each other's directory
+    // identities.
+    const isHealthy = voters.length >= 3 && members.length === voters.length && this.#allHealthy();
+    if (!isHealthy || !voters.some(({ id }) => id === node.id)) return;
     this.counts.harms++;
     node.crash();
     const { disk } = node;
@@ -170,42 +176,46 @@ export class Disturbances {
       case 0:
       case 1:
         node.loseDisk();
-        node.harm = "gone";
+        node.corruption = "gone";
         break;
       case 2:
-        damageEnd(disk, random);
-        node.harm = "damaged";
+        corruptLastBatch(disk, random);
+        node.corruption = "damaged";
         break;
       case 3:
       case 4:
-        damageSnapshot(disk, random);
-        node.harm = "damaged";
+        corruptSnapshot(disk, random);
+        node.corruption = "damaged";
         break;
       default:
-        damageLog(disk, random);
+        corruptLog(disk, random);
     }
     node.start();
   }
 
-  /** Everybody is up, has what it ever had, and knows who the others are; whoever is harmed is a member no more. */
-  #areWhole(): boolean {
-    const sound = this.#run.nodes.filter(({ harm }) => harm === undefined);
+  /**
+   * Reports whether every intact node is up, is not under repair and knows its peers' identities.
+   * Nodes with a disk fault must have left the cluster.
+   */
+  #allHealthy(): boolean {
+    const sound = this.#run.nodes.filter(({ corruption }) => corruption === undefined);
     const ids = new Set(sound.map(({ id }) => id));
     return sound.every(({ driver }) => {
       const members = driver?.members() ?? [];
       const isKnown = members.every(({ id, identity }) => ids.has(id) && identity !== "");
-      return isKnown && members.length > 0 && driver?.standing().isRepairing === false;
+      return isKnown && members.length > 0 && driver?.memberState().isRepairing === false;
     });
   }
 
-  /** Lets go of a member whose disk cannot be mended, after it was switched off, and takes another in. */
-  replaceHarmed(): void {
+  /** Shuts down and removes any member whose disk cannot be repaired, then adds a replacement. */
+  replaceCorrupt(): void {
     const { nodes, network } = this.#run;
     for (const node of nodes) {
-      const isMended = node.harm === "damaged" && node.driver?.standing().isRepairing === false;
-      if (isMended) node.harm = undefined;
+      const isRepaired =
+        node.corruption === "damaged" && node.driver?.memberState().isRepairing === false;
+      if (isRepaired) node.corruption = undefined;
       const isOut =
-        node.harm !== undefined && (node.refusedToStart || network.refused.has(node.id));
+        node.corruption !== undefined && (node.refusedToStart || network.refused.has(node.id));
       if (!isOut || node.isRetired) continue;
       node.isRetired = true;
       node.crash();
@@ -215,8 +225,8 @@ export class Disturbances {
       ({ id, isRetired }) => isRetired && members.some((each) => each.id === id),
     );
     const learner = members.find((member) => member.learner);
-    if (gone !== undefined) this.#run.order({ kind: "remove", id: gone.id });
-    else if (learner !== undefined) this.#run.order({ kind: "promote", id: learner.id });
-    else if (members.length > 0 && members.length < 3 && this.counts.harms > 0) this.#takeIn();
+    if (gone !== undefined) this.#run.submitCommand({ kind: "remove", id: gone.id });
+    else if (learner !== undefined) this.#run.submitCommand({ kind: "promote", id: learner.id });
+    else if (members.length > 0 && members.length < 3 && this.counts.harms > 0) this.#addMember();
   }
 }

@@ -1,4 +1,4 @@
-/** A simulated cluster without faults and clients, and what tests of rules do with it. */
+/** A simulated cluster without faults or clients, with helpers for scripted tests. */
 import { assert } from "../../../src/base/assert.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
@@ -30,33 +30,33 @@ export class FaultFreeCluster extends ClusterRun {
   ) {
     const { seed = 1, members = 3, shape, formats } = options;
     const shaped = { electionMs: ELECTION_MS, ...shape };
-    const answers = { timeoutMs: 700, answerMs: 1 };
-    super({ seed, members, clients: 0, faults: NO_FAULTS, shape: shaped, answers, formats });
+    const timing = { timeoutMs: 700, replyDelayMs: 1 };
+    super({ seed, members, clients: 0, faults: NO_FAULTS, shape: shaped, timing, formats });
   }
 
-  /** Lets time go by until `holds`. */
+  /** Advances time until `holds` returns true. Returns the elapsed time in ms. */
   async until(what: string, holds: () => boolean, limitMs = 10_000): Promise<number> {
     const began = this.scheduler.nowMs;
     while (!holds()) {
       assert(
         this.scheduler.nowMs - began < limitMs,
-        `not in ${limitMs} ms: ${what}; ${this.draw()}`,
+        `timed out after ${limitMs} ms waiting until ${what}; ${this.describe()}`,
       );
       await this.pass(1);
     }
     return this.scheduler.nowMs - began;
   }
 
-  /** Whoever leads and serves, other than `but`. */
-  async led(but?: Node): Promise<Node> {
+  /** Waits until a node other than `except` is the leader and serves reads. Returns that node. */
+  async waitForLeader(except?: Node): Promise<Node> {
     let found: Node | undefined;
-    await this.until("somebody leads", () => {
+    await this.until("a leader is elected", () => {
       const node = this.leader();
-      found = node === but ? undefined : node;
+      found = node === except ? undefined : node;
       return found !== undefined;
     });
     const node = found as Node;
-    await this.until("it serves", () => this.#serves(node));
+    await this.until("the leader serves reads", () => this.#serves(node));
     return node;
   }
 
@@ -68,14 +68,14 @@ export class FaultFreeCluster extends ClusterRun {
     return serves;
   }
 
-  /** Lets time go by until `work` is settled. */
-  async settled<T>(work: Promise<T>): Promise<T> {
+  /** Advances time until `work` settles. */
+  async waitFor<T>(work: Promise<T>): Promise<T> {
     let isSettled = false;
     const done = (): void => {
       isSettled = true;
     };
     work.then(done, done);
-    await this.until("it is settled", () => isSettled);
+    await this.until("the promise settles", () => isSettled);
     return work;
   }
 
@@ -84,35 +84,35 @@ export class FaultFreeCluster extends ClusterRun {
   }
 
   async ok(node: Node, request: Request): Promise<Reply & { readonly ok: true }> {
-    const reply = await this.ask(must(node.driver), request);
+    const reply = await this.send(must(node.driver), request);
     if (!reply.ok) throw new Error(`${reply.failure.code}: ${reply.failure.what}`);
     return reply;
   }
 
-  async ordered(order: MemberCommand): Promise<Reply> {
+  async runCommand(command: MemberCommand): Promise<Reply> {
     let reply: Reply | undefined;
-    this.leader()?.driver?.order(order, (given) => (reply = given), SYSTEM);
-    await this.until(`${order.kind} is answered`, () => reply !== undefined);
+    this.leader()?.driver?.submitMemberCommand(command, (given) => (reply = given), SYSTEM);
+    await this.until(`${command.kind} gets a reply`, () => reply !== undefined);
     return reply as unknown as Reply;
   }
 
-  /** Asks until the answer is good: what is to come may take its time. */
-  async orderedInTheEnd(order: MemberCommand): Promise<void> {
+  /** Retries a membership command until it succeeds. */
+  async retryCommand(command: MemberCommand): Promise<void> {
     for (let at = 0; at < 200; at++) {
-      const reply = await this.ordered(order);
+      const reply = await this.runCommand(command);
       if (reply.ok) return;
       assert(
         ["CONTENTION", "NOT_LEADER", "LEADER_CHANGED"].includes(reply.failure.code),
         reply.failure.what,
       );
       await this.pass(20);
-      await this.led();
+      await this.waitForLeader();
     }
-    throw new Error(`${order.kind} never came about`);
+    throw new Error(`${command.kind} never succeeded`);
   }
 }
 
 export function must(driver: Driver | undefined): Driver {
-  assert(driver !== undefined, "it is up");
+  assert(driver !== undefined, "the node is up");
   return driver;
 }

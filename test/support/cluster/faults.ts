@@ -1,31 +1,37 @@
-/** The faults of a simulated run of whole drivers, and how a seed draws them. */
+/** Defines the faults of a cluster simulation and picks a random mix of them for each seed. */
 import type { Prng } from "../../../src/base/prng.ts";
 
-/** What can go wrong. Rates are in ten thousand, at each beat of the run. 0: not at all. */
+/**
+ * Fault rates. Unless noted otherwise, a rate is the chance per tick out of 10,000, and 0 disables
+ * the fault.
+ */
 export interface ClusterFaults {
-  /** Of messages, in a hundred. */
+  /** `loss` and `repeat` are the percentages of messages that are dropped and duplicated. */
   readonly loss: number;
   readonly repeat: number;
   readonly delayMs: number;
   readonly cut: number;
-  /** A connection breaks, and is there again at once. */
+  /** A connection breaks and reconnects at once. */
   readonly reset: number;
   readonly crash: number;
-  /** Power is lost everywhere. */
+  /** All nodes lose power. */
   readonly crashAll: number;
-  /** A process ends, its machine goes on. */
+  /** A process is killed, but its machine keeps power. */
   readonly kill: number;
   readonly pause: number;
   readonly slowDisk: number;
   readonly badDisk: number;
-  /** Of wall clocks. */
+  /** A wall clock jumps. */
   readonly jump: number;
-  /** Of monotonic clocks, in a hundred, either way. */
+  /** The maximum drift of a monotonic clock in either direction, in percent. */
   readonly drift: number;
   readonly change: number;
   readonly transfer: number;
-  /** The disk of a member is damaged, or gone; the member is repaired, or replaced. Then nothing else changes who is one. */
-  readonly harm: number;
+  /**
+   * A member's disk is corrupted or wiped, so the member needs repair or replacement. Runs with
+   * this fault make no other membership changes.
+   */
+  readonly corruption: number;
 }
 
 export const NO_FAULTS: ClusterFaults = {
@@ -44,10 +50,10 @@ export const NO_FAULTS: ClusterFaults = {
   drift: 0,
   change: 0,
   transfer: 0,
-  harm: 0,
+  corruption: 0,
 };
 
-const LOUD = [
+const DOMINANT_FAULTS = [
   "cut",
   "cut",
   "crash",
@@ -61,15 +67,30 @@ const LOUD = [
   "transfer",
 ] as const;
 
-/** Where disks are harmed, members are up often enough to do without one. */
-const HARMED = { change: 0, crash: 30, crashAll: 0, kill: 30, cut: 30, pause: 0 } as const;
+/**
+ * Lower rates for runs with disk corruption, so that the cluster is often healthy enough to lose a
+ * member.
+ */
+const CORRUPTION_RATES = {
+  change: 0,
+  crash: 30,
+  crashAll: 0,
+  kill: 30,
+  cut: 30,
+  pause: 0,
+} as const;
 
-/** Every run has its own mix, and one fault that is far more frequent than the others. */
+/** Returns a random mix of faults in which one fault is much more frequent than the others. */
 export function drawClusterFaults(random: Prng): ClusterFaults {
   const drawn = drawMix(random);
-  const loud = random.pick(LOUD);
-  const mix = { ...drawn, [loud]: Math.min(1_000, (50 + drawn[loud]) * random.pick([1, 3, 8])) };
-  return random.chance(1, 4) ? { ...mix, ...HARMED, harm: 600 + random.below(900) } : mix;
+  const dominant = random.pick(DOMINANT_FAULTS);
+  const mix = {
+    ...drawn,
+    [dominant]: Math.min(1_000, (50 + drawn[dominant]) * random.pick([1, 3, 8])),
+  };
+  return random.chance(1, 4)
+    ? { ...mix, ...CORRUPTION_RATES, corruption: 600 + random.below(900) }
+    : mix;
 }
 
 function drawMix(random: Prng): ClusterFaults {
@@ -90,6 +111,6 @@ function drawMix(random: Prng): ClusterFaults {
     drift: random.pick([0, 0, 2, 10]),
     change: some(200),
     transfer: some(200),
-    harm: 0,
+    corruption: 0,
   };
 }

@@ -1,10 +1,13 @@
 /**
- * What a simulated cluster has promised, looked at in the end.
+ * The checks at the end of a cluster simulation:
  *
- * Nothing acknowledged is lost; a command repeated under its stamp happened once; what clients saw is explained by one order of
- * everything (`checker`), which must come to a verdict; members that have applied as much are in the same state, to the
- * byte. That nobody is told of a revision below one that was told before he asked, and that who is sure to own is alone, is
- * seen while it happens.
+ * - No acknowledged write is lost.
+ * - A retried command was applied once.
+ * - The history checker finds the recorded history valid. An inconclusive verdict fails.
+ * - Members at the same log index have byte-identical state.
+ *
+ * The clients check two more properties during the run: revisions never decrease, and a lock has
+ * one holder at a time.
  */
 import { assert } from "../../../src/base/assert.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
@@ -19,15 +22,15 @@ import type { Recording } from "./recording.ts";
 
 /** Revision of an empty store. */
 const SINCE = 1;
-/** What a tick and the way to the disk may take of a lease, ms. */
+/** The part of a lease's TTL that a tick and a disk write may use up. */
 const MARGIN_MS = 5;
 
-type Ask = (request: Request) => Promise<Reply>;
+type Send = (request: Request) => Promise<Reply>;
 
-/** What was acknowledged is there. */
-export async function checkKept(ask: Ask, facts: Facts): Promise<void> {
+/** Checks that every acknowledged write, increment and lease is present. */
+export async function checkDurability(send: Send, facts: Facts): Promise<void> {
   const read = async (key: string): Promise<number> => {
-    const reply = await ask({ kind: "range", key: utf8(key) });
+    const reply = await send({ kind: "range", key: utf8(key) });
     assert(reply.ok && "kvs" in reply.response, "a key can be read");
     return Number(reply.response.kvs[0]?.value ?? "0");
   };
@@ -41,13 +44,16 @@ export async function checkKept(ask: Ask, facts: Facts): Promise<void> {
     counted <= found && found <= counted + uncertain,
     `the count is ${found}, ${counted} were acknowledged and ${uncertain} are uncertain`,
   );
-  const leases = await ask({ kind: "leases" });
+  const leases = await send({ kind: "leases" });
   assert(leases.ok && "ids" in leases.response, "leases can be read");
   const there = new Set(leases.response.ids);
   for (const id of facts.leases) assert(there.has(id), `lease ${id} was acknowledged`);
 }
 
-/** What the recorded history comes to; `drift` of clocks, in a hundred. Returns what was looked at. */
+/**
+ * Checks the recorded history. `drift` is the clock drift in percent. Returns the counts of checked
+ * items.
+ */
 export function checkHistory(
   { events }: Recording,
   drift: number,
@@ -65,8 +71,11 @@ export function checkHistory(
   return Object.assign({}, ...verdicts.map(({ counts }) => counts)) as Record<string, number>;
 }
 
-/** The snapshots of these members are the same bytes; returns their checksum. */
-export async function sameState(members: readonly Node[]): Promise<number> {
+/**
+ * Checks that members at the same commit index have identical snapshots. Returns the first member's
+ * checksum.
+ */
+export async function checkSameState(members: readonly Node[]): Promise<number> {
   const sums: { readonly id: number; readonly sum: number; readonly index: number }[] = [];
   for (const { id, driver } of members) {
     const index = driver?.status().commitIndex ?? 0;
@@ -84,8 +93,8 @@ export async function sameState(members: readonly Node[]): Promise<number> {
   return first.sum;
 }
 
-/** These members, which have committed as much, name the same members. */
-export function sameMembers(members: readonly Node[]): void {
+/** Checks that members at the same commit index have the same configuration. */
+export function checkSameMembers(members: readonly Node[]): void {
   const named = members.map(({ id, raft }) => {
     const config = raft?.log.configAt(raft.log.commit);
     return { id, commit: raft?.log.commit, config: JSON.stringify(config) };
@@ -94,6 +103,6 @@ export function sameMembers(members: readonly Node[]): void {
     for (const other of named)
       assert(
         commit !== other.commit || config === other.config,
-        `member ${id} takes ${config} for the members at ${commit}, member ${other.id} ${other.config}`,
+        `at index ${commit}, member ${id} has the configuration ${config} and member ${other.id} has ${other.config}`,
       );
 }

@@ -1,8 +1,9 @@
 /**
- * A known mistake that is put into every member of a simulated cluster, or into its clients: where it goes, not what it is.
+ * The hooks that inject a bug into every member or client of a simulated cluster. The bugs
+ * themselves are in `../injected-bugs/`.
  *
- * A port is wrapped where the mistake can be made there; else a rule of a machine is replaced (`driver/makers.ts`). Only this
- * module can do either.
+ * A bug wraps a port (disk, network or clock) where possible. Otherwise it overrides a Raft or
+ * replica rule through `driver/factories.ts`. Production code can do neither.
  */
 import type { Prng } from "../../../src/base/prng.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
@@ -21,44 +22,44 @@ import type { ReplicaRules } from "../../../src/store/replica/rules.ts";
 import { REPLICA_RULES } from "../../../src/store/replica/rules.ts";
 import type { Incarnation } from "./scheduler.ts";
 
-/** How clients behave, and the resource that locks protect. */
+/** The behaviour of the clients and of the resource that their locks protect. */
 export interface ClientRules {
-  /** Whoever has waited for a lock looks whether it is still in the queue. */
-  readonly looksAgain: boolean;
-  /** A lease's time counts from the moment at which its renewal was asked for. */
-  readonly countsFromAsking: boolean;
-  /** The resource refuses tokens lower than one that it has seen. */
+  /** A waiter checks that it is still in the queue before it takes the lock. */
+  readonly rechecksQueue: boolean;
+  /** A client measures a lease's TTL from the renewal request, not from the reply. */
+  readonly countsFromRequest: boolean;
+  /** The resource rejects a token that is lower than the highest token it has seen. */
   readonly resourceChecks: boolean;
 }
 
 export const CLIENT_RULES: ClientRules = {
-  looksAgain: true,
-  countsFromAsking: true,
+  rechecksQueue: true,
+  countsFromRequest: true,
   resourceChecks: true,
 };
 
-/** What a mistake changes; what is absent is as it should be. */
+/** The changes that make up one injected bug. Omitted parts behave correctly. */
 export interface Injection {
   readonly raft?: Partial<Rules>;
   readonly replica?: Partial<ReplicaRules>;
   readonly clients?: Partial<ClientRules>;
-  /** How a Raft machine is started. */
+  /** Changes the options with which Raft starts. */
   options?(options: RaftOptions): RaftOptions;
   parts?(parts: ReplicaParts): ReplicaParts;
   disk?(disk: Disk, random: Prng): Disk;
   peers?(peers: Peers): Peers;
   driver?(driver: Driver, random: Prng): Driver;
-  clock?(life: Incarnation): Clock;
+  clock?(incarnation: Incarnation): Clock;
 }
 
-/** What makes the machines of members with this mistake. */
-export function makersOf(plant: Injection | undefined): Factories {
-  if (plant === undefined) return FACTORIES;
-  const { raft, replica } = plant;
+/** Returns factories that create the Raft and replica state machines with the injected bug. */
+export function factoriesFor(injection: Injection | undefined): Factories {
+  if (injection === undefined) return FACTORIES;
+  const { raft, replica } = injection;
   return {
     raft: (options, durable) =>
-      startRaft(plant.options?.(options) ?? options, durable, { ...RULES, ...raft }),
+      startRaft(injection.options?.(options) ?? options, durable, { ...RULES, ...raft }),
     replica: (parts) =>
-      new Replica(plant.parts?.(parts) ?? parts, { ...REPLICA_RULES, ...replica }),
+      new Replica(injection.parts?.(parts) ?? parts, { ...REPLICA_RULES, ...replica }),
   };
 }

@@ -1,6 +1,7 @@
 /**
- * A client of a simulated cluster whose every call is recorded: puts, deletes, transactions, ranges now, past and
- * serializable, short leases that are kept, left and revoked, compactions, on few keys that nobody else writes.
+ * A workload for a simulated cluster that records every call for the history checker. It uses puts,
+ * deletes, transactions, reads, short leases and compactions, on a few keys that no other workload
+ * writes.
  */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
@@ -14,55 +15,58 @@ import type {
 import type { KeyspaceCall } from "../../../src/testing/checker/history/calls.ts";
 import type { RetryingClient } from "./retrying-client.ts";
 
-/** Of which the history tells every write. */
+/** The key range in which the history records every write. */
 export const SCOPE: { readonly key: Bytes; readonly end: Bytes } = {
   key: utf8("h/"),
   end: utf8("h0"),
 };
 const KEYS = 4;
 const PAUSE_MS = 60;
-/** Times to live of its leases, ms: between these. */
+/** The bounds of the lease TTLs. */
 const TTL_MIN_MS = 300;
 export const TTL_MAX_MS = 1_200;
 
-/** Asks until it is stopped. */
-export async function callKeyspace(asker: RetryingClient): Promise<void> {
-  const { recording } = asker.world;
-  const calls = new Calls(asker);
-  while (!asker.isStopped) {
+/** Sends random requests until the client is stopped. */
+export async function callKeyspace(client: RetryingClient): Promise<void> {
+  const { recording } = client.world;
+  const calls = new Calls(client);
+  while (!client.isStopped) {
     const call = calls.next();
-    const op = recording.invoked(`c${asker.id}`, call);
+    const op = recording.recordCall(`c${client.id}`, call);
     const reads = call.kind === "range" || call.kind === "leaseKeepAlive";
-    recording.returned(op, await (reads ? asker.ask(call) : asker.stamped(call)));
-    await asker.sleep(asker.random.below(PAUSE_MS));
+    recording.recordReply(op, await (reads ? client.send(call) : client.sendStamped(call)));
+    await client.sleep(client.random.below(PAUSE_MS));
   }
 }
 
-/** Reads, and nothing else: whoever waits for no write stays with a leader of whom the others have let go. */
-export async function readOn(asker: RetryingClient): Promise<void> {
-  const { recording } = asker.world;
-  asker.isFaithful = true;
-  while (!asker.isStopped) {
+/**
+ * Sends only reads. The client never blocks on a write, so it can keep reading from a deposed
+ * leader.
+ */
+export async function readKeyspace(client: RetryingClient): Promise<void> {
+  const { recording } = client.world;
+  client.isSticky = true;
+  while (!client.isStopped) {
     const call = { kind: "range", ...SCOPE } as const;
-    const op = recording.invoked(`c${asker.id}`, call);
-    recording.returned(op, await asker.ask(call));
-    await asker.sleep(asker.random.below(READ_PAUSE_MS));
+    const op = recording.recordCall(`c${client.id}`, call);
+    recording.recordReply(op, await client.send(call));
+    await client.sleep(client.random.below(READ_PAUSE_MS));
   }
 }
 const READ_PAUSE_MS = 25;
 
 class Calls {
-  readonly #asker: RetryingClient;
+  readonly #client: RetryingClient;
   #number = 0;
-  /** Its leases, the newest last. */
+  /** The ids of the client's leases, oldest first. */
   readonly #leases: bigint[] = [];
 
-  constructor(asker: RetryingClient) {
-    this.#asker = asker;
+  constructor(client: RetryingClient) {
+    this.#client = client;
   }
 
   next(): KeyspaceCall {
-    const { random, world } = this.#asker;
+    const { random, world } = this.#client;
     this.#number++;
     const lease = this.#lease();
     const dice = random.below(100);
@@ -77,35 +81,35 @@ class Calls {
   }
 
   #key(): Bytes {
-    return utf8(`h/${this.#asker.random.below(KEYS)}`);
+    return utf8(`h/${this.#client.random.below(KEYS)}`);
   }
 
   #lease(): bigint {
-    return this.#leases.length === 0 ? 0n : this.#asker.random.pick(this.#leases.slice(-2));
+    return this.#leases.length === 0 ? 0n : this.#client.random.pick(this.#leases.slice(-2));
   }
 
   #grant(): KeyspaceCall {
-    const { id: asker, random } = this.#asker;
-    const id = BigInt(asker) * 1_000_000n + BigInt(this.#number);
+    const { id: clientId, random } = this.#client;
+    const id = BigInt(clientId) * 1_000_000n + BigInt(this.#number);
     this.#leases.push(id);
     const ttlMs = TTL_MIN_MS + random.below(TTL_MAX_MS - TTL_MIN_MS);
     return { kind: "leaseGrant", id, ttlMs };
   }
 
   #put(lease: bigint): PutRequest {
-    const value = utf8(`${this.#asker.id}.${this.#number}`);
-    const prevKv = this.#asker.random.chance(1, 3);
+    const value = utf8(`${this.#client.id}.${this.#number}`);
+    const prevKv = this.#client.random.chance(1, 3);
     return { kind: "put", key: this.#key(), value, lease, prevKv };
   }
 
   #delete(): DeleteRangeRequest {
-    const { random } = this.#asker;
+    const { random } = this.#client;
     const where = random.chance(1, 6) ? SCOPE : { key: this.#key() };
     return { kind: "deleteRange", ...where, prevKv: random.chance(1, 2) };
   }
 
   #range(): RangeRequest {
-    const { random, world } = this.#asker;
+    const { random, world } = this.#client;
     const request = {
       kind: "range",
       ...(random.chance(1, 2) ? SCOPE : { key: this.#key() }),
@@ -117,7 +121,7 @@ class Calls {
   }
 
   #txn(): KeyspaceCall {
-    const { random } = this.#asker;
+    const { random } = this.#client;
     const at = random.below(KEYS);
     const [first, second] = [utf8(`h/${at}`), utf8(`h/${(at + 1) % KEYS}`)];
     const compare: Compare = random.chance(1, 2)

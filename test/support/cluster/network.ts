@@ -1,35 +1,30 @@
 /**
- * A simulated network between members: messages are delayed, lost, repeated and overtake each other; links are cut, in
- * one direction or both, with or without being told.
+ * A simulated network between members. It delays, drops, duplicates and reorders messages. A link
+ * can be cut in one or both directions, with or without notifying the members.
  *
- * As whoever connects members must, it refuses a member whose directory is not the one that is known under its id, and one that
- * was removed.
+ * Like the real peer links, it refuses a member that was removed or whose directory identity has
+ * changed.
  */
 import type { Prng } from "../../../src/base/prng.ts";
-import type {
-  PeerAddress,
-  PeerHandler,
-  Peers,
-  PeerShown,
-} from "../../../src/store/driver/peers.ts";
+import type { PeerAddress, PeerHandler, Peers, PeerInfo } from "../../../src/store/driver/peers.ts";
 import type { MemberId, Message } from "../../../src/store/raft/messages.ts";
 import type { Incarnation, Scheduler } from "./scheduler.ts";
 
 export interface NetworkFaults {
-  /** In a hundred. */
+  /** `loss` and `repeat` are the percentages of messages that are dropped and duplicated. */
   loss: number;
   repeat: number;
-  /** Greatest delay, ms. */
+  /** The maximum delay of a message. */
   delayMs: number;
 }
 
 interface Port {
-  readonly life: Incarnation;
-  readonly shown: PeerShown;
+  readonly incarnation: Incarnation;
+  readonly shown: PeerInfo;
   handler: PeerHandler | undefined;
   members: readonly PeerAddress[];
   removed: readonly MemberId[];
-  /** To whom it has shown itself. */
+  /** The peers that have identified themselves to this member. */
   readonly met: Set<MemberId>;
 }
 
@@ -49,10 +44,10 @@ export class SimNetwork {
     this.#random = random;
   }
 
-  /** The network as a member sees it for one life. */
-  peers(id: MemberId, life: Incarnation, shown: PeerShown): Peers {
-    const told = { handler: undefined, members: [], removed: [], met: new Set<MemberId>() };
-    const port: Port = { life, shown, ...told };
+  /** Returns the `Peers` port for one incarnation of a member. */
+  peers(id: MemberId, incarnation: Incarnation, shown: PeerInfo): Peers {
+    const initial = { handler: undefined, members: [], removed: [], met: new Set<MemberId>() };
+    const port: Port = { incarnation, shown, ...initial };
     this.#ports.set(id, port);
     for (const other of this.#ports.values()) other.met.delete(id);
     return {
@@ -63,7 +58,7 @@ export class SimNetwork {
         port.members = members;
         port.removed = removed;
       },
-      suppose: (members) => {
+      setSeedPeers: (members) => {
         port.members = members;
       },
       send: (messages) => {
@@ -76,34 +71,34 @@ export class SimNetwork {
     };
   }
 
-  /** Whom a member takes for the others, by its own words. */
-  known(id: MemberId): readonly PeerAddress[] {
+  /** Returns the member list that the member `id` last passed to the network. */
+  knownMembers(id: MemberId): readonly PeerAddress[] {
     return this.#ports.get(id)?.members ?? [];
   }
 
-  /** A member is gone; the others are told, now or never. */
+  /** Disconnects a member. Its peers are notified in three cases out of four. */
   drop(id: MemberId): void {
     this.#ports.delete(id);
     if (this.#random.chance(1, 4)) return;
-    for (const [other, { handler, life }] of this.#ports) {
+    for (const [other, { handler, incarnation }] of this.#ports) {
       if (this.cut.has(`${id}>${other}`)) continue;
-      this.#scheduler.at(this.#scheduler.nowMs + 1, () => handler?.lost(id), life);
+      this.#scheduler.at(this.#scheduler.nowMs + 1, () => handler?.lost(id), incarnation);
     }
   }
 
-  /** Both ends of the cut links are told, as when a connection is reset. */
-  tellCut(): void {
-    for (const [id, { handler, life }] of this.#ports)
+  /** Notifies the receiver of each cut link, as a connection reset would. */
+  notifyCuts(): void {
+    for (const [id, { handler, incarnation }] of this.#ports)
       for (const other of this.#ports.keys())
         if (this.cut.has(`${other}>${id}`))
-          this.#scheduler.at(this.#scheduler.nowMs, () => handler?.lost(other), life);
+          this.#scheduler.at(this.#scheduler.nowMs, () => handler?.lost(other), incarnation);
   }
 
-  /** `from` is told that its connection with `other` is gone. */
+  /** Notifies `from` that its connection to `other` was lost. */
   reset(from: MemberId, other: MemberId): void {
     const port = this.#ports.get(from);
     if (port === undefined || from === other) return;
-    this.#scheduler.at(this.#scheduler.nowMs, () => port.handler?.lost(other), port.life);
+    this.#scheduler.at(this.#scheduler.nowMs, () => port.handler?.lost(other), port.incarnation);
   }
 
   #send(from: Port, message: Message): void {
@@ -118,7 +113,7 @@ export class SimNetwork {
     }
   }
 
-  /** Whether `port` takes the member for the one that it knows under that id. */
+  /** Reports whether `port` accepts `member` under this id. Records the refusal if not. */
   #isKnown(port: Port, id: MemberId, member: Port): boolean {
     const known = port.members.find((each) => each.id === id)?.identity ?? "";
     const isGone = port.removed.includes(id);
@@ -129,9 +124,9 @@ export class SimNetwork {
 
   #deliver(from: Port, message: Message): void {
     const to = this.#ports.get(message.to);
-    if (to?.handler === undefined || to.life.isOver) return;
-    if (to.life.deafUntil > this.#scheduler.nowMs) return;
-    // Each end of a connection looks at who the other is.
+    if (to?.handler === undefined || to.incarnation.isOver) return;
+    if (to.incarnation.deafUntil > this.#scheduler.nowMs) return;
+    // Each end of a connection verifies the other's identity.
     if (!this.#isKnown(to, message.from, from) || !this.#isKnown(from, message.to, to)) return;
     const { handler } = to;
     this.#scheduler.at(
@@ -143,7 +138,7 @@ export class SimNetwork {
         }
         handler.received(message);
       },
-      to.life,
+      to.incarnation,
     );
   }
 }

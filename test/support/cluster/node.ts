@@ -1,6 +1,6 @@
 /**
- * One machine of a simulated cluster: its disk stays, its clocks and whatever runs on it end with each life. It runs a
- * driver, as a server does.
+ * One machine of a simulated cluster. It runs a driver, as a server does. Its disk survives
+ * restarts, but each incarnation has a new clock and driver.
  */
 import { assert, must } from "../../../src/base/assert.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
@@ -9,7 +9,7 @@ import { prng } from "../../../src/base/prng.ts";
 import type { Formats } from "../../../src/contract/formats.ts";
 import { FORMATS } from "../../../src/contract/formats.ts";
 import type { ProcedureSet } from "../../../src/contract/procedure.ts";
-import { openDriverMadeBy } from "../../../src/store/driver/driver.ts";
+import { openDriverWith } from "../../../src/store/driver/driver.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
 import { readIdentity } from "../../../src/store/driver/identity.ts";
 import type { Factories } from "../../../src/store/driver/factories.ts";
@@ -19,19 +19,19 @@ import type { Raft } from "../../../src/store/raft/raft.ts";
 import { SimDisk } from "../../../src/testing/simulator/sim-disk.ts";
 import type { SimNetwork } from "./network.ts";
 import type { Injection } from "./injection.ts";
-import { makersOf } from "./injection.ts";
+import { factoriesFor } from "./injection.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { Incarnation } from "./scheduler.ts";
 
-/** The longest time without a leader that is drawn, ms. */
+/** The longest election timeout that a simulation uses. */
 export const ELECTION_MS = 300;
 const HEARTBEATS = 6;
 export const CLUSTER_ID = 99n;
 export const SEGMENT_BYTES: number = 64 * 512;
-/** Short enough for leases to end while a run lasts. */
+/** Short enough for leases to expire during a run. */
 const LEASE_TTL_MIN_MS = 200;
 
-/** What is known of a machine before it has shown itself. */
+/** Returns the member record of a node that has not yet identified itself. */
 export function recordOf(id: MemberId): Omit<PeerAddress, "learner"> {
   return { id, name: `m${id}`, peerUrls: [`sim://m${id}`], clientUrls: [], identity: "" };
 }
@@ -41,41 +41,44 @@ export interface NodeOptions {
   readonly network: SimNetwork;
   readonly random: Prng;
   readonly id: MemberId;
-  /** Absent: joins. */
+  /** The initial members, or `undefined` if the node joins an existing cluster. */
   readonly initial: readonly PeerAddress[] | undefined;
   readonly procedures: ProcedureSet;
   readonly tailBytes: number;
   readonly chunkBytes: number;
   readonly snapshotLogBytes: number;
-  /** Time without a leader after which an election begins, ms. */
+  /** The election timeout. */
   readonly electionMs: number;
-  /** Absent: that of all. */
+  /** Defaults to `CLUSTER_ID`. */
   readonly clusterId?: bigint | undefined;
-  /** A mistake that it makes. */
-  readonly plant?: Injection | undefined;
+  /** The bug to inject into this node. */
+  readonly injection?: Injection | undefined;
 }
 
 export class Node {
   readonly options: NodeOptions;
   disk: SimDisk;
-  life: Incarnation | undefined;
+  incarnation: Incarnation | undefined;
   driver: Driver | undefined;
-  /** Its Raft machine, to be read only. */
+  /** The node's Raft state machine. Do not modify it. */
   raft: Raft | undefined;
-  /** Why it could not be opened, or stopped by itself. */
+  /** The error with which the driver failed to open or stopped. */
   failure: string | undefined;
-  /** What was done to its disk that the others may not be able to mend: that it is refused then is no finding. */
-  harm: "damaged" | "gone" | undefined;
-  /** It was switched off for good. */
+  /**
+   * A disk fault that may be beyond repair. While this is set, the node may refuse to start without
+   * failing the test.
+   */
+  corruption: "damaged" | "gone" | undefined;
+  /** True if the node was shut down permanently. */
   isRetired = false;
-  /** What is on its disk does not verify. */
+  /** True if the driver failed to open with DAMAGED. */
   refusedToStart = false;
-  /** How fast its clock is. */
+  /** The speed of the node's monotonic clock relative to simulated time. */
   rate = 1;
   wallOffsetMs = 0;
-  /** Of the program that runs on it. */
+  /** The storage formats that the node's software version supports. */
   formats: Formats = FORMATS;
-  #lives = 0;
+  #incarnations = 0;
   #write: { readonly raft: Raft; readonly ticket: number; readonly sinceMs: number } | undefined;
 
   constructor(options: NodeOptions) {
@@ -94,37 +97,42 @@ export class Node {
     return this.driver !== undefined;
   }
   get isLeading(): boolean {
-    return this.driver?.standing().role === "leader";
+    return this.driver?.memberState().role === "leader";
   }
 
-  /** How long the log's write under way was seen to last, ms by its own clock, which stops with it. */
-  seeWrite(): number {
-    const { raft, life } = this;
+  /**
+   * Returns the time since this method first saw the pending log write, or 0 if there is none. The
+   * time is in ms of the node's clock and excludes pauses.
+   */
+  pendingWriteMs(): number {
+    const { raft, incarnation } = this;
     const ticket = raft?.writing ?? 0;
-    if (raft === undefined || life === undefined || ticket === 0) {
+    if (raft === undefined || incarnation === undefined || ticket === 0) {
       this.#write = undefined;
       return 0;
     }
-    const ranMs = life.ranMs();
+    const ranMs = incarnation.ranMs();
     const isSame = this.#write?.raft === raft && this.#write.ticket === ticket;
-    const seen = isSame ? must(this.#write, "it was seen") : { raft, ticket, sinceMs: ranMs };
+    const seen = isSame
+      ? must(this.#write, "the write was seen before")
+      : { raft, ticket, sinceMs: ranMs };
     this.#write = seen;
     return ranMs - seen.sinceMs;
   }
 
-  /** Begins a life; it serves some events later. */
+  /** Starts a new incarnation. The driver opens asynchronously. */
   start(): void {
-    assert(this.life === undefined, "it is down");
+    assert(this.incarnation === undefined, "the node is down");
     const { scheduler } = this.options;
-    const life = new Incarnation(scheduler, this.rate, this.wallOffsetMs);
-    this.life = life;
+    const incarnation = new Incarnation(scheduler, this.rate, this.wallOffsetMs);
+    this.incarnation = incarnation;
     this.failure = undefined;
-    this.#open(life).then(
+    this.#open(incarnation).then(
       (driver) => {
-        if (!life.isOver) this.#serve(driver, life);
+        if (!incarnation.isOver) this.#serve(driver, incarnation);
       },
       (error: unknown) => {
-        if (life.isOver) return;
+        if (incarnation.isOver) return;
         this.failure = error instanceof Error ? error.message : String(error);
         this.refusedToStart ||= QuorateError.is(error, "DAMAGED");
         this.kill();
@@ -132,42 +140,42 @@ export class Node {
     );
   }
 
-  #serve(driver: Driver, life: Incarnation): void {
-    const { plant, random } = this.options;
-    this.driver = plant?.driver?.(driver, prng(random.u32())) ?? driver;
+  #serve(driver: Driver, incarnation: Incarnation): void {
+    const { injection, random } = this.options;
+    this.driver = injection?.driver?.(driver, prng(random.u32())) ?? driver;
     driver.onStopped((reason) => {
       this.failure = `${reason.code} ${reason.what}`;
-      if (!life.isOver) this.kill();
+      if (!incarnation.isOver) this.kill();
     });
   }
 
-  async #open(life: Incarnation): Promise<Driver> {
-    const { network, id, initial, procedures, random, plant } = this.options;
-    const entropy = prng(random.u32() + ++this.#lives);
-    const mounted = this.disk.mount(life);
-    const disk = plant?.disk?.(mounted, prng(random.u32())) ?? mounted;
-    const belonging = { id, clusterId: this.options.clusterId ?? CLUSTER_ID };
+  async #open(incarnation: Incarnation): Promise<Driver> {
+    const { network, id, initial, procedures, random, injection } = this.options;
+    const entropy = prng(random.u32() + ++this.#incarnations);
+    const mounted = this.disk.mount(incarnation);
+    const disk = injection?.disk?.(mounted, prng(random.u32())) ?? mounted;
+    const membership = { id, clusterId: this.options.clusterId ?? CLUSTER_ID };
     const { directoryId } = await readIdentity(
       disk,
       entropy,
       SEGMENT_BYTES,
-      belonging,
+      membership,
       this.formats,
     );
     const clientUrls = [`quorate://m${id}`];
     const { newest } = this.formats;
     const shown = { identity: directoryId, name: `m${id}`, clientUrls, newest };
-    const peers = network.peers(id, life, shown);
-    const makers = makersOf(plant);
+    const peers = network.peers(id, incarnation, shown);
+    const factories = factoriesFor(injection);
     const raft: Factories["raft"] = (options, durable) => {
-      this.raft = makers.raft(options, durable);
+      this.raft = factories.raft(options, durable);
       return this.raft;
     };
-    return openDriverMadeBy(
-      { ...makers, raft },
+    return openDriverWith(
+      { ...factories, raft },
       {
         disk,
-        clock: plant?.clock?.(life) ?? life,
+        clock: injection?.clock?.(incarnation) ?? incarnation,
         entropy,
         procedures,
         label: `member ${id}`,
@@ -176,10 +184,10 @@ export class Node {
         snapshotLogBytes: this.options.snapshotLogBytes,
         minLeaseTtlMs: LEASE_TTL_MIN_MS,
         cluster: {
-          ...belonging,
+          ...membership,
           name: shown.name,
           clientUrls,
-          peers: plant?.peers?.(peers) ?? peers,
+          peers: injection?.peers?.(peers) ?? peers,
           initial,
           electionMs: this.options.electionMs,
           heartbeatMs: this.options.electionMs / HEARTBEATS,
@@ -190,33 +198,33 @@ export class Node {
     );
   }
 
-  /** The process ends in good order. */
+  /** Shuts the process down gracefully. */
   close(): Promise<void> {
-    return must(this.driver, "it is up").close();
+    return must(this.driver, "the node is up").close();
   }
 
-  /** Power is lost. */
+  /** Cuts the power. */
   crash(): void {
     this.#end();
     this.disk.crash();
   }
 
-  /** Power is lost in the middle of its next write. */
+  /** Cuts the power in the middle of the next write. */
   crashInWrite(): void {
     this.disk.inWrite = () => this.crash();
   }
 
-  /** The process ends, the machine goes on. */
+  /** Kills the process without cutting the power. */
   kill(): void {
     this.#end();
     this.disk.end();
   }
 
   #end(): void {
-    if (this.life === undefined) return;
-    this.wallOffsetMs = this.life.wallOffsetMs;
-    this.life.isOver = true;
-    this.life = undefined;
+    if (this.incarnation === undefined) return;
+    this.wallOffsetMs = this.incarnation.wallOffsetMs;
+    this.incarnation.isOver = true;
+    this.incarnation = undefined;
     this.driver = undefined;
     this.raft = undefined;
     this.disk.failAfter = undefined;
@@ -224,9 +232,9 @@ export class Node {
     this.options.network.drop(this.id);
   }
 
-  /** The disk is gone, and another one in its place. */
+  /** Replaces the disk with an empty disk. */
   loseDisk(): void {
-    assert(this.life === undefined, "it is down");
+    assert(this.incarnation === undefined, "the node is down");
     this.disk = this.#freshDisk();
   }
 }

@@ -1,10 +1,13 @@
 /**
- * A majority that is whole, and members beside it that are not: cut off one way or the other, up and down, paused, with
- * disks that are stalled. They may be removed members, too.
+ * The liveness phase of a cluster simulation. A majority of the voters stays healthy. The other
+ * nodes, including removed members, suffer partitions, crashes, pauses and disk stalls.
  *
- * What must hold: the majority acknowledges something within ten election time-outs; from then on its leader leads on,
- * whatever the others do.
- * Source: the liveness phase of TigerBeetle's simulator; the outage of a partial partition at Cloudflare (November 2020).
+ * Invariants:
+ * - I1 The majority acknowledges a write within ten election timeouts.
+ * - I2 After that, the faulty nodes cannot depose the majority's leader.
+ *
+ * Sources: the liveness phase of TigerBeetle's simulator, and Cloudflare's outage from a partial
+ * partition (November 2020).
  */
 import { assert } from "../../../src/base/assert.ts";
 import type { Prng } from "../../../src/base/prng.ts";
@@ -13,19 +16,19 @@ import type { Node } from "./node.ts";
 import type { ClusterRun } from "./run.ts";
 
 const WATCHED_MS: number = 4 * ELECTION_MS;
-/** Who lacks no more than these is up to date soon. */
+/** A member may be part of the healthy majority if it lags by at most this many entries. */
 const NEAR_ENTRIES = 20;
-/** A disk that is stalled, ms. */
-const STANDS_STILL_MS = 1e7;
+/** The latency of a stalled disk. */
+const STALL_MS = 1e7;
 
-export class Outsiders {
+export class LivenessPhase {
   readonly #run: ClusterRun;
   readonly #random: Prng;
   #others: readonly Node[] = [];
   #core: readonly Node[] = [];
-  /** Those whose links stay as they were cut. */
-  readonly #still = new Set<Node>();
-  /** Those whose disks are stalled. */
+  /** The nodes that keep their initial partition and get no further faults. */
+  readonly #static = new Set<Node>();
+  /** The nodes whose disks are stalled. */
   readonly #stalled = new Set<Node>();
 
   constructor(run: ClusterRun, random: Prng) {
@@ -38,26 +41,27 @@ export class Outsiders {
     this.#choose();
     if (this.#others.length === 0) return;
     for (const node of this.#others) {
-      if (this.#random.chance(1, 2)) this.#still.add(node);
+      if (this.#random.chance(1, 2)) this.#static.add(node);
       this.#cutOff(node);
     }
     const disturb = (): void => this.#disturb();
-    await run.acknowledgedAgain("a majority was left alone", disturb);
+    await run.waitForWrite("the liveness phase began", disturb);
     await this.#pass(HEALING_MS);
-    await this.#steady();
+    await this.#checkStableLeader();
     await this.#end();
   }
 
-  /** A majority of the voters, and everybody else. */
+  /** Splits the nodes into a healthy majority of voters and the rest. */
   #choose(): void {
     const run = this.#run;
     const members = run.leader()?.driver?.members() ?? [];
     const voters = members.filter(({ learner }) => !learner);
-    // What one that is far behind needs to catch up is no matter of elections.
+    // Exclude members that lag far behind, because their catch-up time does not depend on the
+    // election timeout.
     const least = (run.leader()?.raft?.log.last ?? 0) - NEAR_ENTRIES;
     const usable = run.nodes.filter(
-      ({ harm, id: own, raft }) =>
-        harm === undefined &&
+      ({ corruption, id: own, raft }) =>
+        corruption === undefined &&
         raft?.isRepairing === false &&
         raft.log.last >= least &&
         voters.some(({ id }) => id === own),
@@ -67,46 +71,48 @@ export class Outsiders {
     const core = new Set<Node>();
     while (core.size < needed) core.add(this.#random.pick(usable));
     this.#core = [...core];
-    this.#others = run.nodes.filter((node) => !core.has(node) && node.harm === undefined);
+    this.#others = run.nodes.filter((node) => !core.has(node) && node.corruption === undefined);
   }
 
   async #pass(ms: number): Promise<void> {
     const until = this.#run.scheduler.nowMs + ms;
     while (this.#run.scheduler.nowMs < until)
-      await this.#run.acknowledgedAgain("a majority was left alone", () => this.#disturb());
+      await this.#run.waitForWrite("the previous write of the liveness phase", () =>
+        this.#disturb(),
+      );
   }
 
-  /** Who leads the majority leads on. */
-  async #steady(): Promise<void> {
+  /** Checks that the majority's leader stays leader. */
+  async #checkStableLeader(): Promise<void> {
     const run = this.#run;
     const before = run.leader();
-    const term = before?.driver?.standing().term;
-    // One of the others that is cut off from nobody may lead as well.
+    const term = before?.driver?.memberState().term;
+    // A node outside the majority can be the leader if its links work. Skip the check in that case.
     if (before === undefined || !this.#core.includes(before)) return;
     await this.#pass(WATCHED_MS);
     assert(
-      before.isLeading && before.driver?.standing().term === term,
-      `${before.id} led a majority in term ${term} and was deposed: ${run.draw()}`,
+      before.isLeading && before.driver?.memberState().term === term,
+      `${before.id} led a majority in term ${term} and was deposed: ${run.describe()}`,
     );
-    await run.acknowledgedAgain("a majority was left alone for long", () => this.#disturb());
+    await run.waitForWrite("the leader stability check", () => this.#disturb());
   }
 
   #disturb(): void {
     const { network } = this.#run;
     for (const node of this.#others)
-      if (!this.#still.has(node) && this.#random.chance(1, 25)) this.#act(node);
-    for (const node of this.#core) if (node.life === undefined) node.start();
-    this.#run.note();
-    if (this.#random.chance(1, 20)) network.tellCut();
+      if (!this.#static.has(node) && this.#random.chance(1, 25)) this.#act(node);
+    for (const node of this.#core) if (node.incarnation === undefined) node.start();
+    this.#run.collectErrors();
+    if (this.#random.chance(1, 20)) network.notifyCuts();
   }
 
   #act(node: Node): void {
     const random = this.#random;
     switch (random.below(6)) {
       case 0:
-        return node.life === undefined ? node.start() : node.crash();
+        return node.incarnation === undefined ? node.start() : node.crash();
       case 1:
-        return node.life?.pause(random.below(1_000));
+        return node.incarnation?.pause(random.below(1_000));
       case 2:
         this.#stall(node);
         return;
@@ -115,7 +121,9 @@ export class Outsiders {
     }
   }
 
-  /** It hears others or does not, is heard or is not; by all of them, or by some. */
+  /**
+   * Randomly cuts or restores the node's incoming and outgoing links, to all peers or only to some.
+   */
   #cutOff(node: Node): void {
     const random = this.#random;
     const { nodes, network } = this.#run;
@@ -140,12 +148,12 @@ export class Outsiders {
   #stall(node: Node): void {
     if (node.disk.slowMs === 0) {
       this.#stalled.add(node);
-      node.disk.slowMs = STANDS_STILL_MS;
-    } else this.#mend(node);
+      node.disk.slowMs = STALL_MS;
+    } else this.#endStall(node);
   }
 
-  /** What a disk that is stalled was given would take for hours. */
-  #mend(node: Node): void {
+  /** Ends a disk stall. Also crashes the node, because its pending writes would take hours. */
+  #endStall(node: Node): void {
     node.disk.slowMs = 0;
     this.#stalled.delete(node);
     node.crash();
@@ -154,7 +162,7 @@ export class Outsiders {
   async #end(): Promise<void> {
     const run = this.#run;
     run.network.cut.clear();
-    for (const node of this.#others) if (this.#stalled.has(node)) this.#mend(node);
+    for (const node of this.#others) if (this.#stalled.has(node)) this.#endStall(node);
     await run.pass(1_000);
   }
 }

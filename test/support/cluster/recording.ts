@@ -1,4 +1,4 @@
-/** What clients of a simulated cluster asked and were told, as a history to be checked. */
+/** Records the clients' requests and replies as a history for the checker. */
 import type { Reply } from "../../../src/contract/requests.ts";
 import type { Answer, Call } from "../../../src/testing/checker/history/calls.ts";
 import type { HistoryEvent } from "../../../src/testing/checker/history/history.ts";
@@ -16,26 +16,28 @@ export class Recording {
     this.#scheduler = scheduler;
   }
 
-  tell(event: Untimed<HistoryEvent>): void {
+  record(event: Untimed<HistoryEvent>): void {
     this.events.push({ ...event, at: this.#scheduler.nowMs } as HistoryEvent);
   }
 
-  /** Something is asked; returns the number by which its end is told. */
-  invoked(process: string, call: Call): number {
+  /** Records the start of a call and returns its operation id. */
+  recordCall(process: string, call: Call): number {
     const op = ++this.#operations;
-    this.tell({ type: "invoke", process, op, call });
+    this.record({ type: "invoke", process, op, call });
     return op;
   }
 
-  answered(op: number, answer: Answer): void {
-    this.tell({ type: "answer", op, answer });
+  recordResult(op: number, answer: Answer): void {
+    this.record({ type: "answer", op, answer });
   }
 
-  /** What a call of the keyspace came to; undefined: nobody knows. */
-  returned(op: number, reply: Reply | undefined): void {
-    if (reply === undefined) this.tell({ type: "indefinite", op });
-    else if (reply.ok) this.answered(op, reply.response as Answer);
-    else this.tell({ type: reply.failure.outcome, op, code: reply.failure.code });
+  /**
+   * Records the outcome of a keyspace call. An undefined `reply` means that the outcome is unknown.
+   */
+  recordReply(op: number, reply: Reply | undefined): void {
+    if (reply === undefined) this.record({ type: "indefinite", op });
+    else if (reply.ok) this.recordResult(op, reply.response as Answer);
+    else this.record({ type: reply.failure.outcome, op, code: reply.failure.code });
   }
 
   watchName(): string {

@@ -1,6 +1,6 @@
 /**
- * How a client of a simulated cluster asks: one thing at a time, of whoever leads, again under its stamp until there is an
- * answer.
+ * A client of a simulated cluster. It sends one request at a time to the leader, and retries with
+ * the same caller stamp until it gets a reply.
  */
 import { assert } from "../../../src/base/assert.ts";
 import type { Prng } from "../../../src/base/prng.ts";
@@ -12,44 +12,49 @@ import type { Recording } from "./recording.ts";
 import type { Scheduler } from "./scheduler.ts";
 
 const PAUSE_MS = 20;
-/** What another member, or the same one later, may answer better. */
-const AGAIN: ReadonlySet<string> = new Set([
+/** The error codes after which a retry may succeed. */
+const RETRYABLE_CODES: ReadonlySet<string> = new Set([
   "NOT_LEADER",
   "LEADER_CHANGED",
   "OVERLOADED",
   "SHUTDOWN",
 ]);
-/** Requests that may be carried out twice. */
+/** Requests that are safe to run twice. */
 const REPEATABLE: ReadonlySet<string> = new Set(["range", "callerOpen", "leaseKeepAlive"]);
 
-/** What all clients together know to be true. */
+/** The acknowledged results of all clients. */
 export class Facts {
-  /** Greatest revision that anybody was told. */
+  /** The highest revision that any client has seen. */
   revision = 0;
-  /** Of each key, the greatest number acknowledged. */
+  /** The highest acknowledged value of each key. */
   readonly numbers: Map<string, number> = new Map();
   readonly leases: Set<bigint> = new Set();
-  /** Counts that happened, and those of which nobody knows. */
+  /**
+   * `counted` is the number of acknowledged increments. `uncertain` is the number with an unknown
+   * outcome.
+   */
   counted = 0;
   uncertain = 0;
   acknowledged = 0;
-  /** Greatest token of each lock with which somebody who was sure to own has acted. */
+  /**
+   * For each lock, the highest token that a client has used while certain that it held the lock.
+   */
   readonly acted: Map<string, number> = new Map();
 }
 
-/** What clients share. */
+/** The state and settings that all clients share. */
 export interface ClientWorld {
   readonly scheduler: Scheduler;
   readonly nodes: readonly Node[];
   readonly facts: Facts;
   readonly recording: Recording;
   readonly rules: ClientRules;
-  /** How long a client waits for one answer, ms. */
+  /** How long a client waits for one reply. */
   readonly timeoutMs: number;
-  /** Longest value that is put. */
+  /** The maximum size of a value. */
   readonly valueBytes: number;
-  /** Greatest time that an answer takes on its way, ms. */
-  readonly answerMs: number;
+  /** The maximum network delay of a reply. */
+  readonly replyDelayMs: number;
 }
 
 export class RetryingClient {
@@ -59,8 +64,8 @@ export class RetryingClient {
   #caller: bigint;
   #sequence = 0;
   #leader: number | undefined;
-  /** It asks whoever led when it asked last, as long as that one answers. */
-  isFaithful = false;
+  /** If true, the client stays with the last known leader as long as that member replies. */
+  isSticky = false;
   isStopped = false;
 
   constructor(id: number, world: ClientWorld, random: Prng) {
@@ -81,29 +86,32 @@ export class RetryingClient {
     });
   }
 
-  /** Asks under a stamp until there is a last word; undefined: there will never be one. */
-  async stamped(request: Request): Promise<Reply | undefined> {
+  /**
+   * Sends a request with a caller stamp, and retries until the reply is final. Returns `undefined`
+   * if the client stops before it can open a caller.
+   */
+  async sendStamped(request: Request): Promise<Reply | undefined> {
     while (this.#sequence === 0) {
       const id = ++this.#caller;
-      const opened = await this.ask({ kind: "callerOpen", id });
+      const opened = await this.send({ kind: "callerOpen", id });
       if (opened?.ok === true) this.#sequence = 1;
       else if (this.isStopped) return undefined;
     }
     const sequence = this.#sequence;
     const stamp = { id: this.#caller, sequence, firstUnacked: sequence };
-    const reply = await this.ask(request, stamp);
-    // Whatever else it was, this caller's word on it will not be had.
+    const reply = await this.send(request, stamp);
+    // After an error, open a new caller for the next request.
     this.#sequence = reply?.ok === true ? sequence + 1 : 0;
     return reply;
   }
 
-  /** The response to a stamped request, if it was carried out. */
-  async done(request: Request): Promise<Response | undefined> {
-    const reply = await this.stamped(request);
+  /** Sends a stamped request. Returns the response, or `undefined` unless the request succeeded. */
+  async execute(request: Request): Promise<Response | undefined> {
+    const reply = await this.sendStamped(request);
     return reply?.ok === true ? reply.response : undefined;
   }
 
-  async ask(request: Request, stamp?: CallerStamp): Promise<Reply | undefined> {
+  async send(request: Request, stamp?: CallerStamp): Promise<Reply | undefined> {
     const { facts } = this.world;
     const { revision } = facts;
     const reply = await this.#attempts(request, stamp);
@@ -113,7 +121,7 @@ export class RetryingClient {
     const seen = reply.response.revision;
     assert(
       seen >= revision,
-      `${request.kind} tells of revision ${seen} after ${revision} was told`,
+      `${request.kind} returned revision ${seen} after a client had seen ${revision}`,
     );
     facts.revision = Math.max(facts.revision, seen);
     return reply;
@@ -123,7 +131,7 @@ export class RetryingClient {
     const isRepeatable = stamp !== undefined || REPEATABLE.has(request.kind);
     const isLocal = request.kind === "range" && request.consistency === "serializable";
     for (;;) {
-      const node = isLocal ? this.someNode() : this.#leading();
+      const node = isLocal ? this.randomNode() : this.#pickTarget();
       const reply = node === undefined ? undefined : await this.#attempt(node, request, stamp);
       if (reply === undefined) this.#leader = undefined;
       else if (reply.ok) {
@@ -132,44 +140,44 @@ export class RetryingClient {
       } else {
         const { code, details } = reply.failure;
         this.#leader = Number(details?.["leader"] ?? 0) || undefined;
-        if (!AGAIN.has(code)) return reply;
+        if (!RETRYABLE_CODES.has(code)) return reply;
       }
       if (!isRepeatable) return undefined;
       await this.sleep(1 + this.random.below(PAUSE_MS));
     }
   }
 
-  /** Some member that is up. */
-  someNode(): Node | undefined {
+  /** Returns a random running node. */
+  randomNode(): Node | undefined {
     const up = this.world.nodes.filter(({ isUp }) => isUp);
     return up.length === 0 ? undefined : this.random.pick(up);
   }
 
-  #leading(): Node | undefined {
+  #pickTarget(): Node | undefined {
     const leader = this.world.nodes.find(({ isUp, id }) => isUp && id === this.#leader);
-    const stays = this.isFaithful || !this.random.chance(1, 4);
-    return leader !== undefined && stays ? leader : this.someNode();
+    const stays = this.isSticky || !this.random.chance(1, 4);
+    return leader !== undefined && stays ? leader : this.randomNode();
   }
 
-  /** One attempt at one member; undefined: no answer in time. */
+  /** Sends the request to one member, once. Returns `undefined` on timeout. */
   #attempt(
     node: Node,
     request: Request,
     stamp: CallerStamp | undefined,
   ): Promise<Reply | undefined> {
-    const { scheduler, timeoutMs, answerMs } = this.world;
+    const { scheduler, timeoutMs, replyDelayMs } = this.world;
     return new Promise((resolve) => {
-      const { driver, life } = node;
-      const giveUp = scheduler.at(scheduler.nowMs + timeoutMs, () => resolve(undefined));
-      const answered = (reply: Reply): void => {
-        const atMs = scheduler.nowMs + this.random.below(10 * answerMs) / 10;
+      const { driver, incarnation } = node;
+      const cancelTimeout = scheduler.at(scheduler.nowMs + timeoutMs, () => resolve(undefined));
+      const onReply = (reply: Reply): void => {
+        const atMs = scheduler.nowMs + this.random.below(10 * replyDelayMs) / 10;
         scheduler.at(atMs, () => {
-          giveUp();
+          cancelTimeout();
           resolve(reply);
         });
       };
-      const ask = (): void => driver?.submit(request, stamp, answered, SYSTEM);
-      scheduler.at(scheduler.nowMs + 0.2, ask, life);
+      const submit = (): void => driver?.submit(request, stamp, onReply, SYSTEM);
+      scheduler.at(scheduler.nowMs + 0.2, submit, incarnation);
     });
   }
 }

@@ -1,13 +1,20 @@
 /**
- * A cluster of whole drivers under virtual time and seeded faults, with clients that know what they were promised and
- * whose every call is recorded: the general swarm.
+ * The randomized cluster simulation. It runs real drivers in simulated time, with seeded faults and
+ * clients that check their results.
  *
- * Each seed switches on some of the faults: messages lost, repeated, delayed past each other; links cut in one direction;
- * machines that lose power with what they had not flushed, in a write too, processes that end, are paused, have slow, failing or
- * damaged disks; clocks that drift, jump and are coarse; members that come and go; leadership handed over. Then everything heals, and in some runs
- * a majority is left alone with the others, who go on as badly as they can (`outsiders.ts`). What must hold:
- * `promises.ts`; throughout, no member stops or refuses what it has, and who leads has a disk that goes on. Source: the two phases are TigerBeetle's; switching faults off at random is Groce's swarm testing (ISSTA
- * 2012).
+ * Each seed enables some of these faults:
+ * - Network: dropped, duplicated and reordered messages, and one-way partitions.
+ * - Nodes: power cuts (also during a write), kills and pauses.
+ * - Disks: slow writes, errors and corruption.
+ * - Clocks: drift, jumps and coarse timers.
+ * - Cluster: membership changes and leadership transfers.
+ *
+ * Then the faults end. Some runs add a liveness phase in which only a minority has faults
+ * (`outsiders.ts`). The run ends with `final-checks.ts`. At all times, no member may stop with BUG
+ * or reject intact data, and a leader with a stalled disk must step down.
+ *
+ * Sources: TigerBeetle for the two phases, and Groce's swarm testing (ISSTA 2012) for disabling
+ * faults at random.
  */
 import { assert, AssertionFailure } from "../../../src/base/assert.ts";
 import type { Prng } from "../../../src/base/prng.ts";
@@ -25,54 +32,54 @@ import { allProcedures } from "../../../src/mechanisms/procedures.ts";
 import type { MemberCommand } from "../../../src/store/replica/members.ts";
 import type { ClientWorld } from "./retrying-client.ts";
 import { RetryingClient, Facts } from "./retrying-client.ts";
-import { count, work } from "./client.ts";
-import { Disturbances } from "./disturbances.ts";
+import { count, runWriteWorkload } from "./client.ts";
+import { FaultInjector } from "./disturbances.ts";
 import type { ClusterFaults } from "./faults.ts";
 import { drawClusterFaults } from "./faults.ts";
-import { callKeyspace, readOn } from "./keyspace-client.ts";
+import { callKeyspace, readKeyspace } from "./keyspace-client.ts";
 import { SimNetwork } from "./network.ts";
 import type { NodeOptions } from "./node.ts";
 import { ELECTION_MS, Node, recordOf } from "./node.ts";
-import { Outsiders } from "./outsiders.ts";
+import { LivenessPhase } from "./outsiders.ts";
 import type { Resource } from "./owner.ts";
-import { own } from "./owner.ts";
+import { runLockWorkload } from "./owner.ts";
 import type { Injection } from "./injection.ts";
 import { CLIENT_RULES } from "./injection.ts";
-import { checkHistory, checkKept, sameMembers, sameState } from "./final-checks.ts";
+import { checkHistory, checkDurability, checkSameMembers, checkSameState } from "./final-checks.ts";
 import { Recording } from "./recording.ts";
 import { Scheduler } from "./scheduler.ts";
 import { watchKeyspace } from "./watcher.ts";
 
 const procedures = procedureSet([count as Procedure<never, unknown>, ...allProcedures]);
-/** How often something is disturbed, ms. */
-const BEAT_MS = 10;
-/** Ten election time-outs. */
+/** The interval between chances to inject a fault. */
+const TICK_MS = 10;
+/** A healed cluster must acknowledge a write within ten election timeouts. */
 export const HEALED_MS: number = 10 * ELECTION_MS;
-/** Who votes had, not longer ago than this, what was committed then. */
+/** A promoted learner must have every entry that was committed at least this long ago. */
 const CAUGHT_UP_MS: number = 3 * ELECTION_MS;
-/** A member looks at its clock that much later than it should. */
+/** Extra time for a member to notice that its disk has stalled. */
 const STALL_SLACK_MS = 100;
-/** Until a cluster that heals has brought everybody up to date. */
+/** The time limit for all members to catch up after the faults end. */
 const SETTLED_MS = 30_000;
 
 export interface RunOptions {
   readonly seed: number;
   readonly members?: number | undefined;
-  /** Virtual time under faults, ms; default 2,000. */
+  /** The simulated duration of the fault phase. Defaults to 2,000. */
   readonly disturbedMs?: number | undefined;
   readonly faults?: Partial<ClusterFaults> | undefined;
-  /** How many; default: as the seed draws. */
+  /** The number of clients. Random by default. */
   readonly clients?: number | undefined;
   readonly shape?: Partial<Shape> | undefined;
-  /** How long clients wait for answers, and how long these take; default: as the seed draws. */
-  readonly answers?: Pick<ClientWorld, "timeoutMs" | "answerMs"> | undefined;
-  /** A mistake that all members, or all clients, make. */
-  readonly plant?: Injection | undefined;
-  /** Of the programs that begin. */
+  /** The clients' timeout and the maximum reply delay. Random by default. */
+  readonly timing?: Pick<ClientWorld, "timeoutMs" | "replyDelayMs"> | undefined;
+  /** The bug to inject into all members or all clients. */
+  readonly injection?: Injection | undefined;
+  /** The storage formats that each node initially supports. */
   readonly formats?: Formats | undefined;
 }
 
-/** What decides how often snapshots are written, how they travel, and how often leaders change. */
+/** The settings that control snapshot frequency, snapshot transfer and elections. */
 export type Shape = Pick<
   NodeOptions,
   "tailBytes" | "chunkBytes" | "snapshotLogBytes" | "electionMs"
@@ -90,16 +97,16 @@ export interface RunReport {
   readonly harms: number;
   readonly failures: readonly string[];
   readonly events: number;
-  /** Of the recorded history. */
+  /** The number of events in the recorded history. */
   readonly recorded: number;
-  /** What the checkers looked at, by name. */
+  /** The number of items that the history checkers examined, by kind. */
   readonly checked: Readonly<Record<string, number>>;
   readonly healedMs: number;
-  /** Of the state in the end: equal for equal seeds. */
+  /** The checksum of the final state. The same seed gives the same checksum. */
   readonly state: number;
 }
 
-/** Runs one seed; throws what went wrong. */
+/** Runs the simulation for one seed. Throws if a check fails. */
 export async function runCluster(options: RunOptions): Promise<RunReport> {
   const run = new ClusterRun(options);
   await run.disturb();
@@ -115,13 +122,13 @@ export class ClusterRun {
   readonly world: ClientWorld;
   readonly #options: RunOptions;
   readonly #faults: ClusterFaults;
-  readonly #askers: { readonly asker: RetryingClient; isDone: boolean }[] = [];
+  readonly #clients: { readonly client: RetryingClient; isDone: boolean }[] = [];
   readonly #resources = new Map<string, Resource>();
   readonly #failed: unknown[] = [];
   readonly #failures: string[] = [];
   readonly #shape: Shape;
-  readonly #disturbances: Disturbances;
-  /** How far the leader had committed, and when. */
+  readonly #injector: FaultInjector;
+  /** Samples of the leader's commit index over time. */
   readonly #commits: { readonly atMs: number; readonly index: number }[] = [];
   #healedMs = 0;
 
@@ -132,17 +139,17 @@ export class ClusterRun {
     this.network = new SimNetwork(this.scheduler, random);
     this.scheduler.grainMs = random.pick([0, 0, 0, 25]);
     this.#faults = { ...drawClusterFaults(random), ...options.faults };
-    this.#disturbances = new Disturbances(this, this.#faults, random);
+    this.#injector = new FaultInjector(this, this.#faults, random);
     this.world = {
       scheduler: this.scheduler,
       nodes: this.nodes,
       facts: new Facts(),
       recording: new Recording(this.scheduler),
-      rules: { ...CLIENT_RULES, ...options.plant?.clients },
+      rules: { ...CLIENT_RULES, ...options.injection?.clients },
       timeoutMs: random.pick([60, 150, 700, 2_500]),
-      answerMs: random.pick([1, 1, 10, 500]),
+      replyDelayMs: random.pick([1, 1, 10, 500]),
       valueBytes: random.pick([400, 400, 4_000]),
-      ...options.answers,
+      ...options.timing,
     };
     const size = options.members ?? random.pick([1, 2, 3, 3, 3, 4, 5]);
     this.#shape = {
@@ -165,35 +172,42 @@ export class ClusterRun {
   }
 
   addClients(count: number): void {
-    for (let left = count; left > 0; left--) this.#add(work);
+    for (let left = count; left > 0; left--) this.#add(runWriteWorkload);
   }
 
-  /** Those whose history is checked: what each does is drawn, so that runs differ in what they are about. */
+  /**
+   * Adds the clients whose history is checked. The mix is random, so that runs stress different
+   * features.
+   */
   #addRecorded(): void {
     const { random } = this;
-    this.#add(readOn);
+    this.#add(readKeyspace);
     for (let left = random.pick([1, 2, 3]); left > 0; left--) this.#add(callKeyspace);
     for (let left = random.pick([0, 1, 3]); left > 0; left--) this.#add(watchKeyspace);
     for (let left = random.pick([0, 2, 3]); left > 0; left--)
-      this.#add((asker) => own(asker, this.#resources));
+      this.#add((client) => runLockWorkload(client, this.#resources));
   }
 
-  #add(works: (asker: RetryingClient) => Promise<void>): void {
-    const asker = new RetryingClient(this.#askers.length + 1, this.world, prng(this.random.u32()));
-    const seat = { asker, isDone: false };
-    this.#askers.push(seat);
-    works(asker).then(
+  #add(works: (client: RetryingClient) => Promise<void>): void {
+    const client = new RetryingClient(
+      this.#clients.length + 1,
+      this.world,
+      prng(this.random.u32()),
+    );
+    const entry = { client, isDone: false };
+    this.#clients.push(entry);
+    works(client).then(
       () => {
-        seat.isDone = true;
+        entry.isDone = true;
       },
       (error: unknown) => this.#failed.push(error),
     );
   }
 
-  /** A machine that is down; without `initial` it is to join. */
+  /** Adds a stopped node. Without `initial`, the node will join the existing cluster. */
   add(id: number, initial?: readonly PeerAddress[], clusterId?: bigint): Node {
     const { scheduler, network, random } = this;
-    const shape = { ...this.#shape, clusterId, plant: this.#options.plant };
+    const shape = { ...this.#shape, clusterId, injection: this.#options.injection };
     const node = new Node({ scheduler, network, random, id, initial, procedures, ...shape });
     node.formats = this.#options.formats ?? FORMATS;
     node.rate = 1 + (random.below(2 * this.#faults.drift + 1) - this.#faults.drift) / 100;
@@ -204,102 +218,114 @@ export class ClusterRun {
   async disturb(): Promise<void> {
     const until = this.scheduler.nowMs + (this.#options.disturbedMs ?? 2_000);
     while (this.scheduler.nowMs < until) {
-      await this.pass(BEAT_MS);
-      this.#disturbances.beat();
+      await this.pass(TICK_MS);
+      this.#injector.tick();
     }
   }
 
-  /** Lets time go by; throws what a client found wrong. */
+  /** Advances simulated time by `ms`. Throws if a client or member has failed a check. */
   async pass(ms: number): Promise<void> {
     const index = this.leader()?.driver?.status().commitIndex;
     if (index !== undefined) this.#commits.push({ atMs: this.scheduler.nowMs, index });
     await this.scheduler.run(this.scheduler.nowMs + ms);
     if (this.#failed.length > 0) throw this.#failed[0];
-    for (const { failure, harm, refusedToStart, id } of this.nodes) {
+    for (const { failure, corruption, refusedToStart, id } of this.nodes) {
       assert(failure?.startsWith("BUG") !== true, `member ${id} stopped: ${failure}`);
-      const isFound = refusedToStart && harm === undefined;
-      assert(!isFound, `member ${id} refuses what it or the others have kept: ${failure}`);
+      const isFound = refusedToStart && corruption === undefined;
+      assert(
+        !isFound,
+        `member ${id} refuses to start although its data should be recoverable: ${failure}`,
+      );
     }
-    this.#heedStalls();
+    this.#checkStalls();
   }
 
-  /** Whoever's disk is stalled does not lead. */
-  #heedStalls(): void {
+  /** Checks that no member stays leader while its disk is stalled. */
+  #checkStalls(): void {
     const stalledMs = 3 * this.#shape.electionMs + STALL_SLACK_MS;
     for (const node of this.nodes) {
-      const writesMs = node.seeWrite();
+      const writesMs = node.pendingWriteMs();
       assert(
         !node.isLeading || writesMs < stalledMs,
-        `${node.id} leads, and its disk has been stalled for ${writesMs} ms`,
+        `member ${node.id} is still the leader after a disk stall of ${writesMs} ms`,
       );
     }
   }
 
-  /** Takes note of members that have ended by themselves. */
-  note(): void {
+  /** Moves the errors of failed nodes into the report. */
+  collectErrors(): void {
     for (const node of this.nodes) {
       if (node.failure !== undefined) this.#failures.push(`${node.id}: ${node.failure}`);
       node.failure = undefined;
     }
   }
 
-  /** Whoever leads the latest term. */
+  /** Returns the leader with the highest term, ignoring paused nodes. */
   leader(): Node | undefined {
     return this.nodes
-      .filter(({ isLeading, life }) => isLeading && life?.isPaused === false)
-      .sort((a, b) => (b.driver?.standing().term ?? 0) - (a.driver?.standing().term ?? 0))[0];
+      .filter(({ isLeading, incarnation }) => isLeading && incarnation?.isPaused === false)
+      .sort((a, b) => (b.driver?.memberState().term ?? 0) - (a.driver?.memberState().term ?? 0))[0];
   }
 
-  order(order: MemberCommand): void {
+  submitCommand(command: MemberCommand): void {
     const leader = this.leader();
-    const has = this.#logOf(order);
+    const has = this.#logOf(command);
     const beforeMs = this.scheduler.nowMs - CAUGHT_UP_MS;
     const due = this.#commits.findLast(({ atMs }) => atMs <= beforeMs)?.index ?? 0;
-    const answered = (reply: Reply): void => {
-      if (!reply.ok || order.kind === "transfer") return;
-      this.#disturbances.counts.changes++;
-      if (has >= due || order.kind !== "promote") return;
+    const onReply = (reply: Reply): void => {
+      if (!reply.ok || command.kind === "transfer") return;
+      this.#injector.counts.changes++;
+      if (has >= due || command.kind !== "promote") return;
       this.#failed.push(
-        new AssertionFailure(`${order.id} votes with ${has} entries, ${due} were committed before`),
+        new AssertionFailure(
+          `member ${command.id} was promoted with ${has} entries, but ${due} were already committed`,
+        ),
       );
     };
-    leader?.driver?.order(order, answered, SYSTEM);
+    leader?.driver?.submitMemberCommand(command, onReply, SYSTEM);
   }
 
-  /** How many entries a member that is to vote has, as far as that can be seen. */
-  #logOf(order: MemberCommand): number {
-    const node = order.kind === "promote" && this.nodes.find(({ id }) => id === order.id);
+  /**
+   * Returns the last log index of the member that the command promotes, or `Infinity` if that is
+   * unknown.
+   */
+  #logOf(command: MemberCommand): number {
+    const node = command.kind === "promote" && this.nodes.find(({ id }) => id === command.id);
     if (node === false || node?.raft === undefined || node.raft.isRepairing) return Infinity;
     return node.raft.log.last;
   }
 
-  /** Ends all faults; something new must be acknowledged soon. */
+  /** Ends all faults and checks that the cluster soon acknowledges a new write. */
   async heal(): Promise<void> {
     Object.assign(this.network.faults, { loss: 0, repeat: 0, delayMs: this.random.pick([1, 8]) });
     this.network.cut.clear();
     let leftMs = 0;
-    for (const { disk, life } of this.nodes) {
+    for (const { disk, incarnation } of this.nodes) {
       disk.slowMs = 0;
       disk.failAfter = undefined;
       disk.inWrite = undefined;
-      const { pausedUntil = 0, deafUntil = 0 } = life ?? {};
+      const { pausedUntil = 0, deafUntil = 0 } = incarnation ?? {};
       leftMs = Math.max(leftMs, Math.max(pausedUntil, deafUntil) - this.scheduler.nowMs);
     }
-    // A pause is a fault until it ends.
+    // Wait for the remaining pauses to end.
     await this.pass(leftMs);
-    this.#healedMs = await this.acknowledgedAgain("healing", () => this.#bringBack());
+    this.#healedMs = await this.waitForWrite("healing", () => this.#restartNodes());
     if (this.#options.clients !== undefined || this.random.chance(1, 2)) return;
-    await new Outsiders(this, this.random).run();
+    await new LivenessPhase(this, this.random).run();
   }
 
-  #bringBack(): void {
-    this.note();
-    for (const node of this.nodes) if (node.life === undefined && !node.isRetired) node.start();
-    if (this.#faults.harm > 0) this.#disturbances.replaceHarmed();
+  #restartNodes(): void {
+    this.collectErrors();
+    for (const node of this.nodes)
+      if (node.incarnation === undefined && !node.isRetired) node.start();
+    if (this.#faults.corruption > 0) this.#injector.replaceCorrupt();
   }
 
-  /** Lets time go by until something new is acknowledged, beat by beat; returns how long that took, ms. */
-  async acknowledgedAgain(after: string, each: () => void): Promise<number> {
+  /**
+   * Advances time until a new write is acknowledged, and calls `each` on every tick. Returns the
+   * elapsed time in ms.
+   */
+  async waitForWrite(after: string, each: () => void): Promise<number> {
     const began = this.scheduler.nowMs;
     let acknowledged = false;
     while (!acknowledged) {
@@ -312,37 +338,37 @@ export class ClusterRun {
         },
         SYSTEM,
       );
-      await this.pass(BEAT_MS);
+      await this.pass(TICK_MS);
       const tookMs = this.scheduler.nowMs - began;
       assert(
         tookMs <= HEALED_MS,
-        `nothing is acknowledged ${tookMs} ms after ${after}: ${this.draw()}`,
+        `no write was acknowledged within ${tookMs} ms after ${after}: ${this.describe()}`,
       );
     }
     return this.scheduler.nowMs - began;
   }
 
-  /** Lets clients come to their end and members to the same state; checks what was promised. */
+  /** Stops the clients, waits for the members to converge and runs the final checks. */
   async end(): Promise<RunReport> {
-    for (const { asker } of this.#askers) asker.isStopped = true;
+    for (const { client } of this.#clients) client.isStopped = true;
     const until = this.scheduler.nowMs + SETTLED_MS;
-    while (!this.#askers.every(({ isDone }) => isDone) || !this.isAgreed()) {
-      await this.pass(BEAT_MS);
-      this.#bringBack();
-      assert(this.scheduler.nowMs < until, `no agreement: ${this.draw()}`);
+    while (!this.#clients.every(({ isDone }) => isDone) || !this.hasConverged()) {
+      await this.pass(TICK_MS);
+      this.#restartNodes();
+      assert(this.scheduler.nowMs < until, `the members did not converge: ${this.describe()}`);
     }
     const leader = this.leader()?.driver;
-    assert(leader !== undefined, "somebody leads");
+    assert(leader !== undefined, "there is a leader");
     const { facts, recording } = this.world;
-    await checkKept((request) => this.ask(leader, request), facts);
-    const state = await this.sameState();
-    sameMembers(this.members());
+    await checkDurability((request) => this.send(leader, request), facts);
+    const state = await this.checkSameState();
+    checkSameMembers(this.members());
     const checked = checkHistory(recording, this.#faults.drift);
     return {
       acknowledged: facts.acknowledged,
       counted: facts.counted,
-      terms: leader.standing().term,
-      ...this.#disturbances.counts,
+      terms: leader.memberState().term,
+      ...this.#injector.counts,
       failures: this.#failures,
       events: this.scheduler.events,
       recorded: recording.events.length,
@@ -352,7 +378,7 @@ export class ClusterRun {
     };
   }
 
-  /** Those whom the present configuration names. */
+  /** Returns the nodes in the leader's current configuration. */
   members(): readonly Node[] {
     const ids = new Set(
       this.leader()
@@ -362,8 +388,8 @@ export class ClusterRun {
     return this.nodes.filter(({ id }) => ids.has(id));
   }
 
-  /** Whether all members have applied as much. */
-  isAgreed(): boolean {
+  /** Reports whether all members have the same commit index. */
+  hasConverged(): boolean {
     const members = this.members();
     const applied = members.map(({ driver }) => driver?.status().commitIndex);
     return (
@@ -371,29 +397,29 @@ export class ClusterRun {
     );
   }
 
-  /** Asks one member, and lets time go by until it answers. */
-  async ask(driver: Driver, request: Request): Promise<Reply> {
+  /** Sends a request to one member and advances time until the reply arrives. */
+  async send(driver: Driver, request: Request): Promise<Reply> {
     let reply: Reply | undefined;
     driver.submit(request, undefined, (given) => (reply = given), SYSTEM);
     for (let waited = 0; reply === undefined; waited++) {
       await this.pass(1);
-      assert(waited < 5_000, `${request.kind} is not answered`);
+      assert(waited < 5_000, `${request.kind} got no reply`);
     }
     return reply;
   }
 
-  /** The snapshots of all members are the same bytes; returns their checksum. */
-  sameState(): Promise<number> {
-    return sameState(this.members());
+  /** Checks that the members have identical snapshots, and returns the checksum. */
+  checkSameState(): Promise<number> {
+    return checkSameState(this.members());
   }
 
-  draw(): string {
+  describe(): string {
     return this.nodes
       .map((node) => {
-        const { id, driver, failure, life } = node;
+        const { id, driver, failure, incarnation } = node;
         if (driver === undefined)
-          return `${id}: ${life === undefined ? "down" : "opening"} ${failure ?? ""}`;
-        const { role, term, leader } = driver.standing();
+          return `${id}: ${incarnation === undefined ? "down" : "opening"} ${failure ?? ""}`;
+        const { role, term, leader } = driver.memberState();
         return `${id}: ${role} t${term} leader ${leader} applied ${driver.status().commitIndex}`;
       })
       .join("; ");

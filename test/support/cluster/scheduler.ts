@@ -1,8 +1,8 @@
 /**
- * Virtual time for several nodes: one order of events, a clock for each life of a node.
+ * Simulated time for several nodes: one event queue, and a clock for each incarnation of a node.
  *
- * Clocks may drift, wall clocks may jump; a paused node finds that time has gone by without it; of a node that has died
- * nothing fires any more. What an event leaves to promises happens before the next event.
+ * Monotonic clocks may drift and wall clocks may jump. A paused node's events are delayed, and a
+ * dead node's events are dropped. The promise callbacks of one event run before the next event.
  */
 import { assert } from "../../../src/base/assert.ts";
 import type { Cancel, Clock } from "../../../src/base/ports/clock.ts";
@@ -15,21 +15,21 @@ interface Event {
   cancelled: boolean;
 }
 
-/** Turns of the promises between two events. */
+/** The number of microtask turns between two events. */
 const TURNS = 24;
 
-/** One life of a node, from its start to its death. */
+/** One run of a node's process between restarts, and the clock of that process. */
 export class Incarnation implements Clock {
   readonly #scheduler: Scheduler;
   readonly #startMs: number;
-  /** How fast its monotonic clock is. */
+  /** The speed of the monotonic clock relative to simulated time. */
   readonly #rate: number;
   #wallOffsetMs: number;
   isOver = false;
   pausedUntil = 0;
-  /** How long it had run, ms by its own clock, at this time, from which on it runs. */
+  /** The value of `ranMs()` at the simulated time `atMs`, when the process starts or resumes. */
   #ran: { readonly ms: number; readonly atMs: number };
-  /** Until then what the other members send to it is lost. */
+  /** Messages to this node are dropped until this time. */
   deafUntil = 0;
 
   constructor(scheduler: Scheduler, rate: number, wallOffsetMs: number) {
@@ -50,8 +50,8 @@ export class Incarnation implements Clock {
     return this.#wallOffsetMs;
   }
   /**
-   * It is paused, and finds later that time has gone by. `deafMs`: others give up its connections, and it has new ones only
-   * that long after.
+   * Pauses the process for `ms` while its clocks keep running. If `deafMs` is set, the process also
+   * loses incoming messages until that long after the pause.
    */
   pause(ms: number, deafMs?: number): void {
     this.pausedUntil = Math.max(this.pausedUntil, this.#scheduler.nowMs + ms);
@@ -61,7 +61,7 @@ export class Incarnation implements Clock {
   get isPaused(): boolean {
     return this.pausedUntil > this.#scheduler.nowMs;
   }
-  /** How long it has run, ms by its own clock: without the time that it was paused. */
+  /** Returns the monotonic time in ms, excluding pauses. */
   ranMs(): number {
     const { ms, atMs } = this.#ran;
     return ms + Math.max(0, this.#scheduler.nowMs - atMs) * this.#rate;
@@ -71,7 +71,7 @@ export class Incarnation implements Clock {
   }
   after(delayMs: number, fire: () => void): Cancel {
     const at = this.#scheduler.nowMs + delayMs / this.#rate;
-    // Timers of a coarse clock fire together: on machines that run alike, everywhere at once.
+    // A coarse clock rounds timers up, so timers on different nodes can fire at the same instant.
     const { grainMs } = this.#scheduler;
     const isFine = grainMs === 0 || delayMs < grainMs;
     return this.#scheduler.at(isFine ? at : Math.ceil(at / grainMs) * grainMs, fire, this);
@@ -83,14 +83,19 @@ export class Incarnation implements Clock {
 
 export class Scheduler {
   nowMs = 0;
-  /** Timers fire at multiples of this, ms; 0: when they are due. */
+  /**
+   * The timer resolution. Timers fire at multiples of this value, or exactly on time if it is 0.
+   */
   grainMs = 0;
   #order = 0;
   events = 0;
-  /** A binary heap by time and order. */
+  /** A binary heap, sorted by time and then by insertion order. */
   readonly #heap: Event[] = [];
 
-  /** Runs `fire` at `atMs`, unless `owner` has died by then; later, if it is paused. */
+  /**
+   * Schedules `fire` for `atMs`. The event is delayed while `owner` is paused, and dropped if
+   * `owner` dies.
+   */
   at(atMs: number, fire: () => void, owner?: Incarnation): Cancel {
     const at = Math.max(this.nowMs, atMs);
     const event: Event = { at, order: this.#order++, owner, fire, cancelled: false };
@@ -100,12 +105,12 @@ export class Scheduler {
     };
   }
 
-  /** How many events of `owner` are still to come. */
+  /** Returns the number of pending events of `owner`. */
   pending(owner: Incarnation): number {
     return this.#heap.filter((event) => event.owner === owner && !event.cancelled).length;
   }
 
-  /** Fires what is due until `untilMs`. */
+  /** Fires all events up to `untilMs`. */
   async run(untilMs: number): Promise<void> {
     for (let next = this.#heap[0]; next !== undefined && next.at <= untilMs; next = this.#heap[0]) {
       this.#pop();
@@ -137,7 +142,7 @@ export class Scheduler {
   #pop(): void {
     const heap = this.#heap;
     const last = heap.pop();
-    assert(last !== undefined, "there is something to take");
+    assert(last !== undefined, "the heap is not empty");
     if (heap.length === 0) return;
     heap[0] = last;
     for (let at = 0; ;) {

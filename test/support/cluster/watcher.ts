@@ -1,6 +1,7 @@
 /**
- * A client of a simulated cluster that watches: with or without previous values, now from here, now from the past or the
- * future, reading slowly at times, asking for progress, and going on at another member where one has left it.
+ * A watch workload for a simulated cluster. A watch has random options and starts at a past,
+ * current or future revision. The client sometimes reads slowly or requests progress. When a watch
+ * ends, the client resumes it at a random member.
  */
 import type { Failure } from "../../../src/base/errors.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
@@ -13,38 +14,41 @@ import { SCOPE } from "./keyspace-client.ts";
 import type { Node } from "./node.ts";
 import type { Incarnation } from "./scheduler.ts";
 
-const LOOK_MS = 60;
+const POLL_MS = 60;
 
-/** One watch at one member, for as long as both want. */
-interface Stand {
+/** One watch stream at one member. */
+interface WatchStream {
   readonly name: string;
-  readonly life: Incarnation;
+  readonly incarnation: Incarnation;
   handle: HubHandle | undefined;
   isOver: boolean;
 }
 
-export async function watchKeyspace(asker: RetryingClient): Promise<void> {
-  const watcher = new Watcher(asker);
-  while (!asker.isStopped) {
-    watcher.look();
-    await asker.sleep(1 + asker.random.below(LOOK_MS));
+export async function watchKeyspace(client: RetryingClient): Promise<void> {
+  const watcher = new Watcher(client);
+  while (!client.isStopped) {
+    watcher.poll();
+    await client.sleep(1 + client.random.below(POLL_MS));
   }
   await watcher.end();
 }
 
 class Watcher {
-  readonly #asker: RetryingClient;
-  readonly #wants: Omit<WatchRequest, "startRevision">;
-  /** The last one, and the revision up to which it had told everything; undefined: it begins anew. */
+  readonly #client: RetryingClient;
+  readonly #request: Omit<WatchRequest, "startRevision">;
+  /**
+   * The latest watch and its last fully delivered revision. If undefined, the next watch starts
+   * afresh.
+   */
   #last: { readonly name: string; readonly complete: number } | undefined;
-  #stand: Stand | undefined;
+  #stream: WatchStream | undefined;
   #isSlow = false;
 
-  constructor(asker: RetryingClient) {
-    const { random } = asker;
-    this.#asker = asker;
+  constructor(client: RetryingClient) {
+    const { random } = client;
+    this.#client = client;
     const without = random.chance(1, 6) ? random.pick(["put", "delete"] as const) : undefined;
-    this.#wants = {
+    this.#request = {
       ...(random.chance(2, 3) ? SCOPE : { key: utf8("h/0") }),
       prevKv: random.chance(1, 2),
       fragment: random.chance(1, 4),
@@ -53,102 +57,102 @@ class Watcher {
     this.#isSlow = random.chance(1, 2);
   }
 
-  /** Sees to it that something is watched; now and then asks for progress, or goes elsewhere. */
-  look(): void {
-    const { random } = this.#asker;
-    const stand = this.#stand;
-    if (stand?.life.isOver === true) this.#over(stand, undefined);
-    if (this.#stand === undefined) {
-      const node = this.#asker.someNode();
-      if (node?.life !== undefined) this.#begin(node, node.life);
-    } else if (random.chance(1, 3)) this.#at(this.#stand, ({ handle }) => handle?.progress());
-    else if (random.chance(1, 12)) this.#leave(this.#stand);
+  /** Opens a watch if none is open. Otherwise sometimes requests progress or cancels the watch. */
+  poll(): void {
+    const { random } = this.#client;
+    const stream = this.#stream;
+    if (stream?.incarnation.isOver === true) this.#onEnded(stream, undefined);
+    if (this.#stream === undefined) {
+      const node = this.#client.randomNode();
+      if (node?.incarnation !== undefined) this.#begin(node, node.incarnation);
+    } else if (random.chance(1, 3)) this.#at(this.#stream, ({ handle }) => handle?.progress());
+    else if (random.chance(1, 12)) this.#cancel(this.#stream);
   }
 
-  /** Waits for what has been told by then; a watch that is left says nothing more. */
+  /** Waits briefly for pending events, then cancels the watch. */
   async end(): Promise<void> {
-    await this.#asker.sleep(LOOK_MS);
-    if (this.#stand !== undefined) this.#leave(this.#stand);
+    await this.#client.sleep(POLL_MS);
+    if (this.#stream !== undefined) this.#cancel(this.#stream);
   }
 
-  #at(stand: Stand, act: (stand: Stand) => void): void {
-    const { scheduler } = this.#asker.world;
+  #at(stream: WatchStream, act: (stream: WatchStream) => void): void {
+    const { scheduler } = this.#client.world;
     scheduler.at(
       scheduler.nowMs + 0.2,
       () => {
-        if (!stand.isOver) act(stand);
+        if (!stream.isOver) act(stream);
       },
-      stand.life,
+      stream.incarnation,
     );
   }
 
-  #begin(node: Node, life: Incarnation): void {
-    const { recording, facts } = this.#asker.world;
-    const { random } = this.#asker;
+  #begin(node: Node, incarnation: Incarnation): void {
+    const { recording, facts } = this.#client.world;
+    const { random } = this.#client;
     const name = recording.watchName();
     const last = this.#last;
     const anew = random.pick([undefined, facts.revision - random.below(15), facts.revision + 4]);
     const from = last === undefined ? anew : last.complete + 1;
     const startRevision = from === undefined ? undefined : Math.max(1, from);
-    const stand: Stand = { name, life, handle: undefined, isOver: false };
-    this.#stand = stand;
-    recording.tell({
+    const stream: WatchStream = { name, incarnation, handle: undefined, isOver: false };
+    this.#stream = stream;
+    recording.record({
       type: "watch",
-      process: `c${this.#asker.id}`,
+      process: `c${this.#client.id}`,
       watch: name,
-      ...this.#wants,
+      ...this.#request,
       from: startRevision,
       resumes: last?.name,
     });
     this.#last = startRevision === undefined ? undefined : { name, complete: startRevision - 1 };
-    this.#at(stand, () => {
-      stand.handle = node.driver?.watch(
-        { ...this.#wants, startRevision },
-        this.#sink(stand),
+    this.#at(stream, () => {
+      stream.handle = node.driver?.watch(
+        { ...this.#request, startRevision },
+        this.#sink(stream),
         SYSTEM,
       );
     });
   }
 
-  #sink(stand: Stand): WatchSink {
-    const { recording } = this.#asker.world;
+  #sink(stream: WatchStream): WatchSink {
+    const { recording } = this.#client.world;
     return {
       started: (revision) => {
-        if (stand.isOver) return;
-        recording.tell({ type: "watching", watch: stand.name, revision });
-        this.#last ??= { name: stand.name, complete: revision };
+        if (stream.isOver) return;
+        recording.record({ type: "watching", watch: stream.name, revision });
+        this.#last ??= { name: stream.name, complete: revision };
       },
-      batch: (batch) => !stand.isOver && this.#batch(stand, batch),
-      ended: (failure) => this.#over(stand, failure),
+      batch: (batch) => !stream.isOver && this.#batch(stream, batch),
+      ended: (failure) => this.#onEnded(stream, failure),
     };
   }
 
-  #batch(stand: Stand, { revision, events, partial }: WatchBatch): boolean {
-    const { random, world } = this.#asker;
-    world.recording.tell({ type: "batch", watch: stand.name, revision, events, partial });
-    if (!partial) this.#last = { name: stand.name, complete: revision };
+  #batch(stream: WatchStream, { revision, events, partial }: WatchBatch): boolean {
+    const { random, world } = this.#client;
+    world.recording.record({ type: "batch", watch: stream.name, revision, events, partial });
+    if (!partial) this.#last = { name: stream.name, complete: revision };
     if (!this.#isSlow || random.chance(1, 2)) return true;
     world.scheduler.at(
       world.scheduler.nowMs + random.below(150),
-      () => stand.handle?.resume(),
-      stand.life,
+      () => stream.handle?.resume(),
+      stream.incarnation,
     );
     return false;
   }
 
-  #leave(stand: Stand): void {
-    const { scheduler } = this.#asker.world;
-    this.#over(stand, undefined);
-    scheduler.at(scheduler.nowMs, () => stand.handle?.cancel(), stand.life);
+  #cancel(stream: WatchStream): void {
+    const { scheduler } = this.#client.world;
+    this.#onEnded(stream, undefined);
+    scheduler.at(scheduler.nowMs, () => stream.handle?.cancel(), stream.incarnation);
   }
 
-  #over(stand: Stand, failure: Failure | undefined): void {
-    if (stand.isOver) return;
-    stand.isOver = true;
-    this.#stand = undefined;
-    // What is compacted is not told any more: whoever wants to go on begins anew.
+  #onEnded(stream: WatchStream, failure: Failure | undefined): void {
+    if (stream.isOver) return;
+    stream.isOver = true;
+    this.#stream = undefined;
+    // A compacted watch cannot be resumed, so the next watch starts afresh.
     if (failure?.code === "COMPACTED") this.#last = undefined;
-    const { recording } = this.#asker.world;
-    recording.tell({ type: "watch-ended", watch: stand.name, code: failure?.code });
+    const { recording } = this.#client.world;
+    recording.record({ type: "watch-ended", watch: stream.name, code: failure?.code });
   }
 }

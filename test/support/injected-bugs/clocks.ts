@@ -1,12 +1,15 @@
-/** a clock that stops with its machine, as one that does not count a virtual machine's suspension. */
+/**
+ * An injected bug: a monotonic clock that stops during a pause, as in some suspended virtual
+ * machines.
+ */
 import type { Incarnation } from "../cluster/scheduler.ts";
 import type { Clock } from "../../../src/base/ports/clock.ts";
 
-export function stopsWhenPaused(life: Incarnation): Clock {
+export function stopsWhenPaused(incarnation: Incarnation): Clock {
   return {
-    monotonicMs: () => life.ranMs(),
-    wallMs: () => life.wallMs(),
-    after: (delayMs, fire) => life.after(delayMs, fire),
-    soon: (fire) => life.soon(fire),
+    monotonicMs: () => incarnation.ranMs(),
+    wallMs: () => incarnation.wallMs(),
+    after: (delayMs, fire) => incarnation.after(delayMs, fire),
+    soon: (fire) => incarnation.soon(fire),
   };
 }

@@ -1,6 +1,6 @@
 /**
- * Mistakes that are made where a disk is used, as disks that do it wrong: what is not flushed, what is read without being
- * looked at, failures that are taken for successes.
+ * Injected storage bugs, implemented as `Disk` wrappers: missing flushes, unverified reads and
+ * ignored errors.
  */
 import { crc32cOf } from "../../../src/base/crc32c.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
@@ -13,13 +13,13 @@ import {
   readSector,
   SECTOR_BYTES,
 } from "../../../src/store/replica/log-format.ts";
-import type { Place, Position } from "../../../src/store/replica/log-format.ts";
+import type { SegmentId, Position } from "../../../src/store/replica/log-format.ts";
 
 type Change = (file: DiskFile, name: string) => DiskFile;
 const FRAME_BYTES = 8;
 const isSegment = (name: string): boolean => name.endsWith(".seg");
 
-/** A disk whose open files are other ones. */
+/** Returns a disk that wraps each opened file with `change`. */
 export function withFiles(disk: Disk, change: Change): Disk {
   return {
     ...disk,
@@ -27,17 +27,17 @@ export function withFiles(disk: Disk, change: Change): Disk {
   };
 }
 
-/** It opens nothing so that writes are stable when they resolve. */
+/** Ignores the `durable` option, so writes resolve before they are flushed. */
 export function notDurable(disk: Disk): Disk {
   return { ...disk, open: (name, options) => disk.open(name, { ...options, durable: false }) };
 }
 
-/** Names are left to themselves. */
+/** Never flushes the directory. */
 export function withoutDirectorySync(disk: Disk): Disk {
   return { ...disk, syncDirectory: () => Promise.resolve() };
 }
 
-/** A failed flush is tried again by flushing. */
+/** After a failed write or flush, flushes again and trusts the result. */
 export function retriesFlush(disk: Disk): Disk {
   return withFiles(disk, (file) => ({
     ...file,
@@ -46,7 +46,7 @@ export function retriesFlush(disk: Disk): Disk {
   }));
 }
 
-/** What a full disk has not taken is taken for written. */
+/** Ignores write errors, such as a full disk. */
 export function ignoresFailures(disk: Disk): Disk {
   return withFiles(disk, (file) => ({
     ...file,
@@ -54,7 +54,7 @@ export function ignoresFailures(disk: Disk): Disk {
   }));
 }
 
-/** A write that stops short is taken for whole. */
+/** Sometimes writes only part of the data and reports success. */
 export function shortWrites(disk: Disk, random: Prng): Disk {
   return withFiles(disk, (file) => ({
     ...file,
@@ -67,20 +67,23 @@ export function shortWrites(disk: Disk, random: Prng): Disk {
   }));
 }
 
-/** What a reader makes of a segment, given where it is. */
-type Reading = (bytes: Uint8Array, place: Place) => Uint8Array | "rest";
+/** Transforms a segment's bytes before recovery reads them. */
+type SegmentFilter = (bytes: Uint8Array, place: SegmentId) => Uint8Array | "rest";
 
-/** Segments are read in another way than they stand there. "rest": all that follows is taken for empty. */
-export function readingSegments(disk: Disk, reading: Reading): Disk {
+/**
+ * Passes each segment through `filter` when it is read. If `filter` returns "rest", all later
+ * segments are erased.
+ */
+export function readingSegments(disk: Disk, filter: SegmentFilter): Disk {
   let logId: number | undefined;
   let isOver = false;
   const read = async (file: DiskFile, name: string): Promise<Uint8Array> => {
     logId ??= await logIdOf(disk);
     const bytes = (await file.read(0, await file.size())).slice();
-    const made = reading(bytes, { logId, segment: Number(name.slice(4, 14)) });
+    const made = filter(bytes, { logId, segment: Number(name.slice(4, 14)) });
     if (isOver) bytes.fill(0);
     isOver ||= made === "rest";
-    // What was cut is not there any more.
+    // Make the truncation permanent.
     if (isOver) await file.write(0, bytes);
     return made === "rest" ? bytes : made;
   };
@@ -106,10 +109,13 @@ async function logIdOf(disk: Disk): Promise<number> {
   return logId;
 }
 
-/** The sector at which a segment stops making sense, and why; undefined: it makes sense up to its end. */
-function wrongAt(
+/**
+ * Returns the sector at which the first torn or corrupt batch starts, or `undefined` if the segment
+ * is valid.
+ */
+function findBadBatch(
   bytes: Uint8Array,
-  place: Place,
+  place: SegmentId,
 ): { readonly sector: number; readonly isTorn: boolean } | undefined {
   let position: Position = { nextNumber: undefined, checksum: undefined };
   for (let sector = 0; ;) {
@@ -126,22 +132,22 @@ function cut(bytes: Uint8Array, sector: number): "rest" {
   return "rest";
 }
 
-/** A last batch that did not reach the disk whole is taken for damage. */
-export const refusesTorn: Reading = (bytes, place) => {
-  const wrong = wrongAt(bytes, place);
+/** Treats a torn last batch as corruption. */
+export const refusesTorn: SegmentFilter = (bytes, place) => {
+  const wrong = findBadBatch(bytes, place);
   if (wrong?.isTorn === true) bytes.fill(1, wrong.sector * SECTOR_BYTES, bytes.length);
   return bytes;
 };
 
-/** Whatever does not verify is taken for the end of the log. */
-export const cutsDamage: Reading = (bytes, place) => {
-  const wrong = wrongAt(bytes, place);
+/** Treats any corruption as the end of the log. */
+export const cutsDamage: SegmentFilter = (bytes, place) => {
+  const wrong = findBadBatch(bytes, place);
   return wrong === undefined || wrong.isTorn ? bytes : cut(bytes, wrong.sector);
 };
 
-/** Zeros within the log are taken for its end. */
-export const endsAtZeros: Reading = (bytes, place) => {
-  const wrong = wrongAt(bytes, place);
+/** Treats a zeroed sector inside the log as the end of the log. */
+export const endsAtZeros: SegmentFilter = (bytes, place) => {
+  const wrong = findBadBatch(bytes, place);
   if (wrong === undefined || wrong.isTorn) return bytes;
   for (let at = wrong.sector; (at + 1) * SECTOR_BYTES <= bytes.length; at++) {
     const start = at * SECTOR_BYTES;
@@ -151,9 +157,11 @@ export const endsAtZeros: Reading = (bytes, place) => {
   return bytes;
 };
 
-/** A sector that verifies for another place is taken for an old one, and for the end of the log. */
-export const endsAtMisplaced: Reading = (bytes, place) => {
-  const wrong = wrongAt(bytes, place);
+/**
+ * Treats a misdirected sector, whose checksum is valid for another position, as the end of the log.
+ */
+export const endsAtMisplaced: SegmentFilter = (bytes, place) => {
+  const wrong = findBadBatch(bytes, place);
   if (wrong === undefined || wrong.isTorn) return bytes;
   const sectors = bytes.length / SECTOR_BYTES;
   for (let at = wrong.sector; at < sectors; at++) {
@@ -166,7 +174,7 @@ export const endsAtMisplaced: Reading = (bytes, place) => {
   return bytes;
 };
 
-function isFromElsewhere(sector: Uint8Array, place: Place, sectors: number): boolean {
+function isFromElsewhere(sector: Uint8Array, place: SegmentId, sectors: number): boolean {
   const elsewhere = new Uint8Array(sectors * SECTOR_BYTES);
   for (let at = 0; at < sectors; at++) {
     elsewhere.set(sector, at * SECTOR_BYTES);
@@ -175,8 +183,8 @@ function isFromElsewhere(sector: Uint8Array, place: Place, sectors: number): boo
   return false;
 }
 
-/** Snapshots are read as if every record verified. */
-export function believesSnapshots(disk: Disk): Disk {
+/** Makes every snapshot record pass its checksum test. */
+export function skipsSnapshotChecksums(disk: Disk): Disk {
   return withFiles(disk, (file, name) => {
     if (!name.endsWith(".snap")) return file;
     return {
@@ -201,7 +209,7 @@ function seal(bytes: Uint8Array, at: number, end: number): void {
   view.setUint32(at + 4, crc32cOf(bytes, at + FRAME_BYTES, end));
 }
 
-/** A snapshot says of one of its numbers that it is one less. */
+/** Writes snapshots in which `field` is too low by one. */
 export function lowersInSnapshots(field: "index" | "revision"): (disk: Disk) => Disk {
   const pattern = new RegExp(`"${field}":(\\d+)`);
   return (disk) =>
@@ -209,12 +217,12 @@ export function lowersInSnapshots(field: "index" | "revision"): (disk: Disk) => 
       if (!name.endsWith(".snap.new")) return file;
       return {
         ...file,
-        write: (offset, data) => file.write(offset, offset === 0 ? lowered(data, pattern) : data),
+        write: (offset, data) => file.write(offset, offset === 0 ? decrement(data, pattern) : data),
       };
     });
 }
 
-function lowered(frame: Uint8Array, pattern: RegExp): Uint8Array {
+function decrement(frame: Uint8Array, pattern: RegExp): Uint8Array {
   const content = fromArray(frame).replace(pattern, (all, digits: string) => {
     const less = String(Number(digits) - 1).padStart(digits.length, " ");
     return all.slice(0, -digits.length) + less;
@@ -224,7 +232,7 @@ function lowered(frame: Uint8Array, pattern: RegExp): Uint8Array {
   return bytes;
 }
 
-/** As soon as a snapshot is begun, the one before it is removed. */
+/** Deletes the previous snapshot as soon as a new snapshot is started. */
 export function removesTooEarly(disk: Disk): Disk {
   return {
     ...disk,

@@ -1,4 +1,4 @@
-/** Mistakes in how a member answers reads and watches, as drivers that do it so. */
+/** Injected bugs in reads, watches and leases, mostly implemented as `Driver` wrappers. */
 import type { WatchBatch, WatchRequest } from "../../../src/contract/keyspace.ts";
 import { wrapDriver } from "../../../src/store/driver/wrap.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
@@ -7,36 +7,37 @@ import type { Lease } from "../../../src/store/keyspace/leases.ts";
 import type { WatchSink } from "../../../src/contract/watch-stream.ts";
 import type { ReplicaParts } from "../../../src/store/replica/inputs.ts";
 
-/** A member that does not lead answers reads as if it did. */
+/** Makes a follower serve linearizable reads from its local state. */
 export function readsAnywhere(driver: Driver): Driver {
   return wrapDriver(driver, {
     submit: (request, caller, done, identity) => {
-      const asked =
-        request.kind === "range" && driver.standing().role !== "leader"
+      const rewritten =
+        request.kind === "range" && driver.memberState().role !== "leader"
           ? ({ ...request, consistency: "serializable" } as const)
           : request;
-      driver.submit(asked, caller, done, identity);
+      driver.submit(rewritten, caller, done, identity);
     },
   });
 }
 
 type Sinks = (sink: WatchSink, request: WatchRequest) => WatchSink;
 
-function watching(
+function wrapWatch(
   driver: Driver,
   sinks: Sinks,
-  asks: (request: WatchRequest) => WatchRequest = (request) => request,
+  mapRequest: (request: WatchRequest) => WatchRequest = (request) => request,
 ): Driver {
   return wrapDriver(driver, {
-    watch: (request, sink, identity) => driver.watch(asks(request), sinks(sink, request), identity),
+    watch: (request, sink, identity) =>
+      driver.watch(mapRequest(request), sinks(sink, request), identity),
   });
 }
 
-const plainly: Sinks = (sink) => sink;
+const unchanged: Sinks = (sink) => sink;
 
-/** What a watch wants to begin with and is compacted is left out in silence. */
+/** Makes a watch silently skip compacted revisions. */
 export function skipsCompacted(driver: Driver): Driver {
-  return watching(driver, plainly, (request) => {
+  return wrapWatch(driver, unchanged, (request) => {
     const { startRevision = 0 } = request;
     const { compactRevision } = driver.status();
     if (startRevision === 0 || startRevision > compactRevision) return request;
@@ -44,35 +45,35 @@ export function skipsCompacted(driver: Driver): Driver {
   });
 }
 
-/** A watch of the future begins at once. */
+/** Makes a watch for a future revision start at the current revision. */
 export function watchesFutureNow(driver: Driver): Driver {
-  return watching(driver, plainly, (request) => {
+  return wrapWatch(driver, unchanged, (request) => {
     const { startRevision = 0 } = request;
     const { revision } = driver.status();
     return startRevision > revision ? { ...request, startRevision: revision } : request;
   });
 }
 
-/** A watch begins one revision early. */
+/** Makes a watch start one revision early. */
 export function startsEarly(driver: Driver): Driver {
-  return watching(driver, plainly, (request) => {
+  return wrapWatch(driver, unchanged, (request) => {
     const { startRevision = 0 } = request;
     return startRevision > 1 ? { ...request, startRevision: startRevision - 1 } : request;
   });
 }
 
-/** After a member's state was replaced a watch tells again what it has told. */
-export function startsAnew(driver: Driver): Driver {
-  return watching(driver, (sink) => {
-    // Each state has a view of its users of its own.
+/** Makes a watch repeat its events after the member installs a snapshot. */
+export function repeatsAfterSnapshot(driver: Driver): Driver {
+  return wrapWatch(driver, (sink) => {
+    // `driver.users` becomes a new object when a snapshot is installed.
     let state = driver.users;
-    const told: WatchBatch[] = [];
+    const delivered: WatchBatch[] = [];
     return {
       started: (revision) => sink.started(revision),
       batch: (batch) => {
-        if (driver.users !== state) for (const each of told) sink.batch(each);
+        if (driver.users !== state) for (const each of delivered) sink.batch(each);
         state = driver.users;
-        if (batch.events.length > 0) told.push(batch);
+        if (batch.events.length > 0) delivered.push(batch);
         return sink.batch(batch);
       },
       ended: (failure) => sink.ended(failure),
@@ -80,9 +81,9 @@ export function startsAnew(driver: Driver): Driver {
   });
 }
 
-/** What comes while a stream is not read is lost. */
+/** Drops events while the client applies backpressure. */
 export function losesWhenSlow(driver: Driver): Driver {
-  return watching(driver, (sink) => {
+  return wrapWatch(driver, (sink) => {
     let isSlow = false;
     return {
       started: (revision) => sink.started(revision),
@@ -96,29 +97,29 @@ export function losesWhenSlow(driver: Driver): Driver {
   });
 }
 
-type Deals = (batch: WatchBatch) => readonly WatchBatch[];
+type BatchMapper = (batch: WatchBatch) => readonly WatchBatch[];
 
-function dealing(driver: Driver, deals: Deals): Driver {
-  return watching(driver, (sink) => ({
+function mapBatches(driver: Driver, map: BatchMapper): Driver {
+  return wrapWatch(driver, (sink) => ({
     started: (revision) => sink.started(revision),
     batch: (batch) =>
-      deals(batch)
+      map(batch)
         .map((each) => sink.batch(each))
         .every(Boolean),
     ended: (failure) => sink.ended(failure),
   }));
 }
 
-/** Progress up to now is told in front of the events up to now. */
-export function tellsProgressFirst(driver: Driver): Driver {
-  return dealing(driver, (batch) =>
+/** Sends a progress notification before the events that it covers. */
+export function sendsProgressFirst(driver: Driver): Driver {
+  return mapBatches(driver, (batch) =>
     batch.events.length === 0 ? [batch] : [{ ...batch, events: [], partial: false }, batch],
   );
 }
 
-/** The events of one transaction come in two batches. */
+/** Splits the events of one transaction into two batches. */
 export function splitsTransactions(driver: Driver): Driver {
-  return dealing(driver, (batch) => {
+  return mapBatches(driver, (batch) => {
     const at = batch.events.findIndex(
       ({ kv }, index) => kv.modRevision === batch.events[index + 1]?.kv.modRevision,
     );
@@ -132,13 +133,13 @@ export function splitsTransactions(driver: Driver): Driver {
   });
 }
 
-/** A lease that is gone is still found by those who put. */
+/** Lets a put attach a key to a revoked lease. */
 export function findsDeadLeases(parts: ReplicaParts): ReplicaParts {
-  remembering(parts.base);
+  retainLeases(parts.base);
   return parts;
 }
 
-function remembering({ leases }: Base): void {
+function retainLeases({ leases }: Base): void {
   const known = new Map<bigint, Lease>();
   const find = leases.get.bind(leases);
   leases.get = (id): Lease | undefined => {

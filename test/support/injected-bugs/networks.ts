@@ -1,40 +1,40 @@
-/** Mistakes that show in what a member says to the others, as networks that say it so. */
+/** Injected bugs in the messages between members, implemented as `Peers` wrappers. */
 import type { PeerHandler, Peers } from "../../../src/store/driver/peers.ts";
 import type { Configuration, Message } from "../../../src/store/raft/messages.ts";
 
-/** What is sent instead of a message; undefined: nothing. */
-type Says = (message: Message) => Message | undefined;
+/** Returns the message to send instead, or `undefined` to drop the message. */
+type MessageMapper = (message: Message) => Message | undefined;
 
-function saying(peers: Peers, says: Says): Peers {
+function mapMessages(peers: Peers, map: MessageMapper): Peers {
   return {
     ...peers,
-    send: (messages) => peers.send(messages.flatMap((message) => says(message) ?? [])),
+    send: (messages) => peers.send(messages.flatMap((message) => map(message) ?? [])),
   };
 }
 
-/** Whoever leads a term that is over is not told. */
-export function tellsNobodyOutdated(peers: Peers): Peers {
-  return saying(peers, (message) => (message.kind === "outdated" ? undefined : message));
+/** Never tells a stale leader that there is a newer term. */
+export function dropsOutdated(peers: Peers): Peers {
+  return mapMessages(peers, (message) => (message.kind === "outdated" ? undefined : message));
 }
 
-/** A refusal names an index that was not asked about, so that the leader takes it for a late one. */
-export function refusesElsewhere(peers: Peers): Peers {
-  return saying(peers, (message) =>
+/** Puts the wrong index into each append rejection, so that the leader ignores it as stale. */
+export function rejectsWrongIndex(peers: Peers): Peers {
+  return mapMessages(peers, (message) =>
     message.kind === "appendRefused" ? { ...message, prevIndex: message.prevIndex + 1 } : message,
   );
 }
 
-/** Any chunk is said to be the last one. */
+/** Marks every snapshot chunk as the last chunk. */
 export function endsSnapshotsEarly(peers: Peers): Peers {
-  return saying(peers, (message) =>
+  return mapMessages(peers, (message) =>
     message.kind === "chunk" ? { ...message, last: true } : message,
   );
 }
 
-/** A snapshot goes with the members that the cluster began with. */
+/** Sends each snapshot with the initial configuration instead of its own. */
 export function sendsFirstConfiguration(peers: Peers): Peers {
   let first: Configuration | undefined;
-  const changed = saying(peers, (message) => {
+  const changed = mapMessages(peers, (message) => {
     if (message.kind !== "chunk") return message;
     return {
       ...message,
@@ -52,7 +52,7 @@ export function sendsFirstConfiguration(peers: Peers): Peers {
   };
 }
 
-/** Whoever connects members is not told by which directory each is known. */
+/** Hides the directory identities from the network, so that it cannot detect a replaced disk. */
 export function hidesIdentities(peers: Peers): Peers {
   return {
     ...peers,
@@ -64,7 +64,10 @@ export function hidesIdentities(peers: Peers): Peers {
   };
 }
 
-/** A message that overlaps what is committed is acknowledged to its end, and not taken. */
+/**
+ * Acknowledges all of an append that overlaps committed entries, even if the new entries were not
+ * stored.
+ */
 export function acknowledgesLate(peers: Peers): Peers {
   let commit = 0;
   const received = (handler: PeerHandler, message: Message): void => {

@@ -1,42 +1,36 @@
-/** Looks for a planted mistake: seed after seed of its swarm, until one of them fails. */
+/** Runs a simulation with an injected bug, seed after seed, until a check fails. */
 import { AssertionFailure } from "../../../src/base/assert.ts";
 import { RULES } from "../../../src/store/raft/rules.ts";
 import { runCluster } from "../cluster/run.ts";
-import { simulate } from "../raft/sim-cluster.ts";
 import { Violation } from "../raft/safety.ts";
-import type { Row } from "./table.ts";
+import { simulate } from "../raft/sim-cluster.ts";
+import type { InjectedBug } from "./table.ts";
 
-/** What a search came to. */
-export interface SearchResult {
-  /** How many seeds were needed, the one that found it included; undefined: it was not found. */
-  readonly seeds: number | undefined;
-  /** What was found. */
-  readonly what: string;
+export interface Finding {
+  readonly seed: number;
+  /** The first line of the failed check's message. */
+  readonly violation: string;
 }
 
-/** Runs seeds from `from` on until one fails, at most `most`; `isOver` is asked between two. */
+/**
+ * Returns the first seed that fails with the bug. Throws if that seed also fails without the bug,
+ * because the simulation has then found a real one.
+ */
 export async function searchForBug(
-  row: Row,
-  from: number,
-  most: number,
-  isOver: () => boolean = () => false,
-): Promise<SearchResult> {
-  for (let seeds = 1; seeds <= most && !isOver(); seeds++) {
-    const what = await failureOf(row, from + seeds - 1);
-    if (what !== undefined) return { seeds, what };
+  bug: InjectedBug,
+  firstSeed: number,
+  seedsMax: number,
+): Promise<Finding | undefined> {
+  for (let seed = firstSeed; seed < firstSeed + seedsMax; seed++) {
+    try {
+      if (bug.swarm === "raft") simulate({ seed, rules: { ...RULES, ...bug.rules } });
+      else await runCluster({ seed, injection: bug.injection });
+    } catch (error) {
+      if (!(error instanceof AssertionFailure) && !(error instanceof Violation)) throw error;
+      if (bug.swarm === "raft") simulate({ seed });
+      else await runCluster({ seed });
+      return { seed, violation: error.message.split("\n")[0] ?? "" };
+    }
   }
-  return { seeds: undefined, what: "" };
-}
-
-/** What a seed finds; undefined: nothing. */
-async function failureOf(row: Row, seed: number): Promise<string | undefined> {
-  try {
-    if (row.swarm === "raft") simulate({ seed, rules: { ...RULES, ...row.rules } });
-    else await runCluster({ seed, plant: row.swarm === "clusters" ? row.injection : undefined });
-    return undefined;
-  } catch (error) {
-    // Anything else is a mistake of the search itself.
-    if (!(error instanceof AssertionFailure) && !(error instanceof Violation)) throw error;
-    return error.message;
-  }
+  return undefined;
 }

@@ -1,9 +1,8 @@
 /**
- * Mistakes that are known to be made in systems like this one, each planted where it would be made: what the swarms must
- * find. One that no swarm can find, or that none has found, says why.
+ * Bugs that are known from systems like this one. The randomized simulations must find each of them.
  *
- * The letters are those of the table of faults in docs/internals/verification.md: elections E, log G, members M, snapshots N, reads and
- * clocks R, leases and locks K, watches W, storage D.
+ * The letter of an id names the area: E elections, G log, M membership, N snapshots, R reads and
+ * clocks, K leases and locks, W watches, D storage.
  */
 import type { Rules } from "../../../src/store/raft/rules.ts";
 import type { Injection } from "../cluster/injection.ts";
@@ -12,257 +11,172 @@ import * as disks from "./disks.ts";
 import * as drivers from "./drivers.ts";
 import * as networks from "./networks.ts";
 
-interface Named {
-  readonly id: string;
-  /** What is done wrong. */
-  readonly title: string;
-  /** Where the short test begins to look, of what takes many seeds; absent: at 1. */
-  readonly from?: number;
+export type InjectedBug = { readonly id: string; readonly title: string } & (
+  | { readonly swarm: "clusters"; readonly injection: Injection }
+  | { readonly swarm: "raft"; readonly rules: Partial<Rules> }
+);
+
+/** Defines a bug for the simulation of whole servers and their clients. */
+function inCluster(id: string, title: string, injection: Injection): InjectedBug {
+  return { id, title, swarm: "clusters", injection };
 }
 
-/** How a row is found, or why no swarm finds it. */
-export type Row = Named &
-  (
-    | { readonly swarm: "clusters"; readonly injection: Injection }
-    /** Simulated Raft machines: for what no order to a server asks of them. */
-    | { readonly swarm: "raft"; readonly rules: Partial<Rules> }
-    | { readonly swarm: "none"; readonly why: string }
-  );
+/** Defines a bug for the simulation of Raft alone, which reaches rare message orders sooner. */
+function inRaft(id: string, title: string, rules: Partial<Rules>): InjectedBug {
+  return { id, title, swarm: "raft", rules };
+}
 
-/** Where the short test begins to look for what takes more than a few clusters. */
-const FROM: Readonly<Record<string, number>> = {
-  E1: 8,
-  E3: 30,
-  E4: 55,
-  E5: 60,
-  E7: 60,
-  M4: 121,
-  M5: 15,
-  N5: 45,
-  R1: 45,
-  W2: 103,
-  K1: 40,
-  K2: 55,
-  D2: 75,
-  D3: 50,
-  D4: 50,
-  D5: 363,
-  D6: 260,
-  D11: 75,
-};
-
-const planted = (id: string, title: string, plant: Injection): Row => ({
-  id,
-  title,
-  swarm: "clusters",
-  injection: plant,
-  from: FROM[id] ?? 1,
-});
-
-const machines = (id: string, title: string, rules: Partial<Rules>, from = 1): Row => ({
-  id,
-  title,
-  swarm: "raft",
-  rules,
-  from,
-});
-
-export const INJECTED_BUGS: readonly Row[] = [
-  planted("E1", "a second vote is given in a term", { raft: { freeToVote: () => true } }),
-  machines("E2", "answers leave before term and vote are stable", { termAndVoteFirst: false }, 70),
-  planted("E3", "a member that is cut off raises the term instead of asking first", {
-    raft: { asksFirst: false },
+export const INJECTED_BUGS: readonly InjectedBug[] = [
+  inCluster("E1", "a member votes twice in one term", { raft: { freeToVote: () => true } }),
+  inRaft("E2", "a member replies before its term and vote are flushed", {
+    termAndVoteFirst: false,
   }),
-  planted("E4", "a leader that hears no majority leads on", { raft: { checksQuorum: false } }),
-  planted(
-    "E5",
-    "whoever leads a term that is over is not told, so that a later term that few know stays apart",
-    {
-      peers: networks.tellsNobodyOutdated,
-    },
-  ),
-  planted(
-    "E6",
-    "votes are granted, without asking first, while a leader is heard: a removed server deposes it",
-    {
-      raft: { staysWithLeader: false, asksFirst: false },
-    },
-  ),
-  planted("E7", "a transfer that cannot come about is never given up", {
+  inCluster("E3", "a partitioned member raises its term without a pre-vote", {
+    raft: { usesPreVote: false },
+  }),
+  inCluster("E4", "a leader without a quorum does not step down", {
+    raft: { checksQuorum: false },
+  }),
+  inCluster("E5", "a member does not tell a stale leader about its newer term", {
+    peers: networks.dropsOutdated,
+  }),
+  inCluster("E6", "a removed member can depose an active leader", {
+    raft: { staysWithLeader: false, usesPreVote: false },
+  }),
+  inCluster("E7", "a leadership transfer never times out", {
     raft: { transferEnds: false },
   }),
-  machines(
-    "E8",
-    "a longer log counts for newer, whatever its terms",
-    {
-      upToDate: (candidate, own) => candidate.index >= own.index,
-    },
-    185,
-  ),
-  machines("E9", "election time-outs are equal", { spreadsTimeouts: false }, 1965),
-  machines(
-    "G1",
-    "entries of earlier terms are committed by counting",
-    { countsTowardsCommit: () => true },
-    5115,
-  ),
-  planted("G2", "a late message cuts the log at its end", { raft: { cutsAtConflictOnly: false } }),
-  planted("G3", "a late message that overlaps a snapshot is acknowledged to its end", {
+  inRaft("E8", "a voter compares logs by length and ignores their terms", {
+    upToDate: (candidate, own) => candidate.index >= own.index,
+  }),
+  inRaft("E9", "election timeouts are not randomized", { spreadsTimeouts: false }),
+  inRaft("G1", "a leader commits entries of earlier terms by counting replicas", {
+    countsTowardsCommit: () => true,
+  }),
+  inCluster("G2", "a delayed append truncates the entries after it", {
+    raft: { truncatesAtConflictOnly: false },
+  }),
+  inCluster("G3", "a follower acknowledges all of a delayed append that overlaps its snapshot", {
     peers: networks.acknowledgesLate,
   }),
-  machines(
-    "G4",
-    "a follower commits what the message has not verified",
-    { followerCommit: (commit, _verified, last) => Math.min(commit, last) },
-    4505,
-  ),
-  planted("G5", "the leader's place in a follower's log does not move on a refusal", {
-    peers: networks.refusesElsewhere,
+  inRaft("G4", "a follower commits entries that the append did not verify", {
+    followerCommit: (commit, _verified, last) => Math.min(commit, last),
   }),
-  planted(
-    "G6",
-    "state and the index that it stands at are not written together: an entry is applied twice after a crash",
-    {
-      disk: disks.lowersInSnapshots("index"),
-    },
-  ),
-  planted("G7", "a leader counts its own log before it is stable", {
+  inCluster("G5", "a leader does not lower a follower's next index after a rejection", {
+    peers: networks.rejectsWrongIndex,
+  }),
+  inCluster("G6", "a snapshot records too low an index, so an entry is applied twice", {
+    disk: disks.lowersInSnapshots("index"),
+  }),
+  inCluster("G7", "a leader counts its own entries before they are flushed", {
     raft: { ownEntriesFirst: false },
   }),
-  planted("G8", "a follower acknowledges before what it acknowledges is stable", {
+  inCluster("G8", "a follower acknowledges entries before they are flushed", {
     raft: { entriesFirst: false },
   }),
-  machines(
-    "M1",
-    "members change before the leader has committed in its term",
-    { changeNeedsOwnTerm: false },
-    5945,
-  ),
-  machines(
-    "M2",
-    "a configuration counts once it is committed, not once it is in the log",
-    {
-      deciding: (log) => log.configAt(log.commit),
-    },
-    145,
-  ),
-  machines(
-    "M3",
-    "one majority of a joint configuration decides",
-    { deciding: ({ config }) => ({ ...config, outgoing: [] }) },
-    615,
-  ),
-  planted("M4", "a learner that lags is promoted", { raft: { promotesCaughtUp: false } }),
-  planted("M5", "a member that comes back under its id without its disk is let in", {
+  inRaft("M1", "a leader changes the membership before it has committed in its term", {
+    changeNeedsOwnTerm: false,
+  }),
+  inRaft("M2", "a configuration takes effect when committed instead of when appended", {
+    quorumConfig: (log) => log.configAt(log.commit),
+  }),
+  inRaft("M3", "a joint configuration needs only one of its two majorities", {
+    quorumConfig: ({ config }) => ({ ...config, outgoing: [] }),
+  }),
+  inCluster("M4", "a lagging learner is promoted", { raft: { promotesCaughtUp: false } }),
+  inCluster("M5", "a member that lost its disk rejoins under its old id", {
     peers: networks.hidesIdentities,
   }),
-  planted("M6", "of two members one is a majority", {
+  inCluster("M6", "one of two members counts as a majority", {
     raft: {
-      deciding: ({ config }, self) =>
+      quorumConfig: ({ config }, self) =>
         config.voters.length === 2 ? { ...config, voters: [self] } : config,
     },
   }),
-  planted("M7", "a snapshot goes with the members of an earlier time", {
+  inCluster("M7", "a snapshot carries an outdated configuration", {
     peers: networks.sendsFirstConfiguration,
   }),
-  machines(
-    "N1",
-    "a snapshot that comes late replaces the log that has come meanwhile",
-    {
-      keepsLogThatHoldsSnapshot: false,
-    },
-    1085,
-  ),
-  planted("N2", "a snapshot that comes in does not wait for the one before it", {
+  inRaft("N1", "a delayed snapshot replaces newer log entries", {
+    keepsLogThatHoldsSnapshot: false,
+  }),
+  inCluster("N2", "a follower accepts a snapshot chunk before it has stored the previous one", {
     raft: { oneChunkAtATime: false },
   }),
-  planted("N3", "the old snapshot is removed before the new one is whole", {
+  inCluster("N3", "the old snapshot is deleted before the new one is complete", {
     disk: disks.removesTooEarly,
   }),
-  planted("N4", "a snapshot is cut short on its way", { peers: networks.endsSnapshotsEarly }),
-  planted("N5", "a snapshot older than what is committed is installed", {
+  inCluster("N4", "a snapshot is truncated in transit", { peers: networks.endsSnapshotsEarly }),
+  inCluster("N5", "a follower installs a snapshot older than its commit index", {
     raft: { snapshotsGoForward: false, keepsLogThatHoldsSnapshot: false },
   }),
-  planted("N6", "a snapshot knows a lower revision than was told", {
+  inCluster("N6", "a snapshot records a revision lower than clients have seen", {
     disk: disks.lowersInSnapshots("revision"),
   }),
-  planted("R1", "reads by lease on a clock that stops with the machine", {
+  inCluster("R1", "lease reads use a clock that stops while the machine is paused", {
     options: (options) => ({ ...options, lease: { marginTicks: 2 } }),
     clock: stopsWhenPaused,
   }),
-  planted("R2", "reads and evaluation before the first entry of the own term", {
+  inCluster("R2", "a new leader serves requests before it has committed in its term", {
     raft: { readNeedsOwnTerm: false },
     replica: { waitsForOwnTerm: false },
   }),
-  machines("R3", "reads are answered without asking a majority", { readNeedsQuorum: false }, 60),
-  planted("R4", "a member that does not lead answers reads as if it did", {
+  inRaft("R3", "a leader serves reads without confirming its quorum", { readNeedsQuorum: false }),
+  inCluster("R4", "a follower serves linearizable reads from its own state", {
     driver: drivers.readsAnywhere,
   }),
-  planted(
-    "K1",
-    "whoever has waited takes the lock for its own without looking whether it is still in the queue",
-    {
-      clients: { looksAgain: false },
-    },
-  ),
-  planted("K2", "a lease's time counts from the answer to its renewal", {
-    clients: { countsFromAsking: false },
+  inCluster("K1", "a waiter takes the lock without checking that it is still queued", {
+    clients: { rechecksQueue: false },
   }),
-  planted("K3", "a new leader ends leases by the times that it knows", {
+  inCluster("K2", "a client counts its lease from the reply instead of from the request", {
+    clients: { countsFromRequest: false },
+  }),
+  inCluster("K3", "a new leader does not extend the leases", {
     replica: { extendsLeases: false },
   }),
-  planted("K4", "the resource takes whatever token comes", { clients: { resourceChecks: false } }),
-  planted("K5", "a key is attached to a lease that was revoked meanwhile", {
+  inCluster("K4", "the resource accepts any fencing token", { clients: { resourceChecks: false } }),
+  inCluster("K5", "a key is attached to a revoked lease", {
     parts: drivers.findsDeadLeases,
   }),
-  {
-    id: "K6",
-    title: "a restored store gives tokens that were given before",
-    swarm: "none",
-    why: "a store is restored from a file while nothing runs, by the command line, above this module; CLI-12 holds the rule, and was seen to fail with it taken out",
-  },
-  planted("W1", "a watch from a compacted revision leaves out in silence what is gone", {
+  inCluster("W1", "a watch silently skips compacted revisions", {
     driver: drivers.skipsCompacted,
   }),
-  planted("W2", "a watch on a member whose state was replaced tells again what it has told", {
-    driver: drivers.startsAnew,
+  inCluster("W2", "a watch repeats events after a snapshot is installed", {
+    driver: drivers.repeatsAfterSnapshot,
   }),
-  planted("W3", "events are lost while a stream is not read", { driver: drivers.losesWhenSlow }),
-  planted("W4", "a watch of a future revision begins at once", {
+  inCluster("W3", "a watch drops events while its reader is slow", {
+    driver: drivers.losesWhenSlow,
+  }),
+  inCluster("W4", "a watch from a future revision starts immediately", {
     driver: drivers.watchesFutureNow,
   }),
-  planted("W5", "progress is told in front of the events that it is about", {
-    driver: drivers.tellsProgressFirst,
+  inCluster("W5", "a progress notification overtakes earlier events", {
+    driver: drivers.sendsProgressFirst,
   }),
-  planted("W6", "the events of a transaction come in two batches", {
+  inCluster("W6", "the events of one transaction arrive in two batches", {
     driver: drivers.splitsTransactions,
   }),
-  planted("W7", "a resumed watch tells its last revision again", { driver: drivers.startsEarly }),
-  planted("D1", "a torn last batch is taken for damage", {
+  inCluster("W7", "a resumed watch repeats its last revision", { driver: drivers.startsEarly }),
+  inCluster("D1", "recovery treats a torn last batch as corruption", {
     disk: (disk) => disks.readingSegments(disk, disks.refusesTorn),
   }),
-  planted("D2", "damage in the log is taken for its end", {
+  inCluster("D2", "recovery treats corruption as the end of the log", {
     disk: (disk) => disks.readingSegments(disk, disks.cutsDamage),
   }),
-  planted("D3", "a failed flush is tried again, and believed", { disk: disks.retriesFlush }),
-  planted("D4", "what a full disk has not taken is taken for written", {
+  inCluster("D3", "a failed flush is retried and then trusted", { disk: disks.retriesFlush }),
+  inCluster("D4", "a write to a full disk counts as successful", {
     disk: disks.ignoresFailures,
   }),
-  planted("D5", "the checksums of a snapshot are not looked at", { disk: disks.believesSnapshots }),
-  planted("D6", "a block that landed where another belongs is taken for the end of the log", {
+  inCluster("D5", "snapshot checksums are not verified", { disk: disks.skipsSnapshotChecksums }),
+  inCluster("D6", "recovery treats a misdirected block as the end of the log", {
     disk: (disk) => disks.readingSegments(disk, disks.endsAtMisplaced),
   }),
-  planted("D7", "names are not synced", { disk: disks.withoutDirectorySync }),
-  planted("D8", "a leader whose disk is stalled leads on", { raft: { heedsStall: false } }),
-  planted("D9", "the log is not flushed", { disk: disks.notDurable }),
-  {
-    id: "D10",
-    title: "a disk that was put back to an earlier state is believed",
-    swarm: "none",
-    why: "what is on it is whole, and says nothing of what it lacks; that a member keeps its disk is a premise of Raft. It comes back under another id (REP-13, REP-14)",
-  },
-  planted("D11", "a block of zeros within the log is taken for its end", {
+  inCluster("D7", "the directory is not flushed", { disk: disks.withoutDirectorySync }),
+  inCluster("D8", "a leader with a stalled disk does not step down", {
+    raft: { detectsDiskStall: false },
+  }),
+  inCluster("D9", "the log is not flushed", { disk: disks.notDurable }),
+  inCluster("D11", "recovery treats a zeroed block as the end of the log", {
     disk: (disk) => disks.readingSegments(disk, disks.endsAtZeros),
   }),
-  planted("D12", "a write that stopped short is taken for whole", { disk: disks.shortWrites }),
+  inCluster("D12", "a short write counts as complete", { disk: disks.shortWrites }),
 ];

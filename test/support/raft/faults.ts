@@ -1,70 +1,87 @@
-/** The faults of a simulated run, and how a seed draws them. */
+/**
+ * The fault rates of a simulation, chosen at random from its seed. Time is counted in moments, four
+ * to a tick.
+ */
 import type { Prng } from "../../../src/base/prng.ts";
 
-/** What can go wrong, and how much of it, in a run. 0: not at all. */
+/** The fault rates of one run. A rate of 0 disables the fault. */
 export interface Faults {
-  /** In a hundred. */
+  /** `loss` and `repeat` are percentages of messages. */
   readonly loss: number;
   readonly repeat: number;
-  /** Greatest delay of a message, in moments. */
+  /** The maximum message delay, in moments. */
   readonly delay: number;
-  /** Greatest time that a flush takes, in moments. */
+  /** The maximum flush duration, in moments. */
   readonly flush: number;
-  /** In ten thousand, at each moment. */
+  /** This rate and the rates below are events per 10,000 moments. */
   readonly cut: number;
   readonly crash: number;
   readonly pause: number;
-  readonly notice: number;
-  /** A member whose time is up sooner than the others'. */
+  readonly connectionLost: number;
+  /** The rate at which members campaign before their election timeout. */
   readonly campaign: number;
   readonly change: number;
   readonly transfer: number;
   readonly snapshot: number;
 }
 
-/** What befalls whoever has just been elected, and snapshots on their way. 0: nothing, as soon as anything else. */
-export interface LateFaults {
-  /** Of a hundred that are elected, how many crash, with others or alone, or are cut off within some ticks. */
-  readonly fall: number;
-  /** Of a hundred that are elected, how many are asked for a change of members at once. */
-  readonly hasty: number;
-  /** Of a hundred of its links, how many carry no entries, but all else. */
-  readonly narrow: number;
-  /** By how many entries less than this a refusal's hint may lie before where the logs part; 0: by none. */
+/** Faults aimed at new leaders and snapshot transfers. A value of 0 disables the fault. */
+export interface TargetedFaults {
+  /** The percentage of new leaders that crash or are partitioned within a few ticks. */
+  readonly leaderFailure: number;
+  /** The percentage of new leaders that immediately receive a membership change. */
+  readonly earlyChange: number;
+  /**
+   * The percentage of a new leader's links that drop messages with entries but deliver all others.
+   */
+  readonly dropEntries: number;
+  /** The hint in an `appendRefused` is lowered by a random number of entries below this bound. */
   readonly hint: number;
-  /** Of a hundred messages of a leader, how many tell of nothing committed. */
-  readonly hush: number;
-  /** Greatest time that the writing of a chunk takes, in moments; 0: that of a flush. */
+  /** The percentage of a leader's messages whose commit index is replaced with 0. */
+  readonly hideCommit: number;
+  /** The average duration of a chunk write, in moments. If it is 0, `Faults.flush` is used. */
   readonly chunk: number;
-  /** Snapshots, in ten thousand at each moment, of members that take many and keep no log before them; others keep much. 0: none does. */
+  /**
+   * Extra snapshot attempts per 10,000 moments. Only eager members take them, and they compact
+   * fully. Other snapshots then keep a long log.
+   */
   readonly snapshots: number;
 }
 
-/** Every run has its own mix, and most have one fault that is far more frequent than the others. */
+/**
+ * Chooses the fault rates for a run. In most runs, one fault is much more frequent than the others.
+ */
 export function drawFaults(random: Prng): Faults {
   const drawn = drawMix(random);
-  const loud = random.pick(["cut", "crash", "campaign", "change", "change", "transfer"] as const);
-  return { ...drawn, [loud]: Math.min(3_000, drawn[loud] * random.pick([1, 3, 8])) };
+  const dominant = random.pick([
+    "cut",
+    "crash",
+    "campaign",
+    "change",
+    "change",
+    "transfer",
+  ] as const);
+  return { ...drawn, [dominant]: Math.min(3_000, drawn[dominant] * random.pick([1, 3, 8])) };
 }
 
-export const NOTHING_LATE: LateFaults = {
-  fall: 0,
-  hasty: 0,
-  narrow: 0,
+export const NO_TARGETED_FAULTS: TargetedFaults = {
+  leaderFailure: 0,
+  earlyChange: 0,
+  dropEntries: 0,
   hint: 0,
-  hush: 0,
+  hideCommit: 0,
   chunk: 0,
   snapshots: 0,
 };
 
-export function drawLateFaults(random: Prng): LateFaults {
-  if (random.chance(1, 3)) return NOTHING_LATE;
+export function drawTargetedFaults(random: Prng): TargetedFaults {
+  if (random.chance(1, 3)) return NO_TARGETED_FAULTS;
   return {
-    fall: random.pick([0, 30, 70, 90]),
-    hasty: random.pick([0, 40, 90]),
-    narrow: random.pick([0, 40, 60, 60]),
+    leaderFailure: random.pick([0, 30, 70, 90]),
+    earlyChange: random.pick([0, 40, 90]),
+    dropEntries: random.pick([0, 40, 60, 60]),
     hint: random.pick([0, 0, 4, 12]),
-    hush: random.pick([0, 80, 99]),
+    hideCommit: random.pick([0, 80, 99]),
     chunk: random.pick([0, 40, 100, 100]),
     snapshots: random.pick([0, 1_000, 3_000]),
   };
@@ -80,7 +97,7 @@ function drawMix(random: Prng): Faults {
     cut: some(300),
     crash: some(400),
     pause: some(40),
-    notice: some(400),
+    connectionLost: some(400),
     campaign: some(600),
     change: some(600),
     transfer: some(200),

@@ -1,57 +1,57 @@
 /**
- * Known mistakes, each one rule of Raft replaced: for showing that a check would find them. Only this module names
- * them; servers and clients cannot reach it.
+ * Known Raft bugs, each injected by replacing a rule. Tests use them to show that the checks detect
+ * real bugs. Production code cannot import this module.
  */
 import type { Rules } from "../../../src/store/raft/rules.ts";
 import { RULES } from "../../../src/store/raft/rules.ts";
 
-/** The mistakes by name; each says what a member does wrong. */
+/** The bug names. Each describes the behaviour of a faulty member. */
 export type RaftBug =
-  | "commits entries of an earlier term by counting"
-  | "answers before term and vote are stable"
-  | "counts entries before they are stable"
-  | "votes for a log that is behind"
+  | "commits entries of an earlier term by counting replicas"
+  | "replies before its term and vote are durable"
+  | "counts entries before they are durable"
+  | "votes for a candidate with a stale log"
   | "votes twice in a term"
-  | "confirms reads without asking"
+  | "confirms reads without a quorum"
   | "confirms reads before it has committed in its term"
   | "changes members before it has committed in its term"
   | "changes members while a change is not committed"
-  | "asks one majority of a joint configuration"
-  | "cuts its log at the end of a late message"
+  | "requires only one majority in a joint configuration"
+  | "truncates its log after a delayed append"
   | "lets a late snapshot replace its log"
-  | "commits further than a message has verified"
-  | "leads on without a majority"
-  | "grants votes while a leader is heard"
-  | "stands without asking first"
+  | "commits unverified entries"
+  | "stays leader without a quorum"
+  | "grants votes while its leader is active"
+  | "campaigns without a pre-vote"
   | "keeps its lease through a transfer";
 
-const PLANTED: Readonly<Record<RaftBug, Partial<Rules>>> = {
-  "commits entries of an earlier term by counting": { countsTowardsCommit: () => true },
-  "answers before term and vote are stable": { termAndVoteFirst: false },
-  "counts entries before they are stable": {
+const OVERRIDES: Readonly<Record<RaftBug, Partial<Rules>>> = {
+  "commits entries of an earlier term by counting replicas": { countsTowardsCommit: () => true },
+  "replies before its term and vote are durable": { termAndVoteFirst: false },
+  "counts entries before they are durable": {
     ownEntriesFirst: false,
     entriesFirst: false,
   },
-  "votes for a log that is behind": { upToDate: () => true },
+  "votes for a candidate with a stale log": { upToDate: () => true },
   "votes twice in a term": { freeToVote: () => true },
-  "confirms reads without asking": { readNeedsQuorum: false },
+  "confirms reads without a quorum": { readNeedsQuorum: false },
   "confirms reads before it has committed in its term": { readNeedsOwnTerm: false },
   "changes members before it has committed in its term": { changeNeedsOwnTerm: false },
   "changes members while a change is not committed": { oneChangeAtATime: false },
-  "asks one majority of a joint configuration": {
-    deciding: ({ config }) => ({ ...config, outgoing: [] }),
+  "requires only one majority in a joint configuration": {
+    quorumConfig: ({ config }) => ({ ...config, outgoing: [] }),
   },
-  "cuts its log at the end of a late message": { cutsAtConflictOnly: false },
+  "truncates its log after a delayed append": { truncatesAtConflictOnly: false },
   "lets a late snapshot replace its log": { keepsLogThatHoldsSnapshot: false },
-  "commits further than a message has verified": {
+  "commits unverified entries": {
     followerCommit: (commit, _verified, last) => Math.min(commit, last),
   },
-  "leads on without a majority": { checksQuorum: false },
-  "grants votes while a leader is heard": { staysWithLeader: false },
-  "stands without asking first": { asksFirst: false },
+  "stays leader without a quorum": { checksQuorum: false },
+  "grants votes while its leader is active": { staysWithLeader: false },
+  "campaigns without a pre-vote": { usesPreVote: false },
   "keeps its lease through a transfer": { transferEndsLease: false },
 };
 
-export function RAFT_BUGS(mistake: RaftBug): Rules {
-  return { ...RULES, ...PLANTED[mistake] };
+export function rulesWithBug(bug: RaftBug): Rules {
+  return { ...RULES, ...OVERRIDES[bug] };
 }

@@ -1,13 +1,13 @@
-/** A Raft member by itself: a test plays the others. */
+/** Helpers for testing a single Raft member, with the test acting as its peers. */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { toArray } from "../../../src/base/bytes.ts";
 import type { Durable } from "../../../src/store/raft/core.ts";
 import type { Entry, Message, MessageBody } from "../../../src/store/raft/messages.ts";
 import { ManualCluster } from "./manual-cluster.ts";
 import type { SimMember } from "./sim-member.ts";
-import { blank } from "./sim-member.ts";
+import { emptyDisk } from "./sim-member.ts";
 
-/** Entries from 1 on, of these terms. */
+/** Returns one entry for each given term, starting at index 1. */
 export function entriesOf(...terms: readonly number[]): readonly Entry[] {
   return terms.map((term, at) => ({
     index: at + 1,
@@ -17,27 +17,27 @@ export function entriesOf(...terms: readonly number[]): readonly Entry[] {
   }));
 }
 
-/** Storage with a term, a vote and entries of these terms. */
+/** Returns stored state with the given term and vote, and one entry for each of `terms`. */
 export function diskOf(
   voters: readonly number[],
   term: number,
   vote: number,
   ...terms: readonly number[]
 ): Durable {
-  return { ...blank(voters), hardState: { term, vote }, entries: entriesOf(...terms) };
+  return { ...emptyDisk(voters), hardState: { term, vote }, entries: entriesOf(...terms) };
 }
 
-/** Member 1. */
-export function alone(disk: Durable): SimMember {
+/** Starts member 1 from `disk`, without any peers. */
+export function startAlone(disk: Durable): SimMember {
   return new ManualCluster([]).start(1, disk);
 }
 
-export function hears(member: SimMember, from: number, term: number, body: MessageBody): void {
+export function deliverTo(member: SimMember, from: number, term: number, body: MessageBody): void {
   member.step({ kind: "message", message: { from, to: member.id, term, ...body } as Message });
 }
 
-/** What the member has said since it was last looked at, with its disk at rest. */
-export function says(member: SimMember): readonly Message[] {
+/** Flushes the member's writes and returns the messages it has sent since the last call. */
+export function takeSent(member: SimMember): readonly Message[] {
   member.flushAll();
   return member.out.splice(0);
 }

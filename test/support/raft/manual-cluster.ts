@@ -1,6 +1,6 @@
 /**
- * A Raft cluster in which nothing happens by itself: a test delivers, drops and repeats messages, flushes disks, gives
- * ticks. Elections draw no randomness: time-outs are the shortest.
+ * A Raft cluster that a test drives by hand. The test delivers, drops or duplicates messages,
+ * flushes disks and advances clocks. By default, election timeouts are fixed at their minimum.
  */
 import { assert, must } from "../../../src/base/assert.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
@@ -13,10 +13,10 @@ import type { Rules } from "../../../src/store/raft/rules.ts";
 import { RULES } from "../../../src/store/raft/rules.ts";
 import { Safety } from "./safety.ts";
 import type { Observer } from "./sim-member.ts";
-import { blank, SimMember } from "./sim-member.ts";
+import { emptyDisk, SimMember } from "./sim-member.ts";
 
-/** Which messages are meant; absent: any. */
-export interface Which {
+/** Selects messages. An absent field matches any value. */
+export interface MessageFilter {
   readonly from?: number | undefined;
   readonly to?: number | undefined;
   readonly kind?: MessageBody["kind"] | undefined;
@@ -31,7 +31,7 @@ const ROUNDS_MAX = 200;
 export class ManualCluster {
   readonly members: Map<number, SimMember> = new Map();
   readonly safety: Safety = new Safety();
-  /** On their way. */
+  /** The messages in flight. */
   wire: Message[] = [];
   readonly #options: ManualOptions;
   readonly #observer: Observer;
@@ -40,10 +40,10 @@ export class ManualCluster {
   constructor(voters: readonly number[], options: ManualOptions = {}, observer?: Observer) {
     this.#options = options;
     this.#observer = observer ?? this.safety;
-    for (const id of voters) this.start(id, blank(voters));
+    for (const id of voters) this.start(id, emptyDisk(voters));
   }
 
-  /** Starts a member with what its storage holds; `blank([])` for one that is to join. */
+  /** Starts a member from `disk`. Pass `emptyDisk([])` for a member that will join later. */
   start(id: number, disk: Durable): SimMember {
     const { rules = RULES, ...options } = this.#options;
     const member = new SimMember({ random: () => 0, ...options, id, rules }, disk);
@@ -70,7 +70,7 @@ export class ManualCluster {
     for (let at = 0; at < count; at++) this.step(id, { kind: "tick", count: 1 });
   }
 
-  /** Takes what members have sent onto the wire; cut links lose it. */
+  /** Moves the members' outgoing messages to `wire`. Messages on cut links are dropped. */
   collect(): void {
     for (const member of this.members.values()) {
       for (const message of member.out.splice(0))
@@ -78,23 +78,23 @@ export class ManualCluster {
     }
   }
 
-  /** Takes messages off the wire. */
-  take(which: Which = {}): readonly Message[] {
-    const isMeant = (message: Message): boolean => matches(message, which);
-    const taken = this.wire.filter(isMeant);
-    this.wire = this.wire.filter((message) => !isMeant(message));
+  /** Removes and returns the matching messages in flight. */
+  take(filter: MessageFilter = {}): readonly Message[] {
+    const isSelected = (message: Message): boolean => matches(message, filter);
+    const taken = this.wire.filter(isSelected);
+    this.wire = this.wire.filter((message) => !isSelected(message));
     return taken;
   }
 
-  /** Delivers what is on the wire now; returns it. */
-  deliver(which: Which = {}): readonly Message[] {
-    const taken = this.take(which);
-    for (const message of taken) this.give(message);
+  /** Delivers and returns the matching messages in flight. */
+  deliver(filter: MessageFilter = {}): readonly Message[] {
+    const taken = this.take(filter);
+    for (const message of taken) this.deliverDirectly(message);
     return taken;
   }
 
-  /** Hands a message to its receiver, whether it is on the wire or not. */
-  give(message: Message): void {
+  /** Delivers `message` directly to its receiver, bypassing `wire`. */
+  deliverDirectly(message: Message): void {
     if (this.members.has(message.to)) this.step(message.to, { kind: "message", message });
   }
 
@@ -108,7 +108,7 @@ export class ManualCluster {
     this.collect();
   }
 
-  /** Delivers and flushes until nothing is under way. */
+  /** Delivers messages and flushes disks until the cluster is idle. */
   settle(): void {
     for (let round = 0; round < ROUNDS_MAX; round++) {
       this.flushAll();
@@ -118,10 +118,10 @@ export class ManualCluster {
       );
       if (isIdle) return;
     }
-    throw new Error("the cluster does not come to rest");
+    throw new Error("the cluster did not become idle");
   }
 
-  /** Makes `id` the leader of a cluster that lets it. */
+  /** Makes member `id` campaign, and runs the cluster until it is idle. */
   elect(id: number): void {
     for (const member of this.members.values())
       if (member.isUp) member.step({ kind: "tick", count: 0 });
@@ -129,7 +129,10 @@ export class ManualCluster {
     this.settle();
   }
 
-  /** Ticks at all members, each followed by all that comes of it: what was lost is sent again. */
+  /**
+   * Ticks all running members and settles after each tick. The heartbeats cause lost messages to be
+   * resent.
+   */
   beat(ticks = 1): void {
     for (let at = 0; at < ticks; at++) {
       for (const { id, isUp } of this.members.values()) if (isUp) this.tick(id, 1);
@@ -137,7 +140,7 @@ export class ManualCluster {
     }
   }
 
-  /** What is sent that way from now on is lost. */
+  /** Drops all future messages in this direction. */
   cut(from: number, to: number): void {
     this.#cut.add(`${from}>${to}`);
   }
@@ -161,18 +164,18 @@ export class ManualCluster {
   }
 }
 
-/** A cluster that member 1 leads, at rest. */
+/** Returns an idle cluster with member 1 as its leader. */
 export function electedCluster(
   voters: readonly number[],
   options: ManualOptions = {},
 ): ManualCluster {
   const cluster = new ManualCluster(voters, options);
   cluster.elect(1);
-  assert(cluster.leader() === 1, "a cluster at rest elects whoever stands");
+  assert(cluster.leader() === 1, "member 1 must win the first election");
   return cluster;
 }
 
-function matches(message: Message, { from, to, kind }: Which): boolean {
+function matches(message: Message, { from, to, kind }: MessageFilter): boolean {
   return (
     (from === undefined || message.from === from) &&
     (to === undefined || message.to === to) &&

@@ -1,4 +1,4 @@
-/** A message of the Raft machine on one line, for traces and counterexamples. */
+/** Formats a Raft message as one line, for traces and counterexamples. */
 import { fromArray } from "../../../src/base/bytes.ts";
 import { entryText } from "../../../src/store/raft/fingerprint.ts";
 import type { Message } from "../../../src/store/raft/messages.ts";

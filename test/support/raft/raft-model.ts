@@ -1,10 +1,12 @@
 /**
- * Raft as it is, as a model to explore: every order in which messages arrive, members stand for election, crash and
- * flush, within bounds.
+ * Wraps the real Raft code for the model checker. The search covers every order of deliveries,
+ * campaigns, crashes and flushes within the bounds. It checks `Safety` and the core's own
+ * assertions.
  *
- * Time is left out: a member may stand at any moment, so who hears from a leader does not refuse, and unless
- * `preVotes` says so nobody asks first (both only make elections rarer). A message that never arrives is one that is not delivered yet, so loss needs
- * no action of its own. What is checked is `Safety`, and the machine's own assertions.
+ * The model has no clock, so a member may campaign at any point. Members vote even while a leader
+ * is active, and pre-votes are off unless `preVotes` is set. Both of those mechanisms only make
+ * elections rarer. Message loss needs no action, because a lost message looks the same as an
+ * undelivered message.
  */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { toArray } from "../../../src/base/bytes.ts";
@@ -18,34 +20,34 @@ import { messageText } from "./message-text.ts";
 import { Safety } from "./safety.ts";
 import { SimMember } from "./sim-member.ts";
 
-/** What may happen in a model, each so many times. */
+/** The events that a model allows, and how often each may happen. */
 export interface Bounds {
-  /** What each member has on its disk at the beginning, by id from 1 on. */
+  /** The initial disk contents of members 1, 2, and so on. */
   readonly disks: readonly Durable[];
-  /** These happen first, in this order and to rest, before anything is explored. */
+  /** Setup actions that run in order before the search. The cluster settles after each action. */
   readonly prepare?: readonly Action[] | undefined;
-  /** Members that stand, in this order. */
+  /** The members that campaign, in order. */
   readonly campaigns?: readonly number[] | undefined;
-  /** Proposals, one at a time, at whoever leads. */
+  /** The number of proposals. Each can go to any leader. */
   readonly proposals?: number | undefined;
   readonly reads?: number | undefined;
-  /** Changes, in this order, each by a given leader. */
+  /** The membership changes, in order. `id` is the leader that proposes the change. */
   readonly changes?:
     | readonly { readonly id: number; readonly changes: readonly Change[] }[]
     | undefined;
-  /** Crashes of these members, in this order, each followed by a restart. */
+  /** The members that crash and restart, in order. */
   readonly crashes?: readonly number[] | undefined;
-  /** Messages that arrive twice. */
+  /** The number of duplicate deliveries. */
   readonly repeats?: number | undefined;
-  /** Links that work, as `from>to`; absent: all. */
+  /** The working links, as `from>to`. By default, all links work. */
   readonly links?: readonly string[] | undefined;
-  /** Kinds of message that are lost: what a model does not look at. */
+  /** Message kinds that are always dropped, to keep the model small. */
   readonly lost?: readonly Message["kind"][] | undefined;
-  /** Members ask before they stand. */
+  /** Enables pre-votes. */
   readonly preVotes?: boolean | undefined;
-  /** Keeping a snapshot's chunk is a step of its own. */
+  /** Makes writing a snapshot chunk a separate step. */
   readonly slowChunks?: boolean | undefined;
-  /** Flushes are steps of their own; else a write is stable at once. */
+  /** Makes each flush a separate step. Otherwise, writes are durable immediately. */
   readonly slowDisks?: boolean | undefined;
   readonly appendBytesMax?: number | undefined;
 }
@@ -58,9 +60,9 @@ export type Action =
   | { readonly kind: "change"; readonly id: number; readonly changes: readonly Change[] }
   | { readonly kind: "crash"; readonly id: number }
   | { readonly kind: "flush"; readonly id: number }
-  | { readonly kind: "keep"; readonly id: number };
+  | { readonly kind: "flushChunks"; readonly id: number };
 
-/** How much of the bounds is used up. */
+/** How many events of each kind have happened. */
 interface Used {
   readonly campaigns: number;
   readonly proposals: number;
@@ -85,7 +87,7 @@ export class RaftModel implements Model<RaftState, Action> {
   readonly #rules: Rules;
   readonly #texts = new WeakMap<Message, string>();
   readonly #keys = new WeakMap<SimMember, string>();
-  /** Before the exploration, everything arrives. */
+  /** True during setup, when no messages are dropped. */
   #isPreparing = false;
 
   constructor(
@@ -94,8 +96,8 @@ export class RaftModel implements Model<RaftState, Action> {
     sometimes: Readonly<Record<string, (state: RaftState) => boolean>>,
   ) {
     this.#bounds = bounds;
-    const asksFirst = bounds.preVotes === true;
-    this.#rules = { ...RULES, ...rules, staysWithLeader: false, asksFirst };
+    const usesPreVote = bounds.preVotes === true;
+    this.#rules = { ...RULES, ...rules, staysWithLeader: false, usesPreVote };
     this.sometimes = sometimes;
   }
 
@@ -116,13 +118,13 @@ export class RaftModel implements Model<RaftState, Action> {
     });
     let state: RaftState = { members, wire: [], safety, used: UNUSED };
     this.#isPreparing = true;
-    for (const action of this.#bounds.prepare ?? []) state = this.#rest(this.next(state, action));
+    for (const action of this.#bounds.prepare ?? []) state = this.#settle(this.next(state, action));
     this.#isPreparing = false;
     return { ...state, used: UNUSED };
   }
 
-  /** Delivers and flushes until nothing is under way. */
-  #rest(from: RaftState): RaftState {
+  /** Delivers messages and flushes disks until the cluster is idle. */
+  #settle(from: RaftState): RaftState {
     let state = from;
     for (;;) {
       const pending = state.members.find((member) => member.pending !== undefined);
@@ -138,16 +140,16 @@ export class RaftModel implements Model<RaftState, Action> {
     const { used, members, wire } = state;
     const bounds = this.#bounds;
     const found: Action[] = [];
-    const stands = bounds.campaigns?.[used.campaigns];
-    if (stands !== undefined && this.#at(members, stands).raft.role !== "leader")
-      found.push({ kind: "campaign", id: stands });
+    const candidate = bounds.campaigns?.[used.campaigns];
+    if (candidate !== undefined && this.#at(members, candidate).raft.role !== "leader")
+      found.push({ kind: "campaign", id: candidate });
     const crashes = bounds.crashes?.[used.crashes];
     if (crashes !== undefined) found.push({ kind: "crash", id: crashes });
     const change = bounds.changes?.[used.changes];
     if (change !== undefined && this.#at(members, change.id).raft.role === "leader")
       found.push({ kind: "change", ...change });
-    for (const { id, raft, pending, isKeeping } of members) {
-      if (isKeeping) found.push({ kind: "keep", id });
+    for (const { id, raft, pending, isWritingChunks } of members) {
+      if (isWritingChunks) found.push({ kind: "flushChunks", id });
       if (bounds.slowDisks === true && pending !== undefined) found.push({ kind: "flush", id });
       if (raft.role !== "leader") continue;
       if (used.proposals < (bounds.proposals ?? 0)) found.push({ kind: "propose", id });
@@ -198,8 +200,8 @@ export class RaftModel implements Model<RaftState, Action> {
       case "flush":
         member.flush();
         break;
-      case "keep":
-        member.keepChunks();
+      case "flushChunks":
+        member.flushChunks();
         break;
     }
     if (this.#bounds.slowDisks !== true) member.flushAll();
@@ -208,11 +210,14 @@ export class RaftModel implements Model<RaftState, Action> {
     member.reads = [];
     member.refusedReads = [];
     const members = state.members.map((each) => (each.id === id ? member : each));
-    return { members, wire: this.#travelling([...wire, ...sent], members), safety, used };
+    return { members, wire: this.#deliverable([...wire, ...sent], members), safety, used };
   }
 
-  /** What can still change something: an answer of a term that its receiver has left cannot. */
-  #travelling(wire: readonly Message[], members: readonly SimMember[]): readonly Message[] {
+  /**
+   * Drops the messages that the bounds exclude. Also drops replies from earlier terms, which have
+   * no effect.
+   */
+  #deliverable(wire: readonly Message[], members: readonly SimMember[]): readonly Message[] {
     if (this.#isPreparing) return wire;
     const { links, lost } = this.#bounds;
     return wire.filter(({ from, to, term, kind }) => {
@@ -251,7 +256,7 @@ export class RaftModel implements Model<RaftState, Action> {
   }
 }
 
-/** An action on one line. */
+/** Formats an action as one line. */
 export function actionText(action: Action): string {
   if (action.kind === "deliver")
     return `${action.repeated ? "repeat" : "deliver"} ${messageText(action.message)}`;

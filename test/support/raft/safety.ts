@@ -1,10 +1,10 @@
 /**
- * What must hold of a Raft cluster whatever happens: figure 3 of the Raft paper, and reads.
- *
- * Election safety: a term has one leader. Log matching: an entry of one index and term has one content and one
- * predecessor. Leader completeness: a leader has every entry that was committed in an earlier term. State machine safety: what is
- * applied at an index is the same everywhere. Reads: the index of a read is at least every index whose write was
- * acknowledged before the read began.
+ * Checks the safety properties from figure 3 of the Raft paper, and that reads are not stale.
+ * - Election safety: each term has at most one leader.
+ * - Log matching: entries with the same index and term have the same content and predecessor.
+ * - Leader completeness: a leader has every entry that was committed in an earlier term.
+ * - State machine safety: all members apply the same entry at each index.
+ * - Reads: a read's index covers every write acknowledged before the read began.
  */
 import { fromArray } from "../../../src/base/bytes.ts";
 import type { ReadConfirmed } from "../../../src/store/raft/inputs.ts";
@@ -12,34 +12,34 @@ import type { Entry } from "../../../src/store/raft/messages.ts";
 import type { Raft } from "../../../src/store/raft/raft.ts";
 import type { Observer } from "./sim-member.ts";
 
-/** A property does not hold. */
+/** Thrown when a safety or liveness property is violated. */
 export class Violation extends Error {
   override readonly name = "Violation";
 }
 
-interface Asked {
+interface PendingRead {
   readonly id: number;
-  /** Highest acknowledged index when it began. */
-  readonly least: number;
+  /** The highest acknowledged index when the read began. */
+  readonly minIndex: number;
 }
 
 export class Safety implements Observer {
   private leaders = new Map<number, number>();
-  /** Content and predecessor's term of each entry that was written anywhere. */
+  /** The content of every entry written by any member, and the term of its predecessor. */
   private contents = new Map<string, string>();
-  /** Committed entries by index, as the first that applied them saw them. */
+  /** The committed entry at each index, recorded when it was first applied. */
   private committed = new Map<number, string>();
   private terms = new Map<number, number>();
-  /** The term in which each was seen to be committed first. */
+  /** For each index, the term in which it was first seen to be committed. */
   private since = new Map<number, number>();
-  private asked: readonly Asked[] = [];
-  /** Highest index whose write was acknowledged by the leader to which it was proposed. */
+  private pendingReads: readonly PendingRead[] = [];
+  /** The highest index acknowledged by the leader that proposed it. */
   acknowledged = 0;
   /** Highest committed index. */
   last = 0;
   elections = 0;
 
-  stood(raft: Raft): void {
+  roleChanged(raft: Raft): void {
     if (raft.role !== "leader") return;
     const other = this.leaders.get(raft.term);
     if (other !== undefined && other !== raft.id)
@@ -64,12 +64,16 @@ export class Safety implements Observer {
       const content = `${kind} ${fromArray(data)}`;
       const known = this.contents.get(place);
       if (known !== undefined && known !== content)
-        throw new Violation(`log matching: ${place} at ${member} is another entry elsewhere`);
+        throw new Violation(
+          `log matching: entry ${place} on member ${member} differs from another copy`,
+        );
       this.contents.set(place, content);
       if (previous === undefined) continue;
       const before = this.contents.get(`<${place}`);
       if (before !== undefined && before !== String(previous))
-        throw new Violation(`log matching: ${place} at ${member} follows another entry elsewhere`);
+        throw new Violation(
+          `log matching: entry ${place} on member ${member} has a different predecessor than another copy`,
+        );
       this.contents.set(`<${place}`, String(previous));
     }
   }
@@ -89,21 +93,21 @@ export class Safety implements Observer {
     if (byLeader) this.acknowledged = Math.max(this.acknowledged, index);
   }
 
-  /** A read begins. Ids are of the whole cluster. */
+  /** Records the start of a read. Ids must be unique across the cluster. */
   readBegan(id: number): void {
-    this.asked = [...this.asked, { id, least: this.acknowledged }];
+    this.pendingReads = [...this.pendingReads, { id, minIndex: this.acknowledged }];
   }
 
   readConfirmed(member: number, read: ReadConfirmed): void {
-    const asked = this.asked.find(({ id }) => id === read.id);
-    this.asked = this.asked.filter(({ id }) => id !== read.id);
-    if (asked !== undefined && read.index < asked.least)
+    const pending = this.pendingReads.find(({ id }) => id === read.id);
+    this.pendingReads = this.pendingReads.filter(({ id }) => id !== read.id);
+    if (pending !== undefined && read.index < pending.minIndex)
       throw new Violation(
-        `reads: ${member} confirms ${read.index} where ${asked.least} was acknowledged before`,
+        `reads: member ${member} confirmed index ${read.index}, but index ${pending.minIndex} was already acknowledged`,
       );
   }
 
-  /** Entries that are committed, by index: what every state machine must come to. */
+  /** Returns the committed entries in index order. */
   history(): readonly string[] {
     return [...this.committed].sort(([a], [b]) => a - b).map(([, what]) => what);
   }
@@ -120,7 +124,7 @@ export class Safety implements Observer {
 
   fingerprint(): string {
     const leaders = [...this.leaders].sort(([a], [b]) => a - b).join(" ");
-    const reads = this.asked.map(({ id, least }) => `${id}>${least}`).join(" ");
+    const reads = this.pendingReads.map(({ id, minIndex }) => `${id}>${minIndex}`).join(" ");
     const terms = [...this.terms]
       .map(([index, term]) => `${index}/${term}<${this.since.get(index)}`)
       .join(" ");

@@ -1,11 +1,18 @@
 /**
- * A Raft cluster under virtual time and seeded faults.
+ * Simulates a Raft cluster with virtual time and seeded faults.
  *
- * Each seed switches on some of the faults: messages lost, repeated, delayed past each other; links cut in one
- * direction, or without entries; members cut off, crashed with what they had not flushed, paused, with slow disks; changes of
- * members, transfers, snapshots; leaders that fall soon after their election. Those of `LateFaults` have a stream of their own.
- * Then everything heals, and within ten election time-outs something new must be committed everywhere.
- * Source: the two phases are TigerBeetle's; switching faults off at random is Groce's swarm testing (ISSTA 2012).
+ * Each seed enables some of these faults:
+ * - Messages are lost, duplicated or reordered.
+ * - Links fail in one direction, or drop only messages with entries.
+ * - Members are partitioned, pause, have slow disks, or crash and lose unflushed writes.
+ * - Membership changes, transfers and snapshots happen at random times.
+ * - Leaders fail soon after their election.
+ *
+ * `TargetedFaults` use a separate random generator. After the faults end, every member must apply a
+ * new entry within ten election timeouts.
+ *
+ * Sources: the two phases come from TigerBeetle. Disabling faults at random is Groce's swarm
+ * testing (ISSTA 2012).
  */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { toArray } from "../../../src/base/bytes.ts";
@@ -16,34 +23,37 @@ import { membersOf } from "../../../src/store/raft/configuration.ts";
 import type { Configuration } from "../../../src/store/raft/messages.ts";
 import type { Rules } from "../../../src/store/raft/rules.ts";
 import { RULES } from "../../../src/store/raft/rules.ts";
-import type { Faults, LateFaults } from "./faults.ts";
-import { drawFaults, drawLateFaults, NOTHING_LATE } from "./faults.ts";
+import type { Faults, TargetedFaults } from "./faults.ts";
+import { drawFaults, drawTargetedFaults, NO_TARGETED_FAULTS } from "./faults.ts";
 import { Safety, Violation } from "./safety.ts";
-import { blank, SimMember } from "./sim-member.ts";
+import { emptyDisk, SimMember } from "./sim-member.ts";
 import { SimWire } from "./sim-wire.ts";
 
-/** Moments in one tick: messages and flushes happen between ticks. */
+/**
+ * The number of moments (simulation steps) per tick. This lets messages and flushes happen between
+ * ticks.
+ */
 const TICK = 4;
 const SPARES = 4;
-const LATE_SEED = 0x1a7e;
-/** Of the log before a snapshot fewer entries than this, where some keep none. */
-const KEEPS_MUCH = 60;
-/** Within so many ticks of its election a leader falls that is to fall. */
-const FALLS_TICKS = 4;
+const TARGETED_SEED = 0x1a7e;
+/** The bound on entries kept after a normal snapshot, in runs that also have eager snapshots. */
+const LONG_LOG_ENTRIES = 60;
+/** A leader that is chosen to fail does so within this many ticks of its election. */
+const LEADER_FAILURE_TICKS = 4;
 
 export interface SimOptions {
   readonly seed: number;
   readonly rules?: Rules | undefined;
   readonly members?: number | undefined;
-  /** Ticks under faults; default 200. */
+  /** The duration of the fault phase, in ticks. Default 200. */
   readonly ticks?: number | undefined;
   readonly lease?: boolean | undefined;
-  /** Instead of those that the seed draws. */
+  /** Overrides the fault rates chosen from the seed. */
   readonly faults?: Partial<Faults> | undefined;
-  readonly late?: LateFaults | undefined;
+  readonly targeted?: TargetedFaults | undefined;
 }
 
-/** What a run came to. */
+/** The statistics of one run. */
 export interface SimReport {
   readonly committed: number;
   readonly elections: number;
@@ -54,11 +64,11 @@ export interface SimReport {
   readonly transfers: number;
   readonly installs: number;
   readonly events: number;
-  /** Ticks from healing until all had what was proposed then. */
+  /** Ticks from the end of the faults until every member had applied a new proposal. */
   readonly healedTicks: number;
 }
 
-/** Runs one seed; throws `Violation` or `AssertionFailure` with what went wrong. */
+/** Runs one seed. Throws `Violation` or `AssertionFailure` if a check fails. */
 export function simulate(options: SimOptions): SimReport {
   const run = new Run(options);
   run.disturb((options.ticks ?? 200) * TICK);
@@ -66,43 +76,43 @@ export function simulate(options: SimOptions): SimReport {
   return { ...run.report(), healedTicks };
 }
 
-/** A member and what the run does with it. */
-interface Seat {
+/** A member and its scheduling state in the simulation. */
+interface SimNode {
   readonly member: SimMember;
-  /** When in a tick its clock ticks. */
+  /** The offset of this member's ticks, in moments. */
   readonly phase: number;
-  /** When the write under way ends; of the write with this ticket. */
+  /** The moment at which the write with ticket `flushTicket` completes. */
   flushAt: number;
-  flushOf: number;
-  /** Ticks that a pause has kept back. */
+  flushTicket: number;
+  /** The number of ticks missed during a pause. */
   missed: number;
   pausedUntil: number;
-  /** It takes many snapshots. */
+  /** Whether this member takes frequent snapshots. */
   readonly isEager: boolean;
-  /** The latest term that it led. */
+  /** The last term in which this member was the leader. */
   led: number;
-  /** When it falls that leads that term. */
-  fallsAt: number;
+  /** The moment at which this member will fail, if it is still the leader. */
+  failsAt: number;
 }
 
 interface Disturbance {
-  /** In ten thousand, at each moment. */
+  /** Events per 10,000 moments. */
   readonly rate: number;
   readonly act: (member: SimMember) => void;
 }
 
 class Run {
   readonly #random: Prng;
-  readonly #seats: Seat[] = [];
+  readonly #nodes: SimNode[] = [];
   readonly #members: SimMember[] = [];
   #disturbances: readonly Disturbance[] = [];
   readonly #safety = new Safety();
   readonly #wire: SimWire;
   readonly #electionTicks: number;
   #faults: Faults;
-  #late: LateFaults;
-  /** Of what befalls those elected: a stream of its own. */
-  readonly #chance: Prng;
+  #targeted: TargetedFaults;
+  /** A separate random generator for the targeted faults. */
+  readonly #targetedRandom: Prng;
   #now = 0;
   #values = 0;
   #readIds = 0;
@@ -113,9 +123,9 @@ class Run {
     const random = prng(options.seed);
     this.#random = random;
     this.#faults = { ...drawFaults(random), ...options.faults };
-    this.#chance = prng(options.seed + LATE_SEED);
-    this.#late = options.late ?? drawLateFaults(this.#chance);
-    this.#wire = new SimWire(random, this.#chance, this.#faults, this.#late);
+    this.#targetedRandom = prng(options.seed + TARGETED_SEED);
+    this.#targeted = options.targeted ?? drawTargetedFaults(this.#targetedRandom);
+    this.#wire = new SimWire(random, this.#targetedRandom, this.#faults, this.#targeted);
     this.#electionTicks = options.lease === true ? 10 : random.pick([3, 5, 10]);
     const count = options.members ?? random.pick([1, 3, 3, 4, 5]);
     const voters = Array.from({ length: count }, (_, at) => at + 1);
@@ -124,7 +134,8 @@ class Run {
         id,
         random: (bound: number): number => random.below(bound),
         electionTicks: this.#electionTicks,
-        // Small enough to be reached, large enough to catch up within the time that healing may take.
+        // The limits are small enough to be reached, but large enough for followers to catch up
+        // before the recovery deadline.
         appendBytesMax: random.pick([1, 200, 1 << 20]),
         inflightMessagesMax: random.pick([4, 8, 256]),
         inflightBytesMax: random.pick([200, 1 << 20]),
@@ -134,13 +145,13 @@ class Run {
         ...(options.lease === true ? { lease: { marginTicks: 3 } } : {}),
         rules: options.rules ?? RULES,
       };
-      const member = new SimMember(setting, blank(id <= count ? voters : []));
+      const member = new SimMember(setting, emptyDisk(id <= count ? voters : []));
       member.observer = this.#safety;
       this.#members.push(member);
       const phase = random.below(TICK);
-      const times = { flushAt: 0, missed: 0, pausedUntil: 0, fallsAt: Infinity };
-      const isEager = this.#chance.chance(1, 2);
-      this.#seats.push({ member, phase, isEager, flushOf: 0, led: 0, ...times });
+      const times = { flushAt: 0, missed: 0, pausedUntil: 0, failsAt: Infinity };
+      const isEager = this.#targetedRandom.chance(1, 2);
+      this.#nodes.push({ member, phase, isEager, flushTicket: 0, led: 0, ...times });
     }
     this.#disturbances = this.#plan();
   }
@@ -152,27 +163,30 @@ class Run {
     }
   }
 
-  /** Ends all faults; returns the ticks until what is proposed now is everywhere. */
+  /** Ends all faults. Returns the number of ticks until every member has applied a new proposal. */
   heal(): number {
     this.#faults = { ...this.#faults, flush: 1 };
-    this.#late = NOTHING_LATE;
+    this.#targeted = NO_TARGETED_FAULTS;
     this.#wire.heal();
-    for (const seat of this.#seats) Object.assign(seat, { pausedUntil: 0, fallsAt: Infinity });
+    for (const node of this.#nodes) Object.assign(node, { pausedUntil: 0, failsAt: Infinity });
     for (const member of this.#members) if (!member.isUp) member.restart();
     const limit = 10 * this.#electionTicks;
     let value: string | undefined;
     for (let tick = 0; tick < limit; tick++) {
       const leader = this.#leader();
-      // Proposed anew by each next leader: what the one before took may be lost with it.
+      // Propose again after every election timeout, because a leader change may lose the earlier
+      // proposal.
       if (leader !== undefined && (value === undefined || tick % this.#electionTicks === 0)) {
         const next = `healed${tick}`;
         if (this.#propose(leader, next)) value ??= next;
         if (leader.raft.role === "leader") this.#read(leader);
       }
       for (let at = 0; at < TICK; at++) this.#moment();
-      if (this.#agree()) return tick;
+      if (this.#hasConverged()) return tick;
     }
-    throw new Violation(`liveness: no agreement within ${limit} ticks of healing: ${this.#draw()}`);
+    throw new Violation(
+      `liveness: no agreement within ${limit} ticks of healing: ${this.#describeMembers()}`,
+    );
   }
 
   report(): Omit<SimReport, "healedTicks"> {
@@ -180,7 +194,7 @@ class Run {
     return { committed, elections, ...this.#counts, events: this.#events };
   }
 
-  /** Who leads the latest term. */
+  /** Returns the leader with the highest term. */
   #leader(): SimMember | undefined {
     return this.#members
       .filter((member) => member.isUp && member.raft.role === "leader")
@@ -191,8 +205,11 @@ class Run {
     return this.#leader()?.raft.config;
   }
 
-  /** Whether something proposed after healing is applied by every member of the configuration. */
-  #agree(): boolean {
+  /**
+   * Reports whether all members have the same state, including an entry proposed after the faults
+   * ended.
+   */
+  #hasConverged(): boolean {
     const config = this.#config();
     if (config === undefined || config.outgoing.length > 0) return false;
     const states = this.#members
@@ -201,7 +218,7 @@ class Run {
     return states.every((state) => state === states[0] && state.includes("healed"));
   }
 
-  #draw(): string {
+  #describeMembers(): string {
     return this.#members
       .map(({ raft: { id, role, term, log }, isUp }) => {
         const config = JSON.stringify(log.config);
@@ -211,12 +228,12 @@ class Run {
   }
 
   #propose(member: SimMember, value: string): boolean {
-    this.#resume(this.#seats[member.id - 1] as Seat);
+    this.#resume(this.#nodes[member.id - 1] as SimNode);
     return member.step({ kind: "propose", data: toArray(value as Bytes) })?.ok === true;
   }
 
   #read(member: SimMember): void {
-    this.#resume(this.#seats[member.id - 1] as Seat);
+    this.#resume(this.#nodes[member.id - 1] as SimNode);
     const id = ++this.#readIds;
     this.#safety.readBegan(id);
     if (member.step({ kind: "read", id })?.ok === true) this.#counts.reads++;
@@ -237,11 +254,11 @@ class Run {
       {
         rate: faults.pause,
         act: ({ id }) => {
-          (this.#seats[id - 1] as Seat).pausedUntil = this.#now + below(40 * TICK);
+          (this.#nodes[id - 1] as SimNode).pausedUntil = this.#now + below(40 * TICK);
         },
       },
       {
-        rate: faults.notice,
+        rate: faults.connectionLost,
         act: (member) =>
           member.step({ kind: "connectionLost", member: this.#random.pick(this.#members).id }),
       },
@@ -262,31 +279,31 @@ class Run {
   }
 
   #disturbNow(): void {
-    this.#wire.mendAt(this.#now);
-    if (this.#chance.chance(this.#late.snapshots, 10_000)) this.#snapshotEagerly();
+    this.#wire.restoreLinksIfDue(this.#now);
+    if (this.#targetedRandom.chance(this.#targeted.snapshots, 10_000)) this.#snapshotEagerly();
     let drawn = this.#random.below(10_000);
     for (const { rate, act } of this.#disturbances) {
       drawn -= rate;
       if (drawn >= 0) continue;
-      const seat = this.#victim();
-      if (seat.pausedUntil > this.#now) return;
-      this.#resume(seat);
-      act(seat.member);
+      const node = this.#victim();
+      if (node.pausedUntil > this.#now) return;
+      this.#resume(node);
+      act(node.member);
       return;
     }
   }
 
-  /** Somebody, or one that leads: what befalls a leader shows more. */
-  #victim(): Seat {
+  /** Picks a member for a fault. Leaders are favoured, because their failures expose more bugs. */
+  #victim(): SimNode {
     const leader = this.#random.chance(1, 3) ? this.#anyLeader() : undefined;
     return leader === undefined
-      ? this.#random.pick(this.#seats)
-      : (this.#seats[leader.id - 1] as Seat);
+      ? this.#random.pick(this.#nodes)
+      : (this.#nodes[leader.id - 1] as SimNode);
   }
 
-  /** One that believes to lead, not always the one that does. */
+  /** Picks a running member that believes it is the leader. It may be a stale leader. */
   #anyLeader(): SimMember | undefined {
-    const leaders = this.#seats.filter(
+    const leaders = this.#nodes.filter(
       ({ member, pausedUntil }) =>
         member.isUp && pausedUntil <= this.#now && member.raft.role === "leader",
     );
@@ -294,16 +311,16 @@ class Run {
   }
 
   #snapshot(member: SimMember): void {
-    const keeps = this.#late.snapshots > 0 ? KEEPS_MUCH : 4;
+    const keeps = this.#targeted.snapshots > 0 ? LONG_LOG_ENTRIES : 4;
     if (member.isUp) member.snapshot(this.#random.below(keeps));
   }
 
-  /** One of those that take many snapshots takes one. */
+  /** Picks a member and, if it is eager, takes a snapshot that keeps no earlier entries. */
   #snapshotEagerly(): void {
-    const seat = this.#chance.pick(this.#seats);
-    if (!seat.isEager || seat.pausedUntil > this.#now || !seat.member.isUp) return;
-    this.#resume(seat);
-    seat.member.snapshot(0);
+    const node = this.#targetedRandom.pick(this.#nodes);
+    if (!node.isEager || node.pausedUntil > this.#now || !node.member.isUp) return;
+    this.#resume(node);
+    node.member.snapshot(0);
   }
 
   #crash(member: SimMember): void {
@@ -312,12 +329,12 @@ class Run {
     this.#counts.crashes++;
   }
 
-  /** Half of all, or one that leads with few others. */
+  /** Partitions off either about half of the members, or a leader with a few others. */
   #cutLinks(): void {
-    this.#cutAside(this.#random.chance(1, 2) ? this.#anyLeader() : undefined);
+    this.#partition(this.#random.chance(1, 2) ? this.#anyLeader() : undefined);
   }
 
-  #cutAside(leader: SimMember | undefined): void {
+  #partition(leader: SimMember | undefined): void {
     const random = this.#random;
     const outOf = leader === undefined ? 2 : 4;
     const aside = new Set(
@@ -334,9 +351,9 @@ class Run {
         if (isCut) this.#wire.cut(from, to);
       }
     }
-    // Half of the time both ends are told, as when a connection is reset.
-    const isTold = random.chance(1, 2);
-    for (const { member, pausedUntil } of isTold ? this.#seats : []) {
+    // Half of the time, notify the members, as a connection reset would.
+    const isNotified = random.chance(1, 2);
+    for (const { member, pausedUntil } of isNotified ? this.#nodes : []) {
       if (pausedUntil > this.#now) continue;
       for (const { id } of this.#members)
         if (this.#wire.isCut(id, member.id)) member.step({ kind: "connectionLost", member: id });
@@ -363,7 +380,7 @@ class Run {
     if (leader.step({ kind: "change", changes })?.ok === true) this.#counts.changes++;
   }
 
-  /** Was never a member: ids are not used again. */
+  /** Reports whether `id` has never been a member. Ids must not be reused. */
   #isFresh(id: number): boolean {
     const found = this.#members.find((member) => member.id === id);
     return found !== undefined && found.raft.log.last === 0;
@@ -372,24 +389,25 @@ class Run {
   #moment(): void {
     this.#now++;
     for (const message of this.#wire.take(this.#now)) {
-      const seat = this.#seats[message.to - 1];
-      if (seat === undefined || !seat.member.isUp || seat.pausedUntil > this.#now) continue;
+      const node = this.#nodes[message.to - 1];
+      if (node === undefined || !node.member.isUp || node.pausedUntil > this.#now) continue;
       this.#events++;
-      this.#resume(seat);
-      seat.member.step({ kind: "message", message });
-      this.#after(seat);
+      this.#resume(node);
+      node.member.step({ kind: "message", message });
+      this.#collectOutput(node);
     }
-    for (const seat of this.#seats) {
-      const { member } = seat;
-      const isTick = this.#now % TICK === seat.phase;
-      if (seat.pausedUntil > this.#now) {
-        if (isTick) seat.missed++;
+    for (const node of this.#nodes) {
+      const { member } = node;
+      const isTick = this.#now % TICK === node.phase;
+      if (node.pausedUntil > this.#now) {
+        if (isTick) node.missed++;
         continue;
       }
       if (!member.isUp) continue;
-      this.#resume(seat);
-      if (this.#random.below(this.#late.chunk || this.#faults.flush) === 0) member.keepChunks();
-      if (member.pending?.ticket === seat.flushOf && seat.flushAt <= this.#now) {
+      this.#resume(node);
+      if (this.#random.below(this.#targeted.chunk || this.#faults.flush) === 0)
+        member.flushChunks();
+      if (member.pending?.ticket === node.flushTicket && node.flushAt <= this.#now) {
         if (member.pending.install !== undefined) this.#counts.installs++;
         this.#events++;
         member.flush();
@@ -398,53 +416,58 @@ class Run {
         this.#events++;
         member.step({ kind: "tick", count: 1 });
       }
-      this.#after(seat);
+      this.#collectOutput(node);
     }
   }
 
-  /** A host that comes back gives the ticks that were due before anything else. */
-  #resume(seat: Seat): void {
-    if (seat.missed === 0) return;
-    const count = seat.missed;
-    seat.missed = 0;
-    seat.member.step({ kind: "tick", count });
+  /** Delivers the ticks missed during a pause. A host must do this before any other input. */
+  #resume(node: SimNode): void {
+    if (node.missed === 0) return;
+    const count = node.missed;
+    node.missed = 0;
+    node.member.step({ kind: "tick", count });
   }
 
-  /** Clients may want a change of members as soon as somebody leads, who may not lead for long. */
-  #heedElection(seat: Seat): void {
-    const { member } = seat;
+  /**
+   * Injects the faults aimed at a new leader: dropped entries, an immediate membership change and
+   * an early failure.
+   */
+  #targetNewLeader(node: SimNode): void {
+    const { member } = node;
     const { role, term } = member.raft;
     if (role !== "leader") return;
-    if (seat.led < term) {
-      seat.led = term;
-      const falls = this.#chance.chance(this.#late.fall, 100);
-      seat.fallsAt = falls ? this.#now + this.#chance.below(FALLS_TICKS * TICK) : Infinity;
+    if (node.led < term) {
+      node.led = term;
+      const fails = this.#targetedRandom.chance(this.#targeted.leaderFailure, 100);
+      node.failsAt = fails
+        ? this.#now + this.#targetedRandom.below(LEADER_FAILURE_TICKS * TICK)
+        : Infinity;
       const others = this.#members.map(({ id }) => id);
-      this.#wire.narrow(member.id, others);
-      if (this.#chance.chance(this.#late.hasty, 100)) this.#change(member);
+      this.#wire.chooseDroppingLinks(member.id, others);
+      if (this.#targetedRandom.chance(this.#targeted.earlyChange, 100)) this.#change(member);
     }
-    if (seat.fallsAt > this.#now) return;
-    seat.fallsAt = Infinity;
-    this.#fall(member);
+    if (node.failsAt > this.#now) return;
+    node.failsAt = Infinity;
+    this.#failLeader(member);
   }
 
-  #fall(leader: SimMember): void {
-    const dice = this.#chance.below(4);
-    if (dice < 2) return this.#cutAside(leader);
+  #failLeader(leader: SimMember): void {
+    const dice = this.#targetedRandom.below(4);
+    if (dice < 2) return this.#partition(leader);
     this.#crash(leader);
-    // Power is lost in a part of the house.
-    for (const { member, pausedUntil } of dice === 3 ? this.#seats : [])
-      if (pausedUntil <= this.#now && this.#chance.chance(1, 2)) this.#crash(member);
+    // Simulate a partial power failure that also crashes other members.
+    for (const { member, pausedUntil } of dice === 3 ? this.#nodes : [])
+      if (pausedUntil <= this.#now && this.#targetedRandom.chance(1, 2)) this.#crash(member);
   }
 
-  /** Takes what a member sends and begins its writes. */
-  #after(seat: Seat): void {
+  /** Sends the member's outgoing messages and schedules its next flush. */
+  #collectOutput(node: SimNode): void {
     const random = this.#random;
-    const { member } = seat;
-    this.#heedElection(seat);
-    if (member.pending !== undefined && member.pending.ticket !== seat.flushOf) {
-      seat.flushOf = member.pending.ticket;
-      seat.flushAt = this.#now + random.below(this.#faults.flush);
+    const { member } = node;
+    this.#targetNewLeader(node);
+    if (member.pending !== undefined && member.pending.ticket !== node.flushTicket) {
+      node.flushTicket = member.pending.ticket;
+      node.flushAt = this.#now + random.below(this.#faults.flush);
     }
     if (member.out.length > 0) {
       for (const message of member.out) this.#wire.send(message, this.#now);

@@ -1,9 +1,10 @@
 /**
- * A Raft machine with a simulated host: stable storage that takes its time and loses what was not flushed, a state
- * machine that keeps what was applied, and snapshots of it in chunks.
+ * A Raft core with a simulated host. The host has a disk that loses unflushed writes in a crash, a
+ * state machine that records applied entries, and chunked snapshots.
  *
- * A write is in the air between `write` and `flush`; a crash keeps a prefix of it: first term and vote, then entry by
- * entry. Applying takes no time. A copy goes its own way, which is what the model checker needs.
+ * A write is pending until `flush`. A crash keeps only a prefix of the pending write: the term and
+ * vote first, then the entries in order. Applying takes no time. `copy` returns an independent
+ * member for the model checker.
  */
 import { assert, must } from "../../../src/base/assert.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
@@ -31,27 +32,30 @@ import { startRaft } from "../../../src/store/raft/raft.ts";
 import type { Rules } from "../../../src/store/raft/rules.ts";
 import { RULES } from "../../../src/store/raft/rules.ts";
 
-/** What happens at a member that an observer wants to know. */
+/** Receives the events of a member, for safety checks and traces. */
 export interface Observer {
   wrote(member: number, entries: readonly Entry[]): void;
-  /** An entry is committed and applied; whether by the leader that it was proposed to. */
+  /** Called when an entry is applied. `byLeader` is true on the leader that proposed the entry. */
   applied(raft: Raft, entry: Entry, byLeader: boolean): void;
-  stood(raft: Raft): void;
+  roleChanged(raft: Raft): void;
   readConfirmed(member: number, read: ReadConfirmed): void;
 }
 
-const SILENT: Observer = { wrote() {}, applied() {}, stood() {}, readConfirmed() {} };
+const SILENT: Observer = { wrote() {}, applied() {}, roleChanged() {}, readConfirmed() {} };
 
 export interface SimMemberOptions extends RaftOptions {
   readonly rules?: Rules | undefined;
-  /** Chunks are kept when `keepChunks` is called; else at once. */
+  /** Delays chunk writes until `flushChunks` is called. */
   readonly slowChunks?: boolean | undefined;
-  /** Bytes of a snapshot in one chunk; default 8. */
+  /** The size of a snapshot chunk in bytes. Default 8. */
   readonly chunkBytes?: number | undefined;
 }
 
-/** The empty storage of a member: of a new cluster's, which knows the voters, or of one that will be told. */
-export function blank(voters: readonly number[]): Durable {
+/**
+ * Returns the storage of a new member. Pass the voters to found a cluster, or an empty list to join
+ * one.
+ */
+export function emptyDisk(voters: readonly number[]): Durable {
   const config: Configuration = { voters, outgoing: [], learners: [] };
   return {
     hardState: { term: 0, vote: NOBODY },
@@ -63,18 +67,18 @@ export function blank(voters: readonly number[]): Durable {
 export class SimMember {
   readonly options: SimMemberOptions;
   private machine: Raft;
-  /** What a crash leaves. */
+  /** The state that survives a crash. */
   disk: Durable;
   /** Content of the snapshot on the disk. */
   private image: Bytes = "" as Bytes;
-  /** The state machine: one line for each entry with data. */
+  /** The state machine, which is the concatenation of all applied data entries. */
   private content: Bytes;
   private incoming: Bytes = "" as Bytes;
   private installing: Bytes | undefined;
   pending: Write | undefined;
   private chunks: ChunkWrite[] = [];
   isUp = true;
-  /** Sent and not taken. */
+  /** Outgoing messages that have not been collected yet. */
   out: Message[] = [];
   reads: ReadConfirmed[] = [];
   refusedReads: number[] = [];
@@ -98,8 +102,7 @@ export class SimMember {
   get state(): Bytes {
     return this.content;
   }
-  /** Chunks are being written. */
-  get isKeeping(): boolean {
+  get isWritingChunks(): boolean {
     return this.chunks.length > 0;
   }
   get applied(): number {
@@ -114,16 +117,16 @@ export class SimMember {
   }
 
   private pump(): void {
-    for (let goesOn = true; goesOn;) {
+    for (let hasMore = true; hasMore;) {
       const ready = this.machine.ready();
-      goesOn = this.carryOut(ready);
+      hasMore = this.processReady(ready);
     }
     this.machine.invariants();
   }
 
-  /** Does what is to be done; true if that gave the machine new inputs. */
-  private carryOut(ready: Ready): boolean {
-    if (ready.standing !== undefined) this.observer.stood(this.machine);
+  /** Performs the work in `ready`. Returns true if that produced new inputs for the core. */
+  private processReady(ready: Ready): boolean {
+    if (ready.roleState !== undefined) this.observer.roleChanged(this.machine);
     this.out.push(...ready.messages);
     if (ready.write !== undefined) this.begin(ready.write);
     for (const read of ready.reads) {
@@ -141,49 +144,52 @@ export class SimMember {
       this.machine.step({ kind: "chunkRead", to, index, offset, data, last });
     }
     if (this.options.slowChunks === true) this.chunks.push(...ready.chunkWrites);
-    else for (const chunk of ready.chunkWrites) this.keep(chunk);
+    else for (const chunk of ready.chunkWrites) this.storeChunk(chunk);
     return ready.apply.length + ready.chunkReads.length + ready.chunkWrites.length > 0;
   }
 
   private begin(write: Write): void {
-    assert(this.pending === undefined, "one write is under way");
+    assert(this.pending === undefined, "at most one write may be in progress");
     this.pending = write;
-    if (!this.isSaidAfter(write)) this.observer.wrote(this.id, write.entries);
+    if (!this.isPrivateUntilFlush(write)) this.observer.wrote(this.id, write.entries);
     if (write.install === undefined) return;
-    this.content = must(this.installing, "what is installed was received");
+    this.content = must(this.installing, "a snapshot is received before it is installed");
     this.appliedIndex = write.install.index;
   }
 
-  /** Who decides alone writes term, vote and first entries at once: nobody hears of them before they are stable. */
-  private isSaidAfter({ hardState }: Write): boolean {
+  /**
+   * Reports whether a sole voter is writing a new term. No other member sees that write's entries
+   * before they are durable.
+   */
+  private isPrivateUntilFlush({ hardState }: Write): boolean {
     const { voters, outgoing } = this.machine.config;
     const alone = outgoing.length === 0 && voters.length === 1 && voters[0] === this.id;
     return alone && hardState !== undefined;
   }
 
   private apply(entry: Entry): void {
-    assert(entry.index === this.appliedIndex + 1, "entries are applied in order, once");
+    assert(entry.index === this.appliedIndex + 1, "entries must be applied exactly once, in order");
     this.appliedIndex = entry.index;
     if (entry.kind === "data") this.content = `${this.content}${fromArray(entry.data)};` as Bytes;
     const byLeader = this.machine.role === "leader" && this.machine.term === entry.term;
     this.observer.applied(this.machine, entry, byLeader);
   }
 
-  /** Chunks whose writes are under way end. */
-  keepChunks(): void {
+  /** Completes all pending chunk writes. */
+  flushChunks(): void {
     if (!this.isUp || this.chunks.length === 0) return;
-    for (const chunk of this.chunks.splice(0)) this.keep(chunk);
+    for (const chunk of this.chunks.splice(0)) this.storeChunk(chunk);
     this.pump();
   }
 
-  private keep({ snapshot, offset, data, last }: ChunkWrite): void {
+  private storeChunk({ snapshot, offset, data, last }: ChunkWrite): void {
     this.incoming = `${this.incoming.slice(0, offset)}${fromArray(data)}` as Bytes;
     if (last) this.installing = this.incoming;
     const next = offset + data.length;
     this.machine.step({ kind: "chunkWritten", index: snapshot.index, next, valid: true });
   }
 
-  /** The write under way reaches the disk. */
+  /** Makes the pending write durable. */
   flush(): void {
     const { pending } = this;
     if (pending === undefined) return;
@@ -192,19 +198,20 @@ export class SimMember {
     this.step({ kind: "written", ticket: pending.ticket });
   }
 
-  /** Flushes until nothing is under way. */
+  /** Flushes until no write is pending. */
   flushAll(): void {
     while (this.pending !== undefined) this.flush();
   }
 
   private store(write: Write, count: number): void {
-    if (this.isSaidAfter(write)) this.observer.wrote(this.id, write.entries.slice(0, count));
+    if (this.isPrivateUntilFlush(write))
+      this.observer.wrote(this.id, write.entries.slice(0, count));
     const hardState = write.hardState ?? this.disk.hardState;
     let { snapshot, entries } = this.disk;
     if (write.install !== undefined) {
       snapshot = write.install;
       entries = [];
-      this.image = must(this.installing, "what is installed was received");
+      this.image = must(this.installing, "a snapshot is received before it is installed");
     }
     const first = write.entries[0]?.index;
     if (count > 0 && first !== undefined) {
@@ -215,7 +222,10 @@ export class SimMember {
     this.disk = { hardState, snapshot, entries };
   }
 
-  /** Loses what is in memory and what was in the air, but for `kept` parts of the write under way. */
+  /**
+   * Crashes the member. The first `kept` parts of the pending write survive. The term and vote are
+   * one part, and each entry is another.
+   */
   crash(kept: number): void {
     const { pending } = this;
     if (pending !== undefined && kept > 0)
@@ -238,14 +248,14 @@ export class SimMember {
     this.pump();
   }
 
-  /** Takes a snapshot of what is applied, and lets go of entries but for the last `kept` before it. */
+  /** Snapshots the applied state and compacts the log, keeping the last `kept` applied entries. */
   snapshot(kept: number): void {
     const index = this.appliedIndex;
     const { log } = this.machine;
-    // A newer one may be about to be installed.
+    // A newer snapshot may be waiting to be installed.
     if (index <= Math.max(this.disk.snapshot.index, log.snapshot.index)) return;
     const config = log.configAt(index);
-    const term = must(log.term(index), "what is newer than the snapshot is kept");
+    const term = must(log.term(index), "entries after the snapshot are in the log");
     const meta: SnapshotMeta = { index, term, source: this.id, config };
     this.image = this.content;
     const entries = this.disk.entries.filter((entry) => entry.index > index);
@@ -264,14 +274,23 @@ export class SimMember {
     return copied;
   }
 
-  /** Equal for members in the same state, on their disks too. */
+  /** Returns a string that is equal for members with the same state in memory and on disk. */
   fingerprint(): string {
     const { disk, pending } = this;
     const stored = disk.entries.map(entryText).join("");
-    const air = pending === undefined ? "" : pending.entries.map(entryText).join("");
+    const unflushed = pending === undefined ? "" : pending.entries.map(entryText).join("");
     const volatile = this.isUp ? this.machine.fingerprint() : "down";
     const { term, vote } = disk.hardState;
     const chunks = this.chunks.map(({ snapshot, offset }) => `${snapshot.index}@${offset}`).join();
-    return [volatile, term, vote, disk.snapshot.index, stored, air, chunks, this.content].join("|");
+    return [
+      volatile,
+      term,
+      vote,
+      disk.snapshot.index,
+      stored,
+      unflushed,
+      chunks,
+      this.content,
+    ].join("|");
   }
 }

@@ -1,37 +1,38 @@
 /**
- * The links of a simulated Raft cluster: messages are lost, repeated, delayed past each other; links are cut in one
- * direction, or carry no entries; refusals hint worse, and leaders tell of less, than they could.
+ * The network of a simulated Raft cluster. It loses, duplicates and reorders messages. A link can
+ * fail in one direction, or drop only messages with entries. The network can also lower the hints
+ * and commit indexes in messages.
  */
 import type { Prng } from "../../../src/base/prng.ts";
 import type { Message } from "../../../src/store/raft/messages.ts";
-import type { Faults, LateFaults } from "./faults.ts";
-import { NOTHING_LATE } from "./faults.ts";
+import type { Faults, TargetedFaults } from "./faults.ts";
+import { NO_TARGETED_FAULTS } from "./faults.ts";
 
 type WireFaults = Pick<Faults, "loss" | "repeat" | "delay">;
 
 export class SimWire {
   readonly #random: Prng;
-  /** Of the late faults: a stream of its own. */
-  readonly #chance: Prng;
+  /** A separate random generator for the targeted faults. */
+  readonly #targetedRandom: Prng;
   #faults: WireFaults;
-  #late: LateFaults;
+  #targeted: TargetedFaults;
   readonly #due = new Map<number, Message[]>();
-  /** Links as `from>to`. */
+  /** The cut links, as `from>to`. */
   readonly #cut = new Set<string>();
   #cutUntil = 0;
-  /** Links that carry no entries. */
-  readonly #narrow = new Set<string>();
+  /** The links that drop messages with entries. */
+  readonly #dropsEntries = new Set<string>();
 
-  constructor(random: Prng, chance: Prng, faults: WireFaults, late: LateFaults) {
+  constructor(random: Prng, chance: Prng, faults: WireFaults, targeted: TargetedFaults) {
     this.#random = random;
-    this.#chance = chance;
+    this.#targetedRandom = chance;
     this.#faults = faults;
-    this.#late = late;
+    this.#targeted = targeted;
   }
 
   send(message: Message, now: number): void {
     if (this.#isLost(message) || this.#random.chance(this.#faults.loss, 100)) return;
-    const sent = this.#worse(message);
+    const sent = this.#degrade(message);
     this.#put(sent, now);
     if (this.#random.chance(this.#faults.repeat, 100)) this.#put(sent, now);
   }
@@ -50,49 +51,53 @@ export class SimWire {
     this.#cut.add(`${from}>${to}`);
   }
 
-  /** All that is cut is so until then. */
+  /** Sets the moment at which all cut links are restored. */
   cutUntil(moment: number): void {
     this.#cutUntil = moment;
   }
 
-  mendAt(now: number): void {
+  restoreLinksIfDue(now: number): void {
     if (now >= this.#cutUntil) this.#cut.clear();
   }
 
-  /** Draws which links of a member carry entries. */
-  narrow(from: number, others: readonly number[]): void {
-    if (this.#late.narrow === 0) return;
+  /** Randomly chooses which outgoing links of member `from` drop messages with entries. */
+  chooseDroppingLinks(from: number, others: readonly number[]): void {
+    if (this.#targeted.dropEntries === 0) return;
     for (const to of others) {
-      if (this.#chance.chance(this.#late.narrow, 100)) this.#narrow.add(`${from}>${to}`);
-      else this.#narrow.delete(`${from}>${to}`);
+      if (this.#targetedRandom.chance(this.#targeted.dropEntries, 100))
+        this.#dropsEntries.add(`${from}>${to}`);
+      else this.#dropsEntries.delete(`${from}>${to}`);
     }
   }
 
-  /** From now on nothing goes wrong. */
+  /** Disables all network faults. */
   heal(): void {
     this.#faults = { loss: 0, repeat: 0, delay: 1 };
-    this.#late = NOTHING_LATE;
+    this.#targeted = NO_TARGETED_FAULTS;
     this.#cut.clear();
-    this.#narrow.clear();
+    this.#dropsEntries.clear();
   }
 
-  /** Nothing but speed rests on a refusal's hint, or on when a follower learns what is committed. */
-  #worse(message: Message): Message {
-    const { hint, hush } = this.#late;
+  /**
+   * Randomly lowers a message's hint or commit index. This may slow Raft down but must not break
+   * it.
+   */
+  #degrade(message: Message): Message {
+    const { hint, hideCommit } = this.#targeted;
     if (message.kind === "appendRefused" && hint > 0) {
-      const hintIndex = Math.max(0, message.hintIndex - this.#chance.below(hint));
+      const hintIndex = Math.max(0, message.hintIndex - this.#targetedRandom.below(hint));
       return { ...message, hintIndex };
     }
-    const tellsCommit = message.kind === "append" || message.kind === "heartbeat";
-    const isHushed = tellsCommit && hush > 0 && this.#chance.chance(hush, 100);
-    return isHushed ? { ...message, commit: 0 } : message;
+    const hasCommit = message.kind === "append" || message.kind === "heartbeat";
+    const isHidden = hasCommit && hideCommit > 0 && this.#targetedRandom.chance(hideCommit, 100);
+    return isHidden ? { ...message, commit: 0 } : message;
   }
 
   #isLost(message: Message): boolean {
-    if (this.#cut.size === 0 && this.#narrow.size === 0) return false;
+    if (this.#cut.size === 0 && this.#dropsEntries.size === 0) return false;
     const link = `${message.from}>${message.to}`;
     const hasEntries = message.kind === "append" && message.entries.length > 0;
-    return this.#cut.has(link) || (hasEntries && this.#narrow.has(link));
+    return this.#cut.has(link) || (hasEntries && this.#dropsEntries.has(link));
   }
 
   #put(message: Message, now: number): void {

@@ -1,11 +1,17 @@
 /**
- * A small language for Raft scenarios: each command is answered by what it made happen, so that a file of commands and
- * answers reads as a story and a change of behaviour shows as a difference.
+ * A small scripting language for Raft scenarios. A trace file holds commands with their recorded
+ * output, so a change in behaviour shows up as a diff. The output follows a line of four dashes.
+ * `#` starts a comment.
  *
- * Commands: `cluster 1 2 3 [append-bytes 1]` · `join 4` · `campaign 1` · `tick 1 3` · `propose 1 text` · `read 1 7` · `transfer 1 2` ·
- * `change 1 addLearner 4, promote 4, remove 2` · `deliver|drop|repeat [from 1] [to 2] [kind append]` · `flush 1|all` ·
- * `settle` · `cut 1 2` (one way) · `isolate 1` · `heal` · `lost 1 2` (1's connection to 2) · `crash 1 [kept]` · `restart 1` ·
- * `snapshot 1 [entries kept]` · `state [1 2]`. `#` begins a comment. Answers follow a line of four dashes.
+ * Commands:
+ * - Setup: `cluster 1 2 3 [append-bytes 1]`, `join 4`
+ * - Inputs: `campaign 1`, `tick 1 3`, `propose 1 text`, `read 1 7`, `transfer 1 2`
+ * - Membership: `change 1 addLearner 4, promote 4, remove 2`
+ * - Messages: `deliver|drop|repeat [from 1] [to 2] [kind append]`, `settle`
+ * - Network: `cut 1 2` (one way), `isolate 1`, `heal`, `lost 1 2` (member 1 loses its connection to
+ *   2)
+ * - Storage: `flush 1|all`, `crash 1 [kept]`, `restart 1`, `snapshot 1 [entries kept]`
+ * - Output: `state [1 2]`
  */
 import type { Change } from "../../../src/store/raft/configuration.ts";
 import { isJoint, membersOf } from "../../../src/store/raft/configuration.ts";
@@ -14,14 +20,14 @@ import type { Admitted } from "../../../src/store/raft/inputs.ts";
 import type { Configuration, Message, MessageBody } from "../../../src/store/raft/messages.ts";
 import { NOBODY } from "../../../src/store/raft/messages.ts";
 import { messageText } from "./message-text.ts";
-import type { Which } from "./manual-cluster.ts";
+import type { MessageFilter } from "./manual-cluster.ts";
 import { ManualCluster } from "./manual-cluster.ts";
 import type { Observer } from "./sim-member.ts";
-import { blank } from "./sim-member.ts";
+import { emptyDisk } from "./sim-member.ts";
 
 const RULE = "----";
 
-/** Runs a trace; returns it with the answers as they are now. */
+/** Runs a trace and returns its text with freshly generated output. */
 export function runTrace(text: string): string {
   const player = new Player();
   return text
@@ -36,32 +42,32 @@ export function runTrace(text: string): string {
 function playPart(player: Player, part: string): string {
   const lines = part.split("\n");
   const end = lines.indexOf(RULE);
-  const asked = end < 0 ? lines : lines.slice(0, end);
-  const commands = asked.filter((line) => !line.startsWith("#"));
-  if (commands.length === 0) return asked.join("\n");
-  const answers = commands.flatMap((command) => player.play(command));
-  return [...asked, RULE, ...(answers.length === 0 ? ["nothing"] : answers)].join("\n");
+  const input = end < 0 ? lines : lines.slice(0, end);
+  const commands = input.filter((line) => !line.startsWith("#"));
+  if (commands.length === 0) return input.join("\n");
+  const output = commands.flatMap((command) => player.play(command));
+  return [...input, RULE, ...(output.length === 0 ? ["nothing"] : output)].join("\n");
 }
 
 class Player {
   #cluster = new ManualCluster([]);
   #lines: string[] = [];
-  /** How many messages of the wire have been told. */
-  #told = new Set<Message>();
+  /** The messages that have already been printed. */
+  #printed = new Set<Message>();
 
   play(command: string): readonly string[] {
     this.#lines = [];
-    const [verb = "", ...words] = command.trim().split(/\s+/);
-    this.#act(verb, words);
+    const [name = "", ...words] = command.trim().split(/\s+/);
+    this.#act(name, words);
     for (const message of this.#cluster.wire) {
-      if (this.#told.has(message)) continue;
-      this.#told.add(message);
+      if (this.#printed.has(message)) continue;
+      this.#printed.add(message);
       this.#lines.push(`  ${messageText(message)}`);
     }
     return this.#lines;
   }
 
-  #act(verb: string, words: readonly string[]): void {
+  #act(name: string, words: readonly string[]): void {
     const cluster = this.#cluster;
     const [id, second] = [Number(words[0]), Number(words[1])];
     const acts: Readonly<Record<string, () => void>> = {
@@ -70,19 +76,20 @@ class Player {
         const options = { electionTicks: 4, appendBytesMax: Number(bytes ?? 1 << 20) };
         this.#cluster = new ManualCluster(members.split(" ").map(Number), options, this.#observer);
       },
-      join: () => void cluster.start(id, blank([])),
-      campaign: () => this.#admitted(cluster.step(id, { kind: "campaign" })),
+      join: () => void cluster.start(id, emptyDisk([])),
+      campaign: () => this.#printResult(cluster.step(id, { kind: "campaign" })),
       tick: () => cluster.tick(id, Number.isNaN(second) ? 1 : second),
-      propose: () => this.#admitted(cluster.propose(id, words.slice(1).join(" "))),
-      read: () => this.#admitted(cluster.step(id, { kind: "read", id: second })),
-      transfer: () => this.#admitted(cluster.step(id, { kind: "transfer", to: second })),
-      change: () => this.#admitted(cluster.step(id, { kind: "change", changes: changesOf(words) })),
-      lost: () => this.#admitted(cluster.step(id, { kind: "connectionLost", member: second })),
-      deliver: () => this.#none(cluster.deliver(whichOf(words))),
-      drop: () => this.#none(cluster.take(whichOf(words))),
+      propose: () => this.#printResult(cluster.propose(id, words.slice(1).join(" "))),
+      read: () => this.#printResult(cluster.step(id, { kind: "read", id: second })),
+      transfer: () => this.#printResult(cluster.step(id, { kind: "transfer", to: second })),
+      change: () =>
+        this.#printResult(cluster.step(id, { kind: "change", changes: parseChanges(words) })),
+      lost: () => this.#printResult(cluster.step(id, { kind: "connectionLost", member: second })),
+      deliver: () => this.#reportIfEmpty(cluster.deliver(parseFilter(words))),
+      drop: () => this.#reportIfEmpty(cluster.take(parseFilter(words))),
       repeat: () => {
-        const taken = cluster.take(whichOf(words));
-        for (const message of [...taken, ...taken]) cluster.give(message);
+        const taken = cluster.take(parseFilter(words));
+        for (const message of [...taken, ...taken]) cluster.deliverDirectly(message);
       },
       flush: () => (words[0] === "all" ? cluster.flushAll() : cluster.flush(id)),
       settle: () => this.#settle(),
@@ -97,20 +104,20 @@ class Player {
       },
       state: () => this.#state(words.map(Number)),
     };
-    const act = acts[verb];
-    if (act === undefined) throw new Error(`a trace has no command ${verb}`);
+    const act = acts[name];
+    if (act === undefined) throw new Error(`unknown trace command ${name}`);
     act();
   }
 
-  /** Round by round, so that the messages of each are told. */
+  /** Runs the cluster until it is idle, and prints the messages of each round. */
   #settle(): void {
     const cluster = this.#cluster;
     for (let rounds = 0; rounds < 100; rounds++) {
       cluster.flushAll();
       const delivered = cluster.wire.slice();
       for (const message of delivered) {
-        if (!this.#told.has(message)) this.#lines.push(`  ${messageText(message)}`);
-        this.#told.add(message);
+        if (!this.#printed.has(message)) this.#lines.push(`  ${messageText(message)}`);
+        this.#printed.add(message);
       }
       cluster.deliver();
       const isIdle = [...cluster.members.values()].every(
@@ -118,14 +125,14 @@ class Player {
       );
       if (delivered.length === 0 && isIdle) return;
     }
-    throw new Error("the cluster does not come to rest");
+    throw new Error("the cluster did not become idle");
   }
 
-  #none(messages: readonly Message[]): void {
+  #reportIfEmpty(messages: readonly Message[]): void {
     if (messages.length === 0) this.#lines.push("no such message");
   }
 
-  #admitted(admitted: Admitted | undefined): void {
+  #printResult(admitted: Admitted | undefined): void {
     if (admitted === undefined) return;
     if (admitted.ok) this.#lines.unshift(`admitted ${admitted.index}/${admitted.term}`);
     else this.#lines.unshift(`${admitted.failure.code}: ${admitted.failure.what}`);
@@ -156,7 +163,7 @@ class Player {
   readonly #observer: Observer = {
     wrote: () => {},
     applied: (raft, entry) => this.#lines.push(`${raft.id} applies ${entryText(entry).trim()}`),
-    stood: (raft) => {
+    roleChanged: (raft) => {
       const led = raft.role === "follower" && raft.leader !== NOBODY ? ` of ${raft.leader}` : "";
       this.#lines.push(`${raft.id} is ${raft.role}${led} in term ${raft.term}`);
     },
@@ -165,7 +172,7 @@ class Player {
   };
 }
 
-function whichOf(words: readonly string[]): Which {
+function parseFilter(words: readonly string[]): MessageFilter {
   const word = (name: string): string | undefined => {
     const at = words.indexOf(name);
     return at < 0 ? undefined : words[at + 1];
@@ -178,7 +185,7 @@ function whichOf(words: readonly string[]): Which {
   return { from: number("from"), to: number("to"), kind };
 }
 
-function changesOf(words: readonly string[]): readonly Change[] {
+function parseChanges(words: readonly string[]): readonly Change[] {
   return words
     .slice(1)
     .join(" ")

@@ -1,12 +1,16 @@
 /**
- * Replicas over the real Raft machine as a model to explore: every order in which requests are asked, entries sealed,
- * writes flushed and messages delivered, within bounds.
+ * A model of real replicas and Raft for the model checker. It explores every bounded interleaving
+ * of requests, entry sealing, flushes and message deliveries.
  *
- * A state is the way to it, replayed from the start: a keyspace is not copied. No time passes; a member may stand at any
- * moment, and nobody asks first. A message that never arrives is one that is not delivered yet.
- * What is checked (docs/internals/spec/replica.md): REP-1 what an answer says is on the disks of a majority when it leaves; whoever
- * asks after an acknowledgement sees what was acknowledged; what was answered as not done never happens; members that have
- * applied as much are in the same state.
+ * A keyspace cannot be copied, so a state is stored as a list of actions and replayed from the
+ * start. No time passes. A member may start an election at any moment, without a pre-vote. A lost
+ * message is modelled as not yet delivered.
+ *
+ * Invariants (see docs/internals/spec/replica.md):
+ * - REP-1 A reply reveals only data that a majority has flushed.
+ * - REP-1 A request sees every write that was acknowledged before it was sent.
+ * - REP-3 A write that failed with a definite error is never applied.
+ * - REP-6 Members at the same applied index have the same state.
  */
 import { assert } from "../../../src/base/assert.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
@@ -23,7 +27,7 @@ import type { LogRecord } from "../../../src/store/replica/log-record.ts";
 import { Replica } from "../../../src/store/replica/replica.ts";
 import type { ReplicaRules } from "../../../src/store/replica/rules.ts";
 import { REPLICA_RULES } from "../../../src/store/replica/rules.ts";
-import { answer } from "../../../src/store/replica/queries.ts";
+import { runQuery } from "../../../src/store/replica/queries.ts";
 import type { Model } from "../../../src/base/explorer.ts";
 import { messageText } from "../raft/message-text.ts";
 
@@ -36,73 +40,76 @@ const FOREVER = {
   callerIdleMs: Infinity,
 };
 
-/** What is asked: a put of a value of its own, a compare that fails exactly if something was put, a range. */
-export type Asked = "put" | "compare" | "range";
+/**
+ * The kinds of request: a put of a unique value, a compare that fails only if the key exists, and a
+ * read.
+ */
+export type RequestKind = "put" | "compare" | "range";
 
 export type Action =
-  | { readonly kind: "ask"; readonly id: number; readonly asked: Asked }
+  | { readonly kind: "ask"; readonly id: number; readonly asked: RequestKind }
   | { readonly kind: "seal"; readonly id: number }
   | { readonly kind: "flush"; readonly id: number }
   | { readonly kind: "stand"; readonly id: number }
-  /** A member hears that its connection to another broke. */
+  /** A member is notified that its connection to another member broke. */
   | { readonly kind: "break"; readonly id: number; readonly member: number }
-  /** A learner is taken in. */
+  /** The leader adds a learner. */
   | { readonly kind: "add"; readonly id: number }
   | { readonly kind: "deliver"; readonly text: string };
 
 export interface Bounds {
   readonly voters: readonly number[];
-  /** Requests, each once, in this order at each member. */
-  readonly asks: Readonly<Record<number, readonly Asked[]>>;
-  /** Members that stand, in this order, after the first one leads. */
-  readonly stands: readonly number[];
+  /** For each member, the requests that it receives, in order. */
+  readonly asks: Readonly<Record<number, readonly RequestKind[]>>;
+  /** The members that start an election, in order, after the first voter has become leader. */
+  readonly candidates: readonly number[];
   readonly adds?: number | undefined;
-  /** Connections that break, in this order, as who hears of it and to whom. */
+  /** The connections that break, in order. Each pair is the notified member and its peer. */
   readonly breaks?: readonly (readonly [id: number, member: number])[] | undefined;
-  /** Members whose writes take their time. */
+  /** The members for which a flush is a separate action. The other members flush at once. */
   readonly slow: readonly number[];
-  /** Links that work, as `from>to`; absent: all. */
+  /** The working links, as `from>to`. Defaults to all links. */
   readonly links?: readonly string[] | undefined;
   readonly replicaRules?: Partial<ReplicaRules> | undefined;
   readonly raftRules?: Partial<Rules> | undefined;
 }
 
-interface Told {
-  readonly asked: Asked;
+interface SentRequest {
+  readonly asked: RequestKind;
   readonly id: number;
-  /** Puts acknowledged when it was asked. */
+  /** The values of the puts that were acknowledged before this request was sent. */
   readonly after: readonly string[];
   reply: Reply | undefined;
   readonly value: string;
 }
 
-interface Seat {
+interface Member {
   readonly replica: Replica;
   pending: { readonly ticket: number; readonly record: LogRecord } | undefined;
-  /** What is on the disk. */
+  /** The flushed entries. */
   stable: Entry[];
   asks: number;
 }
 
 export class ReplicaWorld {
   readonly #bounds: Bounds;
-  readonly seats: ReadonlyMap<number, Seat>;
-  readonly told: Told[] = [];
+  readonly members: ReadonlyMap<number, Member>;
+  readonly requests: SentRequest[] = [];
   wire: Message[] = [];
-  #stands = 0;
+  #elections = 0;
   #adds = 0;
   #breaks = 0;
 
   constructor(bounds: Bounds) {
     this.#bounds = bounds;
-    this.seats = new Map(bounds.voters.map((id) => [id, this.#seat(id)]));
+    this.members = new Map(bounds.voters.map((id) => [id, this.#createMember(id)]));
     const first = bounds.voters[0] as number;
     this.#step(first, { kind: "start" });
-    this.#rest();
+    this.#drain();
     assert(this.#at(first).replica.leading, "the first member leads");
   }
 
-  #seat(id: number): Seat {
+  #createMember(id: number): Member {
     const { voters, replicaRules, raftRules } = this.#bounds;
     const base = new Base();
     const config = { voters, outgoing: [], learners: [] };
@@ -114,7 +121,7 @@ export class ReplicaWorld {
         snapshot: { index: 0, term: 0, source: id, config },
         entries: [],
       },
-      { ...RULES, staysWithLeader: false, asksFirst: false, ...raftRules },
+      { ...RULES, staysWithLeader: false, usesPreVote: false, ...raftRules },
     );
     const head = {
       procedures: procedureSet([]),
@@ -128,16 +135,16 @@ export class ReplicaWorld {
     return { replica, pending: undefined, stable: [], asks: 0 };
   }
 
-  #at(id: number): Seat {
-    const seat = this.seats.get(id);
-    assert(seat !== undefined, `the model has no member ${id}`);
-    return seat;
+  #at(id: number): Member {
+    const state = this.members.get(id);
+    assert(state !== undefined, `the model has no member ${id}`);
+    return state;
   }
 
-  /** Delivers and flushes until nothing is under way. */
-  #rest(): void {
+  /** Delivers messages and flushes writes until none is pending. */
+  #drain(): void {
     for (;;) {
-      const pending = [...this.seats].find(([, seat]) => seat.pending !== undefined);
+      const pending = [...this.members].find(([, state]) => state.pending !== undefined);
       const message = this.wire.shift();
       if (pending !== undefined) this.#flush(pending[0]);
       if (message !== undefined) this.#step(message.to, { kind: "message", message });
@@ -146,16 +153,16 @@ export class ReplicaWorld {
   }
 
   actions(): readonly Action[] {
-    const { asks, stands, slow, adds = 0, breaks = [] } = this.#bounds;
+    const { asks, candidates, slow, adds = 0, breaks = [] } = this.#bounds;
     const found: Action[] = [];
-    for (const [id, seat] of this.seats) {
-      const asked = asks[id]?.[seat.asks];
+    for (const [id, state] of this.members) {
+      const asked = asks[id]?.[state.asks];
       if (asked !== undefined) found.push({ kind: "ask", id, asked });
-      if (seat.replica.open && seat.pending === undefined) found.push({ kind: "seal", id });
-      if (slow.includes(id) && seat.pending !== undefined) found.push({ kind: "flush", id });
-      if (this.#adds < adds && seat.replica.leading) found.push({ kind: "add", id });
+      if (state.replica.open && state.pending === undefined) found.push({ kind: "seal", id });
+      if (slow.includes(id) && state.pending !== undefined) found.push({ kind: "flush", id });
+      if (this.#adds < adds && state.replica.leading) found.push({ kind: "add", id });
     }
-    const stand = stands[this.#stands];
+    const stand = candidates[this.#elections];
     if (stand !== undefined) found.push({ kind: "stand", id: stand });
     const broken = breaks[this.#breaks];
     if (broken !== undefined) found.push({ kind: "break", id: broken[0], member: broken[1] });
@@ -166,7 +173,7 @@ export class ReplicaWorld {
   act(action: Action): void {
     switch (action.kind) {
       case "ask":
-        this.#ask(action.id, action.asked);
+        this.#submit(action.id, action.asked);
         break;
       case "seal":
         this.#step(action.id, { kind: "seal" });
@@ -175,7 +182,7 @@ export class ReplicaWorld {
         this.#flush(action.id);
         break;
       case "stand":
-        this.#stands++;
+        this.#elections++;
         this.#step(action.id, { kind: "start" });
         break;
       case "break":
@@ -184,8 +191,14 @@ export class ReplicaWorld {
         break;
       case "add": {
         this.#adds++;
-        const id = this.told.length;
-        this.told.push({ asked: "range", id: action.id, after: [], reply: undefined, value: "" });
+        const id = this.requests.length;
+        this.requests.push({
+          asked: "range",
+          id: action.id,
+          after: [],
+          reply: undefined,
+          value: "",
+        });
         const member = { id: 9, name: "", peerUrls: [], clientUrls: [], identity: "" };
         this.#step(action.id, { kind: "order", id, order: { kind: "add", member } });
         break;
@@ -193,7 +206,7 @@ export class ReplicaWorld {
       case "deliver": {
         const at = this.wire.findIndex((message) => messageText(message) === action.text);
         const message = this.wire[at];
-        assert(message !== undefined, `${action.text} is not on its way`);
+        assert(message !== undefined, `${action.text} is not in flight`);
         this.wire.splice(at, 1);
         this.#step(message.to, { kind: "message", message });
         break;
@@ -202,67 +215,73 @@ export class ReplicaWorld {
     this.#settle();
   }
 
-  /** What takes no time happens, and what can change nothing any more is lost. */
+  /**
+   * Completes the instant flushes, drops messages that can have no effect and checks the
+   * invariants.
+   */
   #settle(): void {
     const { slow, links } = this.#bounds;
-    for (let goesOn = true; goesOn;) {
-      goesOn = false;
-      for (const [id, { pending }] of this.seats) {
+    for (let progressed = true; progressed;) {
+      progressed = false;
+      for (const [id, { pending }] of this.members) {
         if (pending === undefined || slow.includes(id)) continue;
         this.#flush(id);
-        goesOn = true;
+        progressed = true;
       }
     }
     this.wire = this.wire.filter(({ from, to, term, kind }) => {
       if (links !== undefined && !links.includes(`${from}>${to}`)) return false;
-      if (!this.seats.has(to)) return false;
-      const isAnswer = kind.endsWith("Reply") || kind === "outdated";
-      return !isAnswer || term >= this.#at(to).replica.raft.term;
+      if (!this.members.has(to)) return false;
+      const isReply = kind.endsWith("Reply") || kind === "outdated";
+      return !isReply || term >= this.#at(to).replica.raft.term;
     });
     this.#check();
   }
 
-  #ask(id: number, asked: Asked): void {
-    const seat = this.#at(id);
-    seat.asks++;
-    const value = `v${this.told.length}`;
-    const after = this.told.flatMap((told) =>
-      told.asked === "put" && told.reply?.ok === true ? [told.value] : [],
+  #submit(id: number, asked: RequestKind): void {
+    const state = this.#at(id);
+    state.asks++;
+    const value = `v${this.requests.length}`;
+    const after = this.requests.flatMap((sent) =>
+      sent.asked === "put" && sent.reply?.ok === true ? [sent.value] : [],
     );
-    this.told.push({ asked, id, after, reply: undefined, value });
+    this.requests.push({ asked, id, after, reply: undefined, value });
     const request = requestOf(asked, value);
-    this.#step(id, { kind: "request", id: this.told.length - 1, request, caller: undefined });
+    this.#step(id, { kind: "request", id: this.requests.length - 1, request, caller: undefined });
   }
 
   #flush(id: number): void {
-    const seat = this.#at(id);
-    const { pending } = seat;
-    assert(pending !== undefined, "a write is under way");
-    seat.pending = undefined;
+    const state = this.#at(id);
+    const { pending } = state;
+    assert(pending !== undefined, "a write is pending");
+    state.pending = undefined;
     const first = pending.record.entries[0]?.index ?? Infinity;
-    seat.stable = [...seat.stable.filter(({ index }) => index < first), ...pending.record.entries];
+    state.stable = [
+      ...state.stable.filter(({ index }) => index < first),
+      ...pending.record.entries,
+    ];
     this.#step(id, { kind: "written", ticket: pending.ticket });
   }
 
   #step(id: number, input: ReplicaInput): void {
     const { replica } = this.#at(id);
-    this.#carryOut(id, replica.step(input, NOW));
-    while (replica.behind) this.#carryOut(id, replica.step({ kind: "apply" }, NOW));
+    this.#handleOutputs(id, replica.step(input, NOW));
+    while (replica.hasUnapplied) this.#handleOutputs(id, replica.step({ kind: "apply" }, NOW));
   }
 
-  #carryOut(id: number, outputs: readonly ReplicaOutput[]): void {
-    const seat = this.#at(id);
+  #handleOutputs(id: number, outputs: readonly ReplicaOutput[]): void {
+    const state = this.#at(id);
     for (const output of outputs) {
-      if (output.kind === "write") seat.pending = output;
+      if (output.kind === "write") state.pending = output;
       else if (output.kind === "send") this.wire.push(...output.messages);
       else if (output.kind === "reply") this.#reply(output.id, output.reply);
-      else if (output.kind === "query") this.#query(output.id, seat.replica.base, output.request);
+      else if (output.kind === "query") this.#query(output.id, state.replica.base, output.request);
     }
   }
 
   #query(id: number, base: Base, request: Request): void {
-    assert(request.kind === "range", "only ranges are asked for");
-    const found = answer(base, request, 0);
+    assert(request.kind === "range", "every query is a range");
+    const found = runQuery(base, request, 0);
     assert("work" in found, "a range is readable");
     const first = found.work.next();
     assert(first.done === true, "a range of one key takes one step");
@@ -270,39 +289,42 @@ export class ReplicaWorld {
   }
 
   #reply(id: number, reply: Reply): void {
-    const told = this.told[id];
-    assert(told !== undefined && told.reply === undefined, "each is answered once");
-    told.reply = reply;
-    if (!reply.ok || told.value === "") return;
-    const seen = told.asked === "put" ? told.value : seenIn(reply.response);
+    const sent = this.requests[id];
+    assert(sent !== undefined && sent.reply === undefined, "each request gets one reply");
+    sent.reply = reply;
+    if (!reply.ok || sent.value === "") return;
+    const seen = sent.asked === "put" ? sent.value : seenIn(reply.response);
     if (seen !== undefined && seen !== "")
       assert(
         this.#isSafe(seen),
-        `REP-1 ${told.asked} at ${told.id} tells of ${seen}, which may be lost`,
+        `REP-1 ${sent.asked} at ${sent.id} reveals ${seen}, which may be lost`,
       );
-    const expected = told.after.length > 0;
-    if (told.asked !== "put" && expected)
-      assert(seen !== "", `REP-1 ${told.asked} at ${told.id} misses what was acknowledged`);
+    const expected = sent.after.length > 0;
+    if (sent.asked !== "put" && expected)
+      assert(seen !== "", `REP-1 ${sent.asked} at ${sent.id} misses an acknowledged write`);
   }
 
-  /** Whether the entry that brings `value` is on the disks of a majority. */
+  /** Reports whether a majority has flushed the entry that writes `value`. */
   #isSafe(value: string): boolean {
     let count = 0;
-    for (const { stable } of this.seats.values()) if (holds(stable, value)) count++;
-    return count * 2 > this.seats.size;
+    for (const { stable } of this.members.values()) if (holds(stable, value)) count++;
+    return count * 2 > this.members.size;
   }
 
   #check(): void {
-    for (const { asked, value, reply } of this.told) {
+    for (const { asked, value, reply } of this.requests) {
       if (asked !== "put" || reply === undefined || reply.ok) continue;
       if (reply.failure.outcome !== "definite") continue;
-      for (const { replica } of this.seats.values()) {
+      for (const { replica } of this.members.values()) {
         const { stable } = this.#at(replica.raft.id);
-        assert(!holds(stable, value), `REP-3 ${value} was answered as not done and is in a log`);
+        assert(
+          !holds(stable, value),
+          `REP-3 ${value} failed with a definite error but is in a log`,
+        );
       }
     }
     const states = new Map<number, string>();
-    for (const { replica } of this.seats.values()) {
+    for (const { replica } of this.members.values()) {
       const { base } = replica;
       const text = JSON.stringify(
         [base.revision, base.term, base.get(KEY)?.value],
@@ -317,7 +339,7 @@ export class ReplicaWorld {
 
   key(): string {
     const parts: string[] = [];
-    for (const [id, { replica, pending, stable, asks }] of this.seats) {
+    for (const [id, { replica, pending, stable, asks }] of this.members) {
       const { base } = replica;
       const open = `${replica.open ? 1 : 0}${replica.leading ? 1 : 0}`;
       const disk = stable.map(({ index, term }) => `${index}/${term}`).join(" ");
@@ -325,16 +347,16 @@ export class ReplicaWorld {
         `${id} ${replica.raft.fingerprint()} ${base.appliedIndex} ${base.revision} ${open} ${pending?.ticket ?? 0} ${disk} ${asks}`,
       );
     }
-    const told = this.told.map(
+    const sent = this.requests.map(
       ({ asked, id, after, reply }) =>
         `${asked}${id}${after.length}${reply === undefined ? "?" : reply.ok ? "+" : reply.failure.code}`,
     );
     const wire = this.wire.map(messageText).sort();
-    return [...parts, ...told, ...wire, this.#stands, this.#adds, this.#breaks].join("\n");
+    return [...parts, ...sent, ...wire, this.#elections, this.#adds, this.#breaks].join("\n");
   }
 }
 
-function requestOf(asked: Asked, value: string): Request {
+function requestOf(asked: RequestKind, value: string): Request {
   if (asked === "put") return { kind: "put", key: KEY, value: utf8(value) };
   if (asked === "range") return { kind: "range", key: KEY };
   return {
@@ -345,7 +367,10 @@ function requestOf(asked: Asked, value: string): Request {
   };
 }
 
-/** The value that an answer tells of; empty: that there is none. */
+/**
+ * Returns the value that a response reveals, or "" if the response shows that the key does not
+ * exist.
+ */
 function seenIn(response: Response): string | undefined {
   if ("kvs" in response) return response.kvs[0]?.value ?? "";
   if (!("succeeded" in response)) return undefined;
@@ -363,7 +388,7 @@ interface Path {
   readonly world: ReplicaWorld;
 }
 
-/** The model: a state is a way, replayed. */
+/** Adapts `ReplicaWorld` to the model checker. Each step replays all earlier actions. */
 export class ReplicaModel implements Model<Path, Action> {
   readonly #bounds: Bounds;
   readonly sometimes: Readonly<Record<string, (state: Path) => boolean>>;

@@ -1,4 +1,4 @@
-/** Small edits of a list of events, and the pairs of invocation and answer in it. */
+/** Helpers that find completed operations in a history and edit its events. */
 import type { Prng } from "../../../src/base/prng.ts";
 import type { Answer, AnswerOf, Call } from "../../../src/testing/checker/history/calls.ts";
 import type {
@@ -7,7 +7,7 @@ import type {
   Invoked,
 } from "../../../src/testing/checker/history/history.ts";
 
-/** An operation that was answered: its two events and their indices. */
+/** A completed operation: its invocation, its result and the indices of both events. */
 export interface Pair<K extends Call["kind"] = Call["kind"]> {
   readonly invoke: Invoked & { readonly call: Extract<Call, { readonly kind: K }> };
   readonly answer: AnswerOf[K];
@@ -15,7 +15,7 @@ export interface Pair<K extends Call["kind"] = Call["kind"]> {
   readonly to: number;
 }
 
-/** Answered operations of these kinds. */
+/** Returns the completed operations of the given kinds. */
 export function pairs<K extends Call["kind"]>(
   events: readonly HistoryEvent[],
   ...kinds: readonly K[]
@@ -31,7 +31,7 @@ export function pairs<K extends Call["kind"]>(
   });
 }
 
-export function replaced(
+export function replaceEvent(
   events: readonly HistoryEvent[],
   at: number,
   ...by: readonly HistoryEvent[]
@@ -39,17 +39,20 @@ export function replaced(
   return [...events.slice(0, at), ...by, ...events.slice(at + 1)];
 }
 
-/** With another answer to an operation. */
-export function answering(
+/** Returns a copy of the history in which one operation has a different result. */
+export function withResult(
   events: readonly HistoryEvent[],
   { to }: Pick<Pair, "to">,
   answer: Answer,
 ): readonly HistoryEvent[] {
-  return replaced(events, to, { ...(events[to] as Answered), answer });
+  return replaceEvent(events, to, { ...(events[to] as Answered), answer });
 }
 
-/** The events at `moved` put behind that at `behind`, at its time. */
-export function movedBehind(
+/**
+ * Moves the events at the indices `moved` to just after the event at `behind`, and gives them that
+ * event's time.
+ */
+export function moveAfter(
   events: readonly HistoryEvent[],
   moved: readonly number[],
   behind: number,
@@ -61,8 +64,8 @@ export function movedBehind(
   return [...out.slice(0, place + 1), ...rest, ...out.slice(place + 1)];
 }
 
-/** Two of `items` in their order, of which the second fits the first; by chance among all. */
-export function two<T>(
+/** Picks a random pair of `items` that satisfies `fit`. The pair keeps its order. */
+export function pickPair<T>(
   items: readonly T[],
   chance: Prng,
   fit: (first: T, second: T) => boolean,
@@ -73,7 +76,7 @@ export function two<T>(
   return found[chance.below(found.length)];
 }
 
-/** One of `items`, if there is any. */
-export function one<T>(items: readonly T[], chance: Prng): T | undefined {
+/** Picks a random item, or returns `undefined` if there is none. */
+export function pickOne<T>(items: readonly T[], chance: Prng): T | undefined {
   return items[chance.below(items.length)];
 }

@@ -1,8 +1,10 @@
 /**
- * Clients of a simulated keyspace: writes, reads, transactions, leases with their renewals and ends, watches, and members
- * that say what their state hashes to. The store is the twin, which shares no code with the checker.
+ * Generates keyspace histories with writes, reads, transactions, leases, watches and members' state
+ * hashes. The store is the reference model, which shares no code with the checker.
  *
- * Invariants: I1 every history that comes of it is right. I2 a lease ends after its time, never before.
+ * Invariants:
+ * - I1 Every generated history is valid.
+ * - I2 A lease never expires before its TTL has passed.
  */
 import { type Bytes, utf8 } from "../../../src/base/bytes.ts";
 import type {
@@ -22,12 +24,12 @@ const RANGE: { readonly key: Bytes; readonly end: Bytes } = { key: utf8("k"), en
 
 export class KeyspaceClients {
   readonly #world: World;
-  readonly #twin = new ReferenceModel(1);
+  readonly #model = new ReferenceModel(1);
   readonly #keys: readonly Bytes[];
   readonly #deadlines = new Map<bigint, number>();
-  /** Leases of which somebody knows. */
+  /** The leases whose grant was acknowledged. */
   readonly #leases: bigint[] = [];
-  /** Whether most calls have to do with leases. */
+  /** If true, most calls involve leases. */
   readonly #leasing: boolean;
   #values = 0;
   #ids = 0n;
@@ -44,7 +46,7 @@ export class KeyspaceClients {
     const next = (left: number): void => {
       if (left === 0) return;
       const call = this.#call();
-      const effect = (): Effect => this.#carryOut(call);
+      const effect = (): Effect => this.#execute(call);
       this.#world.call(process, call, effect, (answer) => {
         if (call.kind === "leaseGrant" && answer !== undefined) this.#leases.push(call.id);
         this.#world.after(this.#world.delay(), () => next(left - 1));
@@ -59,7 +61,7 @@ export class KeyspaceClients {
     const whole = this.#leasing || world.percent(60);
     const bounds = whole ? RANGE : { key: world.chance.pick(this.#keys) };
     const without = world.percent(10) ? world.chance.pick(["put", "delete"] as const) : undefined;
-    new Watcher(world, this.#twin, () => `w${++this.#watchers}`, {
+    new Watcher(world, this.#model, () => `w${++this.#watchers}`, {
       process,
       ...bounds,
       prevKv: this.#leasing || world.percent(50),
@@ -68,24 +70,24 @@ export class KeyspaceClients {
     }).start(batches);
   }
 
-  /** Starts a member that tells its state's hash now and then. */
+  /** Starts a member that periodically reports its state hash. */
   member(name: string, times: number): void {
-    const tell = (left: number): void => {
+    const report = (left: number): void => {
       if (left === 0) return;
-      const revision = this.#lagging();
-      const answer = this.#twin.range({ kind: "range", ...RANGE, revision });
+      const revision = this.#recentRevision();
+      const answer = this.#model.range({ kind: "range", ...RANGE, revision });
       const { kvs } = (answer as { readonly response: RangeResponse }).response;
       const hash = String(kvs.map(({ key, value, modRevision }) => `${key}${value}${modRevision}`));
-      const compactRevision = this.#twin.compactRevision;
+      const compactRevision = this.#model.compactRevision;
       this.#world.record({ type: "state", member: name, revision, compactRevision, hash });
-      this.#world.after(this.#world.delay() * 3, () => tell(left - 1));
+      this.#world.after(this.#world.delay() * 3, () => report(left - 1));
     };
-    this.#world.after(this.#world.delay(), () => tell(times));
+    this.#world.after(this.#world.delay(), () => report(times));
   }
 
-  #lagging(): number {
-    const least = Math.max(1, this.#twin.compactRevision, this.#twin.revision - 4);
-    return least + this.#world.chance.below(this.#twin.revision - least + 1);
+  #recentRevision(): number {
+    const least = Math.max(1, this.#model.compactRevision, this.#model.revision - 4);
+    return least + this.#world.chance.below(this.#model.revision - least + 1);
   }
 
   #key(): Bytes {
@@ -122,7 +124,7 @@ export class KeyspaceClients {
     if (dice < 87 || lease === 0n) return this.#grant();
     if (dice < 95) return { kind: "leaseKeepAlive", id: lease };
     if (dice < 98) return { kind: "leaseRevoke", id: lease };
-    return { kind: "compact", revision: Math.max(1, this.#twin.revision - chance.below(6)) };
+    return { kind: "compact", revision: Math.max(1, this.#model.revision - chance.below(6)) };
   }
 
   #grant(): KeyspaceCall {
@@ -144,7 +146,7 @@ export class KeyspaceClients {
     const request = { kind: "range", ...this.#place() } as const;
     if (dice < 55) return request;
     if (dice < 75) return { ...request, consistency: "serializable" };
-    if (dice < 82) return { ...request, revision: this.#lagging() };
+    if (dice < 82) return { ...request, revision: this.#recentRevision() };
     if (dice < 88) return { ...request, limit: 1, sort: { target: "mod", order: "descend" } };
     return dice < 94 ? { ...request, countOnly: true } : { ...request, keysOnly: true };
   }
@@ -166,42 +168,42 @@ export class KeyspaceClients {
     const kind = chance.pick(["version", "create", "mod"] as const);
     if (this.#world.percent(25))
       return { key, result: "equal", target: { kind: "version", value: 0 } };
-    return { key, result, target: { kind, value: kind === "version" ? 1 : this.#twin.revision } };
+    return { key, result, target: { kind, value: kind === "version" ? 1 : this.#model.revision } };
   }
 
-  #carryOut(call: KeyspaceCall): Effect {
+  #execute(call: KeyspaceCall): Effect {
     if (call.kind === "leaseKeepAlive") return this.#renew(call.id);
     if (call.kind === "range") return this.#read(call);
-    const reply = this.#twin.call(call as Command);
+    const reply = this.#model.call(call as Command);
     if (!reply.ok) return { code: reply.codes[0] ?? "INVALID" };
-    if (call.kind === "leaseGrant") this.#granted(call.id, call.ttlMs);
+    if (call.kind === "leaseGrant") this.#scheduleExpiry(call.id, call.ttlMs);
     return { answer: reply.response as never };
   }
 
   #read(request: RangeRequest): Effect {
     const behind = request.consistency === "serializable";
-    const revision = behind ? this.#lagging() : request.revision;
-    const reply = this.#twin.range({ ...request, revision });
+    const revision = behind ? this.#recentRevision() : request.revision;
+    const reply = this.#model.range({ ...request, revision });
     if (!reply.ok) return { code: reply.codes[0] ?? "INVALID" };
     const response = reply.response as RangeResponse;
     return { answer: behind ? { ...response, revision: revision ?? 1 } : response };
   }
 
-  #granted(id: bigint, ttlMs: number): void {
+  #scheduleExpiry(id: bigint, ttlMs: number): void {
     this.#deadlines.set(id, this.#world.now + ttlMs);
-    const look = (): void => {
+    const poll = (): void => {
       const deadline = this.#deadlines.get(id) as number;
-      if (!this.#twin.leases.some((lease) => lease.id === id)) return;
+      if (!this.#model.leases.some((lease) => lease.id === id)) return;
       if (deadline > this.#world.now)
-        this.#world.after(deadline - this.#world.now + this.#world.delay(), look);
-      else this.#twin.call({ kind: "leaseRevoke", id });
+        this.#world.after(deadline - this.#world.now + this.#world.delay(), poll);
+      else this.#model.call({ kind: "leaseRevoke", id });
     };
-    this.#world.after(ttlMs + this.#world.delay(), look);
+    this.#world.after(ttlMs + this.#world.delay(), poll);
   }
 
   #renew(id: bigint): Effect {
-    const lease = this.#twin.leases.find((each) => each.id === id);
-    const { revision } = this.#twin;
+    const lease = this.#model.leases.find((each) => each.id === id);
+    const { revision } = this.#model;
     if (lease === undefined) return { answer: { revision, ttlMs: 0 } };
     this.#deadlines.set(id, this.#world.now + lease.ttlMs);
     return { answer: { revision, ttlMs: lease.ttlMs } };

@@ -1,12 +1,12 @@
-/** Breaches of what leases promise. */
+/** Mutations that violate the guarantees of leases. */
 import type { Delivered, HistoryEvent } from "../../../src/testing/checker/history/history.ts";
-import { answering, one, pairs } from "./edit.ts";
+import { withResult, pickOne, pairs } from "./edit.ts";
 import type { Mutation } from "./mutations.ts";
 
-const MUCH_MS = 100_000;
+const LONG_TTL_MS = 100_000;
 
-/** Ids that were revoked on purpose, or may have been. */
-function revoked(events: readonly HistoryEvent[]): ReadonlySet<bigint> {
+/** Returns the ids of the leases that a client tried to revoke. */
+function revokedIds(events: readonly HistoryEvent[]): ReadonlySet<bigint> {
   return new Set(
     events.flatMap((event) =>
       event.type === "invoke" && event.call.kind === "leaseRevoke" ? [event.call.id] : [],
@@ -14,7 +14,7 @@ function revoked(events: readonly HistoryEvent[]): ReadonlySet<bigint> {
   );
 }
 
-/** Whether an operation may have happened unknown to everybody. */
+/** Reports whether any operation other than a campaign has an unknown outcome. */
 function isLossy(events: readonly HistoryEvent[]): boolean {
   const ended = new Set(
     events.flatMap((event) =>
@@ -26,8 +26,13 @@ function isLossy(events: readonly HistoryEvent[]): boolean {
   );
 }
 
-/** Deletes of leases' keys that watches told and no answered operation made: by revision, keys with their lease. */
-function ends(events: readonly HistoryEvent[]): ReadonlyMap<number, ReadonlyMap<string, bigint>> {
+/**
+ * Finds lease expiries, which appear as watched deletes that no completed operation caused. Returns
+ * the deleted keys and their leases by revision.
+ */
+function findExpiries(
+  events: readonly HistoryEvent[],
+): ReadonlyMap<number, ReadonlyMap<string, bigint>> {
   const made = new Set(
     pairs(events, "put", "txn", "deleteRange", "leaseRevoke").map(({ answer }) => answer.revision),
   );
@@ -45,27 +50,29 @@ function ends(events: readonly HistoryEvent[]): ReadonlyMap<number, ReadonlyMap<
 
 export const LEASE_MUTATIONS: readonly Mutation[] = [
   {
-    name: "a lease that ended before its time",
+    name: "a lease that expired early",
     check: "lease",
     apply(events, chance) {
       if (isLossy(events)) return undefined;
-      const wanted = revoked(events);
-      const gone = new Set([...ends(events).values()].flatMap((keys) => [...keys.values()]));
+      const wanted = revokedIds(events);
+      const gone = new Set(
+        [...findExpiries(events).values()].flatMap((keys) => [...keys.values()]),
+      );
       const grants = pairs(events, "leaseGrant").filter(
         ({ answer }) => gone.has(answer.id) && !wanted.has(answer.id),
       );
-      const grant = one(grants, chance);
-      return grant && answering(events, grant, { ...grant.answer, ttlMs: MUCH_MS });
+      const grant = pickOne(grants, chance);
+      return grant && withResult(events, grant, { ...grant.answer, ttlMs: LONG_TTL_MS });
     },
   },
   {
-    name: "a lease that was said to be gone before its time",
+    name: "a keep-alive that reports a live lease as expired",
     check: "lease",
     apply(events, chance) {
-      const wanted = revoked(events);
+      const wanted = revokedIds(events);
       const alive = pairs(events, "leaseKeepAlive").filter(({ invoke, answer, from, to }) => {
         const { id } = invoke.call;
-        const told = (events[to] as HistoryEvent).at;
+        const repliedAt = (events[to] as HistoryEvent).at;
         const renewed = pairs(events, "leaseGrant", "leaseKeepAlive").some((other) => {
           const same = "id" in other.answer ? other.answer.id === id : other.invoke.call.id === id;
           const sent = (events[other.from] as HistoryEvent).at;
@@ -74,13 +81,13 @@ export const LEASE_MUTATIONS: readonly Mutation[] = [
             other.from !== from &&
             other.from < to &&
             other.answer.ttlMs > 0 &&
-            sent + other.answer.ttlMs > told
+            sent + other.answer.ttlMs > repliedAt
           );
         });
         return answer.ttlMs > 0 && !wanted.has(id) && renewed;
       });
-      const found = one(alive, chance);
-      return found && answering(events, found, { ...found.answer, ttlMs: 0 });
+      const found = pickOne(alive, chance);
+      return found && withResult(events, found, { ...found.answer, ttlMs: 0 });
     },
   },
   {
@@ -88,11 +95,11 @@ export const LEASE_MUTATIONS: readonly Mutation[] = [
     check: "watch",
     apply(events, chance) {
       if (isLossy(events)) return undefined;
-      const several = [...ends(events)].filter(([, keys]) => keys.size > 1);
-      const found = one(several, chance);
+      const several = [...findExpiries(events)].filter(([, keys]) => keys.size > 1);
+      const found = pickOne(several, chance);
       if (found === undefined) return undefined;
       const [revision, keys] = found;
-      const left = one([...keys.keys()], chance);
+      const left = pickOne([...keys.keys()], chance);
       const seen = (batch: Delivered): Delivered => ({
         ...batch,
         events: batch.events.filter(({ kv }) => kv.modRevision !== revision || kv.key !== left),

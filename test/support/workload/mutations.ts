@@ -1,10 +1,12 @@
 /**
- * Ways to spoil a right history, so that a checker can be asked whether it notices.
+ * Mutations that make a valid history invalid, to test that the checker detects the violation.
  *
- * Invariant: I1 each leaves a history that no correct system can give, whatever the rest of it is; where that cannot be
- * done it gives undefined.
- * Source: DeMillo, Lipton and Sayward, "Hints on Test Data Selection" (1978), for mutants; the breaches are those of
- * etcd's and Jepsen's reports.
+ * Invariants:
+ * - I1 A mutation returns a history that no correct system can produce, or `undefined` if it does
+ *   not apply.
+ *
+ * Sources: DeMillo, Lipton and Sayward, "Hints on Test Data Selection" (1978), for mutation
+ * testing. The violations come from etcd's and Jepsen's published analyses.
  */
 import type { Prng } from "../../../src/base/prng.ts";
 import type { CheckName } from "../../../src/testing/checker/verdict.ts";
@@ -16,7 +18,7 @@ import { WATCH_MUTATIONS } from "./watch-mutations.ts";
 
 export interface Mutation {
   readonly name: string;
-  /** The check that must notice. */
+  /** The check that must detect the mutation. */
   readonly check: CheckName;
   apply(events: readonly HistoryEvent[], chance: Prng): readonly HistoryEvent[] | undefined;
 }

@@ -1,13 +1,13 @@
 /**
- * Processes that take turns in owning a lock or leading, lose what they own when they pause, and write to a resource that
- * checks tokens; others observe who leads.
+ * Generates lock and election histories. Processes take turns as the holder and write to a resource
+ * that checks fencing tokens. A paused holder loses its lock. Other processes observe the leader.
  */
 import type { Effect, World } from "./world.ts";
 
-interface Place {
+interface Contender {
   readonly process: string;
   readonly place: number;
-  /** Told when it owns. */
+  /** Called when the process becomes the holder. */
   served: () => void;
 }
 
@@ -19,8 +19,8 @@ export interface OwnersOptions {
 export class Owners {
   readonly #world: World;
   readonly #options: OwnersOptions;
-  /** The first one owns. */
-  #line: Place[] = [];
+  /** The first entry is the holder, and the rest are waiters. */
+  #queue: Contender[] = [];
   #revision = 1;
   #guard: { readonly token: number; readonly holder: string } = { token: 0, holder: "" };
 
@@ -29,7 +29,7 @@ export class Owners {
     this.#options = options;
   }
 
-  /** Starts a process that tries to own `times` times. */
+  /** Starts a process that makes `times` attempts to become the holder. */
   process(process: string, times: number): void {
     const next = (left: number): void => {
       if (left > 0)
@@ -41,61 +41,66 @@ export class Owners {
   observer(process: string, times: number): void {
     const { name, primitive } = this.#options;
     if (primitive !== "election") return;
-    const look = (left: number): void => {
+    const poll = (left: number): void => {
       if (left === 0) return;
-      const token = this.#line[0]?.place ?? null;
+      const token = this.#queue[0]?.place ?? null;
       this.#world.after(this.#world.delay(), () => {
         this.#world.record({ type: "observed", process, stream: `s-${process}`, name, token });
-        look(left - 1);
+        poll(left - 1);
       });
     };
-    this.#world.after(this.#world.delay(), () => look(times));
+    this.#world.after(this.#world.delay(), () => poll(times));
   }
 
-  #leave(mine: Place): boolean {
-    const owned = this.#line[0] === mine;
-    this.#line = this.#line.filter((each) => each !== mine);
-    if (owned) this.#line[0]?.served();
+  #leave(mine: Contender): boolean {
+    const owned = this.#queue[0] === mine;
+    this.#queue = this.#queue.filter((each) => each !== mine);
+    if (owned) this.#queue[0]?.served();
     return owned;
   }
 
   #turn(process: string, done: () => void): void {
     const world = this.#world;
     const { name, primitive } = this.#options;
-    const mine: Place = { process, place: 0, served: () => {} };
+    const mine: Contender = { process, place: 0, served: () => {} };
     const answer = world.begin(process, {
       kind: primitive === "lock" ? "acquire" : "campaign",
       name,
     });
     world.after(world.delay(), () => {
-      if (this.#line.length > 0 && world.percent(30)) {
+      if (this.#queue.length > 0 && world.percent(30)) {
         world.after(world.delay(), () => {
           answer({ answer: { token: null } });
           done();
         });
         return;
       }
-      const own: Place = Object.assign(mine, { place: ++this.#revision });
+      const own: Contender = Object.assign(mine, { place: ++this.#revision });
       const owns = (): void => this.#owns(process, own, answer, done);
       own.served = owns;
-      this.#line.push(own);
-      if (this.#line[0] === own) owns();
+      this.#queue.push(own);
+      if (this.#queue[0] === own) owns();
     });
   }
 
-  #owns(process: string, mine: Place, answer: (came: Effect) => void, done: () => void): void {
+  #owns(
+    process: string,
+    mine: Contender,
+    answer: (outcome: Effect) => void,
+    done: () => void,
+  ): void {
     const world = this.#world;
     const { name } = this.#options;
     const token = mine.place;
     if (!world.lossless && world.percent(8)) {
-      // Its answer is lost and it crashes: the session ends by itself.
+      // The reply is lost and the process crashes. Its session expires later.
       world.after(world.delay() * 4, () => void this.#leave(mine));
       return;
     }
     world.after(world.delay(), () => {
       answer({ answer: { token, place: mine.place } });
       if (world.percent(20)) {
-        // It pauses; its session ends meanwhile.
+        // The holder pauses, and its session expires during the pause.
         world.after(world.delay() * 3, () => void this.#leave(mine));
         world.after(world.delay() * 3 + 40, () => {
           if (world.percent(50)) world.record({ type: "lost", process, name, token });
@@ -109,7 +114,7 @@ export class Owners {
     });
   }
 
-  #release(process: string, mine: Place, done: () => void): void {
+  #release(process: string, mine: Contender, done: () => void): void {
     const { name, primitive } = this.#options;
     const kind = primitive === "lock" ? "release" : "resign";
     const call = { kind, name, token: mine.place } as const;
@@ -119,7 +124,7 @@ export class Owners {
       return { answer: { held: this.#leave(mine) } };
     };
     this.#world.call(process, call, leave, () => {
-      // Lost on the way, it is told again, or the session ends.
+      // If the release was lost, a retry or the session's expiry frees the lock later.
       if (!left) this.#world.after(this.#world.delay(), () => void this.#leave(mine));
       done();
     });

@@ -1,10 +1,18 @@
-/** Breaches of exclusion, of tokens, and of what a resource that checks them accepts. */
+/** Mutations that violate mutual exclusion, token order or fencing. */
 import type { HistoryEvent, Observed } from "../../../src/testing/checker/history/history.ts";
-import { answering, movedBehind, one, type Pair, pairs, replaced, two } from "./edit.ts";
+import {
+  withResult,
+  moveAfter,
+  pickOne,
+  type Pair,
+  pairs,
+  replaceEvent,
+  pickPair,
+} from "./edit.ts";
 import type { Mutation } from "./mutations.ts";
 
-/** Above every token of a history. */
-const MUCH = 1_000_000;
+/** Greater than every token in a history. */
+const UNUSED_TOKEN = 1_000_000;
 
 type Owner = Pair<"acquire" | "campaign">;
 
@@ -28,7 +36,7 @@ export const OWNERSHIP_MUTATIONS: readonly Mutation[] = [
     apply(events, chance) {
       const all = owners(events);
       const releases = pairs(events, "release", "resign").filter(({ answer }) => answer.held);
-      const able = releases.flatMap((release) => {
+      const candidates = releases.flatMap((release) => {
         const owner = all.find(
           ({ answer, invoke }) =>
             answer.token === release.invoke.call.token &&
@@ -37,53 +45,56 @@ export const OWNERSHIP_MUTATIONS: readonly Mutation[] = [
         const next = owner && all.find((each) => sameName(each, owner) && each.to > release.to);
         return next === undefined ? [] : [{ release, next }];
       });
-      const found = one(able, chance);
-      return found && movedBehind(events, [found.release.from, found.release.to], found.next.to);
+      const found = pickOne(candidates, chance);
+      return found && moveAfter(events, [found.release.from, found.release.to], found.next.to);
     },
   },
   {
-    name: "tokens that go back",
+    name: "tokens that decrease",
     check: "lock",
     apply(events, chance) {
-      const found = two(owners(events), chance, (a, b) => sameName(a, b) && a.to < b.from);
+      const found = pickPair(owners(events), chance, (a, b) => sameName(a, b) && a.to < b.from);
       if (found === undefined) return undefined;
       const [a, b] = found;
-      const swapped = answering(events, a, { token: b.answer.token });
-      return answering(swapped, b, { token: a.answer.token });
+      const swapped = withResult(events, a, { token: b.answer.token });
+      return withResult(swapped, b, { token: a.answer.token });
     },
   },
   {
     name: "one token for two owners",
     check: "lock",
     apply(events, chance) {
-      const found = two(owners(events), chance, sameName);
-      return found && answering(events, found[1], { token: found[0].answer.token });
+      const found = pickPair(owners(events), chance, sameName);
+      return found && withResult(events, found[1], { token: found[0].answer.token });
     },
   },
   {
     name: "a release of a token that nobody got",
     check: "lock",
     apply(events, chance) {
-      const able = pairs(events, "release", "resign").filter(({ answer }) => answer.held);
-      const found = one(able, chance);
+      const candidates = pairs(events, "release", "resign").filter(({ answer }) => answer.held);
+      const found = pickOne(candidates, chance);
       if (found === undefined) return undefined;
       const { invoke, from } = found;
-      return replaced(events, from, { ...invoke, call: { ...invoke.call, token: MUCH } });
+      return replaceEvent(events, from, {
+        ...invoke,
+        call: { ...invoke.call, token: UNUSED_TOKEN },
+      });
     },
   },
   {
     name: "an owner out of turn",
     check: "lock",
     apply(events, chance) {
-      const found = two(owners(events), chance, sameName);
+      const found = pickPair(owners(events), chance, sameName);
       if (found === undefined) return undefined;
       const [a, b] = found;
-      const swapped = answering(events, a, { ...a.answer, place: b.answer.place });
-      return answering(swapped, b, { ...b.answer, place: a.answer.place });
+      const swapped = withResult(events, a, { ...a.answer, place: b.answer.place });
+      return withResult(swapped, b, { ...b.answer, place: a.answer.place });
     },
   },
   {
-    name: "a refusal of what nobody wanted",
+    name: "a refusal of an uncontended lock",
     check: "lock",
     apply(events) {
       const { at } = events.at(-1) as HistoryEvent;
@@ -97,21 +108,21 @@ export const OWNERSHIP_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
-    name: "observations that go back",
+    name: "leaders observed in the wrong order",
     check: "lock",
     apply(events, chance) {
       const seen = events.filter(
         (event): event is Observed => event.type === "observed" && event.token !== null,
       );
-      const found = two(
+      const found = pickPair(
         seen,
         chance,
         (a, b) => a.stream === b.stream && (a.token as number) < (b.token as number),
       );
       if (found === undefined) return undefined;
       const [a, b] = found;
-      const once = replaced(events, events.indexOf(a), { ...a, token: b.token });
-      return replaced(once, events.indexOf(b), { ...b, token: a.token });
+      const once = replaceEvent(events, events.indexOf(a), { ...a, token: b.token });
+      return replaceEvent(once, events.indexOf(b), { ...b, token: a.token });
     },
   },
   {
@@ -119,7 +130,7 @@ export const OWNERSHIP_MUTATIONS: readonly Mutation[] = [
     check: "resource",
     apply(events, chance) {
       const high = guarded(events, true);
-      const able = guarded(events, false).filter(({ invoke, from }) =>
+      const candidates = guarded(events, false).filter(({ invoke, from }) =>
         high.some(
           (other) =>
             other.to < from &&
@@ -127,15 +138,15 @@ export const OWNERSHIP_MUTATIONS: readonly Mutation[] = [
             other.invoke.call.token > invoke.call.token,
         ),
       );
-      const found = one(able, chance);
-      return found && answering(events, found, { accepted: true });
+      const found = pickOne(candidates, chance);
+      return found && withResult(events, found, { accepted: true });
     },
   },
   {
-    name: "a resource that accepts one token of two holders",
+    name: "a resource that accepts one token from two holders",
     check: "resource",
     apply(events, chance) {
-      const found = two(
+      const found = pickPair(
         guarded(events, true),
         chance,
         (a, b) =>
@@ -144,11 +155,11 @@ export const OWNERSHIP_MUTATIONS: readonly Mutation[] = [
       );
       if (found === undefined) return undefined;
       const { invoke, from } = found[1];
-      return replaced(events, from, { ...invoke, call: { ...invoke.call, holder: "another" } });
+      return replaceEvent(events, from, { ...invoke, call: { ...invoke.call, holder: "another" } });
     },
   },
   {
-    name: "a resource that refuses what it must accept",
+    name: "a resource that rejects the highest token",
     check: "resource",
     apply(events, chance) {
       const all = pairs(events, "guarded");
@@ -162,11 +173,11 @@ export const OWNERSHIP_MUTATIONS: readonly Mutation[] = [
               : [],
           ),
         );
-      const able = all.filter(
+      const candidates = all.filter(
         ({ invoke: { call }, answer }) => answer.accepted && call.token === highest(call.resource),
       );
-      const found = one(able, chance);
-      return found && answering(events, found, { accepted: false });
+      const found = pickOne(candidates, chance);
+      return found && withResult(events, found, { accepted: false });
     },
   },
 ];

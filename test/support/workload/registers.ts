@@ -21,7 +21,7 @@ export class RegisterClients {
       this.#world.call(
         process,
         call,
-        () => this.#carryOut(call),
+        () => this.#execute(call),
         () => this.#world.after(this.#world.delay(), () => next(left - 1)),
       );
     };
@@ -38,7 +38,7 @@ export class RegisterClients {
     return { kind: "append", key, value: "+" };
   }
 
-  #carryOut(call: RegisterCall): Effect {
+  #execute(call: RegisterCall): Effect {
     const key = call.key ?? "";
     const held = this.#values.get(key) ?? null;
     switch (call.kind) {

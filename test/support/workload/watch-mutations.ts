@@ -1,70 +1,72 @@
-/** Breaches of what watches promise. */
+/** Mutations that violate the guarantees of watches. */
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { WatchEvent } from "../../../src/contract/keyspace.ts";
 import type {
   Delivered,
   HistoryEvent,
-  WatchAsked,
+  WatchRequested,
 } from "../../../src/testing/checker/history/history.ts";
-import { movedBehind, one, pairs, replaced, two } from "./edit.ts";
+import { moveAfter, pickOne, pairs, replaceEvent, pickPair } from "./edit.ts";
 import type { Mutation } from "./mutations.ts";
 
 const NEVER = utf8("never written");
 
 /** One event of one batch. */
-interface Told {
+interface DeliveredEvent {
   readonly batch: Delivered;
   readonly at: number;
   readonly event: WatchEvent;
-  /** Index of the batch among the events. */
+  /** The index of the batch in the history. */
   readonly index: number;
 }
 
-function told(events: readonly HistoryEvent[]): readonly Told[] {
+function deliveredEvents(events: readonly HistoryEvent[]): readonly DeliveredEvent[] {
   return events.flatMap((batch, index) =>
     batch.type === "batch" ? batch.events.map((event, at) => ({ batch, at, event, index })) : [],
   );
 }
 
-/** Events of revisions that an answered write made, so that they are beyond doubt. */
-function certain(events: readonly HistoryEvent[]): readonly Told[] {
+/** Returns the delivered put events that belong to an acknowledged write. */
+function acknowledgedEvents(events: readonly HistoryEvent[]): readonly DeliveredEvent[] {
   const made = new Set(pairs(events, "put", "txn").map(({ answer }) => answer.revision));
-  return told(events).filter(({ event }) => event.kind === "put" && made.has(event.kv.modRevision));
+  return deliveredEvents(events).filter(
+    ({ event }) => event.kind === "put" && made.has(event.kv.modRevision),
+  );
 }
 
-function with_(batch: Delivered, events: readonly WatchEvent[]): Delivered {
+function withEvents(batch: Delivered, events: readonly WatchEvent[]): Delivered {
   return { ...batch, events };
 }
 
-function changed(
+function replaceWatchEvent(
   events: readonly HistoryEvent[],
-  { batch, at, index }: Told,
+  { batch, at, index }: DeliveredEvent,
   event: WatchEvent,
 ): readonly HistoryEvent[] {
   const own = batch.events.map((each, place) => (place === at ? event : each));
-  return replaced(events, index, with_(batch, own));
+  return replaceEvent(events, index, withEvents(batch, own));
 }
 
-function asked(events: readonly HistoryEvent[], watch: string): WatchAsked {
-  return events.find((event) => event.type === "watch" && event.watch === watch) as WatchAsked;
+function watchRequest(events: readonly HistoryEvent[], watch: string): WatchRequested {
+  return events.find((event) => event.type === "watch" && event.watch === watch) as WatchRequested;
 }
 
-function isWhole({ batch }: Told): boolean {
+function isUnfragmented({ batch }: DeliveredEvent): boolean {
   return batch.partial !== true;
 }
 
 export const WATCH_MUTATIONS: readonly Mutation[] = [
   {
-    name: "an event that was not told",
+    name: "an event that was not delivered",
     check: "watch",
     apply(events, chance) {
-      const found = one(certain(events).filter(isWhole), chance);
+      const found = pickOne(acknowledgedEvents(events).filter(isUnfragmented), chance);
       if (found === undefined) return undefined;
       const { batch, at, index } = found;
-      return replaced(
+      return replaceEvent(
         events,
         index,
-        with_(
+        withEvents(
           batch,
           batch.events.filter((_, place) => place !== at),
         ),
@@ -72,22 +74,22 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
-    name: "an event that was told twice",
+    name: "an event that was delivered twice",
     check: "watch",
     apply(events, chance) {
-      const found = one(told(events), chance);
+      const found = pickOne(deliveredEvents(events), chance);
       if (found === undefined) return undefined;
       const { batch, at, index, event } = found;
       const own = [...batch.events.slice(0, at), event, ...batch.events.slice(at)];
-      return replaced(events, index, with_(batch, own));
+      return replaceEvent(events, index, withEvents(batch, own));
     },
   },
   {
     name: "two events in the wrong order",
     check: "watch",
     apply(events, chance) {
-      const found = two(
-        told(events).filter(isWhole),
+      const found = pickPair(
+        deliveredEvents(events).filter(isUnfragmented),
         chance,
         (a, b) => a.index === b.index && a.event.kv.modRevision < b.event.kv.modRevision,
       );
@@ -96,48 +98,48 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
       const own = [...a.batch.events];
       own[a.at] = b.event;
       own[b.at] = a.event;
-      return replaced(events, a.index, with_(a.batch, own));
+      return replaceEvent(events, a.index, withEvents(a.batch, own));
     },
   },
   {
-    name: "the events of a transaction split",
+    name: "a transaction split across two batches",
     check: "watch",
     apply(events, chance) {
-      const found = two(
-        told(events).filter(isWhole),
+      const found = pickPair(
+        deliveredEvents(events).filter(isUnfragmented),
         chance,
         (a, b) => a.index === b.index && a.event.kv.modRevision === b.event.kv.modRevision,
       );
       if (found === undefined) return undefined;
       const [{ batch, at, index, event }] = found;
       const first = batch.events.slice(0, at + 1);
-      const rest = with_(batch, batch.events.slice(at + 1));
+      const rest = withEvents(batch, batch.events.slice(at + 1));
       const { modRevision: revision } = event.kv;
-      return replaced(events, index, { ...with_(batch, first), revision }, rest);
+      return replaceEvent(events, index, { ...withEvents(batch, first), revision }, rest);
     },
   },
   {
     name: "an event with a value that nobody wrote",
     check: "watch",
     apply(events, chance) {
-      const found = one(certain(events), chance);
+      const found = pickOne(acknowledgedEvents(events), chance);
       if (found === undefined) return undefined;
       const { event } = found;
-      return changed(events, found, { ...event, kv: { ...event.kv, value: NEVER } });
+      return replaceWatchEvent(events, found, { ...event, kv: { ...event.kv, value: NEVER } });
     },
   },
   {
     name: "an event with a wrong previous value",
     check: "watch",
     apply(events, chance) {
-      const found = one(
-        told(events).filter(({ event }) => event.prevKv !== undefined),
+      const found = pickOne(
+        deliveredEvents(events).filter(({ event }) => event.prevKv !== undefined),
         chance,
       );
       if (found?.event.prevKv === undefined) return undefined;
       const { event } = found;
       const prevKv = { ...found.event.prevKv, value: NEVER };
-      return changed(events, found, { ...event, prevKv });
+      return replaceWatchEvent(events, found, { ...event, prevKv });
     },
   },
   {
@@ -147,20 +149,20 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
       const compacted = events.some(
         (event) => event.type === "invoke" && event.call.kind === "compact",
       );
-      const found = one(
-        certain(events).filter(({ event }) => event.prevKv !== undefined),
+      const found = pickOne(
+        acknowledgedEvents(events).filter(({ event }) => event.prevKv !== undefined),
         chance,
       );
       if (found === undefined || compacted) return undefined;
       const { kind, kv } = found.event;
-      return changed(events, found, { kind, kv });
+      return replaceWatchEvent(events, found, { kind, kv });
     },
   },
   {
-    name: "progress that was told too early",
+    name: "progress that was reported too early",
     check: "watch",
     apply(events, chance) {
-      const found = one(told(events), chance);
+      const found = pickOne(deliveredEvents(events), chance);
       if (found === undefined) return undefined;
       const { batch, event, index } = found;
       const { modRevision: revision } = event.kv;
@@ -171,50 +173,53 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
         revision,
         events: [],
       };
-      return replaced(events, index, early, batch);
+      return replaceEvent(events, index, early, batch);
     },
   },
   {
-    name: "a watch that goes on one revision too late",
+    name: "a watch that resumes one revision too late",
     check: "watch",
     apply(events, chance) {
       const resumed = events.filter(
-        (event): event is WatchAsked =>
+        (event): event is WatchRequested =>
           event.type === "watch" && event.resumes !== undefined && event.from !== undefined,
       );
-      const found = one(resumed, chance);
+      const found = pickOne(resumed, chance);
       if (found?.from === undefined) return undefined;
       const from = found.from + 1;
       const without = events.map((event) =>
         event.type === "batch" && event.watch === found.watch
-          ? with_(
+          ? withEvents(
               event,
               event.events.filter(({ kv }) => kv.modRevision >= from),
             )
           : event,
       );
-      return replaced(without, events.indexOf(found), { ...found, from });
+      return replaceEvent(without, events.indexOf(found), { ...found, from });
     },
   },
   {
     name: "an event of a key outside of the range",
     check: "watch",
     apply(events, chance) {
-      const narrow = told(events).filter(
-        ({ batch }) => asked(events, batch.watch).end === undefined,
+      const narrow = deliveredEvents(events).filter(
+        ({ batch }) => watchRequest(events, batch.watch).end === undefined,
       );
-      const found = one(narrow, chance);
+      const found = pickOne(narrow, chance);
       if (found === undefined) return undefined;
       const { event } = found;
-      return changed(events, found, { ...event, kv: { ...event.kv, key: utf8("elsewhere") } });
+      return replaceWatchEvent(events, found, {
+        ...event,
+        kv: { ...event.kv, key: utf8("elsewhere") },
+      });
     },
   },
   {
-    name: "an event that came before its write was asked for",
+    name: "an event delivered before its write was requested",
     check: "keyspace",
     apply(events, chance) {
       const puts = pairs(events, "put");
-      const able = told(events).flatMap(({ batch, event, index }) => {
+      const candidates = deliveredEvents(events).flatMap(({ batch, event, index }) => {
         const put = puts.find(({ answer }) => answer.revision === event.kv.modRevision);
         const opened = events.findIndex(
           (each) => each.type === "watching" && each.watch === batch.watch,
@@ -226,8 +231,8 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
           ? [{ index, behind: put.from - 1 }]
           : [];
       });
-      const found = one(able, chance);
-      return found && movedBehind(events, [found.index], found.behind);
+      const found = pickOne(candidates, chance);
+      return found && moveAfter(events, [found.index], found.behind);
     },
   },
 ];

@@ -1,5 +1,6 @@
 /**
- * A simulated watch: it lags, tells progress, splits batches at revisions or, if asked, within one, breaks and resumes.
+ * A simulated watch that lags, reports progress, disconnects and resumes. It splits batches between
+ * revisions, and also within a revision if `fragment` is set.
  */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { WatchEvent } from "../../../src/contract/keyspace.ts";
@@ -17,32 +18,32 @@ export interface WatcherOptions {
 
 export class Watcher {
   readonly #world: World;
-  readonly #twin: ReferenceModel;
+  readonly #model: ReferenceModel;
   readonly #newName: () => string;
   readonly #options: WatcherOptions;
   #name = "";
-  /** Everything up to here was delivered. */
+  /** The last fully delivered revision. */
   #at = 0;
 
-  constructor(world: World, twin: ReferenceModel, newName: () => string, options: WatcherOptions) {
+  constructor(world: World, model: ReferenceModel, newName: () => string, options: WatcherOptions) {
     this.#world = world;
-    this.#twin = twin;
+    this.#model = model;
     this.#newName = newName;
     this.#options = options;
   }
 
   start(batches: number): void {
-    this.#world.after(this.#world.delay(), () => this.#ask(batches, undefined));
+    this.#world.after(this.#world.delay(), () => this.#open(batches, undefined));
   }
 
-  #ask(left: number, resumes: string | undefined): void {
+  #open(left: number, resumes: string | undefined): void {
     const watch = this.#newName();
     this.#name = watch;
     const past = this.#world.percent(30) ? 1 : undefined;
     const from = resumes === undefined ? past : this.#at + 1;
     this.#world.record({ type: "watch", watch, ...this.#options, from, resumes });
     this.#world.after(this.#world.delay(), () => {
-      const { revision } = this.#twin;
+      const { revision } = this.#model;
       this.#at = from === undefined ? revision : from - 1;
       this.#world.after(this.#world.delay(), () => {
         this.#world.record({ type: "watching", watch, revision });
@@ -57,19 +58,19 @@ export class Watcher {
     if (world.percent(12)) {
       const watch = this.#name;
       world.record({ type: "watch-ended", watch, code: "UNAVAILABLE" });
-      world.after(world.delay(), () => this.#ask(left - 1, watch));
+      world.after(world.delay(), () => this.#open(left - 1, watch));
       return;
     }
-    const to = this.#at + world.chance.below(this.#twin.revision - this.#at + 1);
-    this.#tell(to);
+    const to = this.#at + world.chance.below(this.#model.revision - this.#at + 1);
+    this.#sendBatch(to);
     world.after(world.delay() * 2, () => this.#deliver(left - 1));
   }
 
-  #tell(to: number): void {
+  #sendBatch(to: number): void {
     if (to <= this.#at && !this.#world.percent(20)) return;
     const request = { ...this.#options, startRevision: this.#at + 1 };
-    const events = this.#twin
-      .watched(request, this.#at + 1)
+    const events = this.#model
+      .watchEvents(request, this.#at + 1)
       .filter(({ kv }) => kv.modRevision <= to);
     const watch = this.#name;
     const parts = this.#options.fragment ? this.#split(events) : [];
@@ -80,7 +81,7 @@ export class Watcher {
     this.#at = to;
   }
 
-  /** All but the last event one by one. */
+  /** Returns one fragment for each event except the last. */
   #split(events: readonly WatchEvent[]): readonly (readonly [readonly WatchEvent[], number])[] {
     return events.slice(0, -1).map((event) => [[event], event.kv.modRevision] as const);
   }

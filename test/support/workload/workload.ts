@@ -1,8 +1,9 @@
 /**
- * Histories that are right, by seed: a simulated store with concurrent clients, lost answers, watches, leases, owners and
- * members. A checker must call each of them valid, and a mutated one invalid.
+ * Generates a valid history from a seed, with concurrent clients, lost replies, watches, leases,
+ * locks and members. The checker must accept each history and reject its mutations. The store is
+ * `reference-model.ts`.
  *
- * Source: Jepsen's generators for the shape; the store is `keyspace-twin.ts`.
+ * Source: the structure follows Jepsen's generators.
  */
 import type { HistoryEvent } from "../../../src/testing/checker/history/history.ts";
 import { KeyspaceClients } from "./keyspace-clients.ts";
@@ -12,17 +13,17 @@ import { World } from "./world.ts";
 
 export interface WorkloadOptions {
   readonly seed: number;
-  /** Whether every call gets its answer; default false. */
+  /** If true, every call gets a reply. Defaults to false. */
   readonly lossless?: boolean | undefined;
-  /** Whether most calls on the keyspace have to do with leases; default false. */
+  /** If true, most keyspace calls involve leases. Defaults to false. */
   readonly leasing?: boolean | undefined;
-  /** Calls of each client; default 8. */
+  /** The number of calls per client. Defaults to 8. */
   readonly calls?: number | undefined;
-  /** Clients of each kind; default 3. */
+  /** The number of clients of each kind. Defaults to 3. */
   readonly clients?: number | undefined;
 }
 
-/** The events of one right history. */
+/** Returns the events of one valid history. */
 export function validHistory(options: WorkloadOptions): readonly HistoryEvent[] {
   const { seed, lossless = false, leasing = false, calls = 8, clients = 3 } = options;
   const world = new World({ seed, lossless });

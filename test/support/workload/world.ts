@@ -1,14 +1,18 @@
 /**
- * The stage of a simulated history: virtual time, seeded chance, and the recorder that sees calls begin and end.
+ * The simulation behind a generated history: simulated time, a seeded random generator and an event
+ * recorder.
  *
- * Invariants: I1 a seed gives one history. I2 what is recorded is in the order in which it happened. I3 a call takes effect
- * between its invocation and its return; one whose answer is lost at any time after its invocation, or never.
+ * Invariants:
+ * - I1 The same seed gives the same history.
+ * - I2 Events are recorded in the order in which they happen.
+ * - I3 A call takes effect between its invocation and its return. A call without a reply may also
+ *   take effect later, or never.
  */
 import { type Prng, prng } from "../../../src/base/prng.ts";
 import type { Answer, Call } from "../../../src/testing/checker/history/calls.ts";
 import type { HistoryEvent } from "../../../src/testing/checker/history/history.ts";
 
-/** What the simulated object says: an answer, or why it refused. */
+/** The outcome of a call: a result or an error code. */
 export type Effect = { readonly answer: Answer } | { readonly code: string };
 
 interface Action {
@@ -17,17 +21,17 @@ interface Action {
   run(): void;
 }
 
-/** An event before it has its time. */
+/** An event without its timestamp. */
 type Untimed<E> = E extends unknown ? Omit<E, "at"> : never;
 
 export interface WorldOptions {
   readonly seed: number;
-  /** Whether every call gets its answer. */
+  /** If true, every call gets a reply. */
   readonly lossless: boolean;
 }
 
 const DELAY_MS = 12;
-const PATIENCE_MS = 40;
+const TIMEOUT_MS = 40;
 const ODDS = 100;
 
 export class World {
@@ -62,17 +66,18 @@ export class World {
   }
 
   /**
-   * Carries out a call: `effect` happens at some moment in between, `next` when the caller goes on, with the answer if there
-   * was one.
+   * Simulates a call. Runs `effect` when the call takes effect, and `next` when the client
+   * continues. `next` receives the result, if there is one.
    */
   call(process: string, call: Call, effect: () => Effect, next: (answer?: Answer) => void): void {
     const op = ++this.#ops;
     this.record({ type: "invoke", process, op, call });
     const fate = this.lossless ? ODDS : this.chance.below(ODDS);
     if (fate < 10) {
-      // Lost on its way there, or its answer on its way back; sometimes it is late.
+      // The request or its reply is lost. The call may still take effect, sometimes after the
+      // timeout.
       if (this.percent(60)) this.after(this.delay() * this.chance.pick([1, 1, 8]), effect);
-      this.after(PATIENCE_MS, () => {
+      this.after(TIMEOUT_MS, () => {
         if (this.percent(80)) this.record({ type: "indefinite", op, code: "TIMEOUT" });
         next();
       });
@@ -86,23 +91,23 @@ export class World {
       return;
     }
     this.after(this.delay(), () => {
-      const came = effect();
+      const outcome = effect();
       this.after(this.delay(), () => {
-        if ("code" in came) this.record({ type: "definite", op, code: came.code });
-        else this.record({ type: "answer", op, answer: came.answer });
-        next("code" in came ? undefined : came.answer);
+        if ("code" in outcome) this.record({ type: "definite", op, code: outcome.code });
+        else this.record({ type: "answer", op, answer: outcome.answer });
+        next("code" in outcome ? undefined : outcome.answer);
       });
     });
   }
 
-  /** An operation whose answer comes when somebody else lets it. Gives how to record it. */
-  begin(process: string, call: Call): (came: Effect) => void {
+  /** Records the start of a blocking call. Returns a function that records its outcome. */
+  begin(process: string, call: Call): (outcome: Effect) => void {
     const op = ++this.#ops;
     this.record({ type: "invoke", process, op, call });
-    return (came) =>
-      "code" in came
-        ? this.record({ type: "definite", op, code: came.code })
-        : this.record({ type: "answer", op, answer: came.answer });
+    return (outcome) =>
+      "code" in outcome
+        ? this.record({ type: "definite", op, code: outcome.code })
+        : this.record({ type: "answer", op, answer: outcome.answer });
   }
 
   /** Runs until nothing is left to do. */

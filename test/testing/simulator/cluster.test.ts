@@ -1,4 +1,7 @@
-/** Worlds of several servers: who leads, what clients notice, what is found wrong, and how its history is told. */
+/**
+ * Tests simulations with several servers: leader changes, their effect on clients, and the recorded
+ * history.
+ */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
@@ -6,9 +9,9 @@ import type { Quorate } from "../../../src/sdk/index.ts";
 import type { SimulateOptions, Simulated, World } from "../../../src/testing/index.ts";
 import { simulate } from "../../../src/testing/index.ts";
 import type { Outcome } from "../../../src/testing/run.ts";
-import { owning } from "../../../src/testing/ownership.ts";
+import { withRecordedHold } from "../../../src/testing/ownership.ts";
 import { runPlan } from "../../../src/testing/run.ts";
-import { JUDGED, workload } from "../../../src/testing/workload.ts";
+import { HISTORY_HEADER, workload } from "../../../src/testing/workload.ts";
 import { check } from "../../../src/testing/checker/check.ts";
 import { readLines } from "../../../src/testing/checker/history/lines.ts";
 import type { Fault, FaultKind, Plan } from "../../../src/testing/simulator/plan.ts";
@@ -20,8 +23,8 @@ function put(q: Quorate, value: number): Promise<unknown> {
   return q.commitment.keyspace.call(request, { timeoutMs: 20_000 });
 }
 
-/** A client that holds a lock and writes ten times a second while `disturb` does what it does. */
-async function through(disturb: (world: World) => Promise<void>): Promise<Simulated> {
+/** Runs `disturb` while a client holds a lock and writes ten times a second. */
+async function withWritingClient(disturb: (world: World) => Promise<void>): Promise<Simulated> {
   return await simulate(QUIET, async (world) => {
     let isOver = false;
     const client = world.process("a", async ({ q }) => {
@@ -46,13 +49,13 @@ async function through(disturb: (world: World) => Promise<void>): Promise<Simula
 }
 
 describe("several servers", { timeout: 300_000 }, () => {
-  test("[SIM-LEAD-1] a crash of the leader is a change of leader, which a session outlives; one of a follower is none (1 client, 3 servers)", async () => {
-    const changed = await through(async (world) => {
+  test("[SIM-LEAD-1] a session survives server crashes, and only a leader crash counts as a leader change", async () => {
+    const changed = await withWritingClient(async (world) => {
       world.fault.crash("leader", { forMs: 6_000 });
       await world.sleep(4_000);
     });
     assert.equal(changed.leaderChanges, 1);
-    const kept = await through(async (world) => {
+    const kept = await withWritingClient(async (world) => {
       world.fault.transfer("server-1");
       await world.sleep(2_000);
       for (const name of ["server-2", "server-3"]) {
@@ -60,20 +63,20 @@ describe("several servers", { timeout: 300_000 }, () => {
         await world.sleep(3_000);
       }
     });
-    assert.ok(kept.leaderChanges <= 1, "the transfer alone, if it was not the leader already");
+    assert.ok(kept.leaderChanges <= 1, "only the transfer may change the leader");
   });
 
   for (const way of [undefined, "to-server", "from-server"] as const)
-    test(`[SIM-NET-1] a leader that is cut off is replaced: ${way ?? "both ways"} (1 client, 3 servers)`, async () => {
-      const { leaderChanges } = await through(async (world) => {
+    test(`[SIM-NET-1] a partitioned leader is replaced (${way ?? "both ways"})`, async () => {
+      const { leaderChanges } = await withWritingClient(async (world) => {
         world.fault.partition("leader", { forMs: 10_000, way });
         await world.sleep(10_000);
       });
       assert.ok(leaderChanges >= 1);
     });
 
-  test("[SIM-LEAD-1] leadership goes to whom it is handed (1 client, 3 servers)", async () => {
-    const { leaderChanges } = await through(async (world) => {
+  test("[SIM-LEAD-1] each leadership transfer to another server counts as a leader change", async () => {
+    const { leaderChanges } = await withWritingClient(async (world) => {
       for (const name of ["server-1", "server-2", "server-3", "server-1"]) {
         world.fault.transfer(name);
         await world.sleep(2_000);
@@ -82,25 +85,25 @@ describe("several servers", { timeout: 300_000 }, () => {
     assert.ok(leaderChanges >= 3 && leaderChanges <= 4, String(leaderChanges));
   });
 
-  test("[SIM-MEMBER-1] servers are lost for good one after the other and replaced, until none is left of those who began; a lock is held throughout (1 client, 3 servers)", async () => {
+  test("[SIM-MEMBER-1] a lock stays held while all three servers are replaced one by one", async () => {
     const names = ["server-1", "server-2", "server-3"];
-    const { faults } = await through(async (world) => {
+    const { faults } = await withWritingClient(async (world) => {
       for (const name of names) {
         world.fault.replace(name, { afterMs: 500 });
         await world.sleep(6_000);
       }
     });
-    assert.equal(faults, names.length, "each was lost");
+    assert.equal(faults, names.length, "every server must have been replaced");
   });
 
-  test("[SIM-MEMBER-1] a server is not lost while another one is away, nor one that is alone (1, 3 servers)", async () => {
+  test("[SIM-MEMBER-1] replace does nothing if another server is down or there is only one server", async () => {
     const { faults } = await simulate(QUIET, async (world) => {
       await world.sleep(2_000);
       world.fault.crash("server-1", { forMs: 4_000 });
       world.fault.replace("server-2", { afterMs: 500 });
       await world.sleep(6_000);
     });
-    assert.equal(faults, 1, "the crash alone");
+    assert.equal(faults, 1, "only the crash may take effect");
     const lone = await simulate({ ...QUIET, servers: 1 }, async (world) => {
       await world.sleep(1_000);
       world.fault.replace("server", { afterMs: 500 });
@@ -108,7 +111,7 @@ describe("several servers", { timeout: 300_000 }, () => {
     assert.equal(lone.faults, 0);
   });
 
-  test("[SIM-MEMBER-1] [SIM-COMPACT-1] an invalid fault is INVALID: of a server that is not there, of less than nothing (3 servers)", async () => {
+  test("[SIM-MEMBER-1] [SIM-COMPACT-1] a fault with an unknown server or an invalid revision count throws INVALID", async () => {
     await simulate(QUIET, (world) => {
       const invalid = { code: "INVALID" };
       assert.throws(() => world.fault.replace("server-4", { afterMs: 500 }), invalid);
@@ -122,7 +125,7 @@ describe("several servers", { timeout: 300_000 }, () => {
     });
   });
 
-  test("[SIM-COMPACT-1] a watch from before what was forgotten ends with COMPACTED, one from after it tells everything (1 client, 3 servers)", async () => {
+  test("[SIM-COMPACT-1] a watch from a compacted revision fails with COMPACTED, and a later watch gets every event", async () => {
     await simulate(QUIET, async (world) => {
       const following = world.process("a", async ({ q }) => {
         const { keyspace } = q.commitment;
@@ -131,12 +134,12 @@ describe("several servers", { timeout: 300_000 }, () => {
         await world.sleep(1_000);
         const { revision } = await keyspace.call({ kind: "range", key: utf8("k") });
         const from = async (startRevision: number): Promise<readonly string[]> => {
-          const told: string[] = [];
+          const values: string[] = [];
           for await (const { events } of keyspace.watch({ key: utf8("k"), startRevision })) {
-            told.push(...events.map(({ kv }) => String(kv.value)));
-            if (told.length >= revision - startRevision + 1) break;
+            values.push(...events.map(({ kv }) => String(kv.value)));
+            if (values.length >= revision - startRevision + 1) break;
           }
-          return told;
+          return values;
         };
         await assert.rejects(from(revision - 15), { code: "COMPACTED" });
         assert.deepEqual(await from(revision - 3), ["16", "17", "18", "19"]);
@@ -145,12 +148,12 @@ describe("several servers", { timeout: 300_000 }, () => {
     });
   });
 
-  test("[ELE-2] who follows the leader goes on when what it has missed is forgotten (2 clients, 3 servers)", async () => {
+  test("[ELE-2] an election observer continues after the events it missed were compacted", async () => {
     await simulate(QUIET, async (world) => {
       const seen: (string | undefined)[] = [];
       const over = new AbortController();
       const observer = world.process("observer", async ({ q, life }) => {
-        assert.equal(life, 1, "it was not told of a failure");
+        assert.equal(life, 1, "the observer must not fail and restart");
         const leaders = q.election("e").observe({ signal: over.signal });
         for await (const leader of leaders) seen.push(leader?.value);
       });
@@ -172,7 +175,7 @@ describe("several servers", { timeout: 300_000 }, () => {
     });
   });
 
-  test("[SIM-LIVE-2] five servers that lose their power at once serve again and agree (1 client, 5 servers)", async () => {
+  test("[SIM-LIVE-2] five servers that crash at once recover and reach the same state", async () => {
     await simulate({ ...QUIET, servers: 5 }, async (world) => {
       const writing = world.process("a", async ({ q }) => {
         for (let at = 0; at < 40; at++) {
@@ -189,19 +192,24 @@ describe("several servers", { timeout: 300_000 }, () => {
   });
 });
 
-/** The run of the workload through the same fault again and again. */
-function ran(kind: FaultKind, disk: "honest" | "lies", seed: number): Promise<Outcome> {
+/** Runs the workload with eight faults of the same kind. */
+function runWithFaults(kind: FaultKind, disk: "honest" | "lies", seed: number): Promise<Outcome> {
   const faults = Array.from({ length: 8 }, (_, number): Fault => ({
     ...{ number, kind, atMs: 4_000 + 3_000 * number, forMs: 500 },
     ...{ target: number, way: number },
   }));
   const plan: Plan = { seed, servers: 3, clients: 4, faultsMs: 30_000, faults, drawn: 8 };
-  return runPlan(plan, { scenario: workload, calmMs: 120_000, disk, judged: JUDGED });
+  return runPlan(plan, {
+    scenario: workload,
+    calmMs: 120_000,
+    disk,
+    historyHeader: HISTORY_HEADER,
+  });
 }
 
-describe("histories of runs", { timeout: 300_000 }, () => {
-  test("[SIM-HIST-1] of a right run is valid as it is written, and tells of everything there is a check of (4 clients, 3 servers)", async () => {
-    const { violation, history, hits } = await ran("power", "honest", 2);
+describe("recorded histories", { timeout: 300_000 }, () => {
+  test("[SIM-HIST-1] the saved history of a correct run is valid and exercises every applicable check", async () => {
+    const { violation, history, hits } = await runWithFaults("power", "honest", 2);
     assert.equal(violation, undefined, violation?.text);
     assert.ok((hits.get("power") ?? 0) >= 6);
     const { result, verdicts } = check(readLines(history?.text() ?? ""));
@@ -214,19 +222,19 @@ describe("histories of runs", { timeout: 300_000 }, () => {
         if (!/^(guessed|steps|unanswered)$/.test(what)) assert.ok(count > 0, what);
   });
 
-  test("[SIM-DISK-1] servers whose disks forget what they promised are found (4 clients, 3 servers)", async () => {
-    const { violation } = await ran("power", "lies", 1);
+  test("[SIM-DISK-1] a cluster whose disks lose acknowledged writes causes a violation", async () => {
+    const { violation } = await runWithFaults("power", "lies", 1);
     assert.ok(violation !== undefined);
   });
 
-  const PLANTED: readonly (readonly [string, RegExp, (world: World) => void])[] = [
+  const INJECTED_BUGS: readonly (readonly [string, RegExp, (world: World) => void])[] = [
     [
-      "two locks where one was meant",
+      "a lock with two holders",
       /^HIST-LOCK-EXCLUSION$/,
       (world) => {
         for (const name of ["a", "b"])
           world.process(name, ({ q }) =>
-            owning(
+            withRecordedHold(
               world,
               { process: name, primitive: "lock", name: "x" },
               () => q.lock(`x of ${name}`).acquire(),
@@ -237,7 +245,7 @@ describe("histories of runs", { timeout: 300_000 }, () => {
       },
     ],
     [
-      "a read that is answered from before a write that was acknowledged",
+      "a stale read after an acknowledged write",
       /^HIST-(REALTIME|READ)$/,
       (world) => {
         const key = utf8("kept/k");
@@ -249,7 +257,7 @@ describe("histories of runs", { timeout: 300_000 }, () => {
       },
     ],
     [
-      "a watch that leaves something out",
+      "a watch that misses an event",
       /^HIST-WATCH-RELIABLE$/,
       (world) => {
         const key = utf8("kept/k");
@@ -257,16 +265,21 @@ describe("histories of runs", { timeout: 300_000 }, () => {
           const put = { kind: "put", key, value: utf8("v") } as const;
           await q.commitment.keyspace.call(put);
           const { revision } = await q.commitment.keyspace.call(put);
-          world.history?.tell({ type: "watch", watch: "w", process: "a", key, from: 1 });
-          world.history?.tell({ type: "batch", watch: "w", revision, events: [] });
+          world.history?.record({ type: "watch", watch: "w", process: "a", key, from: 1 });
+          world.history?.record({ type: "batch", watch: "w", revision, events: [] });
         });
       },
     ],
   ];
-  for (const [what, rule, scenario] of PLANTED)
-    test(`[SIM-HIST-1] ${what} is found, and again in the history as it is written (2 clients, 3 servers)`, async () => {
+  for (const [what, rule, scenario] of INJECTED_BUGS)
+    test(`[SIM-HIST-1] ${what} is detected both in the run and in the saved history`, async () => {
       const plan = { seed: 1, servers: 3, clients: 2, faultsMs: 10_000, faults: [], drawn: 0 };
-      const options = { scenario, calmMs: 60_000, disk: "honest", judged: JUDGED } as const;
+      const options = {
+        scenario,
+        calmMs: 60_000,
+        disk: "honest",
+        historyHeader: HISTORY_HEADER,
+      } as const;
       const { violation, history } = await runPlan(plan, options);
       assert.match(violation?.rule ?? "", rule, violation?.text);
       const { result, verdicts } = check(readLines(history?.text() ?? ""));

@@ -1,16 +1,18 @@
-/** Plans that once failed, replayed. */
+/** Replays plans that failed in the past, as regression tests. */
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { replayed } from "../../../src/testing/swarm.ts";
+import { replayPlan } from "../../../src/testing/swarm.ts";
 import { timelineText } from "../../../src/testing/simulator/timeline.ts";
 
 const folder = join(import.meta.dirname, "../../../../test/testing/corpus");
 
 interface Finding {
-  /** As it was drawn then: what seeds draw may change. */
-  readonly plan: Parameters<typeof replayed>[0];
+  /**
+   * The full plan is stored because the same seed may generate a different plan in a later version.
+   */
+  readonly plan: Parameters<typeof replayPlan>[0];
   readonly rule: string;
   readonly text: string;
   readonly cause: string;
@@ -18,14 +20,18 @@ interface Finding {
 
 const files = readdirSync(folder).filter((name) => name.endsWith(".json"));
 
-test("[SIM-CORPUS-1] there is a corpus", () => assert.ok(files.length > 0));
+test("[SIM-CORPUS-1] the corpus is not empty", () => assert.ok(files.length > 0));
 
 for (const file of files) {
   const { plan, text } = JSON.parse(readFileSync(join(folder, file), "utf8")) as Finding;
-  test(`[SIM-CORPUS-1] ${file}: ${text} (seed ${plan.seed})`, { timeout: 240_000 }, async () => {
-    const outcome = await replayed(plan);
-    const { violation, lines } = outcome;
-    assert.equal(violation, undefined, `${violation?.text ?? ""}\n${timelineText(lines)}`);
-    assert.ok(outcome.faults > 0, "nothing went wrong any more: the plan has lost its meaning");
-  });
+  test(
+    `[SIM-CORPUS-1] ${file} no longer fails with "${text}" (seed ${plan.seed})`,
+    { timeout: 240_000 },
+    async () => {
+      const outcome = await replayPlan(plan);
+      const { violation, lines } = outcome;
+      assert.equal(violation, undefined, `${violation?.text ?? ""}\n${timelineText(lines)}`);
+      assert.ok(outcome.faults > 0, "no fault took effect, so the plan no longer tests anything");
+    },
+  );
 }

@@ -1,4 +1,7 @@
-/** The same seed is the same run: in one process, in another one, and on another version of Node. */
+/**
+ * Tests that a seed produces the same run within a process, across processes and across Node
+ * versions.
+ */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
@@ -10,14 +13,15 @@ import { workload } from "../../../src/testing/workload.ts";
 const RUNS = isLong ? 6 : 3;
 const printer = join(import.meta.dirname, "trace-printer.js");
 
-/** The executable of another version. */
+/** Returns the path of the Node executable for a major version. */
 function otherNode(major: string): string {
   const words = ["-y", "-p", `node@${major}`, "node", "-p", "process.execPath"];
   return execFileSync("npx", words, { encoding: "utf8" }).trim();
 }
 
-// The first in this process: what is loaded on demand would take time that differs from run to run.
-test("[SIM-SEED-1] a scenario that calls explain has the same trace twice (one server, no faults)", async () => {
+// This test must run first, before any lazy import is cached. An import during a run would make the
+// trace vary.
+test("[SIM-SEED-1] a scenario that calls explain has the same trace in two runs", async () => {
   const options = { seed: 1, servers: 1, faults: [], faultsMs: 1_000 };
   const run = async (): Promise<string> => {
     const { trace } = await simulate(options, (world) => {
@@ -32,12 +36,12 @@ test("[SIM-SEED-1] a scenario that calls explain has the same trace twice (one s
 });
 
 test(
-  `[SIM-SEED-1] ${RUNS} seeds have the same traces twice in a process, in another one and, in long runs, on other versions of Node (1 to 5 clients, 1 to 5 servers)`,
+  `[SIM-SEED-1] ${RUNS} seeds give the same trace across runs, processes and (in the long tier) Node versions`,
   { timeout: 900_000 },
   async (t) => {
     const options = { seed: 100, runs: RUNS, clients: 5, faultsMs: 30_000 };
     const { trace, events, leaderChanges } = await simulate(options, workload);
-    assert.ok(leaderChanges > 0, "clusters must be among them");
+    assert.ok(leaderChanges > 0, "the runs must include a leader change");
     assert.ok(events > 1_000 * RUNS);
     assert.equal((await simulate(options, workload)).trace, trace);
     assert.notEqual((await simulate({ ...options, seed: 101 }, workload)).trace, trace);

@@ -1,4 +1,4 @@
-/** The examples of docs/guide/simulation.md are the ones that run. */
+/** Tests that the examples in docs/guide/simulation.md match the files that the tests run. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,7 +9,7 @@ const root = join(import.meta.dirname, "../../../..");
 const page = readFileSync(join(root, "docs/guide/simulation.md"), "utf8");
 
 for (const name of ["take-over", "report-job"]) {
-  test(`[SIM-DOC-3] docs/guide/simulation.md has ${name} as it is executed`, () => {
+  test(`[SIM-DOC-3] docs/guide/simulation.md contains the exact source of ${name}`, () => {
     const source = readFileSync(
       join(root, "test/testing/simulator/examples", `${name}.ts`),
       "utf8",
@@ -19,6 +19,6 @@ for (const name of ["take-over", "report-job"]) {
   });
 }
 
-test("[SIM-DOC-4] every kind of fault can be named, and none twice", () => {
+test("[SIM-DOC-4] every kind of fault has a unique name", () => {
   assert.equal(new Set(FAULT_KINDS).size, FAULT_KINDS.length);
 });

@@ -1,4 +1,6 @@
-/** Keyspace time across an election. If it fell behind, every deadline would be late. */
+/**
+ * Tests keyspace time across an election. If that time fell behind, every deadline would be late.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { simulate } from "../../../src/testing/index.ts";

@@ -1,4 +1,4 @@
-/** The globals of simulated code: theirs is virtual time, everybody else's stays the host's. */
+/** Tests that simulated code gets simulated globals while other code keeps the real ones. */
 import assert from "node:assert/strict";
 import { createHash, randomBytes, randomInt, randomUUID } from "node:crypto";
 import { describe, test } from "node:test";
@@ -8,17 +8,17 @@ import { promisify } from "node:util";
 import { simulate } from "../../../src/testing/index.ts";
 import type { Incarnation } from "../../../src/testing/index.ts";
 
-/** Runs `program` as one process of a world in which nothing goes wrong. */
-async function inWorld(program: (life: Incarnation) => unknown, seed = 1): Promise<void> {
+/** Runs `program` as the only process in a simulation without faults. */
+async function runSimulated(program: (life: Incarnation) => unknown, seed = 1): Promise<void> {
   await simulate({ seed, faults: [], faultsMs: 86_400_000 }, (world) => {
     world.process("a", program);
   });
 }
 
 describe("globals of simulated code", { timeout: 240_000 }, () => {
-  test("[SIM-GLOB-1] clocks and timers go by virtual time", async () => {
+  test("[SIM-GLOB-1] clocks and timers use virtual time", async () => {
     const started = performance.now();
-    await inWorld(async () => {
+    await runSimulated(async () => {
       const from = { date: Date.now(), now: performance.now(), hr: process.hrtime.bigint() };
       assert.match(new Date().toISOString(), /^2026-01-01T00:00:/);
       assert.ok(new Date() instanceof Date);
@@ -32,8 +32,8 @@ describe("globals of simulated code", { timeout: 240_000 }, () => {
     assert.ok(performance.now() - started < 60_000);
   });
 
-  test("[SIM-GLOB-2] each way to wait waits, in order, and can be cancelled", async () => {
-    await inWorld(async () => {
+  test("[SIM-GLOB-2] callback and promise timers fire in order and can be cancelled", async () => {
+    await runSimulated(async () => {
       const seen: string[] = [];
       const cancelled = setTimeout(() => seen.push("never"), 5);
       clearTimeout(cancelled);
@@ -41,7 +41,7 @@ describe("globals of simulated code", { timeout: 240_000 }, () => {
       clearTimeout(Number(byNumber));
       const immediate = setImmediate(() => seen.push("never"));
       clearImmediate(immediate);
-      timers.setTimeout((said: string) => seen.push(said), 30, "thirty");
+      timers.setTimeout((label: string) => seen.push(label), 30, "thirty");
       setImmediate(() => seen.push("immediate"));
       const beat = setInterval(() => seen.push("beat"), 20);
       await waits.setTimeout(50);
@@ -61,10 +61,10 @@ describe("globals of simulated code", { timeout: 240_000 }, () => {
     });
   });
 
-  test("[SIM-GLOB-3] randomness is the seed's, in each of its forms", async () => {
+  test("[SIM-GLOB-3] the seed determines Math.random and the random functions of crypto", async () => {
     const draw = async (seed: number): Promise<string> => {
       const drawn: unknown[] = [];
-      await inWorld(() => {
+      await runSimulated(() => {
         drawn.push(Math.random(), randomUUID(), crypto.randomUUID(), randomInt(1_000_000));
         drawn.push(randomBytes(8).toString("hex"), [...crypto.getRandomValues(new Uint8Array(4))]);
       }, seed);
@@ -78,7 +78,7 @@ describe("globals of simulated code", { timeout: 240_000 }, () => {
     assert.notEqual(await draw(5), await draw(6));
   });
 
-  test("[SIM-GLOB-4] code beside a simulation keeps the host's, and all of it is put back", async () => {
+  test("[SIM-GLOB-4] code outside a simulation uses real time, and the globals are restored afterwards", async () => {
     const before = [
       setTimeout,
       Date,
@@ -90,9 +90,9 @@ describe("globals of simulated code", { timeout: 240_000 }, () => {
     let beats = 0;
     const beside = setInterval(() => {
       beats++;
-      assert.ok(Date.now() > Date.parse("2026-06-01"), "the host's clock");
+      assert.ok(Date.now() > Date.parse("2026-06-01"), "Date must use the real clock here");
     }, 1);
-    const work = inWorld(async () => {
+    const work = runSimulated(async () => {
       for (let at = 0; at < 2_000; at++) await waits.setTimeout(1_000);
     });
     await work;

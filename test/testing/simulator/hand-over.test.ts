@@ -1,10 +1,10 @@
-/** Handing over while answers are lost: at no moment do two certainly own. */
+/** Tests that a lock never has two valid holders when the reply to a handover is lost. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { QuorateError } from "../../../src/base/errors.ts";
 import { simulate } from "../../../src/testing/index.ts";
 
-test("[GNT-7] whoever hands over does not certainly own meanwhile, nor if the answer never comes (2 clients, server)", async () => {
+test("[GNT-7] remainingMs is 0 during a handover and stays 0 if the reply is lost", async () => {
   await simulate({ seed: 1, servers: 1, faults: [], faultsMs: 60_000 }, async (world) => {
     const resource = world.resource("r", { guard: true });
     const first = world.process("first", async ({ q }) => {
@@ -14,7 +14,7 @@ test("[GNT-7] whoever hands over does not certainly own meanwhile, nor if the an
       world.fault.partition("first", { forMs: 4_000, way: "from-server" });
       const handing = held.handover({ timeoutMs: 1_000 }).catch((error: unknown) => error);
       await world.sleep(500);
-      assert.equal(held.remainingMs(), 0, "it may be another's by now");
+      assert.equal(held.remainingMs(), 0, "another client may hold the lock by now");
       const failed = await handing;
       assert.ok(QuorateError.is(failed, "TIMEOUT"));
       assert.equal(failed.outcome, "indefinite");
@@ -38,7 +38,7 @@ test("[GNT-7] whoever hands over does not certainly own meanwhile, nor if the an
   });
 });
 
-test("[GNT-7] whoever handed over to nobody, and was not told, finds out that it still owns (1 client, server)", async () => {
+test("[GNT-7] after a handover without a successor times out, the holder learns that it still has the lock", async () => {
   await simulate({ seed: 1, servers: 1, faults: [], faultsMs: 60_000 }, async (world) => {
     const only = world.process("only", async ({ q }) => {
       const held = await q.lock("x").acquire();
@@ -54,7 +54,7 @@ test("[GNT-7] whoever handed over to nobody, and was not told, finds out that it
   });
 });
 
-test("[GNT-7] a hand-over that nobody took changes nothing (2 clients, server)", async () => {
+test("[GNT-7] a handover without a successor leaves the lock held", async () => {
   await simulate({ seed: 1, servers: 1, faults: [], faultsMs: 30_000 }, async (world) => {
     const only = world.process("only", async ({ q }) => {
       const held = await q.lock("x").acquire();

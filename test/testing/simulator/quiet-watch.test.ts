@@ -1,4 +1,7 @@
-/** Watches of ranges in which nothing changes while others write, for longer than history is kept. */
+/**
+ * Tests watches on a range that stays idle for longer than history is kept, while other keys
+ * change.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
@@ -11,7 +14,7 @@ function put(keyspace: Keyspace, key: string): Promise<unknown> {
   return keyspace.call({ kind: "put", key: utf8(key), value: utf8("") }, { timeoutMs: 20_000 });
 }
 
-/** Writes elsewhere, twice a minute. */
+/** Writes an unwatched key twice a minute. */
 async function writeFor(
   keyspace: Keyspace,
   minutes: number,
@@ -23,7 +26,7 @@ async function writeFor(
   }
 }
 
-test("[WATCH-12] a watch with progress is told how far the store is, within a minute or two (memory:)", async () => {
+test("[WATCH-12] an idle watch with progress receives the current revision within two minutes (memory:)", async () => {
   await using world = await virtual();
   const { keyspace } = world.q.commitment;
   const revisions: number[] = [];
@@ -43,19 +46,19 @@ test("[WATCH-12] a watch with progress is told how far the store is, within a mi
   await Promise.allSettled(reading);
 });
 
-test("[REM-2] a quiet watch goes on after a restart though history has been compacted since it began (quorate://)", async () => {
-  let told = 0;
+test("[REM-2] an idle watch resumes after a restart even if its start revision was compacted (quorate://)", async () => {
+  let received = 0;
   await simulate({ seed: 1, servers: 1, faults: [], faultsMs: 30 * MINUTE_MS }, async (world) => {
     const client = world.process("client", async ({ q }) => {
       const { keyspace } = q.commitment;
       const watch = keyspace.watch({ key: utf8("quiet") });
       const first = await watch.ready;
       const reading = (async (): Promise<void> => {
-        for await (const { events } of watch) if ((told += events.length) > 0) return;
+        for await (const { events } of watch) if ((received += events.length) > 0) return;
       })();
       await writeFor(keyspace, 15, (ms) => world.sleep(ms));
       const { compactRevision } = await keyspace.call({ kind: "status" });
-      assert.ok(compactRevision > first, "what it began with is gone");
+      assert.ok(compactRevision > first, "the start revision must be compacted");
       world.fault.crash("server", { forMs: 1_000 });
       await world.sleep(5_000);
       await put(keyspace, "quiet");
@@ -63,5 +66,5 @@ test("[REM-2] a quiet watch goes on after a restart though history has been comp
     });
     await client.done;
   });
-  assert.equal(told, 1);
+  assert.equal(received, 1);
 });

@@ -1,4 +1,4 @@
-/** Prints the fingerprint of the workload under the options that are given as JSON. */
+/** Runs the workload and prints its trace hash. The first argument holds the options as JSON. */
 import { simulate } from "../../../src/testing/index.ts";
 import type { SimulateOptions } from "../../../src/testing/index.ts";
 import { workload } from "../../../src/testing/workload.ts";

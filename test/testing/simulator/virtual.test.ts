@@ -1,4 +1,4 @@
-/** Virtual time in a user's own test: what goes by the clock, what happens by itself, what stays the host's. */
+/** Tests `virtual()` and its clock. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { QuorateError } from "../../../src/base/errors.ts";
@@ -7,7 +7,7 @@ import { virtual } from "../../../src/testing/index.ts";
 const HOUR_MS = 3_600_000;
 
 describe("virtual time", () => {
-  test("[VIR-1] what needs no time happens by itself; time does not pass (embedded)", async () => {
+  test("[VIR-1] calls that do not wait complete without advancing the clock", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const held = await q.lock("a").acquire();
@@ -19,7 +19,7 @@ describe("virtual time", () => {
     assert.equal(clock.now().toISOString(), "2026-01-01T00:00:00.000Z");
   });
 
-  test("[VIR-2] a hold that lasts until a deadline ends at it, and not before (embedded)", async () => {
+  test("[VIR-2] a lock lease expires at its deadline and not before", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const lease = await q.lock("a").lease({ ttlMs: HOUR_MS });
@@ -30,13 +30,13 @@ describe("virtual time", () => {
     assert.equal((await q.lock("a").tryAcquire()).ok, true);
   });
 
-  test("[VIR-3] a session is kept for as long as its process goes on, and ends when it is paused (2 processes)", async () => {
+  test("[VIR-3] a session stays alive while its process runs, and expires during a long pause", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const other = await world.another("other");
     const held = await other.q.lock("a").acquire();
-    let told = 0;
-    held.signal.addEventListener("abort", () => told++);
+    let aborts = 0;
+    held.signal.addEventListener("abort", () => aborts++);
     await clock.advance(HOUR_MS);
     const waiting = q.lock("a").acquire();
     other.pause(HOUR_MS);
@@ -45,13 +45,13 @@ describe("virtual time", () => {
     assert.ok(next.token > held.token);
     const tookMs = clock.elapsedMs - from;
     assert.ok(tookMs > 6_000 && tookMs < 12_000, `${tookMs} ms`);
-    assert.equal(told, 0, "it is paused and cannot know");
+    assert.equal(aborts, 0, "a paused process cannot notice the loss");
     await clock.advance(HOUR_MS);
-    assert.equal(told, 1);
+    assert.equal(aborts, 1);
     assert.ok(QuorateError.is(held.signal.reason, "LOST"));
   });
 
-  test("[VIR-4] a killed process releases nothing; its election passes on when its lease ends (3 processes)", async () => {
+  test("[VIR-4] a killed leader is replaced when its lease expires", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const [a, b] = [await world.another("a"), await world.another("b")];
@@ -66,14 +66,14 @@ describe("virtual time", () => {
     assert.equal((await q.election("e").leader())?.value, "b");
   });
 
-  test("[VIR-8] processes that are started at once have ids of their own (3 processes)", async () => {
+  test("[VIR-8] processes started concurrently get distinct ids", async () => {
     await using world = await virtual();
     const all = await Promise.all(["a", "b", "c"].map((name) => world.another(name)));
     for (const { q } of all) await q.counter("started").add(1);
     assert.equal(await world.q.counter("started").get(), 3);
   });
 
-  test("[VIR-5] time that is let pass at once adds up, timers fire in the order of their times (embedded)", async () => {
+  test("[VIR-5] concurrent advances add up, and timers fire in order", async () => {
     await using world = await virtual();
     const { clock } = world;
     const seen: string[] = [];
@@ -86,7 +86,7 @@ describe("virtual time", () => {
     assert.equal(clock.elapsedMs, 300);
   });
 
-  test("[VIR-6] what is waited for too long, or cannot pass, is said (embedded)", async () => {
+  test("[VIR-6] runUntil throws TIMEOUT at its limit, and advance rejects invalid durations", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     await q.lock("a").acquire();
@@ -99,7 +99,7 @@ describe("virtual time", () => {
     await assert.rejects(clock.advance(Number.NaN), { code: "INVALID" });
   });
 
-  test("[VIR-7] a jump of the wall clock ends no lease and no session (embedded)", async () => {
+  test("[VIR-7] a wall clock jump does not expire a session or its lock", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const held = await q.lock("a").acquire();
@@ -109,7 +109,7 @@ describe("virtual time", () => {
     assert.equal(held.signal.aborted, false);
   });
 
-  test("[VIR-8] nothing global is replaced, and the same seed gives the same ids (embedded)", async () => {
+  test("[VIR-8] no globals are replaced, and the same seed gives the same ids", async () => {
     const before = [setTimeout, Date, Math.random, Reflect.get(performance, "now")];
     const keys: string[] = [];
     for (const seed of [3, 3, 4]) {
@@ -121,7 +121,7 @@ describe("virtual time", () => {
     assert.notEqual(keys[0], keys[2]);
   });
 
-  test("[VIR-9] closing it ends what waits, and a program that used it ends (embedded)", async () => {
+  test("[VIR-9] close rejects waiting calls with SHUTDOWN and later calls with CLOSED", async () => {
     const world = await virtual();
     await world.q.lock("a").acquire();
     const waiting = world.q.lock("a").acquire();

@@ -1,4 +1,4 @@
-/** The world as scenarios see it: lives, faults made on purpose, resources, histories, options. */
+/** Tests the `World` API: restarts, explicit faults, resources, recorders and options. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { QuorateError } from "../../../src/base/errors.ts";
@@ -10,7 +10,7 @@ import type {
 } from "../../../src/testing/index.ts";
 import { simulate, SimulationError } from "../../../src/testing/index.ts";
 
-/** Nothing goes wrong but what the scenario does. */
+/** Options without random faults. Only the scenario injects faults. */
 const QUIET: SimulateOptions = {
   seed: 3,
   servers: 1,
@@ -19,14 +19,17 @@ const QUIET: SimulateOptions = {
   smallerRuns: 4,
 };
 
-async function finding(options: SimulateOptions, scenario: Scenario): Promise<SimulationError> {
+async function expectFailure(
+  options: SimulateOptions,
+  scenario: Scenario,
+): Promise<SimulationError> {
   const found: unknown = await simulate(options, scenario).catch((error: unknown) => error);
   assert.ok(found instanceof SimulationError, String(found));
   return found;
 }
 
-describe("the world", { timeout: 480_000 }, () => {
-  test("[SIM-LIFE-1] a killed process has another life, with a session of its own; the first one holds until its lease ends (2 clients, server)", async () => {
+describe("World", { timeout: 480_000 }, () => {
+  test("[SIM-LIFE-1] a killed process restarts with a new session, and its old lock lasts until the lease expires", async () => {
     const seen: string[] = [];
     await simulate(QUIET, async (world) => {
       const a = world.process("a", async ({ q, life }) => {
@@ -42,20 +45,20 @@ describe("the world", { timeout: 480_000 }, () => {
     });
     assert.deepEqual(seen.slice(0, 3), ["life 1 at 0 s", "held at 0 s", "life 2 at 6 s"]);
     const tookOver = Number(/^held at (\d+) s$/.exec(seen[3] ?? "")?.[1]);
-    // Its last renewal was at 3 s or so, for 10 s.
+    // The 10 s lease was last renewed at about 3 s.
     assert.ok(tookOver >= 12 && tookOver <= 15, seen[3]);
   });
 
-  test("[SIM-LIVE-1] a failure of the backend starts a process again, another error is a finding (1 client, server)", async () => {
-    let lives = 0;
+  test("[SIM-LIVE-1] a QuorateError restarts a process, and any other error fails the run", async () => {
+    let starts = 0;
     await simulate(QUIET, (world) => {
       world.process("a", async ({ q, life }) => {
-        lives = life;
+        starts = life;
         if (life < 3) await q.commitment.keyspace.call({ kind: "leaseRevoke", id: 99n });
       });
     });
-    assert.equal(lives, 3);
-    const found = await finding(QUIET, (world) => {
+    assert.equal(starts, 3);
+    const found = await expectFailure(QUIET, (world) => {
       world.process("a", () => {
         throw new RangeError("mine");
       });
@@ -65,7 +68,7 @@ describe("the world", { timeout: 480_000 }, () => {
     assert.ok(found.cause instanceof RangeError);
   });
 
-  test("[SIM-NET-1] a partition from the server alone: requests arrive, answers do not, until it is over (1 client, server)", async () => {
+  test("[SIM-NET-1] during a from-server partition, requests arrive but replies do not", async () => {
     await simulate(QUIET, async (world) => {
       const done = world.process("a", async ({ q }) => {
         await world.sleep(2_000);
@@ -77,7 +80,7 @@ describe("the world", { timeout: 480_000 }, () => {
         assert.equal(outcome.outcome, "indefinite");
         await world.sleep(30_000);
         const { kvs } = await q.commitment.keyspace.call({ kind: "range", key: "k" } as never);
-        assert.equal((kvs as readonly unknown[]).length, 1, "it had arrived");
+        assert.equal((kvs as readonly unknown[]).length, 1, "the put must have reached the server");
       }).done;
       await world.sleep(1_500);
       world.fault.partition("a", { forMs: 10_000, way: "from-server" });
@@ -85,7 +88,7 @@ describe("the world", { timeout: 480_000 }, () => {
     });
   });
 
-  test("[SIM-DISK-1] what was acknowledged is there after the server has lost its power (1 client, server)", async () => {
+  test("[SIM-DISK-1] acknowledged writes survive server crashes", async () => {
     const { leaderChanges } = await simulate(QUIET, async (world) => {
       const done = world.process("a", async ({ q }) => {
         for (let at = 0; at < 40; at++) {
@@ -105,8 +108,8 @@ describe("the world", { timeout: 480_000 }, () => {
     assert.equal(leaderChanges, 5);
   });
 
-  test("[SIM-RES-3] two that certainly own at once are found, one after the other is not (2 clients, server)", async () => {
-    const apart = (names: readonly string[]): Scenario => {
+  test("[SIM-RES-3] two simultaneous holders cause a violation, and consecutive holders do not", async () => {
+    const twoWriters = (names: readonly string[]): Scenario => {
       return (world) => {
         const resource = world.resource("r", { guard: true });
         for (const [at, name] of ["a", "b"].entries()) {
@@ -120,23 +123,24 @@ describe("the world", { timeout: 480_000 }, () => {
         }
       };
     };
-    await simulate(QUIET, apart(["one", "one"]));
-    const found = await finding(QUIET, apart(["one", "another"]));
+    await simulate(QUIET, twoWriters(["one", "one"]));
+    const found = await expectFailure(QUIET, twoWriters(["one", "another"]));
     assert.equal(found.rule, "SIM-RES-3");
   });
 
-  // Of a world whose type nobody names: a method that narrowed its argument could not be called so.
-  test("[API-10] checks and expectations: false, or a throw, is a finding under its name", async () => {
-    const checked = await finding(QUIET, (world) => world.check("mine", () => false));
+  // `world` deliberately has no type annotation. This would not compile if `expect` were an
+  // assertion function.
+  test("[API-10] a failed check or expectation fails the run with its name or message", async () => {
+    const checked = await expectFailure(QUIET, (world) => world.check("mine", () => false));
     assert.equal(checked.rule, "check mine");
-    const expected = await finding(QUIET, (world) =>
+    const expected = await expectFailure(QUIET, (world) =>
       world.expect(world.seed < 0, "one is not more"),
     );
     assert.equal(expected.rule, "expectation");
     assert.match(expected.message, /one is not more/);
   });
 
-  test("a history is told of every call of every client, in virtual time, and how it ended (2 clients, server)", async () => {
+  test("a recorder receives the start and the outcome of every client call", async () => {
     const open = new Map<number, Invocation>();
     const ended: string[] = [];
     const history: Recorder = {
@@ -158,7 +162,7 @@ describe("the world", { timeout: 480_000 }, () => {
     assert.equal(open.size, 0);
   });
 
-  test("a session that cannot be opened ends nobody's process when nobody waits for it any more (1 client, server)", async () => {
+  test("failing to open a session causes no unhandled rejection after the caller has aborted", async () => {
     const unhandled: unknown[] = [];
     const note = (reason: unknown): void => void unhandled.push(reason);
     process.on("unhandledRejection", note);
@@ -177,7 +181,7 @@ describe("the world", { timeout: 480_000 }, () => {
     assert.deepEqual(unhandled, []);
   });
 
-  test("what cannot be simulated is refused by name", async () => {
+  test("invalid options and duplicate process names are rejected", async () => {
     const scenario = (): void => {};
     for (const [options, code] of [
       [{ backend: "redis" as never }, "CONFIG"],
@@ -195,13 +199,13 @@ describe("the world", { timeout: 480_000 }, () => {
         world.process("a", () => {});
         world.process("a", () => {});
       }),
-      /has the name of another one/,
+      /has a name that is already in use/,
     );
   });
 
-  test("a scenario that depends on more than its seed is told so", async () => {
+  test("a failure that depends on more than the seed is reported as not repeatable", async () => {
     let runs = 0;
-    const found = await finding(QUIET, (world) => {
+    const found = await expectFailure(QUIET, (world) => {
       runs++;
       world.expect(runs > 1, "the first time");
     });

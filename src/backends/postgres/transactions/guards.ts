@@ -12,7 +12,7 @@ import type { Admitted } from "../../../contract/joined.ts";
 import { type CallOptions, type GuardTable, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import type { Request } from "../../../contract/requests.ts";
 import { type Clock, sleep } from "../../../base/ports/clock.ts";
-import { Command, type Done, int64 } from "../commands.ts";
+import { Command, type Executed, int64 } from "../commands.ts";
 import { KEY_BYTES_MAX } from "../read-sql.ts";
 import { admittedOf, keyText, tooLarge } from "./join.ts";
 import { asciiJson } from "./staged.ts";
@@ -20,7 +20,7 @@ import { asciiJson } from "./staged.ts";
 const RETRY_MS = 50;
 
 /** Sends a command. Its errors are those that `like` would get. */
-type Ask = (like: Request, command: Command, options: CallOptions) => Promise<Done>;
+type Ask = (like: Request, command: Command, options: CallOptions) => Promise<Executed>;
 
 export class Guards implements GuardTable {
   readonly #clock: Clock;

@@ -1,13 +1,26 @@
 /**
- * The one place where it is decided who may do what: every road to a key asks here, at the state on which its operation
- * is carried out: commands at the head, questions and watches at the base.
+ * Authorization. Every access to a key is checked here, against the state that the operation runs
+ * on. Commands are checked at the head. Queries and watches are checked at the base.
  *
- * Rules (etcd v3, `apply_auth.go`): what compares, ranges, watches or shows what was there reads; what puts or deletes
- * writes; who ties a key to a lease, revokes it or keeps it alive must be able to write all its keys; a transaction needs
- * what both its branches need; care of the store needs root. A range must be covered by all of the user's permissions
- * together. Invariants: I1 what no rule allows is denied. I2 what is kept is of the present auth revision.
- * Deviations, all stricter: a put in a transaction needs what a put needs; listing leases needs every key; a record of
- * the due index, which is acted on as the system, is put by root alone. Cost: for a lease, proportional to its keys.
+ * Rules (etcd v3, `apply_auth.go`):
+ * - A compare, a range, a watch and a request for previous values need read permission.
+ * - A put and a delete need write permission.
+ * - Attaching a key to a lease, revoking the lease or renewing it needs write permission on all
+ *   keys of the lease.
+ * - A transaction needs the permissions of both branches.
+ * - Maintenance needs the root role.
+ * - The union of the user's permissions must cover the requested range.
+ *
+ * Invariants:
+ * - I1 An operation is denied unless a rule allows it.
+ * - I2 Cached permissions belong to the current auth revision.
+ *
+ * Stricter than etcd:
+ * - A put in a transaction needs the same permissions as a single put.
+ * - Listing leases needs read permission on every key.
+ * - Only root may put a record in the due index, because due records run as the system.
+ *
+ * Cost: checking a lease is linear in the number of its keys.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Failure } from "../../../base/errors.ts";
@@ -23,43 +36,43 @@ import type {
 } from "../../../contract/requests.ts";
 import { OPEN_END } from "../../../contract/requests.ts";
 import { Intervals } from "./intervals.ts";
-import { lacks, rootOnly, stale, unauthenticated } from "./refusals.ts";
+import { missingPermission, rootRequired, authStale, unauthenticated } from "./refusals.ts";
 import type { AuthView, User } from "./users.ts";
 
-/** What can be asked for: a request, a watch, or something that only a server does. */
+/** An operation to authorize: a request, a watch or a server-only action. */
 export type Operation =
   | Request
   | ({ readonly kind: "watch" } & KeyRange)
-  /** Care of the store or its members. */
+  /** Store maintenance or a membership change. */
   | { readonly kind: "maintain" }
-  /** Whatever any user may know. */
+  /** Reads information that is open to every authenticated user. */
   | { readonly kind: "attend" };
 
-/** One thing that an operation needs. */
-type Need =
+/** A role or permission that an operation requires. */
+type Requirement =
   | { readonly kind: "root" }
   | { readonly kind: "user" }
   | { readonly kind: "self"; readonly of: AuthShowRequest }
   | ({ readonly kind: "read" | "write" } & KeyRange);
 
-const ROOT_NEEDED: Need = { kind: "root" };
-const USER_NEEDED: Need = { kind: "user" };
+const ROOT_NEEDED: Requirement = { kind: "root" };
+const USER_NEEDED: Requirement = { kind: "user" };
 const EVERY_KEY: KeyRange = { key: OPEN_END, end: OPEN_END };
 
-/** What a user's permissions cover together. */
+/** The union of a user's permissions. */
 interface Rights {
   readonly read: Intervals;
   readonly write: Intervals;
 }
 
-/** The keys of a lease. */
+/** Returns the keys attached to a lease. */
 type LeaseKeys = (id: bigint) => Iterable<Bytes>;
 
 export class Authority {
   readonly #view: AuthView;
   readonly #leaseKeys: LeaseKeys;
   #rights = new Map<string, Rights>();
-  /** The auth revision of `#rights`. */
+  /** The auth revision at which `#rights` was computed. */
   #revision = 0;
 
   constructor(view: AuthView, leaseKeys: LeaseKeys) {
@@ -67,51 +80,55 @@ export class Authority {
     this.#leaseKeys = leaseKeys;
   }
 
-  /** Why `identity` may not do `operation`, if it may not. */
-  refuses(identity: Identity, operation: Operation): Failure | undefined {
-    if (this.#unasked(identity)) return undefined;
+  /** Returns an error if `identity` may not perform `operation`. */
+  authorize(identity: Identity, operation: Operation): Failure | undefined {
+    if (this.#isExempt(identity)) return undefined;
     const user = this.#user(identity, isAdministration(operation));
     if ("code" in user) return user;
     if (user.roles.includes(ROOT)) return undefined;
     for (const need of needsOf(operation, this.#leaseKeys)) {
-      const refused = this.#lacking(user, need, operation.kind);
+      const refused = this.#checkRequirement(user, need, operation.kind);
       if (refused !== undefined) return refused;
     }
     return undefined;
   }
 
-  /** Why a watch that was opened by `identity` may not go on, if it may not. */
-  ends(identity: Identity, range: KeyRange): Failure | undefined {
-    if (this.#unasked(identity)) return undefined;
+  /** Returns an error if `identity` may no longer watch `range`. */
+  reauthorizeWatch(identity: Identity, range: KeyRange): Failure | undefined {
+    if (this.#isExempt(identity)) return undefined;
     const user = this.#user(identity, true);
     if ("code" in user) return user;
     if (user.roles.includes(ROOT)) return undefined;
-    return this.#lacking(user, { kind: "read", key: range.key, end: range.end }, "watch");
+    return this.#checkRequirement(user, { kind: "read", key: range.key, end: range.end }, "watch");
   }
 
-  /** Whether the replies kept for a caller that `owner` opened may be given to `identity`. */
+  /**
+   * Reports whether `identity` may use a caller that `owner` opened, including its stored replies.
+   */
   owns(identity: Identity, owner: string): boolean {
-    return this.#unasked(identity) || ownerOf(identity) === owner;
+    return this.#isExempt(identity) || ownerOf(identity) === owner;
   }
 
-  #unasked(identity: Identity): boolean {
+  #isExempt(identity: Identity): boolean {
     return !this.#view.state.enabled || identity.kind === "system";
   }
 
   /**
-   * The user, if its credentials are still good. Permissions may have changed since they were looked at: whoever needs
-   * none of them (`anyRevision`) is not asked to come again, as in etcd.
+   * Returns the user, or an error if the credentials are no longer valid. Credentials verified at
+   * an older auth revision are stale. As in etcd, an operation can still accept them by setting
+   * `anyRevision`.
    */
   #user(identity: Identity, anyRevision: boolean): User | Failure {
     if (identity.kind === "refused") return unauthenticated(identity.reason);
     if (identity.kind !== "user") return unauthenticated("noUser");
     const user = this.#view.user(identity.name);
     if (user === undefined) return unauthenticated("changed");
-    if (user.since > identity.revision) return anyRevision ? unauthenticated("changed") : stale();
-    return !anyRevision && identity.revision < this.#view.state.revision ? stale() : user;
+    if (user.since > identity.revision)
+      return anyRevision ? unauthenticated("changed") : authStale();
+    return !anyRevision && identity.revision < this.#view.state.revision ? authStale() : user;
   }
 
-  #lacking(user: User, need: Need, object: string): Failure | undefined {
+  #checkRequirement(user: User, need: Requirement, object: string): Failure | undefined {
     switch (need.kind) {
       case "user":
         return undefined;
@@ -119,11 +136,11 @@ export class Authority {
       case "write":
         return this.#rightsOf(user)[need.kind].covers(need)
           ? undefined
-          : lacks(user.name, need.kind, need);
+          : missingPermission(user.name, need.kind, need);
       case "self":
-        return isOwn(user, need.of) ? undefined : rootOnly(user.name, object);
+        return isOwn(user, need.of) ? undefined : rootRequired(user.name, object);
       case "root":
-        return rootOnly(user.name, object);
+        return rootRequired(user.name, object);
     }
   }
 
@@ -145,12 +162,15 @@ export class Authority {
   }
 }
 
-/** The name under which a caller of `identity` is opened. */
+/** Returns the owner to record for a caller that `identity` opens. */
 export function ownerOf(identity: Identity): string {
   return identity.kind === "user" ? identity.name : "";
 }
 
-/** What needs a role and no permission: etcd does not ask it to be of the newest auth revision. */
+/**
+ * Reports whether the operation needs no key permission. For these operations, etcd accepts
+ * credentials from an older auth revision.
+ */
 function isAdministration({ kind }: Operation): boolean {
   return kind === "auth" || kind === "authShow" || kind === "maintain" || kind === "attend";
 }
@@ -160,7 +180,7 @@ function isOwn(user: User, { of, name = "" }: AuthShowRequest): boolean {
   return of === "role" && user.roles.includes(name);
 }
 
-function* needsOf(operation: Operation, leaseKeys: LeaseKeys): Iterable<Need> {
+function* needsOf(operation: Operation, leaseKeys: LeaseKeys): Iterable<Requirement> {
   switch (operation.kind) {
     case "range":
     case "put":
@@ -182,7 +202,7 @@ function* needsOf(operation: Operation, leaseKeys: LeaseKeys): Iterable<Need> {
       return yield operation.action === "get" ? USER_NEEDED : ROOT_NEEDED;
     case "authShow":
       return yield { kind: "self", of: operation };
-    // What a procedure reads and writes is looked at as it does so.
+    // A procedure's reads and writes are checked when it runs.
     case "run":
     case "leaseGrant":
     case "status":
@@ -199,7 +219,7 @@ function* needsOf(operation: Operation, leaseKeys: LeaseKeys): Iterable<Need> {
   }
 }
 
-function* needsOfStep(operation: TxnOperation, leaseKeys: LeaseKeys): Iterable<Need> {
+function* needsOfStep(operation: TxnOperation, leaseKeys: LeaseKeys): Iterable<Requirement> {
   const { kind } = operation;
   if (kind === "txn") return yield* needsOfTxn(operation, leaseKeys);
   if (kind === "put") return yield* needsOfPut(operation, leaseKeys);
@@ -208,25 +228,29 @@ function* needsOfStep(operation: TxnOperation, leaseKeys: LeaseKeys): Iterable<N
   if (kind === "deleteRange") yield { kind: "write", key, end };
 }
 
-function* needsOfPut(put: PutRequest, leaseKeys: LeaseKeys): Iterable<Need> {
+function* needsOfPut(put: PutRequest, leaseKeys: LeaseKeys): Iterable<Requirement> {
   const { key, lease = 0n } = put;
   yield* needsOfWrite(key);
   if (lease !== 0n) yield* needsOfLease("write", lease, leaseKeys);
   if (put.prevKv === true) yield { kind: "read", key };
 }
 
-/** A due record is acted on as the system: whoever could put one could do anything. */
-function needsOfWrite(key: Bytes): readonly Need[] {
+/** Only root may put a due record, because due records run with system privileges. */
+function needsOfWrite(key: Bytes): readonly Requirement[] {
   return key >= DUE_PREFIX && key < DUE_END ? [ROOT_NEEDED] : [{ kind: "write", key }];
 }
 
-function* needsOfTxn(txn: TxnRequest, leaseKeys: LeaseKeys): Iterable<Need> {
+function* needsOfTxn(txn: TxnRequest, leaseKeys: LeaseKeys): Iterable<Requirement> {
   for (const { key, end } of txn.compare) yield { kind: "read", key, end };
   for (const operation of txn.success) yield* needsOfStep(operation, leaseKeys);
   for (const operation of txn.failure) yield* needsOfStep(operation, leaseKeys);
 }
 
-function* needsOfLease(kind: "read" | "write", id: bigint, leaseKeys: LeaseKeys): Iterable<Need> {
+function* needsOfLease(
+  kind: "read" | "write",
+  id: bigint,
+  leaseKeys: LeaseKeys,
+): Iterable<Requirement> {
   yield USER_NEEDED;
   for (const key of leaseKeys(id)) yield { kind, key };
 }

@@ -1,6 +1,8 @@
 /**
- * What an order about users and roles does, found at the head: the records that it writes, as the log keeps them.
- * Followers evaluate nothing. Source for the rules and their order: etcd `auth/store.go`.
+ * Evaluates user and role commands at the head and returns the records to log. Followers only apply
+ * those records.
+ *
+ * Source: the checks and their order follow etcd's `auth/store.go`.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { fail } from "../../../base/errors.ts";
@@ -14,22 +16,31 @@ import { authRefused } from "./refusals.ts";
 import type { AuthView, Role, User } from "./users.ts";
 import { roleBytes, userBytes } from "./users.ts";
 
-/** What one order may write, and one record may hold. */
-const ORDER_BYTES_MAX: number = 2 << 20;
+/** Maximum bytes that one command may write. This also limits the size of a record. */
+const COMMAND_BYTES_MAX: number = 2 << 20;
 
-/** The records that `order` writes; none if it changes nothing. Throws AUTH_REFUSED, INVALID, TOO_LARGE. */
-export function carriedOut(view: AuthView, order: AuthOrder): readonly MetaChange[] {
+/**
+ * Returns the records that the command writes, or none if it changes nothing. Throws AUTH_REFUSED,
+ * INVALID or TOO_LARGE.
+ */
+export function evaluateAuthCommand(view: AuthView, command: AuthOrder): readonly MetaChange[] {
   const { enabled } = view.state;
-  if (order.kind === "enable") return enabled ? [] : enable(view);
-  if (order.kind === "giveToken") return giveToken(view, order);
+  if (command.kind === "enable") return enabled ? [] : enable(view);
+  if (command.kind === "giveToken") return recordToken(view, command);
   const revision = view.state.revision + 1;
-  const records = recordsOf(view, order, revision);
+  const records = recordsOf(view, command, revision);
   if (records.length === 0) return [];
-  bounded(records);
-  return [...records, { kind: "authSet", enabled: enabled && order.kind !== "disable", revision }];
+  checkSize(records);
+  return [
+    ...records,
+    { kind: "authSet", enabled: enabled && command.kind !== "disable", revision },
+  ];
 }
 
-/** As in etcd it leaves the revision as it is: it changes nobody's permissions. */
+/**
+ * Enables authentication. As in etcd, the auth revision stays the same, because no permission
+ * changes.
+ */
 function enable(view: AuthView): readonly MetaChange[] {
   const root = view.user(ROOT);
   if (root === undefined) refuse("rootUserMissing", "users");
@@ -37,8 +48,8 @@ function enable(view: AuthView): readonly MetaChange[] {
   return [{ kind: "authSet", enabled: true, revision: view.state.revision }];
 }
 
-/** Of somebody who is no user any more nothing is kept. */
-function giveToken(
+/** Records an issued token, unless its user no longer exists. */
+function recordToken(
   view: AuthView,
   { name, digest, revision }: Extract<AuthOrder, { readonly kind: "giveToken" }>,
 ): readonly MetaChange[] {
@@ -46,8 +57,8 @@ function giveToken(
   if (digest.length !== DIGEST_BYTES)
     throw fail("INVALID", {
       object: "token",
-      what: "is not known by a SHA-256",
-      remedy: "Log in, and let the member say what it gave.",
+      what: "is not identified by a SHA-256 digest",
+      remedy: "Log in instead. The member records the token that it issues.",
     });
   return [{ kind: "tokenGiven", name, digest, revision }];
 }
@@ -55,42 +66,44 @@ const DIGEST_BYTES = 32;
 
 function recordsOf(
   view: AuthView,
-  order: Exclude<AuthOrder, { readonly kind: "enable" | "giveToken" }>,
+  command: Exclude<AuthOrder, { readonly kind: "enable" | "giveToken" }>,
   revision: number,
 ): readonly MetaChange[] {
-  switch (order.kind) {
+  switch (command.kind) {
     case "disable":
       return view.state.enabled ? [{ kind: "authSet", enabled: false, revision }] : [];
     case "addUser":
-      return [addUser(view, order.name, order.password, revision)];
+      return [addUser(view, command.name, command.password, revision)];
     case "deleteUser":
-      protect(view, order.name);
-      return [{ kind: "userGone", name: userOf(view, order.name).name }];
+      protectRoot(view, command.name);
+      return [{ kind: "userGone", name: userOf(view, command.name).name }];
     case "changePassword": {
-      const user = userOf(view, order.name);
-      // A user without a password keeps having none.
+      const user = userOf(view, command.name);
+      // A user that was created without a password cannot get one.
       if (user.password === undefined) return [userSet({ ...user, since: revision })];
-      return [userSet({ ...user, password: hashOf(order.password), since: revision })];
+      return [
+        userSet({ ...user, password: requirePasswordHash(command.password), since: revision }),
+      ];
     }
     case "grantRole":
-      return grantRole(view, order.name, order.role);
+      return grantRole(view, command.name, command.role);
     case "revokeRole":
-      return [revokeRole(view, order.name, order.role)];
+      return [revokeRole(view, command.name, command.role)];
     case "addRole":
-      if (order.name === "") refuse("roleEmpty", "role");
-      if (view.role(order.name) !== undefined) refuse("roleExists", `role ${order.name}`);
-      return [{ kind: "roleSet", role: { name: order.name, permissions: [] } }];
+      if (command.name === "") refuse("roleEmpty", "role");
+      if (view.role(command.name) !== undefined) refuse("roleExists", `role ${command.name}`);
+      return [{ kind: "roleSet", role: { name: command.name, permissions: [] } }];
     case "deleteRole":
-      return deleteRole(view, order.name);
+      return deleteRole(view, command.name);
     case "grantPermission":
-      return [grantPermission(view, order.name, order.permission)];
+      return [grantPermission(view, command.name, command.permission)];
     case "revokePermission":
-      return [revokePermission(view, order.name, order.range)];
+      return [revokePermission(view, command.name, command.range)];
     default:
       throw fail("INVALID", {
-        object: "order about users",
-        what: `is of the unknown kind ${String((order as { readonly kind: unknown }).kind)}`,
-        remedy: "Use one of the kinds of the contract.",
+        object: "auth command",
+        what: `has the unknown kind ${String((command as { readonly kind: unknown }).kind)}`,
+        remedy: "Use a kind that the Keyspace contract defines.",
       });
   }
 }
@@ -103,54 +116,55 @@ function addUser(
 ): MetaChange {
   if (name === "") refuse("userEmpty", "user");
   if (view.user(name) !== undefined) refuse("userExists", `user ${name}`);
-  const hash = password === undefined ? {} : { password: hashOf(password) };
+  const hash = password === undefined ? {} : { password: requirePasswordHash(password) };
   return userSet({ name, ...hash, roles: [], since });
 }
 
-function hashOf(password: string): string {
+function requirePasswordHash(password: string): string {
   if (parsePasswordHash(password) !== undefined) return password;
   throw fail("INVALID", {
     object: "password",
-    what: "is not a hash in the form that is stored",
-    remedy: "Hash it with scrypt before it is sent; it never travels in clear in an order.",
+    what: "is not a hash in the stored format",
+    remedy:
+      "Hash the password with scrypt first. An auth command never carries a plaintext password.",
   });
 }
 
 function grantRole(view: AuthView, name: string, role: string): readonly MetaChange[] {
   const user = userOf(view, name);
-  // Whoever is granted root has it, whether or not a role of that name has been added.
+  // The root role can be granted even if it was never added.
   if (role !== ROOT) roleOf(view, role);
   if (user.roles.includes(role)) return [];
   return [userSet({ ...user, roles: [...user.roles, role].sort() })];
 }
 
 function revokeRole(view: AuthView, name: string, role: string): MetaChange {
-  if (name === ROOT && role === ROOT) protect(view, name);
+  if (name === ROOT && role === ROOT) protectRoot(view, name);
   const user = userOf(view, name);
   if (!user.roles.includes(role)) refuse("roleNotGranted", `user ${name}`);
-  return userSet(without(user, role));
+  return userSet(withoutRole(user, role));
 }
 
 function deleteRole(view: AuthView, name: string): readonly MetaChange[] {
-  protect(view, name);
+  protectRoot(view, name);
   roleOf(view, name);
   const records: MetaChange[] = [{ kind: "roleGone", name }];
   for (const user of view.users())
-    if (user.roles.includes(name)) records.push(userSet(without(user, name)));
+    if (user.roles.includes(name)) records.push(userSet(withoutRole(user, name)));
   return records;
 }
 
-function without(user: User, role: string): User {
+function withoutRole(user: User, role: string): User {
   return { ...user, roles: user.roles.filter((each) => each !== role) };
 }
 
 function grantPermission(view: AuthView, name: string, permission: Permission): MetaChange {
   const { key, end } = permission;
-  const sound = key !== "" && (end === undefined || end === OPEN_END || key < end);
-  if (!sound) refuse("rangeInvalid", `role ${name}`);
+  const isValid = key !== "" && (end === undefined || end === OPEN_END || key < end);
+  if (!isValid) refuse("rangeInvalid", `role ${name}`);
   const role = roleOf(view, name);
   const others = role.permissions.filter((each) => !sameRange(each, permission));
-  return { kind: "roleSet", role: { name, permissions: ordered([...others, permission]) } };
+  return { kind: "roleSet", role: { name, permissions: sortByKey([...others, permission]) } };
 }
 
 function revokePermission(view: AuthView, name: string, range: KeyRange): MetaChange {
@@ -165,7 +179,7 @@ function sameRange(a: KeyRange, b: KeyRange): boolean {
   return a.key === b.key && a.end === b.end;
 }
 
-function ordered(permissions: Permission[]): readonly Permission[] {
+function sortByKey(permissions: Permission[]): readonly Permission[] {
   return permissions.sort((a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : 0));
 }
 
@@ -181,8 +195,8 @@ function roleOf(view: AuthView, name: string): Role {
   return view.role(name) ?? refuse("roleMissing", `role ${name}`);
 }
 
-/** While users are enabled there is a root. */
-function protect(view: AuthView, name: string): void {
+/** Refuses to remove the root user or role while authentication is enabled. */
+function protectRoot(view: AuthView, name: string): void {
   if (view.state.enabled && name === ROOT) refuse("rootProtected", name);
 }
 
@@ -190,16 +204,17 @@ function refuse(reason: AuthRefusal, object: string): never {
   throw new QuorateError(authRefused(reason, object));
 }
 
-function bounded(records: readonly MetaChange[]): void {
+function checkSize(records: readonly MetaChange[]): void {
   let bytes = 0;
   for (const record of records) {
     if (record.kind === "userSet") bytes += userBytes(record.user);
     if (record.kind === "roleSet") bytes += roleBytes(record.role);
   }
-  if (bytes <= ORDER_BYTES_MAX) return;
+  if (bytes <= COMMAND_BYTES_MAX) return;
   throw fail("TOO_LARGE", {
-    object: "order about users",
-    what: `would write more than ${ORDER_BYTES_MAX} bytes of users and roles`,
-    remedy: "Spread permissions over several roles; take a role from its users before deleting it.",
+    object: "auth command",
+    what: `would write more than ${COMMAND_BYTES_MAX} bytes of users and roles`,
+    remedy:
+      "Spread permissions over several roles. Revoke a role from its users before deleting it.",
   });
 }

@@ -1,4 +1,4 @@
-/** Intervals against the set of keys that they stand for. */
+/** Compares `Intervals` with an explicit set of keys. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../../test/support/properties.ts";
@@ -7,7 +7,7 @@ import type { KeyRange } from "../../../contract/auth.ts";
 import { OPEN_END } from "../../../contract/requests.ts";
 import { Intervals } from "./intervals.ts";
 
-/** Every key of up to three bytes out of few: dense enough that each edge has neighbours. */
+/** The test uses all keys of up to three of these bytes, so every range bound has neighbours. */
 const LETTERS = ["\0", "a", "b", "\u00ff"];
 const KEYS: readonly Bytes[] = LETTERS.flatMap((first) => [
   first,
@@ -17,7 +17,7 @@ const KEYS: readonly Bytes[] = LETTERS.flatMap((first) => [
   ]),
 ]) as string[] as Bytes[];
 
-function holds({ key, end }: KeyRange, each: Bytes): boolean {
+function contains({ key, end }: KeyRange, each: Bytes): boolean {
   if (end === undefined) return each === key;
   return each >= key && (end === OPEN_END || each < end);
 }
@@ -28,23 +28,24 @@ const range: fc.Arbitrary<KeyRange> = fc.oneof(
   fc.record({ key: edge, end: fc.oneof({ weight: 5, arbitrary: edge }, fc.constant(OPEN_END)) }),
 );
 
-test("[AUTH-1] a range is covered if each of its keys is, however many permissions that takes (set of keys)", () => {
+test("[AUTH-1] a range is covered if each of its keys is covered by some permission", () => {
   let covered = 0;
   fc.assert(
-    fc.property(fc.array(range, { maxLength: 6 }), range, (granted, asked) => {
-      const keys = KEYS.filter((key) => holds(asked, key));
-      const each = keys.every((key) => granted.some((one) => holds(one, key)));
-      const claimed = new Intervals(granted).covers(asked);
-      // Of a range without keys its first bound counts; keys of four bytes and more lie between those of the set.
+    fc.property(fc.array(range, { maxLength: 6 }), range, (granted, requested) => {
+      const keys = KEYS.filter((key) => contains(requested, key));
+      const each = keys.every((key) => granted.some((one) => contains(one, key)));
+      const claimed = new Intervals(granted).covers(requested);
+      // An empty range is judged by its start key. A gap may contain only keys that are longer than
+      // those in KEYS.
       if (claimed) {
         covered++;
-        assert.ok(each, "covers what is not granted");
+        assert.ok(each, "a key that was not granted is covered");
       } else if (keys.length > 0 && each) {
         const gaps = KEYS.flatMap((key) => LETTERS.map((letter) => (key + letter) as Bytes));
         const gap = gaps.some(
-          (key) => holds(asked, key) && !granted.some((one) => holds(one, key)),
+          (key) => contains(requested, key) && !granted.some((one) => contains(one, key)),
         );
-        assert.ok(gap, "does not cover what is granted");
+        assert.ok(gap, "a fully granted range is not covered");
       }
     }),
     { numRuns: 20_000 },
@@ -52,21 +53,21 @@ test("[AUTH-1] a range is covered if each of its keys is, however many permissio
   assert.ok(covered > 500, `only ${covered} ranges were covered`);
 });
 
-test("[AUTH-1] ranges that touch are one, single keys included (no server)", () => {
+test("[AUTH-1] adjacent ranges and single keys are merged", () => {
   const all = (...ranges: readonly (readonly [string, string?])[]): Intervals =>
     new Intervals(
       ranges.map(([key, end]) => ({ key: key as Bytes, end: end as Bytes | undefined })),
     );
-  const asked = (key: string, end?: string): KeyRange => ({
+  const requested = (key: string, end?: string): KeyRange => ({
     key: key as Bytes,
     end: end as Bytes | undefined,
   });
-  assert.ok(all(["a", "b"], ["b", "c"]).covers(asked("a", "c")));
-  assert.ok(all(["a"], ["a\0", "b"]).covers(asked("a", "b")));
-  assert.ok(!all(["a"], ["a\0\0", "b"]).covers(asked("a", "b")));
-  assert.ok(!all(["a", "b"], ["b\0", "c"]).covers(asked("a", "c")));
-  assert.ok(all(["a", "\0"]).covers(asked("b", "\0")));
-  assert.ok(!all(["a", "\u00ff"]).covers(asked("a", "\0")));
-  assert.ok(!all(["a", "c"]).covers(asked("a", "\0")));
-  assert.ok(!all().covers(asked("a")));
+  assert.ok(all(["a", "b"], ["b", "c"]).covers(requested("a", "c")));
+  assert.ok(all(["a"], ["a\0", "b"]).covers(requested("a", "b")));
+  assert.ok(!all(["a"], ["a\0\0", "b"]).covers(requested("a", "b")));
+  assert.ok(!all(["a", "b"], ["b\0", "c"]).covers(requested("a", "c")));
+  assert.ok(all(["a", "\0"]).covers(requested("b", "\0")));
+  assert.ok(!all(["a", "\u00ff"]).covers(requested("a", "\0")));
+  assert.ok(!all(["a", "c"]).covers(requested("a", "\0")));
+  assert.ok(!all().covers(requested("a")));
 });

@@ -1,25 +1,26 @@
 /**
- * A set of keys as disjoint intervals in order: what a user's permissions cover together. Intervals that overlap or
- * touch are one, so a range may be covered by several permissions.
+ * A set of keys, stored as sorted disjoint intervals. It represents the union of a user's
+ * permissions. Overlapping and adjacent intervals are merged, so several permissions can cover one
+ * range together.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { after } from "../../../base/bytes.ts";
 import type { KeyRange } from "../../../contract/auth.ts";
 import { scanEnd } from "../../../contract/range.ts";
 
-/** [from, to); `to` undefined: no bound. */
+/** The interval [from, to). It has no upper bound if `to` is undefined. */
 interface Interval {
   readonly from: Bytes;
   readonly to: Bytes | undefined;
 }
 
-/** The interval of etcd's range: one key, from a key on, or [key, end). */
+/** Converts an etcd range (one key, all keys from a key, or [key, end)) to an interval. */
 function intervalOf({ key, end }: KeyRange): Interval {
   if (end === undefined) return { from: key, to: after(key) };
   return { from: key, to: scanEnd(end) };
 }
 
-/** Whether `to` lies at or beyond `other`. */
+/** Reports whether `to` >= `other`, where undefined means infinity. */
 function reaches(to: Bytes | undefined, other: Bytes | undefined): boolean {
   return to === undefined || (other !== undefined && to >= other);
 }
@@ -30,7 +31,7 @@ export class Intervals {
   constructor(ranges: readonly KeyRange[]) {
     const sorted = ranges
       .map(intervalOf)
-      // What ends before it begins covers nothing.
+      // Drop empty intervals.
       .filter(({ from, to }) => to === undefined || from < to)
       .sort((a, b) => (a.from < b.from ? -1 : a.from > b.from ? 1 : 0));
     const merged: Interval[] = [];
@@ -42,16 +43,19 @@ export class Intervals {
     this.#all = merged;
   }
 
-  /** Whether every key of the range is in the set; of a range without keys, its first bound must be. */
+  /**
+   * Reports whether the set contains every key of the range. For an empty range, it must contain
+   * the start key.
+   */
   covers(range: KeyRange): boolean {
-    const asked = intervalOf(range);
-    const empty = asked.to !== undefined && asked.to <= asked.from;
-    const to = empty ? after(asked.from) : asked.to;
-    const found = this.#last(asked.from);
+    const requested = intervalOf(range);
+    const empty = requested.to !== undefined && requested.to <= requested.from;
+    const to = empty ? after(requested.from) : requested.to;
+    const found = this.#last(requested.from);
     return found !== undefined && reaches(found.to, to);
   }
 
-  /** The last interval that begins at or before `key`. */
+  /** Returns the last interval that starts at or before `key`. */
   #last(key: Bytes): Interval | undefined {
     let low = 0;
     let high = this.#all.length;

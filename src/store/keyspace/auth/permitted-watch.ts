@@ -1,9 +1,12 @@
 /**
- * A watch on behalf of somebody: it begins, and goes on, only while its range may be read.
+ * A watch that runs only while its user may read its range.
  *
- * Invariants: I1 nothing is handed out under users and roles on which it has not been asked whether it may be. I2 a watch
- * that may not go on ends with the refusal at what it would have shown next, also one that was opened before users were
- * enabled. Deviation from etcd, where a watch that was once permitted goes on for ever.
+ * Invariants:
+ * - I1 After users or roles change, permission is checked again before the next batch is delivered.
+ * - I2 A watch that lost permission gets an error instead of its next batch. This includes watches
+ *   opened before authentication was enabled.
+ *
+ * This differs from etcd, which checks permission only when the watch is opened.
  */
 import type { Failure } from "../../../base/errors.ts";
 import type { Identity } from "../../../contract/auth.ts";
@@ -13,24 +16,27 @@ import type { HubHandle } from "../watcher.ts";
 import type { WatchSink } from "../../../contract/watch-stream.ts";
 import type { AuthState } from "./users.ts";
 
-export function openPermitted(
+export function openAuthorizedWatch(
   hub: WatchHub,
-  asked: { readonly request: WatchRequest; readonly identity: Identity },
+  watch: { readonly request: WatchRequest; readonly identity: Identity },
   sink: WatchSink,
 ): HubHandle {
-  const permitted = new PermittedSink(hub, asked, sink);
-  permitted.handle = hub.open(asked.request, permitted);
+  const permitted = new AuthorizingSink(hub, watch, sink);
+  permitted.handle = hub.open(watch.request, permitted);
   return permitted.handle;
 }
 
-/** Stands between the hub and `sink`. A class, because its methods are there once: there may be very many watches. */
-class PermittedSink implements WatchSink {
+/**
+ * Checks permission before forwarding to `sink`. This is a class so that many watches share one
+ * copy of the methods.
+ */
+class AuthorizingSink implements WatchSink {
   readonly #hub: WatchHub;
   readonly #request: WatchRequest;
   readonly #identity: Identity;
   readonly #sink: WatchSink;
-  /** The users and roles on which it was last permitted. */
-  #asked: AuthState | undefined;
+  /** The auth state at the last successful permission check. */
+  #checkedState: AuthState | undefined;
   handle: HubHandle | undefined;
 
   constructor(
@@ -46,8 +52,8 @@ class PermittedSink implements WatchSink {
 
   started(revision: number): void {
     const { key, end } = this.#request;
-    const refused = this.#hub.base.authority.refuses(this.#identity, { kind: "watch", key, end });
-    if (this.#permitted(refused)) this.#sink.started(revision);
+    const refused = this.#hub.base.authority.authorize(this.#identity, { kind: "watch", key, end });
+    if (this.#acceptOrEnd(refused)) this.#sink.started(revision);
   }
 
   room(): boolean {
@@ -56,8 +62,9 @@ class PermittedSink implements WatchSink {
 
   batch(batch: WatchBatch): boolean {
     const { users, authority } = this.#hub.base;
-    const known = this.#asked === users.state;
-    if (!known && !this.#permitted(authority.ends(this.#identity, this.#request))) return false;
+    const known = this.#checkedState === users.state;
+    if (!known && !this.#acceptOrEnd(authority.reauthorizeWatch(this.#identity, this.#request)))
+      return false;
     return this.#sink.batch(batch);
   }
 
@@ -65,9 +72,9 @@ class PermittedSink implements WatchSink {
     this.#sink.ended(failure);
   }
 
-  #permitted(refused: Failure | undefined): boolean {
+  #acceptOrEnd(refused: Failure | undefined): boolean {
     if (refused === undefined) {
-      this.#asked = this.#hub.base.users.state;
+      this.#checkedState = this.#hub.base.users.state;
       return true;
     }
     this.handle?.cancel();

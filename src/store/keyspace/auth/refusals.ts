@@ -1,11 +1,11 @@
-/** Why somebody may not do something, or an order about users is not carried out. Never names a key's value or a hash. */
+/** Authentication and authorization errors. They never contain a key's value or a password hash. */
 import { printable } from "../../../base/bytes.ts";
 import type { Failure } from "../../../base/errors.ts";
 import { failure } from "../../../base/errors.ts";
 import type { KeyRange } from "../../../contract/auth.ts";
 import { OPEN_END } from "../../../contract/requests.ts";
 
-/** What is wrong with an order, or with what is asked about users: `details.reason` of AUTH_REFUSED. */
+/** Why an auth command or query was refused. This is `details.reason` of AUTH_REFUSED. */
 export type AuthRefusal =
   | "rootUserMissing"
   | "rootRoleMissing"
@@ -23,27 +23,30 @@ export type AuthRefusal =
   | "guarding";
 
 const REFUSALS: Readonly<Record<AuthRefusal, readonly [what: string, remedy: string]>> = {
-  rootUserMissing: ["users cannot be enabled without a user root", "Add the user root first."],
+  rootUserMissing: [
+    "authentication cannot be enabled without the user root",
+    "Add the user root first.",
+  ],
   rootRoleMissing: ["the user root does not have the role root", "Grant it the role root first."],
-  userEmpty: ["the name of the user is empty", "Give the user a name."],
-  userExists: ["there is a user of this name", "Take another name, or change that user."],
-  userMissing: ["there is no user of this name", "List the users, or add it first."],
-  roleEmpty: ["the name of the role is empty", "Give the role a name."],
-  roleExists: ["there is a role of this name", "Take another name, or change that role."],
-  roleMissing: ["there is no role of this name", "List the roles, or add it first."],
-  roleNotGranted: ["the user does not have this role", "Show the user to see which it has."],
+  userEmpty: ["the user name is empty", "Give the user a name."],
+  userExists: ["the user already exists", "Choose another name, or change the existing user."],
+  userMissing: ["the user does not exist", "List the users, or add the user first."],
+  roleEmpty: ["the role name is empty", "Give the role a name."],
+  roleExists: ["the role already exists", "Choose another name, or change the existing role."],
+  roleMissing: ["the role does not exist", "List the roles, or add the role first."],
+  roleNotGranted: ["the user does not have this role", "Show the user to see its roles."],
   permissionNotGranted: [
     "the role has no permission for exactly this range",
-    "Show the role to see which it has.",
+    "Show the role to see its permissions.",
   ],
   rootProtected: [
-    "root cannot lose its user or role while users are enabled",
-    "Disable users first.",
+    "the root user and role cannot be removed while authentication is enabled",
+    "Disable authentication first.",
   ],
-  rangeInvalid: ["the range holds no key", 'Give a key and an end above it, or "\\0" for none.'],
-  notEnabled: ["users are not enabled", "Enable them, or send no credentials."],
+  rangeInvalid: ["the range is empty", 'Give a key and a greater end, or "\\0" for an open end.'],
+  notEnabled: ["authentication is not enabled", "Enable authentication, or send no credentials."],
   guarding: [
-    "users are all that guards an address that other machines can reach",
+    "authentication is the only protection for an address that other machines can reach",
     "Start the server on a loopback address, with --trusted-ca-file or with --insecure-bind.",
   ],
 };
@@ -53,15 +56,18 @@ export function authRefused(reason: AuthRefusal, object: string): Failure {
   return failure("AUTH_REFUSED", { object, what, remedy, details: { reason } });
 }
 
-/** Which credentials are wanting: `details.reason` of UNAUTHENTICATED. */
+/** Why the credentials were rejected. This is `details.reason` of UNAUTHENTICATED. */
 type Unauthenticated = "noUser" | "badToken" | "badPassword" | "changed";
 
 const UNAUTHENTICATED: Readonly<Record<Unauthenticated, readonly [what: string, remedy: string]>> =
   {
-    noUser: ["users are enabled, and it says of none who it is", "Give a user and password."],
-    badToken: ["the token is not known, or has expired", "Authenticate again."],
-    badPassword: ["user and password do not fit", "Check both."],
-    changed: ["its user was changed since it logged in", "Connect again."],
+    noUser: [
+      "authentication is enabled, but no credentials were sent",
+      "Give a user and password.",
+    ],
+    badToken: ["the token is unknown or has expired", "Authenticate again."],
+    badPassword: ["the user name or password is wrong", "Check both."],
+    changed: ["the user was changed after logging in", "Connect again."],
   };
 
 export function unauthenticated(reason: Unauthenticated, object = "client"): Failure {
@@ -69,19 +75,23 @@ export function unauthenticated(reason: Unauthenticated, object = "client"): Fai
   return failure("UNAUTHENTICATED", { object, what, remedy, details: { reason } });
 }
 
-export function stale(): Failure {
+export function authStale(): Failure {
   return failure("AUTH_STALE", {
     object: "client",
-    what: "users or roles have changed since its credentials were looked at",
-    remedy: "Ask again; authenticate again if that does not help.",
+    what: "users or roles have changed since the credentials were verified",
+    remedy: "Retry. If that fails, authenticate again.",
   });
 }
 
-export function rootOnly(user: string, object: string): Failure {
+export function rootRequired(user: string, object: string): Failure {
   return denied(user, object, "needs the role root");
 }
 
-export function lacks(user: string, access: "read" | "write", range: KeyRange): Failure {
+export function missingPermission(
+  user: string,
+  access: "read" | "write",
+  range: KeyRange,
+): Failure {
   return denied(user, describe(range), `may not be ${access === "read" ? "read" : "written"}`);
 }
 
@@ -89,7 +99,7 @@ function denied(user: string, object: string, what: string): Failure {
   return failure("PERMISSION_DENIED", {
     object,
     what: `${what} by user ${user}`,
-    remedy: "Grant one of the user's roles what it lacks, or act as another user.",
+    remedy: "Grant the missing permission to one of the user's roles, or connect as another user.",
   });
 }
 

@@ -1,4 +1,7 @@
-/** What is told of users and roles, and a checksum of them. Hashes of passwords are in the checksum and nowhere else. */
+/**
+ * Queries about users and roles, and their checksum. Password hashes affect the checksum but are
+ * never returned.
+ */
 import { fromArray } from "../../../base/bytes.ts";
 import { ByteWriter } from "../../../base/codec.ts";
 import { crc32c } from "../../../base/crc32c.ts";
@@ -9,35 +12,41 @@ import { authRefused } from "./refusals.ts";
 import type { AuthView } from "./users.ts";
 import { namesOf, roleCodec, userCodec } from "./users.ts";
 
-/** The answer at keyspace revision `revision`, or why there is none. */
-export function shown(
+/**
+ * Returns the response at keyspace revision `revision`, or an error if the user or role does not
+ * exist.
+ */
+export function showAuth(
   view: AuthView,
   { of, name = "" }: AuthShowRequest,
   revision: number,
 ): AuthShowResponse | Failure {
   const { enabled, revision: authRevision } = view.state;
-  const nothing = { revision, enabled, authRevision, names: [], permissions: [] };
+  const empty = { revision, enabled, authRevision, names: [], permissions: [] };
   const missing = (reason: AuthRefusal): Failure => authRefused(reason, `${of} ${name}`);
   switch (of) {
     case "state":
-      return nothing;
+      return empty;
     case "users":
-      return { ...nothing, names: namesOf(view.users()) };
+      return { ...empty, names: namesOf(view.users()) };
     case "roles":
-      return { ...nothing, names: namesOf(view.roles()) };
+      return { ...empty, names: namesOf(view.roles()) };
     case "user": {
       const user = view.user(name);
-      return user === undefined ? missing("userMissing") : { ...nothing, names: user.roles };
+      return user === undefined ? missing("userMissing") : { ...empty, names: user.roles };
     }
     case "role": {
       const role = view.role(name);
       if (role === undefined) return missing("roleMissing");
-      return { ...nothing, permissions: role.permissions };
+      return { ...empty, permissions: role.permissions };
     }
   }
 }
 
-/** Equal on replicas that applied the same entries. Cost: proportional to all users and roles. */
+/**
+ * Returns a checksum of all users and roles, in linear time. Replicas that applied the same entries
+ * get the same checksum.
+ */
 export function userHash(view: AuthView): number {
   const writer = new ByteWriter();
   writer.u8(view.state.enabled ? 1 : 0);

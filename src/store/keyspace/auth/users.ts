@@ -1,8 +1,10 @@
 /**
- * Users and roles in committed state. Records are never changed, only replaced: whoever holds one may keep it.
+ * The committed users and roles. Records are immutable, so it is safe to keep a reference to one.
  *
- * Invariants: I1 changed only by applying an entry. I2 the auth revision grows with each change of a user or role, so
- * that whatever was derived from them can be kept for as long as it stays the same.
+ * Invariants:
+ * - I1 Users and roles change only when an entry is applied.
+ * - I2 Each change to a user or role increases the auth revision, so derived data can be cached by
+ *   that revision.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { utf8 } from "../../../base/bytes.ts";
@@ -13,51 +15,57 @@ import { permissionCodec } from "../../../contract/request-codec.ts";
 
 export interface User {
   readonly name: string;
-  /** The hash of the password; absent: none, nobody logs in by one. */
+  /** The password hash. If absent, the user cannot log in with a password. */
   readonly password?: string | undefined;
-  /** In order. */
+  /** Sorted by name. */
   readonly roles: readonly string[];
-  /** The auth revision of its making or newest password: what was found good before is no longer. */
+  /**
+   * The auth revision at which the user was created or last changed password. Older logins are
+   * invalid.
+   */
   readonly since: number;
 }
 export interface Role {
   readonly name: string;
-  /** By key; a range comes once. */
+  /** Sorted by key, with at most one permission per range. */
   readonly permissions: readonly Permission[];
 }
 
-/** Whether anybody is asked who they are, and the revision of the answer to what they may do. */
+/** Whether authentication is enabled, and the current auth revision. */
 export interface AuthState {
   readonly enabled: boolean;
   readonly revision: number;
 }
 
-/** Who there is and what they may do, committed or at the head. */
+/** A read-only view of users and roles, either committed or at the head. */
 export interface AuthView {
   readonly state: AuthState;
   user(name: string): User | undefined;
   role(name: string): Role | undefined;
-  /** In no order. */
+  /** Returns all users, unordered. */
   users(): Iterable<User>;
   roles(): Iterable<Role>;
 }
 
-/** A token that some member gave, as the others know it. */
-export interface GivenToken {
+/** The replicated record of a token that a member issued. */
+export interface IssuedToken {
   readonly name: string;
-  /** The auth revision at which it was given. */
+  /** The auth revision at which the token was issued. */
   readonly revision: number;
-  /** When, in keyspace time and by this process's monotonic clock. */
+  /**
+   * When the token was issued. `time` is keyspace time, and `atMs` is this process's monotonic
+   * clock.
+   */
   readonly time: number;
   readonly atMs: number;
 }
-/** With the tokens that members gave. */
-export interface GivenView extends AuthView {
-  /** By the SHA-256 of the token. */
-  token(digest: Bytes): GivenToken | undefined;
+/** An `AuthView` that also includes issued tokens. */
+export interface TokenView extends AuthView {
+  /** Looks up a token by its SHA-256 digest. */
+  token(digest: Bytes): IssuedToken | undefined;
 }
 
-/** The oldest make room. */
+/** Maximum number of tokens kept. The oldest are evicted first. */
 const TOKENS_MAX = 100_000;
 
 export const userCodec: Codec<User> = struct<User>({
@@ -71,16 +79,19 @@ export const roleCodec: Codec<Role> = struct<Role>({
   permissions: listOf(permissionCodec),
 });
 
-/** Of a store that never had users. */
-export const FRESH: AuthState = { enabled: false, revision: 1 };
+/** The auth state of a store that never had users. */
+export const INITIAL_AUTH_STATE: AuthState = { enabled: false, revision: 1 };
 
-export class Users implements GivenView {
+export class Users implements TokenView {
   readonly #users = new Map<string, User>();
   readonly #roles = new Map<string, Role>();
-  /** By their digests. In no snapshot: whoever begins with one knows the tokens that are given from then on. */
-  readonly #tokens = new Map<Bytes, GivenToken>();
+  /**
+   * Tokens by digest. Snapshots omit them, so a member that starts from a snapshot knows only later
+   * tokens.
+   */
+  readonly #tokens = new Map<Bytes, IssuedToken>();
   #bytes = 0;
-  state: AuthState = FRESH;
+  state: AuthState = INITIAL_AUTH_STATE;
 
   get bytes(): number {
     return this.#bytes;
@@ -98,15 +109,15 @@ export class Users implements GivenView {
     return this.#roles.values();
   }
 
-  token(digest: Bytes): GivenToken | undefined {
+  token(digest: Bytes): IssuedToken | undefined {
     return this.#tokens.get(digest);
   }
-  giveToken(digest: Bytes, token: GivenToken): void {
+  addToken(digest: Bytes, token: IssuedToken): void {
     this.#tokens.set(digest, token);
     const [oldest] = this.#tokens.size > TOKENS_MAX ? this.#tokens.keys() : [];
     if (oldest !== undefined) this.#tokens.delete(oldest);
   }
-  /** What was read back may be older than any token lives. */
+  /** Drops all tokens. Tokens replayed from the log may have expired long ago. */
   forgetTokens(): void {
     this.#tokens.clear();
   }
@@ -137,7 +148,9 @@ export class Users implements GivenView {
 
 const RECORD_BYTES = 128;
 
-/** What a record occupies, for accounting against the quota; never less than in the log. */
+/**
+ * Returns the size that a user counts against the quota. It is never less than the size in the log.
+ */
 export function userBytes({ name, password, roles }: User): number {
   let bytes = RECORD_BYTES + 4 * name.length + (password?.length ?? 0);
   for (const role of roles) bytes += 8 + 4 * role.length;
@@ -149,7 +162,7 @@ export function roleBytes({ name, permissions }: Role): number {
   return bytes;
 }
 
-/** Names in the order of their bytes, as keys are. */
+/** Returns the names sorted by their UTF-8 bytes, like keys. */
 export function namesOf(records: Iterable<{ readonly name: string }>): readonly string[] {
   const named = [...records].map(({ name }): [Bytes, string] => [utf8(name), name]);
   named.sort(([a], [b]) => (a < b ? -1 : 1));

@@ -1,12 +1,20 @@
 /**
- * The state as a stream of records, written while the store goes on.
+ * Exports the state as a stream of records while the store keeps running. The history is included,
+ * so a watch can start from the same revisions after an import.
  *
- * Order: meta; every key in order with its version at the compacted revision, if it had one; the changes of that
- * revision (the edge of the history); the changes after it, each naming its key by number; leases; callers; users and
- * roles, if there ever were any; end. A watch from any revision that was readable before is readable after, because the
- * history is part of the state.
- * Invariants: I1 the stream is of one revision and one applied index, whatever is applied while it is written. I2 a step
- * is short, however large a value or long a history.
+ * The records come in this order:
+ * - Metadata.
+ * - Every key in order, with its version at the compacted revision, if any.
+ * - The changes of the compacted revision (the edge of the history).
+ * - All later changes, which refer to keys by ordinal.
+ * - Leases, then callers.
+ * - Users and roles, if the store ever had any.
+ * - The end record.
+ *
+ * Invariants:
+ * - I1 The stream reflects one revision and one applied index, even if entries are applied during
+ *   the export.
+ * - I2 Each step is short, regardless of value sizes and history length.
  */
 import { assert } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
@@ -14,7 +22,7 @@ import { after } from "../../../base/bytes.ts";
 import { ByteWriter, textCodec } from "../../../base/codec.ts";
 import { encodeReply, requestKindCodec } from "../../../contract/request-codec.ts";
 import type { AuthState, Role, User } from "../auth/users.ts";
-import { FRESH, roleCodec, userCodec } from "../auth/users.ts";
+import { INITIAL_AUTH_STATE, roleCodec, userCodec } from "../auth/users.ts";
 import type { Base } from "../base.ts";
 import type { Caller } from "../callers.ts";
 import type { Lease } from "../leases.ts";
@@ -23,15 +31,17 @@ import type { SnapshotMeta } from "./meta.ts";
 import { encodeMeta, metaOf } from "./meta.ts";
 import { encodeKey, RECORD, USERS } from "./records.ts";
 
-/** A record is closed at about this size, or when so many keys or changes have been looked at: a step is short. */
+/**
+ * To keep steps short, a record ends at about this size or after visiting `RECORD_VISITS` keys or
+ * changes.
+ */
 const RECORD_BYTES: number = 128 << 10;
-const RECORD_LOOKS = 1_024;
-/** Keys found at once. */
+const RECORD_VISITS = 1_024;
+/** Number of keys fetched at a time. */
 const PAGE = 256;
-/** Leases in one record. */
 const LEASES_PER_RECORD = 4_096;
 
-/** Yields the records of the present state. The base may go on being applied to between two steps. */
+/** Yields the records of the current state. Entries may be applied to the base between steps. */
 export function* exportWork(base: Base): Generator<Uint8Array, undefined> {
   const meta = metaOf(base);
   const first = encodeMeta(meta, base.timeline.instants);
@@ -55,7 +65,8 @@ export function* exportWork(base: Base): Generator<Uint8Array, undefined> {
   const release = base.pin(meta.compactRevision);
   try {
     yield record(RECORD.meta, (writer) => writer.bytes(first));
-    // By slot, as the entries of this revision keep theirs while it is pinned. A map would hash itself anew as it grows.
+    // Indexed by slot, which is stable while the revision is pinned. A Map would pause to rehash as
+    // it grows.
     const ordinals: Ordinals = new Uint32Array(base.versions.slots);
     yield* exportKeys(base, meta, ordinals);
     for (const change of edge) yield record(RECORD.edge, (writer) => encodeEdge(writer, change));
@@ -66,7 +77,7 @@ export function* exportWork(base: Base): Generator<Uint8Array, undefined> {
     }
     for (const caller of callers)
       yield record(RECORD.callers, (writer) => encodeCaller(writer, caller));
-    if (state !== FRESH) yield* exportAuth(state, users, roles);
+    if (state !== INITIAL_AUTH_STATE) yield* exportAuth(state, users, roles);
     yield record(RECORD.end, () => {});
   } finally {
     release();
@@ -74,7 +85,10 @@ export function* exportWork(base: Base): Generator<Uint8Array, undefined> {
   return undefined;
 }
 
-/** The number of a key among those of the snapshot, plus one, by its entry's slot; 0: the snapshot has none of it. */
+/**
+ * Maps a key's slot to its ordinal in the snapshot plus one. 0 means that no exported change refers
+ * to the key.
+ */
 type Ordinals = Uint32Array;
 
 function record(kind: number, fill: (writer: ByteWriter) => void): Uint8Array {
@@ -117,11 +131,11 @@ function* exportKeys(
 ): Generator<Uint8Array, undefined> {
   const writer = new ByteWriter(RECORD_BYTES * 2);
   let ordinal = 0;
-  let looks = 0;
-  /** What is written so far as a record, if it is large or has taken long enough. */
-  const closed = (): Uint8Array | undefined => {
-    if (writer.length <= RECORD_BYTES && looks < RECORD_LOOKS) return undefined;
-    looks = 0;
+  let visits = 0;
+  /** Finishes and returns the current record if it has reached the size or work limit. */
+  const takeIfFull = (): Uint8Array | undefined => {
+    if (writer.length <= RECORD_BYTES && visits < RECORD_VISITS) return undefined;
+    visits = 0;
     const taken = writer.take();
     writer.reset();
     writer.u8(RECORD.keys);
@@ -136,20 +150,20 @@ function* exportKeys(
       let changed = false;
       for (; at !== undefined && at.modRevision > meta.compactRevision; at = at.older) {
         changed ||= at.modRevision <= meta.revision;
-        looks++;
+        visits++;
         // A key may have a million versions.
-        const taken = closed();
+        const taken = takeIfFull();
         if (taken !== undefined) yield taken;
       }
-      looks++;
+      visits++;
       const version = at === undefined || at.deleted ? undefined : at;
-      // One deleted before the history of the snapshot needs no record at all.
+      // Omit keys that were deleted before the snapshot's history begins.
       if (version !== undefined || changed) {
         ordinal++;
         if (changed) ordinals[entry.slot] = ordinal;
         encodeKey(writer, key, version);
       }
-      const taken = closed();
+      const taken = takeIfFull();
       if (taken !== undefined) yield taken;
     }
     from = page.length < PAGE ? undefined : after((page.at(-1) as KeyEntry).newest.key);
@@ -168,10 +182,10 @@ function* exportChanges(
   for (let at = base.changesFrom(meta.compactRevision + 1); ;) {
     writer.reset();
     writer.u8(RECORD.changes);
-    const until = Math.min(end, at + RECORD_LOOKS);
+    const until = Math.min(end, at + RECORD_VISITS);
     for (; at < until && writer.length <= RECORD_BYTES; at++) {
       const change = base.change(at);
-      assert(change !== undefined, "snapshot: the history that it pins is gone");
+      assert(change !== undefined, "snapshot: pinned history was removed");
       encodeChange(writer, base, change, ordinals);
     }
     yield writer.take();
@@ -182,7 +196,7 @@ function* exportChanges(
 function encodeChange(writer: ByteWriter, base: Base, change: Version, ordinals: Ordinals): void {
   const entry = base.versions.entry(change.key);
   const ordinal = entry === undefined ? 0 : (ordinals[entry.slot] ?? 0);
-  assert(ordinal > 0, "snapshot: a change of a key that was not written");
+  assert(ordinal > 0, "snapshot: a change refers to a key that was not exported");
   writer.uint(ordinal - 1);
   writer.uint(change.modRevision);
   writer.uint(change.version);
@@ -196,7 +210,7 @@ function encodeEdge(writer: ByteWriter, change: Version): void {
   encodeKey(writer, change.key, change.deleted ? undefined : change);
 }
 
-/** What leases were granted, and which were fenced then; how much of them is left is no part of the state. */
+/** Writes each lease's id, TTL and fenced flag. The remaining time is not replicated state. */
 function encodeLeases(
   writer: ByteWriter,
   leases: readonly Lease[],

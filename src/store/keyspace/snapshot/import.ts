@@ -1,35 +1,39 @@
 /**
- * The state read back from the records of a snapshot, by bulk load.
+ * Bulk-loads the state from the records of a snapshot.
  *
- * Invariants: I1 a stream without its end record is refused, as are records out of order, doubled or missing. I2 no
- * bytes, whatever they are, throw anything but `Malformed`.
+ * Invariants:
+ * - I1 A stream is rejected if it has no end record, or if records are out of order, duplicated or
+ *   missing.
+ * - I2 Invalid input throws only `Malformed`.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { ByteReader, Malformed, textCodec } from "../../../base/codec.ts";
 import { Sequence } from "../../../base/sequence.ts";
 import { decodeReply, requestKindCodec } from "../../../contract/request-codec.ts";
-import { FRESH, roleCodec, userCodec } from "../auth/users.ts";
+import { INITIAL_AUTH_STATE, roleCodec, userCodec } from "../auth/users.ts";
 import { Base } from "../base.ts";
-import type { KeptReply } from "../callers.ts";
+import type { StoredReply } from "../callers.ts";
 import { NO_MEMBERS } from "../members.ts";
 import type { KeyEntry } from "../versions.ts";
 import { Version, Versions } from "../versions.ts";
 import type { SnapshotMeta } from "./meta.ts";
-import { decodeMeta, keptIn } from "./meta.ts";
+import { decodeMeta, clusterMetadataOf } from "./meta.ts";
 import { ORDER, readKey, RECORD, USERS } from "./records.ts";
 
-/** Builds a base from the records of a snapshot, in order. Bytes that are none throw `Malformed`. */
+/**
+ * Builds a base from the records of a snapshot, in order. Throws `Malformed` for invalid records.
+ */
 export class Importer {
   readonly base: Base = new Base();
   #meta: SnapshotMeta | undefined;
   /** The keys and their entries, by ordinal. */
   #keys = new Sequence<Bytes>();
   #entries = new Sequence<KeyEntry>();
-  /** Keys without a version so far. */
-  #unborn = 0;
-  /** Users and roles that are yet to come. */
+  /** Number of keys that have no version yet. */
+  #versionless = 0;
+  /** Number of user and role records still expected. */
   #usersLeft = 0;
-  /** Entries of which some version had a lease. */
+  /** Entries with at least one leased version. */
   readonly #leased = new Set<KeyEntry>();
   #lastKey: Bytes | undefined;
   #lastKind = 0;
@@ -48,7 +52,7 @@ export class Importer {
     if ((place <= last && !repeats) || (kind === RECORD.meta) !== (this.#meta === undefined)) {
       throw new Malformed("records out of order");
     }
-    if (kind > RECORD.keys && this.#lastKind <= RECORD.keys) this.base.versions.loaded();
+    if (kind > RECORD.keys && this.#lastKind <= RECORD.keys) this.base.versions.finishLoadingKeys();
     this.#lastKind = kind;
     switch (kind) {
       case RECORD.meta:
@@ -81,9 +85,9 @@ export class Importer {
     return this.#lastKind === RECORD.end;
   }
 
-  /** The base, once the end record has been read. */
+  /** Returns the base. Throws if the end record has not been read. */
   take(): Base {
-    if (!this.ended) throw new Malformed("a snapshot without its end");
+    if (!this.ended) throw new Malformed("a snapshot without its end record");
     return this.base;
   }
 
@@ -101,12 +105,12 @@ export class Importer {
     this.#lastKey = key;
     const kv = readKey(reader, key);
     if (kv !== undefined && kv.modRevision > this.meta.compactRevision)
-      throw new Malformed("a base version too new");
+      throw new Malformed("a base version newer than the compacted revision");
     const version = kv === undefined ? undefined : new Version(kv, undefined);
     const entry = this.base.versions.loadKey(key, version);
     this.#keys.push(key);
     this.#entries.push(entry);
-    if (version === undefined) this.#unborn++;
+    if (version === undefined) this.#versionless++;
     else if (version.lease !== 0n) this.#leased.add(entry);
   }
 
@@ -135,7 +139,7 @@ export class Importer {
       throw new Malformed("changes out of order");
     }
     this.#lastRevision = modRevision;
-    if (Versions.unborn(entry)) this.#unborn--;
+    if (Versions.hasNoVersion(entry)) this.#versionless--;
     if (version === 0) {
       this.base.versions.loadChange(entry, {
         key,
@@ -165,7 +169,7 @@ export class Importer {
 
   #addCaller(reader: ByteReader): void {
     const [id, firstUnacked, time] = [reader.int64(), reader.uint(), reader.uint() / 1_000];
-    const kept: [number, KeptReply][] = [];
+    const kept: [number, StoredReply][] = [];
     for (let left = reader.uint(); left > 0; left--) {
       const sequence = reader.uint();
       const request = requestKindCodec.decode(reader);
@@ -181,23 +185,23 @@ export class Importer {
   #addAuth(reader: ByteReader): void {
     const { users } = this.base;
     const what = reader.u8();
-    const sameRecords = users.state !== FRESH;
-    if ((what === USERS.state) === sameRecords) throw new Malformed("users out of order");
+    const hasState = users.state !== INITIAL_AUTH_STATE;
+    if ((what === USERS.state) === hasState) throw new Malformed("users out of order");
     if (what === USERS.state) {
       users.state = { enabled: reader.u8() === 1, revision: reader.uint() };
       this.#usersLeft = reader.uint();
     } else if (what === USERS.user) users.setUser(userCodec.decode(reader));
     else if (what === USERS.role) users.setRole(roleCodec.decode(reader));
-    else throw new Malformed("an unknown record of users");
+    else throw new Malformed("an unknown auth record");
     if (what !== USERS.state) this.#usersLeft--;
-    if (!reader.done) throw new Malformed("bytes after a record of users");
+    if (!reader.done) throw new Malformed("bytes after an auth record");
   }
 
   #finish(): void {
     const { base } = this;
     const { meta } = this;
-    if (this.#unborn > 0) throw new Malformed("a key without a version");
-    if (this.#usersLeft !== 0) throw new Malformed("users missing or doubled");
+    if (this.#versionless > 0) throw new Malformed("a key without a version");
+    if (this.#usersLeft !== 0) throw new Malformed("missing or duplicate users");
     for (const { newest } of this.#leased)
       if (newest.lease !== 0n) base.leases.attach(newest.lease, newest.key);
     base.versions.revision = meta.revision;
@@ -208,7 +212,7 @@ export class Importer {
     for (const alarm of meta.alarms) base.alarms.add(alarm);
     base.members.configure(meta.membership ?? NO_MEMBERS);
     for (const member of meta.members ?? []) base.members.set(member);
-    base.members.load(keptIn(meta));
+    base.members.load(clusterMetadataOf(meta));
     this.#keys = new Sequence();
     this.#entries = new Sequence();
     this.#leased.clear();

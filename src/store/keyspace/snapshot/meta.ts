@@ -1,8 +1,10 @@
 /**
- * The first record of a snapshot: what identifies its state.
+ * The metadata record, which is the first record of a snapshot.
  *
- * Invariants: I1 what is not whole and of known shape throws `Malformed`; nothing is guessed. I2 what an earlier version
- * wrote is read: it lacks the format, the members, or the instants of its history.
+ * Invariants:
+ * - I1 An incomplete or unrecognized record throws `Malformed`.
+ * - I2 Records from earlier versions are readable. They may lack the format, the members or the
+ *   timeline.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { text, utf8 } from "../../../base/bytes.ts";
@@ -11,13 +13,16 @@ import { FORMATS, REMEMBERS_MEMBERS } from "../../../contract/formats.ts";
 import type { AlarmKind } from "../../../contract/requests.ts";
 import { ALARM_KINDS } from "../../../contract/requests.ts";
 import type { Base } from "../base.ts";
-import type { MemberRecord, Membership, MembersKept } from "../members.ts";
+import type { MemberRecord, Membership, ClusterMetadata } from "../members.ts";
 import type { Instant } from "../timeline.ts";
 
-/** Of a snapshot before the state said of which format it is; later ones have that of the state. */
-const UNSAID = 1;
+/**
+ * The format number of snapshots from before the format was replicated state. Later snapshots carry
+ * the cluster's format.
+ */
+const LEGACY_FORMAT = 1;
 
-/** What identifies the state of a snapshot. */
+/** Identifies the state that a snapshot contains. */
 export interface SnapshotMeta {
   readonly format: number;
   readonly index: number;
@@ -26,21 +31,21 @@ export interface SnapshotMeta {
   readonly revision: number;
   readonly compactRevision: number;
   readonly alarms: readonly AlarmKind[];
-  /** Absent in one of an earlier version. */
+  /** Absent in snapshots from earlier versions. */
   readonly membership?: Membership | undefined;
   readonly members?: readonly MemberRecord[] | undefined;
-  /** From format 3 on. */
+  /** Present in format 3 and later. */
   readonly removed?: readonly number[] | undefined;
   readonly toVote?: readonly number[] | undefined;
-  /** Absent: 0. */
+  /** Defaults to 0. */
   readonly tokenBase?: number | undefined;
 }
 
 export function metaOf(base: Base): SnapshotMeta {
-  const { format, removed, toVote } = base.members.kept;
+  const { format, removed, toVote } = base.members.metadata;
   const remembers = format >= REMEMBERS_MEMBERS;
   return {
-    format: remembers ? format : UNSAID,
+    format: remembers ? format : LEGACY_FORMAT,
     index: base.appliedIndex,
     term: base.term,
     time: base.time,
@@ -54,12 +59,16 @@ export function metaOf(base: Base): SnapshotMeta {
   };
 }
 
-/** The kept part of the members' records; of an earlier version, what that took for granted. */
-export function keptIn({ format, removed = [], toVote = [] }: SnapshotMeta): MembersKept {
-  return { format: format === UNSAID ? REMEMBERS_MEMBERS - 1 : format, removed, toVote };
+/** Returns the snapshot's cluster metadata, with defaults for snapshots from earlier versions. */
+export function clusterMetadataOf({
+  format,
+  removed = [],
+  toVote = [],
+}: SnapshotMeta): ClusterMetadata {
+  return { format: format === LEGACY_FORMAT ? REMEMBERS_MEMBERS - 1 : format, removed, toVote };
 }
 
-/** JSON, with the instants as pairs of time and revision. */
+/** Encodes the metadata as JSON, with the timeline as [time, revision] pairs. */
 export function encodeMeta(meta: SnapshotMeta, instants: readonly Instant[]): Bytes {
   const timeline = instants.map(({ time, revision }) => [time, revision]);
   return utf8(JSON.stringify({ ...meta, timeline }));
@@ -69,7 +78,7 @@ export function decodeMeta(bytes: Bytes): {
   readonly meta: SnapshotMeta;
   readonly instants: readonly Instant[];
 } {
-  const read = parsed(bytes);
+  const read = parseJson(bytes);
   const meta = readMeta(read);
   return { meta, instants: readTimeline(read, meta) };
 }
@@ -78,7 +87,7 @@ function readMeta(given: unknown): SnapshotMeta {
   const read = given as Partial<SnapshotMeta> | null | undefined;
   const { index, term, revision, compactRevision, tokenBase = 0 } = read ?? {};
   const counts = [index, term, revision, compactRevision, tokenBase];
-  const sound =
+  const isValid =
     read !== undefined &&
     read !== null &&
     isFormat(read.format) &&
@@ -90,13 +99,13 @@ function readMeta(given: unknown): SnapshotMeta {
     read.alarms.every((alarm) => ALARM_KINDS.includes(alarm)) &&
     (read.membership === undefined || isMembership(read.membership)) &&
     (read.members === undefined || (Array.isArray(read.members) && read.members.every(isMember)));
-  if (!sound) throw new Malformed("a first record in an unknown format");
+  if (!isValid) throw new Malformed("a first record in an unknown format");
   return read as SnapshotMeta;
 }
 
 function isFormat(format: unknown): boolean {
   const isLater = (format as number) >= REMEMBERS_MEMBERS && (format as number) <= FORMATS.newest;
-  return format === UNSAID || (Number.isSafeInteger(format) && isLater);
+  return format === LEGACY_FORMAT || (Number.isSafeInteger(format) && isLater);
 }
 
 function isMembership(given: unknown): boolean {
@@ -120,23 +129,26 @@ function isMember(given: unknown): boolean {
   );
 }
 
-/** A snapshot of an earlier version has none: its history's age begins anew. */
+/**
+ * Reads the timeline. Snapshots from earlier versions have none, so the age of their history
+ * restarts at zero.
+ */
 function readTimeline(given: unknown, meta: SnapshotMeta): readonly Instant[] {
   const { timeline = [] } = given as { readonly timeline?: unknown };
   if (!Array.isArray(timeline)) throw new Malformed("a timeline in an unknown format");
   return timeline.map((pair: unknown) => {
     const [time, revision] = (Array.isArray(pair) ? pair : []) as readonly unknown[];
-    const sound =
+    const isValid =
       Number.isFinite(time) &&
       (time as number) <= meta.time &&
       Number.isSafeInteger(revision) &&
       (revision as number) <= meta.revision;
-    if (!sound) throw new Malformed("an instant in an unknown format");
+    if (!isValid) throw new Malformed("an instant in an unknown format");
     return { time: time as number, revision: revision as number };
   });
 }
 
-function parsed(bytes: Bytes): unknown {
+function parseJson(bytes: Bytes): unknown {
   try {
     return JSON.parse(text(bytes));
   } catch {

@@ -1,11 +1,11 @@
-/** The kinds of records of a snapshot, their order, and how a key with its version is written in more than one of them. */
+/** The record kinds of a snapshot, their order, and the key encoding that several kinds share. */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { ByteReader, ByteWriter } from "../../../base/codec.ts";
 import { Malformed } from "../../../base/codec.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import type { Version } from "../versions.ts";
 
-/** What a record begins with. */
+/** The first byte of each kind of record. */
 export const RECORD = {
   meta: 1,
   keys: 2,
@@ -16,7 +16,7 @@ export const RECORD = {
   end: 7,
   auth: 8,
 } as const;
-/** The kinds in the order in which they come. */
+/** The order of record kinds in a snapshot. */
 export const ORDER: readonly number[] = [
   RECORD.meta,
   RECORD.keys,
@@ -27,7 +27,7 @@ export const ORDER: readonly number[] = [
   RECORD.auth,
   RECORD.end,
 ];
-/** What follows in a record of users and roles. */
+/** The second byte of an auth record, which identifies its content. */
 export const USERS = { state: 1, user: 2, role: 3 } as const;
 
 export function encodeKey(writer: ByteWriter, key: Bytes, version: Version | undefined): void {

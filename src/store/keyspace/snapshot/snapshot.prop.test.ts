@@ -1,4 +1,4 @@
-/** Snapshots: what is imported is what was exported, history included, whatever happened meanwhile. */
+/** Tests that snapshots round-trip, including the history, while the store keeps changing. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../../test/support/properties.ts";
@@ -21,7 +21,7 @@ function entryOf(base: Base, changes: readonly Change[], meta: readonly MetaChan
   return {
     index: base.appliedIndex + 1,
     term: 1,
-    // Some of them more than a second apart: those are instants by which history is trimmed.
+    // Put some entries more than a second apart, so that the timeline records them.
     time: base.time + (base.appliedIndex % 5 === 0 ? 1_500 : 0.25),
     transactions: [{ revision, changes, meta }],
   };
@@ -41,7 +41,7 @@ function someUsers(random: Prng, base: Base): readonly MetaChange[] {
   return [random.pick(records), { kind: "authSet", enabled: random.chance(1, 2), revision }];
 }
 
-/** An entry of everything that state can consist of. */
+/** Returns a random entry that may change keys, leases, callers, alarms, compaction and users. */
 function someEntry(random: Prng, base: Base): Entry {
   const changes = new Map<Bytes, Change>();
   const leases = finish(base.leaseIds()).ids;
@@ -101,7 +101,7 @@ function statesOf(base: Base): unknown {
   return states;
 }
 
-function watched(base: Base): readonly KeyValue[] {
+function watchHistory(base: Base): readonly KeyValue[] {
   const seen: KeyValue[] = [];
   const hub = new WatchHub(base, () => {});
   hub.open(
@@ -125,8 +125,8 @@ function watched(base: Base): readonly KeyValue[] {
   return seen;
 }
 
-/** All that can be observed of a base. */
-function observed(base: Base): unknown {
+/** Returns all observable state of a base. */
+function observe(base: Base): unknown {
   return {
     meta: [
       base.revision,
@@ -138,7 +138,7 @@ function observed(base: Base): unknown {
       [...base.timeline.instants],
     ],
     states: statesOf(base),
-    watched: watched(base),
+    watched: watchHistory(base),
     live: base.versions.liveKeys,
     leases: new Map(
       [...base.leases.all()].map(({ id, ttlMs, fenced }) => {
@@ -153,13 +153,13 @@ function observed(base: Base): unknown {
   };
 }
 
-function imported(records: readonly Uint8Array[]): Base {
+function importRecords(records: readonly Uint8Array[]): Base {
   const importer = new Importer();
   for (const record of records) importer.add(record);
   return importer.take();
 }
 
-test("[SNAP-1] [SNAP-2] [SNAP-3] importing gives the state of the moment the export began, though writes and compactions went on, and both live on alike", () => {
+test("[SNAP-1] [SNAP-2] [SNAP-3] an import restores the state from the start of the export, despite later writes and compactions", () => {
   fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
@@ -169,30 +169,30 @@ test("[SNAP-1] [SNAP-2] [SNAP-3] importing gives the state of the moment the exp
         if (random.chance(1, 10)) finish(base.compactWork());
       };
       for (let step = random.below(80); step > 0; step--) act();
-      const before = observed(base);
+      const before = observe(base);
       const records: Uint8Array[] = [];
       for (const record of exportWork(base)) {
         records.push(record);
         for (let step = random.below(4); step > 0; step--) act();
       }
-      const copy = imported(records);
-      assert.deepEqual(observed(copy), before);
-      const again = imported(records);
+      const copy = importRecords(records);
+      assert.deepEqual(observe(copy), before);
+      const again = importRecords(records);
       for (let step = 0; step < 30; step++) {
         const entry = someEntry(random, copy);
         copy.apply(entry, 0);
         again.apply(entry, 0);
         if (random.chance(1, 5)) finish(again.compactWork());
       }
-      assert.deepEqual(observed(again), observed(copy));
-      const second = imported([...exportWork(again)]);
-      assert.deepEqual(observed(second), observed(copy));
+      assert.deepEqual(observe(again), observe(copy));
+      const second = importRecords([...exportWork(again)]);
+      assert.deepEqual(observe(second), observe(copy));
     }),
     { numRuns: 200 },
   );
 });
 
-function large(): Base {
+function largeBase(): Base {
   const base = new Base();
   for (let at = 0; at < 40; at++) {
     const changes = Array.from({ length: 100 }, (_, key): Change => {
@@ -208,9 +208,9 @@ function large(): Base {
   return base;
 }
 
-test("[SNAP-4] a large state comes in many records of bounded size, and keys written meanwhile stay out", () => {
-  const base = large();
-  const before = observed(base);
+test("[SNAP-4] a large state is exported in bounded records that exclude keys written during the export", () => {
+  const base = largeBase();
+  const before = observe(base);
   const records: Uint8Array[] = [];
   for (const record of exportWork(base)) {
     records.push(record);
@@ -219,13 +219,13 @@ test("[SNAP-4] a large state comes in many records of bounded size, and keys wri
   }
   assert.ok(records.length > 8);
   assert.ok(records.every((record) => record.length <= 256 << 10));
-  assert.deepEqual(observed(imported(records)), before);
+  assert.deepEqual(observe(importRecords(records)), before);
 });
 
-test("[SNAP-5] a snapshot without its end, with a record missing, doubled or swapped, is refused", () => {
-  const records = [...exportWork(large())];
+test("[SNAP-5] a snapshot is rejected if it is truncated or a record is missing, duplicated or out of order", () => {
+  const records = [...exportWork(largeBase())];
   const attempt = (some: readonly Uint8Array[]): void =>
-    assert.throws(() => imported(some), Malformed);
+    assert.throws(() => importRecords(some), Malformed);
   for (let at = 0; at < records.length - 1; at++) attempt(records.slice(0, at + 1));
   attempt(records.slice(1));
   attempt([...records, records[0] as Uint8Array]);
@@ -234,7 +234,7 @@ test("[SNAP-5] a snapshot without its end, with a record missing, doubled or swa
   attempt(records.toSpliced(1, 0, records[1] as Uint8Array));
 });
 
-test("[SNAP-6] flipped bytes are refused as malformed or give some state, never another error", () => {
+test("[SNAP-6] importing corrupt bytes returns a state or throws only Malformed", () => {
   const random = prng(11);
   const base = new Base();
   for (let step = 0; step < 60; step++) base.apply(someEntry(random, base), 0);
@@ -244,7 +244,7 @@ test("[SNAP-6] flipped bytes are refused as malformed or give some state, never 
     const record = random.pick(copy);
     record[random.below(record.length)] = random.below(256);
     try {
-      observed(imported(copy));
+      observe(importRecords(copy));
     } catch (error) {
       if (!(error instanceof Malformed)) throw error;
     }
@@ -252,13 +252,13 @@ test("[SNAP-6] flipped bytes are refused as malformed or give some state, never 
 });
 
 test("[SNAP-7] an empty base survives the round trip, and a key deleted before the compacted revision leaves no trace", () => {
-  assert.deepEqual(observed(imported([...exportWork(new Base())])), observed(new Base()));
+  assert.deepEqual(observe(importRecords([...exportWork(new Base())])), observe(new Base()));
   const base = new Base();
   base.apply(entryOf(base, [{ kind: "put", key: "a" as Bytes, value: "" as Bytes, lease: 0n }]), 0);
   base.apply(entryOf(base, [{ kind: "delete", key: "a" as Bytes }]), 0);
   base.apply(entryOf(base, [{ kind: "put", key: "b" as Bytes, value: "" as Bytes, lease: 0n }]), 0);
   base.apply(entryOf(base, [], [{ kind: "compacted", revision: 4 }]), 0);
-  const copy = imported([...exportWork(base)]);
+  const copy = importRecords([...exportWork(base)]);
   const entries: KeyValue[] = [];
   copy.versions.scan("" as Bytes, undefined, (entry) => entries.push(plain(entry.newest)) > 0);
   assert.deepEqual(

@@ -1,8 +1,10 @@
 /**
- * The gate: finds out who somebody is, by a password, a token or a certificate. What they may do is the replica's to say.
+ * Identifies clients by password, token or certificate. The replica checks their permissions.
  *
- * Invariants: I1 a password is good only if its user is still the same when it has been looked at. I2 a token is good
- * only while its user has the password that it was given for. I3 while users are not enabled nobody is asked.
+ * Invariants:
+ * - I1 A password check counts only if the user did not change while it ran.
+ * - I2 A token becomes invalid when its user's password changes.
+ * - I3 While authentication is disabled, no credentials are required.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { fail } from "../../../base/errors.ts";
@@ -14,10 +16,10 @@ import type { User } from "../../keyspace/auth/users.ts";
 import type { Passwords } from "../../../base/ports/passwords.ts";
 import type { Tokens } from "../../../base/ports/tokens.ts";
 
-/** What a client shows of itself. */
+/** The credentials that a client presents. */
 export interface Credentials {
   readonly token?: string | undefined;
-  /** The common name of the certificate that the connection was made with. */
+  /** The common name in the client's certificate. */
   readonly peerName?: string | undefined;
 }
 
@@ -32,7 +34,9 @@ export class Authenticator {
     this.passwords = passwords;
   }
 
-  /** Who shows these credentials, now. A token counts for more than a certificate. */
+  /**
+   * Returns the current identity for the credentials. A token takes precedence over a certificate.
+   */
   identify({ token, peerName }: Credentials): Identity {
     const { users } = this.#driver;
     const { enabled, revision } = users.state;
@@ -50,7 +54,10 @@ export class Authenticator {
     };
   }
 
-  /** A token for whoever has the password. Throws AUTH_REFUSED, UNAUTHENTICATED, OVERLOADED, CONFIG. */
+  /**
+   * Checks the password and returns a token. Throws AUTH_REFUSED, UNAUTHENTICATED, OVERLOADED or
+   * CONFIG.
+   */
   async login(name: string, password: string): Promise<string> {
     const { state } = this.#driver.users;
     if (!state.enabled) throw new QuorateError(authRefused("notEnabled", "login"));
@@ -63,34 +70,37 @@ export class Authenticator {
     }
     throw fail("CONFIG", {
       object: "login",
-      what: "this server has no private key: it checks tokens and makes none",
-      remedy: "Get a token from whoever has the key, or start the server with priv-key.",
+      what: "this server has no private key, so it can verify tokens but not issue them",
+      remedy: "Get a token from a server that has the key, or start this server with priv-key.",
     });
   }
 
   /**
-   * Who comes with this password, also while users are not enabled; ask `still` whenever it matters. Throws
-   * UNAUTHENTICATED, OVERLOADED.
+   * Checks the password, even if authentication is disabled. Pass the returned identity to
+   * `revalidate` before each use. Throws UNAUTHENTICATED or OVERLOADED.
    */
-  async recognise(name: string, password: string): Promise<Identity> {
+  async authenticate(name: string, password: string): Promise<Identity> {
     const { since } = await this.#check(name, password);
     return { kind: "user", name, revision: since };
   }
 
-  /** A user who was recognised, as of now. */
-  still(known: Extract<Identity, { readonly kind: "user" }>): Identity {
+  /**
+   * Refreshes an authenticated identity. Returns `refused` if the user was deleted or the password
+   * changed.
+   */
+  revalidate(known: Extract<Identity, { readonly kind: "user" }>): Identity {
     const { users } = this.#driver;
     if (users.user(known.name)?.since !== known.revision)
       return { kind: "refused", reason: "changed" };
     return { ...known, revision: users.state.revision };
   }
 
-  /** The user, who has this password. Throws UNAUTHENTICATED. */
+  /** Returns the user if the password matches. Otherwise throws UNAUTHENTICATED. */
   async #check(name: string, password: string): Promise<User> {
     for (;;) {
       const user = this.#driver.users.user(name);
       const good = await this.passwords.matches(password, user?.password);
-      // Looking took a while: it counts if the user is still the one that was looked at.
+      // Hashing takes time, so retry if the user changed in the meantime.
       const now = this.#driver.users.user(name);
       if (now?.since !== user?.since) continue;
       if (good && now !== undefined) return now;

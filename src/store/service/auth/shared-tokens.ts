@@ -1,10 +1,13 @@
 /**
- * Simple tokens of a cluster: one that any member gave is good at each. What a member gave is replicated as the SHA-256
- * of the token, which nobody can use.
+ * Makes simple tokens valid on every member of a cluster. Only a token's SHA-256 digest is
+ * replicated, and the digest cannot be used to authenticate.
  *
- * Invariants: I1 where the others cannot be told, the token is good at the member that gave it. I2 a member takes another's
- * token up to its time to live after it was given, and from its first use here on for that long after each use. I3 what was
- * read back from a disk is not taken: a token dies with the servers that know it.
+ * Invariants:
+ * - I1 If replication fails, the token is still valid on the member that issued it.
+ * - I2 Another member accepts the token for one TTL after it was issued. Each use on that member
+ *   restarts the TTL there.
+ * - I3 Tokens recovered from disk are not accepted, so a token does not survive a restart of all
+ *   members.
  */
 import { fromArray, toArray, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
@@ -15,42 +18,42 @@ import type { Clock } from "../../../base/ports/clock.ts";
 import type { Sha256 } from "../../../base/ports/digest.ts";
 import type { Claim, Tokens } from "../../../base/ports/tokens.ts";
 
-const TAKEN_MAX = 100_000;
+const ACCEPTED_MAX = 100_000;
 
 export interface SharedTokensParts {
-  /** Those of this member. */
+  /** This member's own token provider. */
   readonly own: Tokens;
-  readonly driver: Pick<Driver, "users" | "standing" | "status">;
-  /** Has the member that leads carry out an order. */
-  readonly order: (order: AuthOrder, done: () => void) => void;
+  readonly driver: Pick<Driver, "users" | "memberState" | "status">;
+  /** Runs an auth command on the leader. */
+  readonly submitCommand: (command: AuthOrder, done: () => void) => void;
   readonly clock: Clock;
   readonly sha256: Sha256;
   readonly ttlMs: number;
 }
 
-interface Taken {
+interface AcceptedToken {
   readonly claim: Claim;
   expiresAt: number;
 }
 
 export function sharedTokens(parts: SharedTokensParts): Tokens {
-  const { own, driver, order, clock, sha256, ttlMs } = parts;
-  /** Others' tokens that were used here, least recently used first. */
-  const taken = new Map<Bytes, Taken>();
+  const { own, driver, submitCommand, clock, sha256, ttlMs } = parts;
+  /** Tokens from other members that were used here, least recently used first. */
+  const accepted = new Map<Bytes, AcceptedToken>();
   const digestOf = (token: string): Bytes => {
     const digest = sha256();
     digest.add(toArray(utf8(token)));
     return fromArray(digest.take());
   };
   const use = (digest: Bytes, claim: Claim): Claim => {
-    taken.delete(digest);
-    taken.set(digest, { claim, expiresAt: clock.monotonicMs() + ttlMs });
-    const [oldest] = taken.size > TAKEN_MAX ? taken.keys() : [];
-    if (oldest !== undefined) taken.delete(oldest);
+    accepted.delete(digest);
+    accepted.set(digest, { claim, expiresAt: clock.monotonicMs() + ttlMs });
+    const [oldest] = accepted.size > ACCEPTED_MAX ? accepted.keys() : [];
+    if (oldest !== undefined) accepted.delete(oldest);
     return claim;
   };
-  /** Of another member; undefined if none gave it lately. */
-  const given = (digest: Bytes): Claim | undefined => {
+  /** Returns the claim of a replicated token, or undefined if the token is unknown or expired. */
+  const replicatedClaim = (digest: Bytes): Claim | undefined => {
     const token = driver.users.token(digest);
     if (token === undefined) return undefined;
     const { name, revision, time, atMs } = token;
@@ -60,21 +63,21 @@ export function sharedTokens(parts: SharedTokensParts): Tokens {
   return {
     renewed: own.renewed,
     assign: (claim) => own.assign(claim),
-    // Whether it came about or not: the token is good here.
+    // Resolves even if replication fails, because the token is still valid on this member.
     share: (token, claim) =>
-      new Promise<void>((told) => {
-        if (driver.standing().format < TELLS_TOKENS) return told();
-        order({ kind: "giveToken", ...claim, digest: digestOf(token) }, told);
+      new Promise<void>((resolve) => {
+        if (driver.memberState().format < TELLS_TOKENS) return resolve();
+        submitCommand({ kind: "giveToken", ...claim, digest: digestOf(token) }, resolve);
       }),
     claim: (token) => {
       const here = own.claim(token);
       if (here !== undefined) return here;
       const digest = digestOf(token);
-      const before = taken.get(digest);
+      const before = accepted.get(digest);
       if (before !== undefined && before.expiresAt > clock.monotonicMs())
         return use(digest, before.claim);
-      taken.delete(digest);
-      const claim = given(digest);
+      accepted.delete(digest);
+      const claim = replicatedClaim(digest);
       return claim === undefined ? undefined : use(digest, claim);
     },
   };

@@ -1,8 +1,10 @@
 /**
- * Simple tokens: random, known to this server alone, gone when it restarts. `<16 letters>.<index>`, as etcd's.
+ * Simple tokens in etcd's format, `<16 letters>.<index>`. They are random, local to this server,
+ * and lost on restart. The index locates the token, and the letters are compared in constant time.
  *
- * Invariants: I1 a token expires when it has not been used for its time to live. I2 there is a bounded number of them:
- * the one unused for longest goes first. The letters are compared in constant time; the index finds the token.
+ * Invariants:
+ * - I1 A token expires when it has been unused for its TTL.
+ * - I2 The number of tokens is bounded. The least recently used token is evicted first.
  */
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
@@ -10,7 +12,10 @@ import type { Claim, Tokens } from "../../../base/ports/tokens.ts";
 
 const LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 const LENGTH = 16;
-/** Largest multiple of the number of letters below 2^32: what is drawn above it would favour some. */
+/**
+ * The largest multiple of the alphabet size below 2^32. Higher random values are discarded to avoid
+ * modulo bias.
+ */
 const UNBIASED: number = Math.floor(2 ** 32 / LETTERS.length) * LETTERS.length;
 const TOKENS_MAX = 100_000;
 
@@ -67,7 +72,7 @@ function letter(entropy: Entropy): string {
   }
 }
 
-/** In a time that depends on the length alone. */
+/** Compares two strings in a time that depends only on their length. */
 function equal(a: string, b: string): boolean {
   if (a.length !== b.length) return false;
   let difference = 0;

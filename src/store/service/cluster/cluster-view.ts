@@ -1,17 +1,20 @@
-/** What a server of a cluster tells its clients of the others: where they are, and who leads. */
+/** The addresses of the members and of the leader, as a server reports them to its clients. */
 import type { Failure } from "../../../base/errors.ts";
 
 export interface ClusterView {
-  /** Where clients reach the members. */
+  /** Returns the client URLs of all members. */
   urls(): readonly string[];
-  /** Where they reach the one that leads; empty if none is known. */
+  /** Returns the leader's client URLs, or an empty list if the leader is unknown. */
   leaderUrls(): readonly string[];
-  /** Calls `changed` when either may have changed; returns how to stop. */
+  /**
+   * Calls `changed` when the members or the leader may have changed. Returns a function that
+   * unsubscribes.
+   */
   observe(changed: () => void): () => void;
 }
 
-/** A refusal of a server that does not lead, with where the one is that does. */
-export function directed(refusal: Failure, view: ClusterView | undefined): Failure {
+/** Adds the leader's URLs to a NOT_LEADER or LEADER_CHANGED error. */
+export function withLeaderUrls(refusal: Failure, view: ClusterView | undefined): Failure {
   if (refusal.code !== "NOT_LEADER" && refusal.code !== "LEADER_CHANGED") return refusal;
   const leaderUrls = view?.leaderUrls() ?? [];
   if (leaderUrls.length === 0) return refusal;

@@ -1,9 +1,12 @@
 /**
- * The cluster as a server sees it: who its members are, who leads, and what is ordered of it, wherever that is decided.
+ * A server's view of the members and the leader. Runs membership commands, or forwards them to the
+ * leader. The server that the client is connected to checks permissions beforehand.
  *
- * Invariants: I1 an order is carried out by the member that leads, once; what may have been carried out is not ordered
- * again. I2 a member that is to vote learns first; the replica promotes it when it has caught up. I3 nobody is removed
- * whose removal would leave too few members that have been started, or are reached now. Whether somebody may order is asked where they connect.
+ * Invariants:
+ * - I1 The leader runs each command at most once. A command that may have run is not retried.
+ * - I2 A new voter starts as a learner. The replica promotes it once it has caught up.
+ * - I3 A member is not removed if that would leave too few started or reachable voters for a
+ *   quorum.
  */
 import type { Failure } from "../../../base/errors.ts";
 import { SYSTEM } from "../../../contract/auth.ts";
@@ -14,34 +17,34 @@ import type { Driver } from "../../driver/api.ts";
 import type { PeerAddress } from "../../driver/peers.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
-import type { OrderReply } from "../../../wire/native/member-commands.ts";
+import type { ClusterReply } from "../../../wire/native/member-commands.ts";
 import type { Forwarder } from "../peers/forwarder.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import {
-  addRefused,
-  alone,
-  promoteRefused,
-  removeRefused,
-  transferRefused,
-  updateRefused,
+  checkAdd,
+  standaloneError,
+  checkPromote,
+  checkRemove,
+  checkTransfer,
+  checkUpdate,
 } from "./command-checks.ts";
 
-/** How long a member that goes waits for another to lead. */
+/** Maximum wait for the leadership transfer at shutdown. */
 const HAND_OVER_MS = 1_000;
 
 export interface ClusterParts {
   readonly driver: Driver;
   readonly clock: Clock;
   readonly entropy: Entropy;
-  /** Absent: a server that no other can reach. */
+  /** Absent on a standalone server. */
   readonly forwarder?: Forwarder | undefined;
-  /** Whether another member is connected now. Absent: there is none. */
+  /** Returns whether another member is connected. Absent on a standalone server. */
   readonly isReached?: ((id: number) => boolean) | undefined;
-  /** How this member presents itself, for as long as nothing is on record. */
+  /** This member's name and URLs, used until the cluster has recorded them. */
   readonly own: Pick<PeerAddress, "name" | "clientUrls" | "peerUrls">;
 }
 
-type Done = (reply: OrderReply) => void;
+type Done = (reply: ClusterReply) => void;
 
 export class Cluster implements ClusterView {
   readonly #parts: ClusterParts;
@@ -50,31 +53,34 @@ export class Cluster implements ClusterView {
 
   constructor(parts: ClusterParts) {
     this.#parts = parts;
-    parts.driver.onStanding(() => this.changed());
+    parts.driver.onMemberState(() => this.changed());
   }
 
-  /** Who leads, or where somebody is found, may have changed. */
+  /** Notifies listeners that the leader or a member's address may have changed. */
   changed(): void {
     this.#parts.forwarder?.leaderChanged();
     for (const listener of this.#listeners) listener();
   }
 
   get isLeader(): boolean {
-    const { id, leader } = this.#parts.driver.standing();
+    const { id, leader } = this.#parts.driver.memberState();
     return id === leader;
   }
 
-  /** Whether there is more than this one server, or may be. */
-  get isShared(): boolean {
+  /** Whether this server can have peers. */
+  get isClustered(): boolean {
     return this.#parts.forwarder !== undefined;
   }
 
-  /** This member gets the log and counts for nothing. Looked up once in a turn: every call asks. */
+  /**
+   * Whether this member is a non-voting learner. Cached for one event-loop turn, because every call
+   * checks it.
+   */
   get isLearner(): boolean {
-    if (!this.isShared) return false;
+    if (!this.isClustered) return false;
     if (this.#isLearner !== undefined) return this.#isLearner;
     const { driver, clock } = this.#parts;
-    const { id } = driver.standing();
+    const { id } = driver.memberState();
     this.#isLearner = driver.members().some((each) => each.id === id && each.learner);
     clock.soon(() => (this.#isLearner = undefined));
     return this.#isLearner;
@@ -84,84 +90,97 @@ export class Cluster implements ClusterView {
     return this.#addresses().map(({ identity: _identity, ...shown }) => shown);
   }
 
-  /** What is on record of a member. */
-  recorded(member: number): PeerAddress | undefined {
+  /** Returns the cluster's record of a member. */
+  recordOf(member: number): PeerAddress | undefined {
     return this.#parts.driver.members().find(({ id }) => id === member);
   }
 
   leader(): PeerAddress | undefined {
-    const { leader } = this.#parts.driver.standing();
+    const { leader } = this.#parts.driver.memberState();
     return this.#addresses().find(({ id }) => id === leader);
   }
 
-  /** None of a server that is alone: whoever has come knows a way to it, and what it believes of itself may be none. */
+  /**
+   * Returns all client URLs. A standalone server returns none, because its clients already have a
+   * working address and its own may be unreachable.
+   */
   urls(): readonly string[] {
-    if (!this.isShared) return [];
+    if (!this.isClustered) return [];
     return this.#addresses().flatMap(({ clientUrls }) => clientUrls);
   }
   leaderUrls(): readonly string[] {
-    return this.isShared ? (this.leader()?.clientUrls ?? []) : [];
+    return this.isClustered ? (this.leader()?.clientUrls ?? []) : [];
   }
   observe(changed: () => void): () => void {
     this.#listeners.add(changed);
     return () => this.#listeners.delete(changed);
   }
 
-  /** Carries out `order` here or where it is decided. Errors: those of the driver's `order`; CONFIG for a lone server. */
-  order(order: ClusterOrder, done: Done): void {
+  /**
+   * Runs a command on the leader, forwarding it if necessary. Fails with the driver's errors, or
+   * with CONFIG on a standalone server.
+   */
+  submitCommand(command: ClusterOrder, done: Done): void {
     const { forwarder } = this.#parts;
-    if (this.isLeader || forwarder === undefined) return this.carryOut(order, done);
-    forwarder.order(order, done);
+    if (this.isLeader || forwarder === undefined) return this.runLocally(command, done);
+    forwarder.submitCommand(command, done);
   }
 
-  /** Carries out `order` as the member that leads; NOT_LEADER, definite, if it does not. */
-  carryOut(order: ClusterOrder, done: Done): void {
+  /**
+   * Runs a command on this member. Fails with NOT_LEADER (definite) if this member is not the
+   * leader.
+   */
+  runLocally(command: ClusterOrder, done: Done): void {
     const { driver, entropy, forwarder } = this.#parts;
     const members = this.#addresses();
     const refuse = (failure: Failure): void => done({ ok: false, failure });
-    const told = this.#telling(done);
-    switch (order.kind) {
+    const onReply = this.#replyHandler(done);
+    switch (command.kind) {
       case "list":
-        return this.#confirmed(told);
+        return this.#confirmLeadership(onReply);
       case "add": {
-        const refused = addRefused(order.peerUrls, members);
+        const refused = checkAdd(command.peerUrls, members);
         if (refused !== undefined) return refuse(refused);
-        if (forwarder === undefined) return refuse(alone());
+        if (forwarder === undefined) return refuse(standaloneError());
         const id = entropy.u32() * 2 ** 20 + (entropy.u32() >>> 12) + 1;
-        const { name, peerUrls, learner } = order;
+        const { name, peerUrls, learner } = command;
         const member = { id, name, peerUrls, clientUrls: [], identity: "" };
         const add = { kind: "add", member, toVote: !learner } as const;
-        return driver.order(add, (reply) => told(reply, id), SYSTEM);
+        return driver.submitMemberCommand(add, (reply) => onReply(reply, id), SYSTEM);
       }
       case "promote": {
-        const refused = promoteRefused(order.id, members);
+        const refused = checkPromote(command.id, members);
         if (refused !== undefined) return refuse(refused);
-        return driver.order(order, told, SYSTEM);
+        return driver.submitMemberCommand(command, onReply, SYSTEM);
       }
       case "update": {
-        const refused = updateRefused(order.id, order.peerUrls, members);
+        const refused = checkUpdate(command.id, command.peerUrls, members);
         if (refused !== undefined) return refuse(refused);
-        if (forwarder === undefined) return refuse(alone());
-        return driver.order(order, told, SYSTEM);
+        if (forwarder === undefined) return refuse(standaloneError());
+        return driver.submitMemberCommand(command, onReply, SYSTEM);
       }
       case "remove": {
-        const refused = removeRefused(order.id, members, (id) => this.#isReached(id));
+        const refused = checkRemove(command.id, members, (id) => this.#isReached(id));
         if (refused !== undefined) return refuse(refused);
-        return driver.order(order, told, SYSTEM);
+        return driver.submitMemberCommand(command, onReply, SYSTEM);
       }
       case "transfer": {
-        if (this.isLeader && driver.standing().id === order.to) return this.#confirmed(told);
-        const refused = transferRefused(order.to, members);
+        if (this.isLeader && driver.memberState().id === command.to)
+          return this.#confirmLeadership(onReply);
+        const refused = checkTransfer(command.to, members);
         if (refused !== undefined) return refuse(refused);
-        return driver.order(order, told, SYSTEM);
+        return driver.submitMemberCommand(command, onReply, SYSTEM);
       }
     }
   }
 
-  /** Has a voter lead that is reached, if this member does; resolves when one does, or nothing more can be done. */
+  /**
+   * If this member is the leader, transfers leadership to a reachable voter. Resolves on success,
+   * failure or timeout.
+   */
   handOver(): Promise<void> {
     const { driver, clock } = this.#parts;
-    const { id: own } = driver.standing();
+    const { id: own } = driver.memberState();
     const to = driver
       .members()
       .find(({ id, learner }) => id !== own && !learner && this.#isReached(id));
@@ -172,7 +191,7 @@ export class Cluster implements ClusterView {
         cancel();
         resolve();
       };
-      driver.order({ kind: "transfer", to: to.id }, done, SYSTEM);
+      driver.submitMemberCommand({ kind: "transfer", to: to.id }, done, SYSTEM);
     });
   }
 
@@ -182,12 +201,12 @@ export class Cluster implements ClusterView {
 
   #isReached(id: number): boolean {
     const { driver, isReached } = this.#parts;
-    return id === driver.standing().id || isReached?.(id) === true;
+    return id === driver.memberState().id || isReached?.(id) === true;
   }
 
   #addresses(): readonly PeerAddress[] {
     const { driver, own } = this.#parts;
-    const { id } = driver.standing();
+    const { id } = driver.memberState();
     return driver.members().map((each) => {
       if (each.id !== id) return each;
       const name = each.name === "" ? own.name : each.name;
@@ -197,23 +216,25 @@ export class Cluster implements ClusterView {
     });
   }
 
-  /** The answer to an order, from what the driver said of it. */
-  #telling(done: Done): (reply: Reply, added?: number) => void {
+  /** Returns a callback that converts the driver's reply and passes it to `done`. */
+  #replyHandler(done: Done): (reply: Reply, added?: number) => void {
     return (reply, added = 0) => {
-      if (reply.ok) done({ ok: true, answer: this.answer(added) });
+      if (reply.ok) done({ ok: true, answer: this.describe(added) });
       else done({ ok: false, failure: reply.failure });
     };
   }
 
-  /** The members as this one knows them. */
-  answer(added = 0): ClusterAnswer {
-    const { leader, term } = this.#parts.driver.standing();
+  /** Returns this member's view of the members, the leader and the term. */
+  describe(added = 0): ClusterAnswer {
+    const { leader, term } = this.#parts.driver.memberState();
     return { members: this.members(), leader, term, added };
   }
 
-  /** A read that only a leader answers: what is told then is not older than the order. */
-  #confirmed(told: (reply: Reply) => void): void {
+  /**
+   * Confirms leadership with a linearizable read, so that the reply to the command is not stale.
+   */
+  #confirmLeadership(onReply: (reply: Reply) => void): void {
     const read = { kind: "range", key: OPEN_END, countOnly: true } as const;
-    this.#parts.driver.submit(read, undefined, told, SYSTEM);
+    this.#parts.driver.submit(read, undefined, onReply, SYSTEM);
   }
 }

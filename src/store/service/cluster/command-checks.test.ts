@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { QuorateError } from "../../../base/errors.ts";
 import type { PeerAddress } from "../../driver/peers.ts";
 import { statusOf } from "../../../server/grpc/etcd-statuses.ts";
-import { removeRefused } from "./command-checks.ts";
+import { checkRemove } from "./command-checks.ts";
 
 function members(count: number, others: Partial<PeerAddress> = {}): readonly PeerAddress[] {
   const member = (id: number): PeerAddress => {
@@ -13,12 +13,15 @@ function members(count: number, others: Partial<PeerAddress> = {}): readonly Pee
   return Array.from({ length: count }, (_, at) => member(at + 1));
 }
 
-/** Why `id` of `count` members is not removed while only `reached` are. */
+/**
+ * Returns why removing member `id` is refused in a cluster of `count`, when only `reached` are
+ * reachable.
+ */
 function refusal(count: number, id: number, reached: readonly number[]): unknown {
-  return removeRefused(id, members(count), (each) => reached.includes(each))?.details?.["reason"];
+  return checkRemove(id, members(count), (each) => reached.includes(each))?.details?.["reason"];
 }
 
-test("[CLS-9] a voter without which the quorum would be lost at once is not removed, one that is gone is (2 to 5 members)", () => {
+test("[CLS-9] a voter that the quorum needs cannot be removed, but an unreachable voter can", () => {
   assert.equal(refusal(3, 2, [1, 2, 3]), undefined);
   assert.equal(refusal(3, 2, [2, 3]), "unhealthy");
   assert.equal(refusal(3, 1, [2, 3]), undefined);
@@ -30,18 +33,19 @@ test("[CLS-9] a voter without which the quorum would be lost at once is not remo
   assert.equal(refusal(5, 4, [1, 2, 5]), undefined);
 });
 
-test("[CLS-9] a learner is removed whoever is reached, and too few that were started is told before (3 members)", () => {
+test("[CLS-9] a learner can always be removed, and notEnoughStarted takes precedence over unhealthy", () => {
   const learner = members(3).map((each) => ({ ...each, learner: each.id === 3 }));
   assert.equal(
-    removeRefused(3, learner, () => false),
+    checkRemove(3, learner, () => false),
     undefined,
   );
-  const unstarted = removeRefused(1, members(3, { name: "" }), () => false);
+  const unstarted = checkRemove(1, members(3, { name: "" }), () => false);
   assert.equal(unstarted?.details?.["reason"], "notEnoughStarted");
 });
 
-test("[CLU-2] to a client of etcd such a cluster is unhealthy (3 members)", () => {
-  const refused = removeRefused(2, members(3), (id) => id !== 1) ?? assert.fail("it is removed");
+test("[CLU-2] a removal that would lose the quorum maps to etcd's unhealthy cluster error", () => {
+  const refused =
+    checkRemove(2, members(3), (id) => id !== 1) ?? assert.fail("the removal was allowed");
   const { code, message } = statusOf(new QuorateError(refused));
   assert.deepEqual([code, message], [14, "etcdserver: unhealthy cluster"]);
 });

@@ -1,114 +1,118 @@
-/** What is refused of orders about members before the Raft machine is asked. Pure. `details.reason` says which it is. */
+/**
+ * Pure checks that validate membership commands before they reach Raft. An error's `details.reason`
+ * identifies the failed check.
+ */
 import type { Failure } from "../../../base/errors.ts";
 import { failure } from "../../../base/errors.ts";
 import type { PeerAddress } from "../../driver/peers.ts";
 
-const URL_OF_PEER = /^https?:\/\/(\[[^\]]+\]|[^:/]+):\d{1,5}$/;
+const PEER_URL = /^https?:\/\/(\[[^\]]+\]|[^:/]+):\d{1,5}$/;
 
-/** What is wrong with urls at which a member is to be reached. */
-export function addRefused(
+/** Returns an error if the peer URLs are malformed or already in use. */
+export function checkAdd(
   peerUrls: readonly string[],
   others: readonly PeerAddress[],
 ): Failure | undefined {
   const object = `member at ${peerUrls.join(",") || "no url"}`;
-  if (peerUrls.length === 0 || !peerUrls.every((url) => URL_OF_PEER.test(url)))
+  if (peerUrls.length === 0 || !peerUrls.every((url) => PEER_URL.test(url)))
     return failure("INVALID", {
       object,
-      what: "is given no urls of the form http://HOST:PORT",
-      remedy: "Give those at which the other members will reach it.",
+      what: "needs peer URLs of the form http://HOST:PORT",
+      remedy: "Pass the URLs at which the other members can reach it.",
       details: { reason: "badPeerUrls" },
     });
   const taken = others.find((each) => each.peerUrls.some((url) => peerUrls.includes(url)));
   if (taken === undefined) return undefined;
   return failure("INVALID", {
     object,
-    what: `has a url of member ${taken.id}`,
-    remedy: "Give other urls, or remove that member first.",
+    what: `has a URL that member ${taken.id} already uses`,
+    remedy: "Use different URLs, or remove that member first.",
     details: { reason: "peerUrlExists" },
   });
 }
 
-export function promoteRefused(id: number, members: readonly PeerAddress[]): Failure | undefined {
+export function checkPromote(id: number, members: readonly PeerAddress[]): Failure | undefined {
   const member = members.find((each) => each.id === id);
-  if (member === undefined) return unknown(id);
+  if (member === undefined) return memberNotFound(id);
   if (member.learner) return undefined;
   return failure("INVALID", {
     object: `member ${id}`,
-    what: "is no learner: it votes already",
+    what: "is already a voter",
     remedy: "List the members and choose a learner.",
     details: { reason: "notLearner" },
   });
 }
 
-export function updateRefused(
+export function checkUpdate(
   id: number,
   peerUrls: readonly string[],
   members: readonly PeerAddress[],
 ): Failure | undefined {
-  if (!members.some((each) => each.id === id)) return unknown(id);
-  return addRefused(
+  if (!members.some((each) => each.id === id)) return memberNotFound(id);
+  return checkAdd(
     peerUrls,
     members.filter((each) => each.id !== id),
   );
 }
 
 /**
- * Whether removing `id` would leave too few members that have been started, or nobody, or too few that are reached now.
- * Who is not reached itself goes without the last: it takes no part in the quorum that there is.
+ * Returns an error unless a majority of the remaining voters has been started and is reachable.
+ * Reachability is not required if `id` itself is unreachable, because it is not part of the current
+ * quorum.
  */
-export function removeRefused(
+export function checkRemove(
   id: number,
   members: readonly PeerAddress[],
   isReached: (id: number) => boolean,
 ): Failure | undefined {
   const member = members.find((each) => each.id === id);
-  if (member === undefined) return unknown(id);
+  if (member === undefined) return memberNotFound(id);
   if (member.learner) return undefined;
   const voters = members.filter((each) => !each.learner && each.id !== id);
   const started = voters.filter(({ name }) => name !== "");
   if (started.length * 2 <= voters.length)
     return failure("INVALID", {
       object: `member ${id}`,
-      what: `cannot be removed: of the ${voters.length} voters that would be left ${started.length} have been started`,
-      remedy: "Start the others first, or remove those that were never started.",
+      what: `cannot be removed: only ${started.length} of the ${voters.length} remaining voters have been started`,
+      remedy: "Start the other members first, or remove the members that were never started.",
       details: { reason: "notEnoughStarted" },
     });
   const reached = voters.filter((each) => isReached(each.id));
   if (reached.length * 2 > voters.length || !isReached(id)) return undefined;
   return failure("CONTENTION", {
     object: `member ${id}`,
-    what: `cannot be removed now: of the ${voters.length} voters that would be left ${reached.length} can be reached`,
-    remedy: "Bring the others back first, or remove those that are gone.",
+    what: `cannot be removed now: only ${reached.length} of the ${voters.length} remaining voters are reachable`,
+    remedy: "Restart or remove the unreachable members first.",
     details: { reason: "unhealthy" },
   });
 }
 
-export function transferRefused(to: number, members: readonly PeerAddress[]): Failure | undefined {
+export function checkTransfer(to: number, members: readonly PeerAddress[]): Failure | undefined {
   const member = members.find(({ id }) => id === to);
   if (member !== undefined && !member.learner) return undefined;
   return failure("INVALID", {
     object: `member ${to}`,
-    what: member === undefined ? "is no member of this cluster" : "is a learner and cannot lead",
+    what: member === undefined ? "is not a member of this cluster" : "is a learner and cannot lead",
     remedy: "List the members and choose a voter.",
     details: { reason: "badTransferee" },
   });
 }
 
-function unknown(id: number): Failure {
+function memberNotFound(id: number): Failure {
   return failure("INVALID", {
     object: `member ${id}`,
-    what: "is no member of this cluster",
-    remedy: "List the members and correct the order.",
+    what: "is not a member of this cluster",
+    remedy: "List the members and check the id.",
     details: { reason: "memberNotFound" },
   });
 }
 
-/** A server that was started by itself. */
-export function alone(): Failure {
+/** Returns the error for a membership change on a standalone server. */
+export function standaloneError(): Failure {
   return failure("CONFIG", {
     object: "cluster",
-    what: "has one server, which other members could not reach",
-    remedy: "Start it with --peer-listen, and add members then.",
+    what: "is a standalone server that does not listen for peers",
+    remedy: "Restart the server with --peer-listen, then add members.",
     details: { reason: "oneMember" },
   });
 }

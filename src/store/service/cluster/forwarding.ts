@@ -1,26 +1,26 @@
 /**
- * A driver whose requests go to the member that leads where this one may not answer them: for clients that know of no
- * leaders, as those of etcd. What it can answer by itself (status, watches, serializable reads) it does.
+ * Wraps a driver to forward requests to the leader, for clients that do not track the leader, such
+ * as etcd clients. Status requests, watches and serializable reads are served locally.
  */
 import type { Reply } from "../../../contract/requests.ts";
 import { wrapDriver } from "../../driver/wrap.ts";
 import type { Driver } from "../../driver/api.ts";
 import type { Forwarder } from "../peers/forwarder.ts";
 
-export function forwarding(driver: Driver, forwarder: Forwarder | undefined): Driver {
+export function withForwarding(driver: Driver, forwarder: Forwarder | undefined): Driver {
   if (forwarder === undefined) return driver;
   return wrapDriver(driver, {
     submit: (request, caller, done, identity = { kind: "nobody" }) => {
-      const here = (reply: Reply): void => {
-        if (isElsewhere(reply)) forwarder.submit({ request, caller, identity }, done);
+      const onLocalReply = (reply: Reply): void => {
+        if (shouldForward(reply)) forwarder.submit({ request, caller, identity }, done);
         else done(reply);
       };
-      driver.submit(request, caller, here, identity);
+      driver.submit(request, caller, onLocalReply, identity);
     },
   });
 }
 
-/** It certainly did not happen here, and may there. */
-function isElsewhere(reply: Reply): boolean {
+/** Returns whether the request definitely did not run because this member is not the leader. */
+function shouldForward(reply: Reply): boolean {
   return !reply.ok && reply.failure.code === "NOT_LEADER" && reply.failure.outcome === "definite";
 }

@@ -1,6 +1,6 @@
 /**
- * A member's part in its cluster, over connections that somebody else makes: who carries out what clients of this member,
- * or other members for theirs, ask of the one that leads. What a server with sockets and a simulated one have in common.
+ * Connects a member's driver, peer links, forwarder and cluster view. The caller supplies the
+ * transport, so real and simulated servers share this code.
  */
 import type { Driver } from "../../driver/api.ts";
 import type { Self } from "../peers/handshake.ts";
@@ -14,31 +14,31 @@ export interface MemberRuntime {
   readonly forwarder: Forwarder;
 }
 
-/** Begins to speak with the others for `driver`, whose messages go by `links`. */
-export function belong(
+/** Starts peer communication for `driver` over `links`. */
+export function startMemberRuntime(
   driver: Driver,
   links: PeerLinks,
   self: Omit<Self, "identity">,
   ports: PeerPorts,
 ): MemberRuntime {
-  const { identity } = driver.standing();
+  const { identity } = driver.memberState();
   const { name, clientUrls, peerUrls } = self;
   const { dial, clock, entropy } = ports;
   const forwarder: Forwarder = new Forwarder({
     ...{ dial, clock, entropy },
     self: { ...self, identity },
     leader: () => cluster.leader(),
-    here: (asked, done) => {
-      if (asked.kind === "order") cluster.carryOut(asked.order, done);
-      else driver.submit(asked.request, asked.caller, done, asked.identity);
+    runLocally: (message, done) => {
+      if (message.kind === "order") cluster.runLocally(message.order, done);
+      else driver.submit(message.request, message.caller, done, message.identity);
     },
   });
   const own = { name, clientUrls, peerUrls };
   const isReached = (id: number): boolean => links.stateOf(id).isConnected;
   const cluster: Cluster = new Cluster({ driver, clock, entropy, forwarder, isReached, own });
-  links.answerBy({
-    submit: (request, caller, done, who) => driver.submit(request, caller, done, who),
-    order: (order, done) => cluster.carryOut(order, done),
+  links.setRequestHandler({
+    submit: (request, caller, done, user) => driver.submit(request, caller, done, user),
+    submitCommand: (command, done) => cluster.runLocally(command, done),
   });
   links.begin(identity);
   return { cluster, forwarder };

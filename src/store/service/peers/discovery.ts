@@ -1,4 +1,4 @@
-/** Asks a member who the members are, before being one. */
+/** Fetches the member list from a running member, for a server that is about to join. */
 import { toArray } from "../../../base/bytes.ts";
 import { Malformed } from "../../../base/codec.ts";
 import { fail } from "../../../base/errors.ts";
@@ -6,38 +6,50 @@ import type { MemberShown } from "../../../contract/cluster.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { StreamHandler } from "../../../base/ports/network.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
-import type { PeerAnswer, PeerOpening } from "./peer-handshake.ts";
-import { answerCodec, HANDSHAKE_BYTES_MAX, openingCodec, PEER_MAGIC } from "./peer-handshake.ts";
+import type { HandshakeReply, PeerOpening } from "./peer-handshake.ts";
+import {
+  handshakeReplyCodec,
+  HANDSHAKE_BYTES_MAX,
+  openingCodec,
+  PEER_MAGIC,
+} from "./peer-handshake.ts";
 import type { DialPeer } from "./peer-dial.ts";
 
-const ANSWER_MS = 2_000;
+const TIMEOUT_MS = 2_000;
 
-/** A cluster as one of its members tells of it. */
-export interface ClusterTold {
-  /** Decimal. */
+/** A cluster's id and members, as one member reports them. */
+export interface DiscoveredCluster {
+  /** The cluster id, in decimal. */
   readonly cluster: string;
   readonly members: readonly MemberShown[];
 }
 
-/** Rejects with UNAVAILABLE (definite) if whoever is at `url` does not answer as a member does. */
-export function askMember(url: string, dial: DialPeer, clock: Clock): Promise<ClusterTold> {
+/**
+ * Fetches the member list from `url`. Rejects with UNAVAILABLE (definite) if there is no valid
+ * reply.
+ */
+export function discoverCluster(
+  url: string,
+  dial: DialPeer,
+  clock: Clock,
+): Promise<DiscoveredCluster> {
   return new Promise((resolve, reject) => {
     const over = new AbortController();
     const refuse = (cause: unknown): void => {
-      cancelLate();
+      cancelTimeout();
       over.abort();
-      reject(silent(url, cause));
+      reject(discoveryError(url, cause));
     };
-    const cancelLate = clock.after(ANSWER_MS, () => refuse(new Error("no answer in time")));
-    const reader = new FrameReader<PeerAnswer>(answerCodec, HANDSHAKE_BYTES_MAX);
+    const cancelTimeout = clock.after(TIMEOUT_MS, () => refuse(new Error("timed out")));
+    const reader = new FrameReader<HandshakeReply>(handshakeReplyCodec, HANDSHAKE_BYTES_MAX);
     const handler: StreamHandler = {
       received: (bytes) => {
         try {
           reader.push(bytes);
-          reader.take((answer) => {
-            if (answer.kind !== "told") throw new Malformed("no answer to the question");
-            cancelLate();
-            resolve({ cluster: answer.cluster, members: answer.members });
+          reader.take((reply) => {
+            if (reply.kind !== "told") throw new Malformed("an unexpected reply");
+            cancelTimeout();
+            resolve({ cluster: reply.cluster, members: reply.members });
             over.abort();
             return false;
           });
@@ -46,24 +58,24 @@ export function askMember(url: string, dial: DialPeer, clock: Clock): Promise<Cl
         }
       },
       drained: () => {},
-      closed: (reason) => refuse(reason ?? new Error("it ended the connection")),
+      closed: (reason) => refuse(reason ?? new Error("the connection was closed")),
     };
-    const ask = new FrameWriter<PeerOpening>(openingCodec, HANDSHAKE_BYTES_MAX);
-    ask.add({ kind: "ask" });
+    const writer = new FrameWriter<PeerOpening>(openingCodec, HANDSHAKE_BYTES_MAX);
+    writer.add({ kind: "ask" });
     dial(url, () => handler, over.signal).then((stream) => {
       over.signal.addEventListener("abort", () => stream.destroy());
       stream.write(toArray(PEER_MAGIC));
-      stream.write(ask.take());
+      stream.write(writer.take());
     }, refuse);
   });
 }
 
-function silent(url: string, cause: unknown): Error {
+function discoveryError(url: string, cause: unknown): Error {
   return fail(
     "UNAVAILABLE",
     {
       object: `member at ${url}`,
-      what: `does not say who the members are: ${cause instanceof Error ? cause.message : String(cause)}`,
+      what: `did not return the member list: ${cause instanceof Error ? cause.message : String(cause)}`,
       remedy: "Check that a member of the cluster listens there.",
       outcome: "definite",
     },

@@ -1,9 +1,13 @@
 /**
- * Carries what this member may not decide to the one that leads, over a connection of their own.
+ * Forwards requests to the leader over a dedicated connection.
  *
- * Invariants: I1 what may have happened is not sent twice: a command that was on its way when the connection ended is
- * LEADER_CHANGED, indefinite. Reads, and what certainly was not carried out, go to whoever leads next. I2 everything is
- * answered within its time, and what was not sent by then certainly did not happen. I3 what waits is bounded.
+ * Invariants:
+ * - I1 A write that may have run is never resent. If its connection is lost, it fails with
+ *   LEADER_CHANGED (indefinite). Reads, and writes that definitely did not run, are retried on the
+ *   next leader.
+ * - I2 Every request completes within the timeout. A request that was not sent by then definitely
+ *   did not run.
+ * - I3 The number of pending requests is bounded.
  */
 import type { Failure } from "../../../base/errors.ts";
 import { failure } from "../../../base/errors.ts";
@@ -13,51 +17,51 @@ import type { CallerStamp, Reply, Request } from "../../../contract/requests.ts"
 import type { PeerAddress } from "../../driver/peers.ts";
 import { changesState } from "../../../contract/pending.ts";
 import type { Cancel } from "../../../base/ports/clock.ts";
-import type { OrderReply } from "../../../wire/native/member-commands.ts";
+import type { ClusterReply } from "../../../wire/native/member-commands.ts";
 import type { PeerReply, PeerRequest } from "./peer-requests.ts";
 import { peerReplyCodec, peerRequestCodec } from "./peer-requests.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
 import { REPLY_FRAME_BYTES_MAX } from "../../../wire/native/messages.ts";
-import { orAlive } from "./peer-handshake.ts";
+import { withKeepalive } from "./peer-handshake.ts";
 import { PEER_FRAME_BYTES_MAX } from "./peer-messages.ts";
 import type { Self } from "./handshake.ts";
 import type { PeerPorts } from "./peer-dial.ts";
 import { PeerDial } from "./peer-dial.ts";
 
-/** How long a request may take: etcd's five seconds and two elections. */
-const ANSWER_MS = 7_000;
-/** Before what a member refused because it does not lead is tried again. */
-const AGAIN_MS = 20;
+/** Request timeout: five seconds plus two elections, as in etcd. */
+const TIMEOUT_MS = 7_000;
+/** Delay before retrying a request that reached a member other than the leader. */
+const RETRY_MS = 20;
 const WAITING_MAX = 16_384;
 
-type Asked = Omit<Extract<PeerRequest, { kind: "request" }>, "id"> | OrderAsked;
-type OrderAsked = Omit<Extract<PeerRequest, { kind: "order" }>, "id">;
+type Forwarded = Omit<Extract<PeerRequest, { kind: "request" }>, "id"> | ForwardedCommand;
+type ForwardedCommand = Omit<Extract<PeerRequest, { kind: "order" }>, "id">;
 
-interface Waiting {
-  readonly asked: Asked;
+interface PendingRequest {
+  readonly message: Forwarded;
   isSent: boolean;
   readonly cancel: Cancel;
-  readonly answer: (reply: Reply | OrderReply) => void;
+  readonly done: (reply: Reply | ClusterReply) => void;
 }
 
 export interface ForwarderOptions extends PeerPorts {
   readonly self: Self;
-  /** Who leads, if that is known. */
+  /** Returns the leader, if known. */
   readonly leader: () => PeerAddress | undefined;
-  /** What this member, which may lead by now, says to it. */
-  readonly here: (asked: Asked, done: (reply: Reply | OrderReply) => void) => void;
+  /** Runs a request locally, when this member has become the leader. */
+  readonly runLocally: (message: Forwarded, done: (reply: Reply | ClusterReply) => void) => void;
 }
 
 export class Forwarder {
   readonly #options: ForwarderOptions;
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #waiting = new Map<number, PendingRequest>();
   readonly #writer = new FrameWriter<PeerRequest>(peerRequestCodec, PEER_FRAME_BYTES_MAX);
   #reader = freshReader();
   #ids = 0;
   #target = 0;
   #dial: PeerDial | undefined;
   #flushScheduled = false;
-  #cancelAgain: Cancel = () => {};
+  #cancelRetry: Cancel = () => {};
   #isClosed = false;
 
   constructor(options: ForwarderOptions) {
@@ -65,57 +69,57 @@ export class Forwarder {
   }
 
   submit(
-    asked: {
+    message: {
       readonly request: Request;
       readonly caller?: CallerStamp | undefined;
       readonly identity: Identity;
     },
     done: (reply: Reply) => void,
   ): void {
-    this.#ask({ kind: "request", ...asked }, done as Waiting["answer"]);
+    this.#enqueue({ kind: "request", ...message }, done as PendingRequest["done"]);
   }
 
-  order(order: ClusterOrder, done: (reply: OrderReply) => void): void {
-    this.#ask({ kind: "order", order }, done as Waiting["answer"]);
+  submitCommand(order: ClusterOrder, done: (reply: ClusterReply) => void): void {
+    this.#enqueue({ kind: "order", order }, done as PendingRequest["done"]);
   }
 
-  /** Another member may lead by now. */
+  /** Reroutes pending requests. Call when the leader may have changed. */
   leaderChanged(): void {
-    if (this.#waiting.size > 0 || this.#dial !== undefined) this.#aim();
+    if (this.#waiting.size > 0 || this.#dial !== undefined) this.#route();
   }
 
   close(): void {
     this.#isClosed = true;
-    this.#cancelAgain();
+    this.#cancelRetry();
     this.#dial?.close();
-    for (const [id, { isSent, asked }] of this.#waiting) {
-      const outcome = isSent && changes(asked) ? "indefinite" : "definite";
-      this.#answer(id, { ok: false, failure: { ...closing(), outcome } });
+    for (const [id, { isSent, message }] of this.#waiting) {
+      const outcome = isSent && isWrite(message) ? "indefinite" : "definite";
+      this.#complete(id, { ok: false, failure: { ...shutdownError(), outcome } });
     }
   }
 
-  #ask(asked: Asked, answer: Waiting["answer"]): void {
-    if (this.#isClosed) return answer({ ok: false, failure: closing() });
-    if (this.#waiting.size >= WAITING_MAX) return answer({ ok: false, failure: overloaded() });
+  #enqueue(message: Forwarded, done: PendingRequest["done"]): void {
+    if (this.#isClosed) return done({ ok: false, failure: shutdownError() });
+    if (this.#waiting.size >= WAITING_MAX) return done({ ok: false, failure: overloaded() });
     const id = ++this.#ids;
-    const cancel = this.#options.clock.after(ANSWER_MS, () => this.#late(id), { idle: true });
-    this.#waiting.set(id, { asked, isSent: false, cancel, answer });
-    this.#aim();
+    const cancel = this.#options.clock.after(TIMEOUT_MS, () => this.#timeOut(id), { idle: true });
+    this.#waiting.set(id, { message, isSent: false, cancel, done });
+    this.#route();
   }
 
-  /** Sees to it that there is a connection to whoever leads, and sends what waits. */
-  #aim(): void {
+  /** Connects to the current leader if necessary, and sends the pending requests. */
+  #route(): void {
     if (this.#isClosed) return;
     const { self, leader: leaderOf } = this.#options;
     const leader = leaderOf();
-    if (leader?.id !== this.#target) this.#leave();
+    if (leader?.id !== this.#target) this.#disconnect();
     if (leader === undefined) return;
-    if (leader.id === self.id) return this.#here();
+    if (leader.id === self.id) return this.#runLocally();
     if (this.#dial === undefined) this.#dialTo(leader);
     else this.#send();
   }
 
-  #leave(): void {
+  #disconnect(): void {
     this.#dial?.close();
     this.#dial = undefined;
     this.#target = 0;
@@ -139,18 +143,18 @@ export class Forwarder {
       drained: () => {},
       lost: () => {
         this.#lost();
-        this.#aim();
+        this.#route();
       },
       refused: () => {},
     });
   }
 
-  /** This member leads: what waits is its own to answer. */
-  #here(): void {
+  /** Runs the unsent requests locally, because this member is the leader. */
+  #runLocally(): void {
     for (const [id, waiting] of this.#waiting) {
       if (waiting.isSent) continue;
       waiting.isSent = true;
-      this.#options.here(waiting.asked, (reply) => this.#settle(id, reply));
+      this.#options.runLocally(waiting.message, (reply) => this.#settle(id, reply));
     }
   }
 
@@ -159,8 +163,8 @@ export class Forwarder {
     for (const [id, waiting] of this.#waiting) {
       if (waiting.isSent) continue;
       waiting.isSent = true;
-      if (this.#writer.add({ id, ...waiting.asked } as PeerRequest)) continue;
-      this.#answer(id, { ok: false, failure: tooLarge() });
+      if (this.#writer.add({ id, ...waiting.message } as PeerRequest)) continue;
+      this.#complete(id, { ok: false, failure: tooLarge() });
     }
     if (this.#flushScheduled || this.#writer.length === 0) return;
     this.#flushScheduled = true;
@@ -174,75 +178,75 @@ export class Forwarder {
     this.#settle(id, reply);
   }
 
-  #settle(id: number, reply: Reply | OrderReply): void {
+  #settle(id: number, reply: Reply | ClusterReply): void {
     const waiting = this.#waiting.get(id);
     if (waiting === undefined) return;
-    if (reply.ok || !this.#mayGoOn(waiting, reply.failure)) return this.#answer(id, reply);
+    if (reply.ok || !this.#canRetry(waiting, reply.failure)) return this.#complete(id, reply);
     waiting.isSent = false;
-    this.#cancelAgain();
-    this.#cancelAgain = this.#options.clock.after(AGAIN_MS, () => this.#aim(), { idle: true });
+    this.#cancelRetry();
+    this.#cancelRetry = this.#options.clock.after(RETRY_MS, () => this.#route(), { idle: true });
   }
 
-  #mayGoOn({ asked }: Waiting, { code, outcome }: Failure): boolean {
+  #canRetry({ message }: PendingRequest, { code, outcome }: Failure): boolean {
     if (code === "NOT_LEADER") return outcome === "definite";
-    return code === "LEADER_CHANGED" && !changes(asked);
+    return code === "LEADER_CHANGED" && !isWrite(message);
   }
 
-  /** The connection is gone: what it may have carried out is not sent again. */
+  /** Handles a lost connection. Fails the writes that were sent, and marks the reads for retry. */
   #lost(): void {
     this.#writer.take();
     for (const [id, waiting] of this.#waiting) {
       if (!waiting.isSent) continue;
-      if (changes(waiting.asked)) this.#answer(id, { ok: false, failure: leaderChanged() });
+      if (isWrite(waiting.message)) this.#complete(id, { ok: false, failure: leaderChanged() });
       else waiting.isSent = false;
     }
   }
 
-  #late(id: number): void {
+  #timeOut(id: number): void {
     const waiting = this.#waiting.get(id);
     if (waiting === undefined) return;
-    const perhaps = waiting.isSent && changes(waiting.asked);
-    this.#answer(id, { ok: false, failure: perhaps ? unanswered() : leaderless() });
+    const mayHaveRun = waiting.isSent && isWrite(waiting.message);
+    this.#complete(id, { ok: false, failure: mayHaveRun ? timeoutError() : noLeaderError() });
   }
 
-  #answer(id: number, reply: Reply | OrderReply): void {
+  #complete(id: number, reply: Reply | ClusterReply): void {
     const waiting = this.#waiting.get(id);
     this.#waiting.delete(id);
     waiting?.cancel();
-    waiting?.answer(reply);
+    waiting?.done(reply);
   }
 }
 
 function freshReader(): FrameReader<PeerReply | undefined> {
-  return new FrameReader(orAlive(peerReplyCodec), REPLY_FRAME_BYTES_MAX);
+  return new FrameReader(withKeepalive(peerReplyCodec), REPLY_FRAME_BYTES_MAX);
 }
 
-function changes(asked: Asked): boolean {
-  return asked.kind === "order" ? asked.order.kind !== "list" : changesState(asked.request);
+function isWrite(message: Forwarded): boolean {
+  return message.kind === "order" ? message.order.kind !== "list" : changesState(message.request);
 }
 
-const OBJECT = "request at a member that does not lead";
+const OBJECT = "forwarded request";
 
 function leaderChanged(): Failure {
   return failure("LEADER_CHANGED", {
     object: OBJECT,
-    what: "was on its way to the member that led, and the connection ended",
-    remedy: "Read the state before repeating it.",
+    what: "was sent to the leader, but the connection was lost",
+    remedy: "Check whether the request took effect before you retry it.",
   });
 }
 
-function unanswered(): Failure {
+function timeoutError(): Failure {
   return failure("TIMEOUT", {
     object: OBJECT,
-    what: `had no answer of the member that leads within ${ANSWER_MS} ms`,
-    remedy: "Read the state before repeating it.",
+    what: `got no reply from the leader within ${TIMEOUT_MS} ms`,
+    remedy: "Check whether the request took effect before you retry it.",
   });
 }
 
-function leaderless(): Failure {
+function noLeaderError(): Failure {
   return failure("NOT_LEADER", {
     object: OBJECT,
-    what: `found no member that leads within ${ANSWER_MS} ms`,
+    what: `found no leader within ${TIMEOUT_MS} ms`,
     remedy: "See quorate cluster status: more than half of the voters must reach each other.",
   });
 }
@@ -250,23 +254,23 @@ function leaderless(): Failure {
 function overloaded(): Failure {
   return failure("OVERLOADED", {
     object: OBJECT,
-    what: `is one of more than ${WAITING_MAX} that wait for the member that leads`,
-    remedy: "Send less at once, or to the member that leads.",
+    what: `exceeds the limit of ${WAITING_MAX} requests waiting for the leader`,
+    remedy: "Send fewer concurrent requests, or connect to the leader.",
   });
 }
 
 function tooLarge(): Failure {
   return failure("TOO_LARGE", {
     object: OBJECT,
-    what: "is longer than one member takes of another",
-    remedy: "Send less at once.",
+    what: "exceeds the maximum message size between members",
+    remedy: "Send a smaller request.",
   });
 }
 
-function closing(): Failure {
+function shutdownError(): Failure {
   return failure("SHUTDOWN", {
     object: OBJECT,
-    what: "came to a server that is shutting down",
-    remedy: "Connect to another one, or wait until it is back.",
+    what: "reached a server that is shutting down",
+    remedy: "Connect to another server, or wait for this server to restart.",
   });
 }

@@ -1,10 +1,14 @@
 /**
- * Who is let in by a member: pure decisions about a hello and about the answer to one.
+ * Pure checks that decide whether to accept a peer's hello, or its reply to a hello. Peers are
+ * assumed to be honest. TLS controls who can connect.
  *
- * Invariants: I1 a member that is known by one directory is refused under any other: it may have forgotten a vote or
- * entries that it acknowledged, and would let a majority decide twice. I2 one of another cluster, one that was removed, and
- * one that reaches somebody else than it believes, or does not read what the cluster writes, are refused. I3 whoever is not known yet is let in: a member that was
- * away hears of the others' new members from these. Model: no member lies; who can connect at all is TLS's to say.
+ * Invariants:
+ * - I1 A known member with a different data directory is rejected. It may have lost a vote or
+ *   acknowledged entries, which would allow conflicting majorities.
+ * - I2 A peer is rejected if it belongs to another cluster, was removed, dialled the wrong member,
+ *   or cannot read the cluster's data format.
+ * - I3 An unknown peer is accepted, because a member that was offline may have to catch up from
+ *   newer members.
  */
 import type { Formats } from "../../../contract/formats.ts";
 import type { PeerAddress } from "../../driver/peers.ts";
@@ -12,12 +16,12 @@ import type { MemberId } from "../../raft/messages.ts";
 import type { Lane, PeerHello, Refusal } from "./peer-handshake.ts";
 import { formatOf, peerVersions } from "./peer-handshake.ts";
 
-/** Who a member is to the others. */
+/** The details that a member presents to its peers. */
 export interface Self {
-  /** Decimal. */
+  /** The cluster id, in decimal. */
   readonly cluster: string;
   readonly id: MemberId;
-  /** Of the directory that it writes to, decimal. */
+  /** The identity of the member's data directory, in decimal. */
   readonly identity: string;
   readonly name: string;
   readonly peerUrls: readonly string[];
@@ -25,16 +29,16 @@ export interface Self {
   readonly formats: Formats;
 }
 
-/** What a member knows of the others. */
-export interface Acquaintance {
-  /** By which directory that member is known; empty: by none. */
+/** A member's records about its peers. */
+export interface KnownPeers {
+  /** Returns the member's recorded directory identity, or an empty string if it is unknown. */
   identityOf(member: MemberId): string;
   wasRemoved(member: MemberId): boolean;
-  /** Of what the cluster writes; 0: not known yet. */
+  /** The data format that the cluster writes, or 0 if it is not known yet. */
   readonly format: number;
 }
 
-/** What to say first to `to`. */
+/** Builds the hello to send to the member `to`. */
 export function helloOf(
   self: Self,
   to: Pick<PeerAddress, "id" | "identity">,
@@ -45,11 +49,11 @@ export function helloOf(
   return { kind: "hello", ...peerVersions(formats), ...shown, from, to: to.id, toIdentity, lane };
 }
 
-/** The version to speak with whoever says `hello`, or why it is refused. */
-export function judged(
+/** Returns the negotiated protocol version, or the reason to reject `hello`. */
+export function checkHello(
   hello: PeerHello,
   self: Self,
-  known: Acquaintance,
+  known: KnownPeers,
 ): { readonly version: number } | Refusal {
   const { oldest, newest } = peerVersions(self.formats);
   const version = Math.min(newest, hello.newest);
@@ -57,43 +61,51 @@ export function judged(
     const theirs = `${hello.oldest} to ${hello.newest}`;
     return refused(
       "version",
-      `it speaks versions ${theirs}, member ${self.id} ${oldest} to ${newest}`,
+      `the connecting member supports versions ${theirs}, but member ${self.id} supports ${oldest} to ${newest}`,
     );
   }
   if (hello.cluster !== self.cluster)
-    return refused("cluster", `it is of cluster ${hello.cluster}, not of ${self.cluster}`);
+    return refused(
+      "cluster",
+      `the connecting member belongs to cluster ${hello.cluster}, not ${self.cluster}`,
+    );
   if (hello.to !== self.id)
-    return refused("member", `it believes to reach member ${hello.to}; this is member ${self.id}`);
-  if (hello.from === self.id)
-    return refused("member", `it says that it is member ${self.id}, who is here`);
+    return refused(
+      "member",
+      `the connection was meant for member ${hello.to}, but reached member ${self.id}`,
+    );
+  if (hello.from === self.id) return refused("member", `both sides claim to be member ${self.id}`);
   if (hello.toIdentity !== "" && hello.toIdentity !== self.identity)
-    return refused("identity", replaced(self.id));
+    return refused("identity", directoryReplaced(self.id));
   if (known.wasRemoved(hello.from))
     return refused("removed", `member ${hello.from} was removed from the cluster`);
   const reads = formatOf(hello.newest);
   if (reads < known.format)
     return refused(
       "version",
-      `it reads formats up to ${reads}, and the cluster writes format ${known.format} by now: run the version that the others run`,
+      `the connecting member reads formats up to ${reads}, but the cluster writes format ${known.format}: upgrade it to the version that the other members run`,
     );
   const identity = known.identityOf(hello.from);
   if (hello.identity === "" || (identity !== "" && identity !== hello.identity))
-    return refused("identity", replaced(hello.from));
+    return refused("identity", directoryReplaced(hello.from));
   return { version };
 }
 
-/** Whether whoever answered as `member` is the one that is known by `identity`. */
-export function isKnown(
+/**
+ * Returns a refusal if the identity in the reply is missing or differs from the recorded
+ * `identity`.
+ */
+export function checkIdentity(
   member: MemberId,
   identity: string,
-  answered: { readonly identity: string },
+  reply: { readonly identity: string },
 ): Refusal | undefined {
-  const same = answered.identity !== "" && (identity === "" || identity === answered.identity);
-  return same ? undefined : refused("identity", replaced(member));
+  const same = reply.identity !== "" && (identity === "" || identity === reply.identity);
+  return same ? undefined : refused("identity", directoryReplaced(member));
 }
 
-function replaced(member: MemberId): string {
-  return `member ${member} is known by another data directory: what it promised may be lost, so remove it and add it anew`;
+function directoryReplaced(member: MemberId): string {
+  return `member ${member} was registered with another data directory and may have lost votes or log entries, so remove it and add it again`;
 }
 
 function refused(reason: Refusal["reason"], what: string): Refusal {

@@ -1,4 +1,4 @@
-/** Connections that say nearly what a member says: they are answered or ended, and let in only as who they are. */
+/** Tests incoming peer connections with fragmented and corrupt handshakes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../../test/support/properties.ts";
@@ -8,9 +8,9 @@ import type { Cancel, Clock } from "../../../base/ports/clock.ts";
 import { silentMeter } from "../../../base/ports/meter.ts";
 import type { ByteStream } from "../../../base/ports/network.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
-import type { PeerAnswer, PeerOpening } from "./peer-handshake.ts";
+import type { HandshakeReply, PeerOpening } from "./peer-handshake.ts";
 import {
-  answerCodec,
+  handshakeReplyCodec,
   HANDSHAKE_BYTES_MAX,
   openingCodec,
   PEER_MAGIC,
@@ -20,15 +20,15 @@ import { helloOf } from "./handshake.ts";
 import { PeerLinks } from "./peer-links.ts";
 
 const IDLE: Cancel = () => {};
-/** Time does not pass; what is to be soon is at once. */
-const still: Clock = {
+/** A frozen clock that runs `soon` callbacks immediately. */
+const frozenClock: Clock = {
   monotonicMs: () => 0,
   wallMs: () => 0,
   after: () => IDLE,
   soon: (fire) => fire(),
 };
 const VERSION = peerVersions(FORMATS).newest;
-const SHOWN = {
+const COMMON = {
   formats: FORMATS,
   name: "m",
   cluster: "7",
@@ -36,18 +36,18 @@ const SHOWN = {
   clientUrls: [],
 };
 
-/** What came of the bytes that were sent. */
-interface Came {
-  readonly answers: readonly PeerAnswer[];
+/** The member's reaction to the input. */
+interface Outcome {
+  readonly answers: readonly HandshakeReply[];
   readonly isEnded: boolean;
   readonly identified: readonly number[];
 }
 
-function came(pieces: readonly Uint8Array[]): Came {
-  const answers: PeerAnswer[] = [];
+function feed(pieces: readonly Uint8Array[]): Outcome {
+  const answers: HandshakeReply[] = [];
   const identified: number[] = [];
   let isEnded = false;
-  const reader = new FrameReader<PeerAnswer>(answerCodec, HANDSHAKE_BYTES_MAX);
+  const reader = new FrameReader<HandshakeReply>(handshakeReplyCodec, HANDSHAKE_BYTES_MAX);
   const stream: ByteStream = {
     peer: "test",
     write: (bytes) => {
@@ -62,9 +62,9 @@ function came(pieces: readonly Uint8Array[]): Came {
     end: () => (isEnded = true),
   };
   const links = new PeerLinks({
-    self: { ...SHOWN, id: 2 },
+    self: { ...COMMON, id: 2 },
     dial: () => new Promise(() => {}),
-    clock: still,
+    clock: frozenClock,
     entropy: { u32: () => 0 },
     meter: silentMeter,
   });
@@ -90,34 +90,34 @@ function opening(message: PeerOpening): Uint8Array {
   return all;
 }
 
-const hello = helloOf({ ...SHOWN, id: 1, identity: "11" }, { id: 2, identity: "" }, "bulk");
+const hello = helloOf({ ...COMMON, id: 1, identity: "11" }, { id: 2, identity: "" }, "bulk");
 
 function pieces(bytes: Uint8Array, cuts: readonly number[]): readonly Uint8Array[] {
   const at = [...new Set(cuts.map((cut) => cut % bytes.length))].toSorted((a, b) => a - b);
   return [...at, bytes.length].map((end, index) => bytes.slice(at[index - 1] ?? 0, end));
 }
 
-test("[PEER-2] an opening in any pieces is answered once (any cuts)", () => {
+test("[PEER-2] an opening frame gets exactly one reply, however it is split", () => {
   fc.assert(
     fc.property(fc.array(fc.nat(200), { maxLength: 8 }), (cuts) => {
-      const welcome = came(pieces(opening(hello), cuts));
+      const welcome = feed(pieces(opening(hello), cuts));
       assert.deepEqual(welcome.answers, [{ kind: "welcome", version: VERSION, identity: "22" }]);
       assert.deepEqual([welcome.isEnded, welcome.identified], [false, [1]]);
-      const told = came(pieces(opening({ kind: "ask" }), cuts));
-      assert.deepEqual(told.answers, [{ kind: "told", cluster: "7", members: [] }]);
-      assert.deepEqual([told.isEnded, told.identified], [true, []]);
+      const discovery = feed(pieces(opening({ kind: "ask" }), cuts));
+      assert.deepEqual(discovery.answers, [{ kind: "told", cluster: "7", members: [] }]);
+      assert.deepEqual([discovery.isEnded, discovery.identified], [true, []]);
     }),
   );
 });
 
-test("[PEER-2] a spoilt opening is answered, waited for or ended, and lets in only who is of the cluster (any damage)", () => {
+test("[PEER-2] a corrupt opening frame gets at most one reply, and only an accepted peer reaches the driver", () => {
   const damage = fc.array(fc.tuple(fc.nat(200), fc.nat(255)), { minLength: 1, maxLength: 4 });
   fc.assert(
     fc.property(damage, fc.nat(200), fc.uint8Array({ maxLength: 40 }), (changes, cut, more) => {
-      const whole = opening(hello);
-      for (const [at, byte] of changes) whole[at % whole.length] = byte;
-      const rest = cut % 3 === 0 ? whole.subarray(0, cut % whole.length) : whole;
-      const { answers, isEnded, identified } = came([rest, more]);
+      const bytes = opening(hello);
+      for (const [at, byte] of changes) bytes[at % bytes.length] = byte;
+      const rest = cut % 3 === 0 ? bytes.subarray(0, cut % bytes.length) : bytes;
+      const { answers, isEnded, identified } = feed([rest, more]);
       assert.ok(answers.length <= 1);
       const [answer] = answers;
       if (answer?.kind === "refused" || answer?.kind === "told") assert.ok(isEnded);

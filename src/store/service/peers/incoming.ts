@@ -1,37 +1,40 @@
 /**
- * One connection that another member dialled: its handshake, then what it brings.
+ * One incoming peer connection: its handshake, then its messages.
  *
- * Invariants: I1 until it is welcome it costs one short frame and a bounded time. I2 bytes that are no message end it.
- * I3 what it sends speaks for the member that it was welcomed as, and no other. I4 a silent connection is given up.
+ * Invariants:
+ * - I1 The handshake is limited to one short frame and has a timeout.
+ * - I2 Malformed input closes the connection.
+ * - I3 All messages are attributed to the member that completed the handshake.
+ * - I4 A silent connection is closed after a timeout.
  */
 import { fromArray } from "../../../base/bytes.ts";
 import { Malformed } from "../../../base/codec.ts";
 import type { Cancel, Clock } from "../../../base/ports/clock.ts";
 import type { ByteStream, StreamHandler } from "../../../base/ports/network.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
-import type { PeerAnswer, PeerHello, PeerOpening } from "./peer-handshake.ts";
+import type { HandshakeReply, PeerHello, PeerOpening } from "./peer-handshake.ts";
 import {
-  answerCodec,
+  handshakeReplyCodec,
   HANDSHAKE_BYTES_MAX,
   openingCodec,
   PEER_MAGIC,
-  SIGN_OF_LIFE,
+  KEEPALIVE_FRAME,
 } from "./peer-handshake.ts";
-import { ALIVE_MS, HANDSHAKE_MS, SILENT_LOOKS_MAX } from "./peer-dial.ts";
+import { KEEPALIVE_MS, HANDSHAKE_MS, SILENT_TICKS_MAX } from "./peer-dial.ts";
 
-/** Reads what comes after the welcome; throws `Malformed` for what is nothing. */
-export interface LaneContent {
+/** Handles the input after the handshake. Throws `Malformed` for invalid input. */
+export interface LaneHandler {
   received(bytes: Uint8Array): void;
   drained(): void;
   closed(): void;
 }
 
 export interface IncomingEvents {
-  /** What to answer to an opening. */
-  opening(opening: PeerOpening): PeerAnswer;
-  /** It was welcome: who reads it. */
-  welcomed(hello: PeerHello, stream: ByteStream): LaneContent;
-  /** It is gone; `hello` is what it was welcomed with. */
+  /** Returns the reply to an opening frame. */
+  opening(opening: PeerOpening): HandshakeReply;
+  /** Called when the peer is accepted. Returns the handler for its input. */
+  welcomed(hello: PeerHello, stream: ByteStream): LaneHandler;
+  /** Called when the connection closes. `hello` is undefined if the peer was never accepted. */
   closed(hello: PeerHello | undefined): void;
 }
 
@@ -40,32 +43,32 @@ export class IncomingLane implements StreamHandler {
   readonly #clock: Clock;
   readonly #events: IncomingEvents;
   readonly #opening = new FrameReader<PeerOpening>(openingCodec, HANDSHAKE_BYTES_MAX);
-  #content: LaneContent | undefined;
+  #handler: LaneHandler | undefined;
   #hello: PeerHello | undefined;
   #magicRead = 0;
-  #silentLooks = 0;
+  #silentTicks = 0;
   #isOver = false;
-  #cancelLook: Cancel;
+  #cancelTick: Cancel;
 
   constructor(stream: ByteStream, clock: Clock, events: IncomingEvents) {
     this.#stream = stream;
     this.#clock = clock;
     this.#events = events;
-    this.#cancelLook = clock.after(HANDSHAKE_MS, () => this.destroy(), { idle: true });
+    this.#cancelTick = clock.after(HANDSHAKE_MS, () => this.destroy(), { idle: true });
   }
 
   destroy(): void {
     this.#isOver = true;
-    this.#cancelLook();
+    this.#cancelTick();
     this.#stream.destroy();
   }
 
   received(bytes: Uint8Array): void {
     if (this.#isOver) return;
-    this.#silentLooks = 0;
+    this.#silentTicks = 0;
     try {
-      if (this.#content === undefined) this.#open(bytes);
-      else this.#content.received(bytes);
+      if (this.#handler === undefined) this.#open(bytes);
+      else this.#handler.received(bytes);
     } catch (error) {
       if (!(error instanceof Malformed)) throw error;
       this.destroy();
@@ -73,13 +76,13 @@ export class IncomingLane implements StreamHandler {
   }
 
   drained(): void {
-    this.#content?.drained();
+    this.#handler?.drained();
   }
 
   closed(): void {
     this.#isOver = true;
-    this.#cancelLook();
-    this.#content?.closed();
+    this.#cancelTick();
+    this.#handler?.closed();
     this.#events.closed(this.#hello);
   }
 
@@ -87,9 +90,9 @@ export class IncomingLane implements StreamHandler {
     this.#opening.push(this.#readMagic(bytes));
     let opened = 0;
     this.#opening.take((opening) => {
-      // Whoever dials waits for the answer before it sends more.
+      // The dialler must wait for the reply before it sends more.
       if (++opened > 1) throw new Malformed("bytes after the opening");
-      this.#answer(opening);
+      this.#reply(opening);
       return true;
     });
   }
@@ -102,27 +105,27 @@ export class IncomingLane implements StreamHandler {
     return bytes.subarray(part.length);
   }
 
-  #answer(opening: PeerOpening): void {
-    const answer = this.#events.opening(opening);
-    const writer = new FrameWriter<PeerAnswer>(answerCodec, HANDSHAKE_BYTES_MAX);
-    writer.add(answer);
+  #reply(opening: PeerOpening): void {
+    const reply = this.#events.opening(opening);
+    const writer = new FrameWriter<HandshakeReply>(handshakeReplyCodec, HANDSHAKE_BYTES_MAX);
+    writer.add(reply);
     this.#stream.write(writer.take());
-    this.#cancelLook();
-    if (opening.kind !== "hello" || answer.kind !== "welcome") {
+    this.#cancelTick();
+    if (opening.kind !== "hello" || reply.kind !== "welcome") {
       this.#isOver = true;
       return this.#stream.end();
     }
     this.#hello = opening;
-    this.#look();
-    this.#content = this.#events.welcomed(opening, this.#stream);
+    this.#scheduleTick();
+    this.#handler = this.#events.welcomed(opening, this.#stream);
   }
 
-  #look(): void {
-    const look = (): void => {
-      if (++this.#silentLooks > SILENT_LOOKS_MAX) return this.#stream.destroy();
-      this.#stream.write(SIGN_OF_LIFE);
-      this.#look();
+  #scheduleTick(): void {
+    const tick = (): void => {
+      if (++this.#silentTicks > SILENT_TICKS_MAX) return this.#stream.destroy();
+      this.#stream.write(KEEPALIVE_FRAME);
+      this.#scheduleTick();
     };
-    this.#cancelLook = this.#clock.after(ALIVE_MS, look, { idle: true });
+    this.#cancelTick = this.#clock.after(KEEPALIVE_MS, tick, { idle: true });
   }
 }

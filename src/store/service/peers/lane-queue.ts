@@ -1,13 +1,14 @@
 /**
- * Messages that wait for one connection, bounded in bytes: the oldest make room, because a Raft machine repeats what is
- * still needed and the newest say more. Entries are shared with the log, so a queue costs references until it is written.
+ * The send queue of one connection, bounded in bytes. On overflow, the oldest messages are dropped,
+ * because Raft resends as needed and newer messages are more useful. Entries are shared with the
+ * log, not copied.
  */
 import type { Message } from "../../raft/messages.ts";
 import { entryBytes } from "../../raft/messages.ts";
 
 const MESSAGE_BYTES = 64;
 
-/** What a message counts for, bytes. */
+/** Returns the estimated size of a message in bytes. */
 export function messageBytes(message: Message): number {
   if (message.kind === "chunk") return MESSAGE_BYTES + message.data.length;
   if (message.kind !== "append") return MESSAGE_BYTES;
@@ -17,7 +18,7 @@ export function messageBytes(message: Message): number {
 export class LaneQueue {
   readonly #bytesMax: number;
   #messages: Message[] = [];
-  /** Where the oldest is. */
+  /** Index of the oldest message. */
   #head = 0;
   #bytes = 0;
 
@@ -31,7 +32,10 @@ export class LaneQueue {
     return this.#head === this.#messages.length;
   }
 
-  /** Returns how many older messages had to go. The newest is always kept. */
+  /**
+   * Queues a message, and returns the number of older messages dropped. The new message is always
+   * kept.
+   */
   push(message: Message): number {
     this.#messages.push(message);
     this.#bytes += messageBytes(message);
@@ -41,7 +45,7 @@ export class LaneQueue {
     return dropped;
   }
 
-  /** The oldest. */
+  /** Removes and returns the oldest message. */
   shift(): Message | undefined {
     const message = this.#messages[this.#head];
     if (message === undefined) return undefined;

@@ -1,23 +1,27 @@
 /**
- * The messages to another member that go by one connection.
+ * Sends Raft messages to another member over one connection.
  *
- * Invariants: I1 what waits is bounded; without a connection nothing waits. I2 messages of one turn leave in one write, and
- * no write is made while the last one has not been taken: a slow reader costs the queue and one write.
+ * Invariants:
+ * - I1 The queue is bounded. Messages are dropped while there is no connection.
+ * - I2 The messages of one event-loop turn are batched, and writing stops while the socket is full.
+ *   A slow reader ties up at most the queue and one write.
  */
 import type { PeerAddress } from "../../driver/peers.ts";
 import type { Message } from "../../raft/messages.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
 import type { MessageLane, Refusal } from "./peer-handshake.ts";
-import { laneCodec, quietCodec } from "./peer-handshake.ts";
+import { laneCodec, keepaliveCodec } from "./peer-handshake.ts";
 import { PEER_FRAME_BYTES_MAX } from "./peer-messages.ts";
 import type { Self } from "./handshake.ts";
 import { LaneQueue } from "./lane-queue.ts";
 import type { PeerPorts } from "./peer-dial.ts";
 import { PeerDial } from "./peer-dial.ts";
 
-/** What leaves in one write. */
+/** Target size of one write. */
 const WRITE_BYTES: number = 256 << 10;
-/** What may wait: a leader has 16 MiB on the way to a follower, and a probe or a chunk beside it. */
+/**
+ * Queue limits. A leader can have 16 MiB in flight to a follower, plus a probe or a snapshot chunk.
+ */
 export const QUEUE_BYTES_MAX: Readonly<Record<MessageLane, number>> = {
   prompt: 1 << 20,
   bulk: 32 << 20,
@@ -27,7 +31,7 @@ export interface OutgoingEvents {
   opened(identity: string): void;
   lost(): void;
   refused(refusal: Refusal, by: "us" | "them"): void;
-  /** So many messages were not sent. */
+  /** Called when `count` messages are dropped. */
   dropped(count: number): void;
 }
 
@@ -51,7 +55,7 @@ export class OutgoingLane {
     this.#events = events;
     this.#queue = new LaneQueue(QUEUE_BYTES_MAX[lane]);
     this.#writer = new FrameWriter(laneCodec(self.id, address.id), PEER_FRAME_BYTES_MAX);
-    const quiet = new FrameReader(quietCodec, 0);
+    const quiet = new FrameReader(keepaliveCodec, 0);
     this.#dial = new PeerDial(ports, self, address, lane, {
       opened: (identity) => {
         this.#isBlocked = false;
@@ -84,8 +88,8 @@ export class OutgoingLane {
     this.#dial.readdress(address);
   }
 
-  hurry(): void {
-    this.#dial.hurry();
+  dialNow(): void {
+    this.#dial.dialNow();
   }
 
   send(message: Message): void {

@@ -1,9 +1,11 @@
 /**
- * One connection to another member as it is kept: dialled, introduced, kept alive, and dialled again with back-off when
- * it ends. What goes over it is its owner's.
+ * Maintains one outgoing peer connection: dials, performs the handshake, sends keepalives, and
+ * reconnects with backoff. The owner handles the payload.
  *
- * Invariants: I1 the owner has a stream only when the other side has said that it is the member that is meant. I2 a
- * connection that gives no sign of life is given up.
+ * Invariants:
+ * - I1 The owner can use the connection only after the peer has identified itself as the expected
+ *   member.
+ * - I2 A silent connection is closed after a timeout.
  */
 import { toArray } from "../../../base/bytes.ts";
 import { Malformed } from "../../../base/codec.ts";
@@ -12,24 +14,26 @@ import type { Cancel, Clock } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
 import type { ByteStream, StreamHandler } from "../../../base/ports/network.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
-import type { Lane, PeerAnswer, PeerOpening, Refusal } from "./peer-handshake.ts";
+import type { Lane, HandshakeReply, PeerOpening, Refusal } from "./peer-handshake.ts";
 import {
-  answerCodec,
+  handshakeReplyCodec,
   HANDSHAKE_BYTES_MAX,
   openingCodec,
   PEER_MAGIC,
-  SIGN_OF_LIFE,
+  KEEPALIVE_FRAME,
 } from "./peer-handshake.ts";
 import type { Self } from "./handshake.ts";
-import { helloOf, isKnown } from "./handshake.ts";
+import { helloOf, checkIdentity } from "./handshake.ts";
 
 const BACKOFF_MIN_MS = 20;
 const BACKOFF_MAX_MS = 1_000;
-/** How long connecting and the handshake may take. */
+/** Timeout for connecting and completing the handshake. */
 export const HANDSHAKE_MS = 5_000;
-/** How often each side gives a sign of life, and after how many without one it gives the other up. */
-export const ALIVE_MS = 1_000;
-export const SILENT_LOOKS_MAX = 5;
+/**
+ * The keepalive interval, and the number of silent intervals after which a connection is closed.
+ */
+export const KEEPALIVE_MS = 1_000;
+export const SILENT_TICKS_MAX = 5;
 
 /** Opens a stream to a member's url. */
 export type DialPeer = (
@@ -45,13 +49,13 @@ export interface PeerPorts {
 }
 
 export interface DialEvents {
-  /** The other side is the member that is meant, by the directory of that identity. */
+  /** Called when the handshake succeeds, with the identity of the peer's data directory. */
   opened(identity: string): void;
   received(bytes: Uint8Array): void;
   drained(): void;
-  /** The introduced connection is gone. */
+  /** Called when an established connection is lost. */
   lost(): void;
-  /** This member turned the other away, or was turned away by it. */
+  /** Called when either side rejects the handshake. */
   refused(refusal: Refusal, by: "us" | "them"): void;
 }
 
@@ -64,12 +68,12 @@ export class PeerDial {
   #stream: ByteStream | undefined;
   #dialling: AbortController | undefined;
   #attempts = 0;
-  /** Something has been written since the last look. */
+  /** Whether anything was written since the last keepalive tick. */
   #wrote = false;
-  #silentLooks = 0;
+  #silentTicks = 0;
   #isClosed = false;
   #cancelRetry: Cancel = () => {};
-  #cancelLook: Cancel = () => {};
+  #cancelTick: Cancel = () => {};
 
   constructor(ports: PeerPorts, self: Self, address: PeerAddress, lane: Lane, events: DialEvents) {
     this.#ports = ports;
@@ -84,26 +88,26 @@ export class PeerDial {
     return this.#stream !== undefined;
   }
 
-  /** Writes to the open connection; false: wait for `drained`. */
+  /** Writes to the open connection. Returns false if the caller should wait for `drained`. */
   write(bytes: Uint8Array): boolean {
     this.#wrote = true;
     return this.#stream?.write(bytes) ?? true;
   }
 
-  /** Where it is to be found from now on, and by which directory it is known. */
+  /** Updates the peer's URLs and expected identity for future connections. */
   readdress(address: PeerAddress): void {
     this.#address = address;
   }
 
-  /** The other side is there: no need to wait before dialling again. */
-  hurry(): void {
+  /** Skips the backoff and dials now. Call when the peer is known to be up. */
+  dialNow(): void {
     if (this.#isClosed || this.isOpen || this.#dialling !== undefined) return;
     this.#cancelRetry();
     this.#attempts = 0;
     this.#dial();
   }
 
-  /** Ends the connection that there is; another is dialled. */
+  /** Closes the current connection, which triggers a reconnect. */
   drop(): void {
     this.#stream?.destroy();
   }
@@ -111,7 +115,7 @@ export class PeerDial {
   close(): void {
     this.#isClosed = true;
     this.#cancelRetry();
-    this.#cancelLook();
+    this.#cancelTick();
     this.#dialling?.abort();
     this.#stream?.destroy();
     this.#stream = undefined;
@@ -128,14 +132,14 @@ export class PeerDial {
     const end = (): void => {
       if (ended) return;
       ended = true;
-      cancelLate();
+      cancelTimeout();
       giveUp.abort();
       if (this.#dialling === giveUp) this.#dialling = undefined;
       this.#retry();
     };
-    const cancelLate = clock.after(HANDSHAKE_MS, end, { idle: true });
+    const cancelTimeout = clock.after(HANDSHAKE_MS, end, { idle: true });
     const opened = (): void => {
-      cancelLate();
+      cancelTimeout();
       if (this.#dialling === giveUp) this.#dialling = undefined;
     };
     const attach = (stream: ByteStream): StreamHandler => {
@@ -144,10 +148,10 @@ export class PeerDial {
       });
       return this.#handler(stream, opened, end);
     };
-    dial(url, attach, giveUp.signal).then((stream) => this.#introduce(stream), end);
+    dial(url, attach, giveUp.signal).then((stream) => this.#sendHello(stream), end);
   }
 
-  #introduce(stream: ByteStream): void {
+  #sendHello(stream: ByteStream): void {
     const opening = new FrameWriter<PeerOpening>(openingCodec, HANDSHAKE_BYTES_MAX);
     opening.add(helloOf(this.#self, this.#address, this.#lane));
     stream.write(toArray(PEER_MAGIC));
@@ -155,26 +159,27 @@ export class PeerDial {
   }
 
   #handler(stream: ByteStream, opened: () => void, ended: () => void): StreamHandler {
-    const reader = new FrameReader<PeerAnswer>(answerCodec, HANDSHAKE_BYTES_MAX);
-    const answered = (answer: PeerAnswer): boolean => {
-      const refusal = this.#refusalIn(answer);
-      const by = answer.kind === "refused" ? "them" : "us";
+    const reader = new FrameReader<HandshakeReply>(handshakeReplyCodec, HANDSHAKE_BYTES_MAX);
+    const onReply = (reply: HandshakeReply): boolean => {
+      const refusal = this.#refusalIn(reply);
+      const by = reply.kind === "refused" ? "them" : "us";
       if (refusal !== undefined) this.#events.refused(refusal, by);
-      if (refusal !== undefined || answer.kind !== "welcome" || this.#isClosed) stream.destroy();
+      if (refusal !== undefined || reply.kind !== "welcome" || this.#isClosed) stream.destroy();
       else {
         opened();
-        this.#open(stream, answer.identity);
+        this.#open(stream, reply.identity);
       }
-      // What follows is the owner's to read, and comes in later bytes: nothing is sent before something is asked.
+      // Stop after the handshake reply. This chunk holds nothing for the owner, because no request
+      // has been sent yet.
       return false;
     };
     return {
       received: (bytes) => {
-        this.#silentLooks = 0;
+        this.#silentTicks = 0;
         try {
           if (this.#stream === stream) return this.#events.received(bytes);
           reader.push(bytes);
-          reader.take(answered);
+          reader.take(onReply);
         } catch (error) {
           if (!(error instanceof Malformed)) throw error;
           stream.destroy();
@@ -190,37 +195,40 @@ export class PeerDial {
     };
   }
 
-  #refusalIn(answer: PeerAnswer): Refusal | undefined {
-    if (answer.kind === "refused") return answer;
-    if (answer.kind !== "welcome") return undefined;
-    return isKnown(this.#address.id, this.#address.identity, answer);
+  #refusalIn(reply: HandshakeReply): Refusal | undefined {
+    if (reply.kind === "refused") return reply;
+    if (reply.kind !== "welcome") return undefined;
+    return checkIdentity(this.#address.id, this.#address.identity, reply);
   }
 
   #open(stream: ByteStream, identity: string): void {
     this.#stream = stream;
     this.#attempts = 0;
-    this.#silentLooks = 0;
-    this.#look();
+    this.#silentTicks = 0;
+    this.#scheduleTick();
     this.#events.opened(identity);
   }
 
   #lost(): void {
     this.#stream = undefined;
-    this.#cancelLook();
+    this.#cancelTick();
     if (this.#isClosed) return;
     this.#retry();
     this.#events.lost();
   }
 
-  /** Silence is counted in looks, so that a pause of this process is none. */
-  #look(): void {
-    const look = (): void => {
-      if (++this.#silentLooks > SILENT_LOOKS_MAX) return this.#stream?.destroy();
-      if (!this.#wrote) this.#stream?.write(SIGN_OF_LIFE);
+  /**
+   * Schedules the next keepalive tick. Silence is counted in ticks, so a pause of this process does
+   * not cause a timeout.
+   */
+  #scheduleTick(): void {
+    const tick = (): void => {
+      if (++this.#silentTicks > SILENT_TICKS_MAX) return this.#stream?.destroy();
+      if (!this.#wrote) this.#stream?.write(KEEPALIVE_FRAME);
       this.#wrote = false;
-      this.#look();
+      this.#scheduleTick();
     };
-    this.#cancelLook = this.#ports.clock.after(ALIVE_MS, look, { idle: true });
+    this.#cancelTick = this.#ports.clock.after(KEEPALIVE_MS, tick, { idle: true });
   }
 
   #retry(): void {

@@ -1,11 +1,11 @@
-/** The frames of a handshake: they come back as they were, and other bytes are refused as such. */
+/** Tests the handshake codecs with round trips and corrupt input. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../../test/support/properties.ts";
 import type { Codec } from "../../../base/codec.ts";
 import { ByteReader, ByteWriter, Malformed } from "../../../base/codec.ts";
-import type { PeerAnswer, PeerOpening } from "./peer-handshake.ts";
-import { answerCodec, laneCodec, openingCodec } from "./peer-handshake.ts";
+import type { HandshakeReply, PeerOpening } from "./peer-handshake.ts";
+import { handshakeReplyCodec, laneCodec, openingCodec } from "./peer-handshake.ts";
 
 const uints = fc.maxSafeNat();
 const texts = fc.string({ unit: "grapheme", maxLength: 20 });
@@ -29,7 +29,7 @@ const openings: fc.Arbitrary<PeerOpening> = fc.oneof(
   }),
 );
 
-const answers: fc.Arbitrary<PeerAnswer> = fc.oneof(
+const replies: fc.Arbitrary<HandshakeReply> = fc.oneof(
   fc.record({ kind: fc.constant("welcome" as const), version: uints, identity: texts }),
   fc.record({
     kind: fc.constant("refused" as const),
@@ -58,25 +58,25 @@ function bytesOf<T>(codec: Codec<T>, value: T): Uint8Array {
   return writer.take();
 }
 
-/** Without prototypes and what is undefined. */
+/** Returns a copy without undefined fields and with default prototypes. */
 function plain(value: unknown): unknown {
   return value === undefined ? undefined : JSON.parse(JSON.stringify(value));
 }
 
-function survives<T>(codec: Codec<T>, value: T): void {
+function assertRoundTrip<T>(codec: Codec<T>, value: T): void {
   const reader = new ByteReader(bytesOf(codec, value));
   assert.deepEqual(plain(codec.decode(reader)), plain(value));
   assert.ok(reader.done);
 }
 
-test("[PEER-1] openings and answers come back as they were (any)", () => {
-  fc.assert(fc.property(openings, (opening) => survives(openingCodec, opening)));
-  fc.assert(fc.property(answers, (answer) => survives(answerCodec, answer)));
-  survives(laneCodec(1, 2), undefined);
+test("[PEER-1] handshake frames survive a round trip", () => {
+  fc.assert(fc.property(openings, (opening) => assertRoundTrip(openingCodec, opening)));
+  fc.assert(fc.property(replies, (reply) => assertRoundTrip(handshakeReplyCodec, reply)));
+  assertRoundTrip(laneCodec(1, 2), undefined);
 });
 
-test("[PEER-2] openings and answers that are cut or changed are read or Malformed (any)", () => {
-  const spoilt = <T>(codec: Codec<T>, values: fc.Arbitrary<T>): void =>
+test("[PEER-2] a truncated or corrupt handshake frame either decodes or throws Malformed", () => {
+  const checkCorrupt = <T>(codec: Codec<T>, values: fc.Arbitrary<T>): void =>
     fc.assert(
       fc.property(values, uints, fc.nat(255), fc.boolean(), (value, at, byte, isCut) => {
         const array = bytesOf(codec, value);
@@ -90,6 +90,6 @@ test("[PEER-2] openings and answers that are cut or changed are read or Malforme
       }),
       { numRuns: 3_000 },
     );
-  spoilt(openingCodec, openings);
-  spoilt(answerCodec, answers);
+  checkCorrupt(openingCodec, openings);
+  checkCorrupt(handshakeReplyCodec, replies);
 });

@@ -1,10 +1,10 @@
 /**
- * How a connection between two members begins: `PEER_MAGIC`, then one frame from whoever dials, then one answer. After
- * a welcome the dialler sends messages, or requests, to which alone there are answers. An empty frame, from either side, is
- * a sign of life.
+ * The wire format of the peer handshake. The dialler sends `PEER_MAGIC` and one opening frame, and
+ * receives one reply. After a `welcome`, it sends Raft messages or requests. Only requests get
+ * replies on the same connection. An empty frame from either side is a keepalive.
  *
- * The form of these frames is the same in every version of the protocol, so that members of any two versions can say to
- * each other that they do not fit. What follows is of the version that both speak.
+ * The handshake is the same in every protocol version, so any two members can report a version
+ * mismatch. Later frames use the negotiated version.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { ByteReader, ByteWriter, Codec } from "../../../base/codec.ts";
@@ -17,25 +17,31 @@ import { peerCodec } from "./peer-messages.ts";
 
 /** First bytes of a connection between members. */
 export const PEER_MAGIC: Bytes = "\0QUORP1\n" as Bytes;
-/** What members say to each other is of the formats that they read; the first in which there were members is version 1. */
+/**
+ * Converts data formats to peer protocol versions. Version 1 corresponds to the first format that
+ * supported clusters.
+ */
 export function peerVersions({ oldest, newest }: Formats): Formats {
   return { oldest: oldest - BEFORE_MEMBERS, newest: newest - BEFORE_MEMBERS };
 }
-/** The newest format that a member reads that speaks `version`. */
+/** Returns the newest data format that a member with protocol `version` can read. */
 export function formatOf(version: number): number {
   return version + BEFORE_MEMBERS;
 }
 const BEFORE_MEMBERS = 1;
-/** The longest frame of a handshake. */
+/** Maximum size of a handshake frame. */
 export const HANDSHAKE_BYTES_MAX: number = 64 << 10;
 
-/** `bulk` carries entries and snapshots in order, `prompt` everything that must not wait behind them. */
+/**
+ * The `bulk` lane carries entries and snapshots in order. The `prompt` lane carries
+ * latency-sensitive messages.
+ */
 export type MessageLane = "prompt" | "bulk";
-/** `requests` carries what clients ask of a member that does not lead. */
+/** The `requests` lane carries client requests that are forwarded to the leader. */
 export type Lane = MessageLane | "requests";
 
 /** An empty frame. */
-export const SIGN_OF_LIFE: Uint8Array = new Uint8Array(4);
+export const KEEPALIVE_FRAME: Uint8Array = new Uint8Array(4);
 
 export interface PeerHello {
   readonly kind: "hello";
@@ -43,13 +49,15 @@ export interface PeerHello {
   readonly newest: number;
   readonly cluster: string;
   readonly from: MemberId;
-  /** Of the dialler's directory. */
+  /** The identity of the dialler's data directory. */
   readonly identity: string;
   readonly name: string;
-  /** Where members and clients reach the dialler. */
+  /** The dialler's URLs for peers and for clients. */
   readonly peerUrls: readonly string[];
   readonly clientUrls: readonly string[];
-  /** Whom it believes to reach, and by which directory it knows that member; empty: by none. */
+  /**
+   * The id and directory identity of the member being dialled. The identity is empty if unknown.
+   */
   readonly to: MemberId;
   readonly toIdentity: string;
   readonly lane: Lane;
@@ -57,29 +65,29 @@ export interface PeerHello {
 
 export type PeerOpening =
   | PeerHello
-  /** Asks who the members are, before being one. */
+  /** Requests the member list. Sent by a server that is about to join. */
   | { readonly kind: "ask" };
 
-/** Why a member is turned away. */
+/** The reason for rejecting a peer. */
 export type RefusalReason =
-  /** No version of the protocol in common. */
+  /** The two sides have no protocol version in common. */
   | "version"
-  /** Of another cluster. */
+  /** The dialler belongs to another cluster. */
   | "cluster"
-  /** Not whom the dialler believes to reach, or one that claims to be the member that it dials. */
+  /** The dialler reached the wrong member, or both sides have the same id. */
   | "member"
-  /** The member is known by another directory: its storage was lost or replaced. */
+  /** The member's data directory was lost or replaced. */
   | "identity"
   /** The member was removed. */
   | "removed";
 
 export interface Refusal {
   readonly reason: RefusalReason;
-  /** One sentence without a full stop, for the log of whoever is refused. */
+  /** One sentence without a full stop, for the rejected member's log. */
   readonly what: string;
 }
 
-export type PeerAnswer =
+export type HandshakeReply =
   | { readonly kind: "welcome"; readonly version: number; readonly identity: string }
   | ({ readonly kind: "refused" } & Refusal)
   | {
@@ -107,17 +115,17 @@ export const openingCodec: Codec<PeerOpening> = union<PeerOpening>({
   ask: empty,
 } as Parameters<typeof union<PeerOpening>>[0]);
 
-export const answerCodec: Codec<PeerAnswer> = union<PeerAnswer>({
+export const handshakeReplyCodec: Codec<HandshakeReply> = union<HandshakeReply>({
   welcome: struct({ version: uintCodec, identity: textCodec }),
   refused: struct({
     reason: oneOf<RefusalReason>(["version", "cluster", "member", "identity", "removed"]),
     what: textCodec,
   }),
   told: struct({ cluster: textCodec, members: listOf(memberCodec) }),
-} as Parameters<typeof union<PeerAnswer>>[0]);
+} as Parameters<typeof union<HandshakeReply>>[0]);
 
-/** `codec` where an empty frame is a sign of life. */
-export function orAlive<T>(codec: Codec<T>): Codec<T | undefined> {
+/** Wraps `codec` so that an empty keepalive frame maps to undefined. */
+export function withKeepalive<T>(codec: Codec<T>): Codec<T | undefined> {
   return {
     encode: (writer: ByteWriter, message: T | undefined): void => {
       if (message !== undefined) codec.encode(writer, message);
@@ -126,10 +134,10 @@ export function orAlive<T>(codec: Codec<T>): Codec<T | undefined> {
   };
 }
 
-/** What a dialler sends after a welcome, on a lane of messages. */
+/** Returns the codec for the dialler's frames on a message lane. */
 export function laneCodec(from: MemberId, to: MemberId): Codec<Message | undefined> {
-  return orAlive(peerCodec(from, to));
+  return withKeepalive(peerCodec(from, to));
 }
 
-/** What it is sent there. */
-export const quietCodec: Codec<undefined> = { encode: () => {}, decode: () => undefined };
+/** The codec for the frames that a dialler receives on a message lane. They are all keepalives. */
+export const keepaliveCodec: Codec<undefined> = { encode: () => {}, decode: () => undefined };

@@ -1,14 +1,18 @@
 /**
- * The connections of a member with all the others, over the native frames: what a driver sends its messages by.
+ * Manages a member's connections to all its peers. The driver sends its Raft messages through them.
  *
- * Two connections go to each member, and two come from it: entries and chunks of snapshots keep their order on one, what
- * must not wait behind them (heartbeats, votes, answers) goes by the other. All of them are dialled by whoever sends.
- * Invariants: I1 who is let in is decided by `handshake.ts`. I2 what waits for a member is bounded, and kept only while
- * it is connected. I3 the driver hears of a lost connection in the turn in which it is lost. I4 a member that dials again
- * replaces its connection of the same lane.
- * Leaves out: sockets and TLS (the server's), who the members are (the driver's).
+ * Each member dials two connections (lanes) to every peer. One carries entries and snapshot chunks
+ * in order. The other carries heartbeats, votes and replies, which must not wait behind bulk data.
+ *
+ * Invariants:
+ * - I1 `handshake.ts` decides which peers are accepted.
+ * - I2 A peer's send queues are bounded, and are cleared when it disconnects.
+ * - I3 The driver learns of a lost connection in the same event-loop turn.
+ * - I4 A peer's new connection replaces its previous connection on the same lane.
+ *
+ * The server provides sockets and TLS. The driver provides the member list.
  */
-import type { PeerAddress, PeerHandler, Peers, Remembered } from "../../driver/peers.ts";
+import type { PeerAddress, PeerHandler, Peers, AdmissionState } from "../../driver/peers.ts";
 import type { Meter } from "../../../base/ports/meter.ts";
 import type { ByteStream, StreamHandler } from "../../../base/ports/network.ts";
 import type { MemberId, Message } from "../../raft/messages.ts";
@@ -16,34 +20,34 @@ import { FrameReader } from "../../../wire/native/framing.ts";
 import type {
   Lane,
   MessageLane,
-  PeerAnswer,
+  HandshakeReply,
   PeerHello,
   PeerOpening,
   Refusal,
 } from "./peer-handshake.ts";
 import { formatOf, laneCodec } from "./peer-handshake.ts";
 import { PEER_FRAME_BYTES_MAX } from "./peer-messages.ts";
-import type { Acquaintance, Self } from "./handshake.ts";
-import { judged } from "./handshake.ts";
-import type { LaneContent } from "./incoming.ts";
+import type { KnownPeers, Self } from "./handshake.ts";
+import { checkHello } from "./handshake.ts";
+import type { LaneHandler } from "./incoming.ts";
 import { IncomingLane } from "./incoming.ts";
 import { OutgoingLane } from "./outgoing.ts";
 import type { PeerPorts } from "./peer-dial.ts";
-import type { Answering } from "./served-requests.ts";
+import type { RequestHandler } from "./served-requests.ts";
 import { ServedRequests } from "./served-requests.ts";
 
 export interface PeerLinksOptions extends PeerPorts {
   readonly self: Omit<Self, "identity">;
   readonly meter: Meter;
-  /** Who is a member, or where one is found, has changed. */
+  /** Called when the members or their addresses change. */
   readonly onMembers?: (() => void) | undefined;
-  /** A member was turned away: it by this one, or this one by it. */
+  /** Called when either side rejects a handshake. */
   readonly onRefused?:
     | ((member: MemberId, refusal: Refusal, by: "us" | "them") => void)
     | undefined;
 }
 
-/** What is known of one connection, for people. */
+/** The state of the connections to one peer. */
 export interface PeerState {
   readonly isConnected: boolean;
   readonly queuedBytes: number;
@@ -51,36 +55,42 @@ export interface PeerState {
 
 interface Peer {
   address: PeerAddress;
-  /** The configuration names it; else it has come by itself and is kept while it stays. */
-  isNamed: boolean;
+  /**
+   * Whether the configuration lists this peer. An unlisted peer is kept only while it has an
+   * incoming connection.
+   */
+  isListed: boolean;
   readonly outgoing: Readonly<Record<MessageLane, OutgoingLane>>;
   readonly incoming: Map<Lane, IncomingLane>;
 }
 
-/** Urls of one member that are tried in turn. */
+/** Maximum number of URLs to try per member. */
 const URLS_MAX = 8;
-const SILENT: LaneContent = { received: () => {}, drained: () => {}, closed: () => {} };
+const NOOP_HANDLER: LaneHandler = { received: () => {}, drained: () => {}, closed: () => {} };
 const LANES: readonly MessageLane[] = ["prompt", "bulk"];
 const BULK: ReadonlySet<Message["kind"]> = new Set(["append", "chunk"]);
 
-export class PeerLinks implements Peers, Acquaintance {
+export class PeerLinks implements Peers, KnownPeers {
   readonly #options: PeerLinksOptions;
-  /** Without an identity, which the directory has, nobody is dialled or let in. */
+  /** The identity is empty until `begin` is called. Until then, no peer is dialled or accepted. */
   #self: Self;
   readonly #peers = new Map<MemberId, Peer>();
-  /** Seen to go; the state may not say so yet, or not at all in the format before. */
+  /**
+   * Members whose removal this process observed. The replicated state may lag behind, and the
+   * previous format does not record removals.
+   */
   readonly #removed = new Set<MemberId>();
-  #remembered: Remembered = { format: 0, removed: [] };
-  /** Of those who are named: nobody knows yet. */
-  readonly #supposed = new Set<MemberId>();
-  /** By which directory each was seen, or is recorded in the configuration. */
+  #remembered: AdmissionState = { format: 0, removed: [] };
+  /** Members that were assumed at startup and that the replicated state has not confirmed yet. */
+  readonly #provisional = new Set<MemberId>();
+  /** Each member's directory identity, from a handshake or from the configuration. */
   readonly #identities = new Map<MemberId, string>();
   readonly #handshakes = new Set<IncomingLane>();
   readonly #dropped: { add(by?: number): void };
   readonly #sent: { add(by?: number): void };
   #handler: PeerHandler | undefined;
-  #answering: Answering | undefined;
-  #named: readonly PeerAddress[] = [];
+  #requestHandler: RequestHandler | undefined;
+  #listed: readonly PeerAddress[] = [];
   #isClosed = false;
 
   constructor(options: PeerLinksOptions) {
@@ -88,54 +98,57 @@ export class PeerLinks implements Peers, Acquaintance {
     this.#self = { ...options.self, identity: "" };
     this.#sent = options.meter.counter(
       "quorate_peer_messages_total",
-      "Messages given to the connections with other members.",
+      "Messages submitted for sending to other members.",
     );
     this.#dropped = options.meter.counter(
       "quorate_peer_messages_dropped_total",
-      "Messages to other members that were dropped: no connection, or too many waited.",
+      "Messages to other members dropped because there was no connection or the queue was full.",
     );
   }
 
-  /** Who answers what other members ask for their clients. */
-  answerBy(answering: Answering): void {
-    this.#answering = answering;
+  /** Sets the handler for requests that other members forward. */
+  setRequestHandler(requestHandler: RequestHandler): void {
+    this.#requestHandler = requestHandler;
   }
 
   attach(handler: PeerHandler): void {
     this.#handler = handler;
   }
 
-  /** Says by which directory this member is to be known: from now on it dials the others and lets them in. */
+  /** Sets this member's directory identity, and starts dialling and accepting peers. */
   begin(identity: string): void {
     this.#self = { ...this.#self, identity };
-    this.#take(this.#named);
+    this.#applyMembers(this.#listed);
   }
 
-  members(members: readonly PeerAddress[], remembered: Remembered = this.#remembered): void {
+  members(members: readonly PeerAddress[], remembered: AdmissionState = this.#remembered): void {
     this.#remembered = remembered;
-    this.#take(members);
-    this.#supposed.clear();
+    this.#applyMembers(members);
+    this.#provisional.clear();
   }
 
-  /** A state that is older than what was supposed does not name who joined since: they were not removed. */
-  suppose(members: readonly PeerAddress[]): void {
-    for (const { id } of members) this.#supposed.add(id);
-    this.#take(members);
+  /**
+   * Sets a provisional member list. Members missing from the first replicated state do not count as
+   * removed, because that state may predate them.
+   */
+  setSeedPeers(members: readonly PeerAddress[]): void {
+    for (const { id } of members) this.#provisional.add(id);
+    this.#applyMembers(members);
   }
 
-  #take(members: readonly PeerAddress[]): void {
-    this.#named = members;
+  #applyMembers(members: readonly PeerAddress[]): void {
+    this.#listed = members;
     this.#options.onMembers?.();
     if (this.#isClosed || this.#self.identity === "") return;
     const ids = new Set(members.map(({ id }) => id));
     for (const [id, peer] of this.#peers) {
-      if (ids.has(id) || !peer.isNamed) continue;
-      if (this.#supposed.has(id)) this.#release(id, peer);
+      if (ids.has(id) || !peer.isListed) continue;
+      if (this.#provisional.has(id)) this.#release(id, peer);
       else this.#remove(id, peer);
     }
     for (const address of members) {
       if (address.identity !== "") this.#identities.set(address.id, address.identity);
-      if (address.id !== this.#self.id) this.#name(address);
+      if (address.id !== this.#self.id) this.#addListed(address);
     }
   }
 
@@ -149,16 +162,16 @@ export class PeerLinks implements Peers, Acquaintance {
     }
   }
 
-  /** Serves a connection that another member, or whoever wants to become one, has dialled. */
+  /** Serves an incoming connection from a member or a joining server. */
   readonly accept = (stream: ByteStream): StreamHandler => {
     const incoming: IncomingLane = new IncomingLane(stream, this.#options.clock, {
-      opening: (opening) => this.#answer(opening),
+      opening: (opening) => this.#replyTo(opening),
       welcomed: (hello, each) => this.#welcomed(incoming, hello, each),
       closed: (hello) => this.#closed(incoming, hello),
     });
     this.#handshakes.add(incoming);
-    const isDeaf = this.#isClosed || this.#self.identity === "";
-    if (isDeaf) this.#options.clock.soon(() => incoming.destroy());
+    const isUnavailable = this.#isClosed || this.#self.identity === "";
+    if (isUnavailable) this.#options.clock.soon(() => incoming.destroy());
     return incoming;
   };
 
@@ -172,7 +185,7 @@ export class PeerLinks implements Peers, Acquaintance {
     return this.#removed.has(member) || this.#remembered.removed.includes(member);
   }
 
-  /** Of the connections to `member`. */
+  /** Returns the state of the outgoing connections to `member`. */
   stateOf(member: MemberId): PeerState {
     const peer = this.#peers.get(member);
     const lanes = peer === undefined ? [] : LANES.map((lane) => peer.outgoing[lane]);
@@ -190,10 +203,10 @@ export class PeerLinks implements Peers, Acquaintance {
     return Promise.resolve();
   }
 
-  #name(address: PeerAddress): void {
+  #addListed(address: PeerAddress): void {
     this.#removed.delete(address.id);
     const peer = this.#peers.get(address.id) ?? this.#add(address);
-    peer.isNamed = true;
+    peer.isListed = true;
     this.#readdress(peer, address);
   }
 
@@ -207,14 +220,14 @@ export class PeerLinks implements Peers, Acquaintance {
     const to = { ...address, identity: this.identityOf(id) };
     const outgoing = (lane: MessageLane): OutgoingLane =>
       new OutgoingLane(this.#options, this.#self, to, lane, {
-        opened: (identity) => this.#seen(id, identity),
+        opened: (identity) => this.#recordIdentity(id, identity),
         lost: () => this.#lost(id, lane),
         refused: (refusal, by) => this.#options.onRefused?.(id, refusal, by),
         dropped: (count) => this.#dropped.add(count),
       });
     const peer: Peer = {
       address: to,
-      isNamed: false,
+      isListed: false,
       outgoing: { prompt: outgoing("prompt"), bulk: outgoing("bulk") },
       incoming: new Map(),
     };
@@ -222,9 +235,9 @@ export class PeerLinks implements Peers, Acquaintance {
     return peer;
   }
 
-  /** Nobody says any more that it is a member: it is kept while it stays. */
+  /** Marks a peer as unlisted, and drops it unless it has an incoming connection. */
   #release(id: MemberId, peer: Peer): void {
-    peer.isNamed = false;
+    peer.isListed = false;
     if (peer.incoming.size > 0) return;
     this.#peers.delete(id);
     end(peer);
@@ -237,46 +250,46 @@ export class PeerLinks implements Peers, Acquaintance {
     end(peer);
   }
 
-  #answer(opening: PeerOpening): PeerAnswer {
+  #replyTo(opening: PeerOpening): HandshakeReply {
     if (opening.kind === "ask") {
-      return { kind: "told", cluster: this.#self.cluster, members: this.#named };
+      return { kind: "told", cluster: this.#self.cluster, members: this.#listed };
     }
-    const found = judged(opening, this.#self, this);
+    const found = checkHello(opening, this.#self, this);
     if ("version" in found)
       return { kind: "welcome", version: found.version, identity: this.#self.identity };
     this.#options.onRefused?.(opening.from, found, "us");
     return { kind: "refused", ...found };
   }
 
-  #welcomed(incoming: IncomingLane, hello: PeerHello, stream: ByteStream): LaneContent {
+  #welcomed(incoming: IncomingLane, hello: PeerHello, stream: ByteStream): LaneHandler {
     const { from, lane, identity, name, clientUrls } = hello;
-    this.#seen(from, identity);
+    this.#recordIdentity(from, identity);
     const newest = formatOf(hello.newest);
     this.#handler?.identified(from, { identity, name, clientUrls, newest });
-    const peer = this.#peers.get(from) ?? this.#add(stranger(hello));
-    // It may have moved since its address was recorded, or was never asked for one.
-    const shown = hello.peerUrls.filter((url) => !peer.address.peerUrls.includes(url));
-    if (shown.length > 0)
+    const peer = this.#peers.get(from) ?? this.#add(addressFromHello(hello));
+    // Add the URLs from the hello, because the recorded URLs may be stale or missing.
+    const newUrls = hello.peerUrls.filter((url) => !peer.address.peerUrls.includes(url));
+    if (newUrls.length > 0)
       this.#readdress(peer, {
         ...peer.address,
-        peerUrls: [...peer.address.peerUrls, ...shown].slice(-URLS_MAX),
+        peerUrls: [...peer.address.peerUrls, ...newUrls].slice(-URLS_MAX),
       });
     const before = peer.incoming.get(lane);
     peer.incoming.set(lane, incoming);
     before?.destroy();
-    // It is there: whatever waits before dialling it need not.
-    for (const each of LANES) peer.outgoing[each].hurry();
-    const answering = this.#answering;
+    // The peer is up, so skip any reconnect backoff.
+    for (const each of LANES) peer.outgoing[each].dialNow();
+    const requestHandler = this.#requestHandler;
     if (lane !== "requests") return this.#messagesOf(from);
-    if (answering === undefined) this.#options.clock.soon(() => incoming.destroy());
-    else return new ServedRequests(stream, this.#options.clock, answering);
-    return SILENT;
+    if (requestHandler === undefined) this.#options.clock.soon(() => incoming.destroy());
+    else return new ServedRequests(stream, this.#options.clock, requestHandler);
+    return NOOP_HANDLER;
   }
 
-  #messagesOf(from: MemberId): LaneContent {
+  #messagesOf(from: MemberId): LaneHandler {
     const reader = new FrameReader(laneCodec(from, this.#self.id), PEER_FRAME_BYTES_MAX);
     return {
-      ...SILENT,
+      ...NOOP_HANDLER,
       received: (bytes) => {
         reader.push(bytes);
         reader.take((message) => {
@@ -293,10 +306,10 @@ export class PeerLinks implements Peers, Acquaintance {
     if (hello === undefined || peer?.incoming.get(hello.lane) !== incoming) return;
     peer.incoming.delete(hello.lane);
     this.#lost(hello.from, hello.lane);
-    if (!peer.isNamed) this.#release(hello.from, peer);
+    if (!peer.isListed) this.#release(hello.from, peer);
   }
 
-  #seen(member: MemberId, identity: string): void {
+  #recordIdentity(member: MemberId, identity: string): void {
     if (this.#identities.get(member) === identity) return;
     this.#identities.set(member, identity);
     const peer = this.#peers.get(member);
@@ -313,7 +326,7 @@ function end(peer: Peer): void {
   for (const incoming of peer.incoming.values()) incoming.destroy();
 }
 
-/** A member that is not known yet, as it says of itself. */
-function stranger({ from, name, peerUrls, clientUrls, identity }: PeerHello): PeerAddress {
+/** Builds the address of an unknown member from its hello. */
+function addressFromHello({ from, name, peerUrls, clientUrls, identity }: PeerHello): PeerAddress {
   return { id: from, name, peerUrls, clientUrls, learner: false, identity };
 }

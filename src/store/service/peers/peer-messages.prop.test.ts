@@ -1,4 +1,4 @@
-/** Messages between members: every one comes back, and bytes that are none are refused as such. */
+/** Tests the Raft message codec with round trips and corrupt input. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter, Malformed } from "../../../base/codec.ts";
@@ -7,7 +7,7 @@ import { prng } from "../../../base/prng.ts";
 import { encodeConfiguration } from "../../raft/configuration.ts";
 import type { Configuration, Entry, Message, MessageBody } from "../../raft/messages.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
-import { PEER_FRAME_BYTES_MAX, peerCodec, TELLING } from "./peer-messages.ts";
+import { PEER_FRAME_BYTES_MAX, peerCodec, KINDS_WITH_CLOCK } from "./peer-messages.ts";
 
 const SEED = Number(process.env["QUORATE_SEED"] ?? 7);
 const [FROM, TO] = [3, 9_007_199_254_740_991];
@@ -32,7 +32,7 @@ function entry(random: Prng, index: number): Entry {
   return { index, term: uint(random), kind, data };
 }
 
-/** One of each kind: the compiler says so if one is missing. */
+/** A generator for each message kind. The type ensures that no kind is missing. */
 const BODIES: { readonly [K in MessageBody["kind"]]: (random: Prng) => MessageBody } = {
   preVote: (r) => ({ kind: "preVote", lastIndex: uint(r), lastTerm: uint(r) }),
   preVoteReply: (r) => ({ kind: "preVoteReply", granted: r.chance(1, 2) }),
@@ -67,8 +67,9 @@ const KINDS = Object.keys(BODIES) as (keyof typeof BODIES)[];
 
 function message(random: Prng): Message {
   const body = BODIES[random.pick(KINDS)](random);
-  const told = TELLING.has(body.kind) && random.chance(1, 2) ? { wallMs: uint(random) } : {};
-  return { from: FROM, to: TO, term: uint(random), ...body, ...told } as Message;
+  const clock =
+    KINDS_WITH_CLOCK.has(body.kind) && random.chance(1, 2) ? { wallMs: uint(random) } : {};
+  return { from: FROM, to: TO, term: uint(random), ...body, ...clock } as Message;
 }
 
 function encoded(each: Message): Uint8Array {
@@ -77,7 +78,7 @@ function encoded(each: Message): Uint8Array {
   return writer.take();
 }
 
-test(`[PEER-1] 20,000 messages come back as they were (seed ${SEED})`, () => {
+test(`[PEER-1] 20,000 random messages survive a round trip (seed ${SEED})`, () => {
   const random = prng(SEED);
   const seen = new Set<string>();
   for (let at = 0; at < 20_000; at++) {
@@ -90,7 +91,7 @@ test(`[PEER-1] 20,000 messages come back as they were (seed ${SEED})`, () => {
   assert.equal(seen.size, KINDS.length);
 });
 
-test(`[PEER-2] cut short or changed, bytes are a message or Malformed, never anything else (seed ${SEED})`, () => {
+test(`[PEER-2] a truncated or corrupt message either decodes or throws Malformed (seed ${SEED})`, () => {
   const random = prng(SEED + 1);
   let refused = 0;
   for (let at = 0; at < 60_000; at++) {
@@ -109,7 +110,7 @@ test(`[PEER-2] cut short or changed, bytes are a message or Malformed, never any
   assert.ok(refused > 10_000, `only ${refused} were refused`);
 });
 
-test("[PEER-2] a message that claims more than it holds is refused before anything is made of it", () => {
+test("[PEER-2] an append with an impossible entry count or index throws Malformed", () => {
   const writer = new ByteWriter();
   codec.encode(writer, {
     from: FROM,
@@ -135,7 +136,7 @@ test("[PEER-2] a message that claims more than it holds is refused before anythi
   assert.throws(() => codec.decode(new ByteReader(far.take())), Malformed);
 });
 
-test(`[PEER-1] messages come back through frames that arrive in any pieces (seed ${SEED})`, () => {
+test(`[PEER-1] framed messages survive a round trip through a randomly split stream (seed ${SEED})`, () => {
   const random = prng(SEED + 2);
   const sent = Array.from({ length: 500 }, () => message(random));
   const writer = new FrameWriter(codec, PEER_FRAME_BYTES_MAX);

@@ -1,10 +1,13 @@
 /**
- * What members of a cluster say to each other, as bytes: the messages of the Raft machine.
+ * The wire format of Raft messages.
  *
- * Who speaks and who is spoken to is the connection's, not the message's: a peer cannot speak for another. Entries of
- * one message follow each other, so only the first index is there. A configuration is looked at here, so that what the
- * machine gets can be read.
- * Rules: PEER-1 every message comes back as it was. PEER-2 other bytes are Malformed, and nothing else.
+ * The connection determines the sender and the recipient, so a peer cannot send as another member.
+ * A message's entries are consecutive, so only one index is encoded. Configuration entries are
+ * validated here, before Raft receives them.
+ *
+ * Rules:
+ * - PEER-1 Every message survives a round trip.
+ * - PEER-2 Invalid input throws `Malformed` and no other error.
  */
 import type { ByteReader, ByteWriter, Codec } from "../../../base/codec.ts";
 import {
@@ -26,7 +29,7 @@ import type {
   SnapshotMeta,
 } from "../../raft/messages.ts";
 
-/** The longest frame between members: an append may hold one entry of any admitted size. */
+/** Maximum frame size between members. It must fit an append with the largest allowed entry. */
 export const PEER_FRAME_BYTES_MAX: number = 64 << 20;
 
 type BodyOf<K extends MessageBody["kind"]> = Omit<
@@ -79,7 +82,7 @@ const logEnd = { lastIndex: uintCodec, lastTerm: uintCodec };
 const granted: Codec<BodyOf<"voteReply">> = struct({ granted: booleanCodec });
 const empty: Codec<object> = struct<object>({});
 
-/** The order of the cases is the format: a new kind goes to the end. */
+/** The order of the cases is part of the wire format. Add new kinds at the end. */
 const bodyCodec: Codec<MessageBody> = union<MessageBody>({
   preVote: struct<BodyOf<"preVote">>(logEnd),
   preVoteReply: granted,
@@ -105,22 +108,25 @@ const bodyCodec: Codec<MessageBody> = union<MessageBody>({
   outdated: empty,
 } as Parameters<typeof union<MessageBody>>[0]);
 
-/** With these a member may tell its wall clock. */
-export const TELLING: ReadonlySet<MessageBody["kind"]> = new Set(["voteReply", "heartbeatReply"]);
+/** The message kinds that may carry the sender's wall-clock time. */
+export const KINDS_WITH_CLOCK: ReadonlySet<MessageBody["kind"]> = new Set([
+  "voteReply",
+  "heartbeatReply",
+]);
 
-/** The codec of one direction of a connection between two members. */
+/** Returns the codec for one direction of a peer connection. */
 export function peerCodec(from: MemberId, to: MemberId): Codec<Message> {
   return {
     encode: (writer: ByteWriter, message: Message): void => {
       writer.uint(message.term);
       bodyCodec.encode(writer, message);
-      // What is told goes behind, from format 3 on: the format before ends here.
+      // Format 3 added this optional trailing field. In older formats, the message ends here.
       if (message.wallMs !== undefined) writer.uint(Math.max(0, Math.round(message.wallMs)));
     },
     decode: (reader: ByteReader): Message => {
       const term = reader.uint();
       const message = { from, to, term, ...bodyCodec.decode(reader) } as Message;
-      if (reader.done || !TELLING.has(message.kind)) return message;
+      if (reader.done || !KINDS_WITH_CLOCK.has(message.kind)) return message;
       return { ...message, wallMs: reader.uint() };
     },
   };

@@ -1,7 +1,8 @@
 /**
- * What one member asks of another on behalf of a client, as bytes.
+ * The wire format of client requests that a member forwards to the leader.
  *
- * Whose request it is goes with it: members trust each other, and the one that leads decides what that user may do.
+ * Each request carries the client's identity. The leader trusts that identity and checks its
+ * permissions.
  */
 import type { Codec } from "../../../base/codec.ts";
 import {
@@ -17,11 +18,11 @@ import type { Identity } from "../../../contract/auth.ts";
 import type { ClusterOrder } from "../../../contract/cluster.ts";
 import { callerStampCodec, requestCodec } from "../../../contract/request-codec.ts";
 import type { CallerStamp, Reply, Request } from "../../../contract/requests.ts";
-import type { OrderReply } from "../../../wire/native/member-commands.ts";
-import { orderCodec, orderReplyCodec } from "../../../wire/native/member-commands.ts";
+import type { ClusterReply } from "../../../wire/native/member-commands.ts";
+import { clusterCommandCodec, clusterReplyCodec } from "../../../wire/native/member-commands.ts";
 import { replyCodec } from "../../../wire/native/messages.ts";
 
-/** What a member asks of the one that leads. */
+/** A request or cluster command forwarded to the leader. */
 export type PeerRequest =
   | {
       readonly kind: "request";
@@ -39,7 +40,7 @@ export type PeerReply =
       readonly of: Request["kind"];
       readonly reply: Reply;
     }
-  | { readonly kind: "ordered"; readonly id: number; readonly reply: OrderReply };
+  | { readonly kind: "ordered"; readonly id: number; readonly reply: ClusterReply };
 
 const empty: Codec<object> = struct<object>({});
 
@@ -57,10 +58,10 @@ export const peerRequestCodec: Codec<PeerRequest> = union<PeerRequest>({
     caller: optional(callerStampCodec),
     identity: identityCodec,
   }),
-  order: struct({ id: uintCodec, order: orderCodec }),
+  order: struct({ id: uintCodec, order: clusterCommandCodec }),
 } as Parameters<typeof union<PeerRequest>>[0]);
 
 export const peerReplyCodec: Codec<PeerReply> = union<PeerReply>({
   reply: replyCodec,
-  ordered: struct({ id: uintCodec, reply: orderReplyCodec }),
+  ordered: struct({ id: uintCodec, reply: clusterReplyCodec }),
 } as Parameters<typeof union<PeerReply>>[0]);

@@ -1,8 +1,10 @@
 /**
- * What another member asks on behalf of its clients: given to the driver as theirs, answered in few writes.
+ * Serves requests that another member forwards. Submits each with its client's identity, and
+ * batches the replies.
  *
- * Invariants: I1 nothing is read while as much is in flight as may be, or while answers are not taken. I2 what is in
- * flight when the connection ends is answered to nobody.
+ * Invariants:
+ * - I1 Reading pauses at `IN_FLIGHT_MAX` requests or while the send buffer is full.
+ * - I2 Replies are discarded once the connection has closed.
  */
 import { failure } from "../../../base/errors.ts";
 import type { Identity } from "../../../contract/auth.ts";
@@ -10,33 +12,33 @@ import type { ClusterOrder } from "../../../contract/cluster.ts";
 import type { CallerStamp, Reply, Request } from "../../../contract/requests.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { ByteStream } from "../../../base/ports/network.ts";
-import type { OrderReply } from "../../../wire/native/member-commands.ts";
+import type { ClusterReply } from "../../../wire/native/member-commands.ts";
 import type { PeerReply, PeerRequest } from "./peer-requests.ts";
 import { peerReplyCodec, peerRequestCodec } from "./peer-requests.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
 import { REPLY_FRAME_BYTES_MAX } from "../../../wire/native/messages.ts";
-import { orAlive } from "./peer-handshake.ts";
+import { withKeepalive } from "./peer-handshake.ts";
 import { PEER_FRAME_BYTES_MAX } from "./peer-messages.ts";
-import type { LaneContent } from "./incoming.ts";
+import type { LaneHandler } from "./incoming.ts";
 
 const IN_FLIGHT_MAX = 8_192;
 
-/** Who answers. */
-export interface Answering {
+/** Runs forwarded requests and commands. */
+export interface RequestHandler {
   submit(
     request: Request,
     caller: CallerStamp | undefined,
     done: (reply: Reply) => void,
     identity: Identity,
   ): void;
-  order(order: ClusterOrder, done: (reply: OrderReply) => void): void;
+  submitCommand(command: ClusterOrder, done: (reply: ClusterReply) => void): void;
 }
 
-export class ServedRequests implements LaneContent {
+export class ServedRequests implements LaneHandler {
   readonly #stream: ByteStream;
   readonly #clock: Clock;
-  readonly #answering: Answering;
-  readonly #reader = new FrameReader(orAlive(peerRequestCodec), PEER_FRAME_BYTES_MAX);
+  readonly #requestHandler: RequestHandler;
+  readonly #reader = new FrameReader(withKeepalive(peerRequestCodec), PEER_FRAME_BYTES_MAX);
   readonly #writer = new FrameWriter<PeerReply>(peerReplyCodec, REPLY_FRAME_BYTES_MAX);
   #inFlight = 0;
   #isBlocked = false;
@@ -44,40 +46,42 @@ export class ServedRequests implements LaneContent {
   #isClosed = false;
   #flushScheduled = false;
 
-  constructor(stream: ByteStream, clock: Clock, answering: Answering) {
+  constructor(stream: ByteStream, clock: Clock, requestHandler: RequestHandler) {
     this.#stream = stream;
     this.#clock = clock;
-    this.#answering = answering;
+    this.#requestHandler = requestHandler;
   }
 
   received(bytes: Uint8Array): void {
     this.#reader.push(bytes);
-    this.#reader.take((asked) => {
-      if (asked !== undefined) this.#carryOut(asked);
+    this.#reader.take((message) => {
+      if (message !== undefined) this.#dispatch(message);
       return true;
     });
-    this.#flow();
+    this.#updateBackpressure();
   }
 
   drained(): void {
     this.#isBlocked = false;
-    this.#flow();
+    this.#updateBackpressure();
   }
 
   closed(): void {
     this.#isClosed = true;
   }
 
-  #carryOut(asked: PeerRequest): void {
+  #dispatch(message: PeerRequest): void {
     this.#inFlight++;
-    const { id } = asked;
-    if (asked.kind === "order") {
-      this.#answering.order(asked.order, (reply) => this.#send({ kind: "ordered", id, reply }));
+    const { id } = message;
+    if (message.kind === "order") {
+      this.#requestHandler.submitCommand(message.order, (reply) =>
+        this.#send({ kind: "ordered", id, reply }),
+      );
       return;
     }
-    const { request, caller, identity } = asked;
+    const { request, caller, identity } = message;
     const of = request.kind;
-    this.#answering.submit(
+    this.#requestHandler.submit(
       request,
       caller,
       (reply) => this.#send({ kind: "reply", id, of, reply }),
@@ -89,23 +93,23 @@ export class ServedRequests implements LaneContent {
     this.#inFlight--;
     if (this.#isClosed) return;
     if (!this.#writer.add(reply) && reply.kind === "reply") {
-      const what = `an answer is longer than ${REPLY_FRAME_BYTES_MAX} bytes`;
-      const remedy = "Ask for less at once: use a limit.";
-      const tooLarge = failure("TOO_LARGE", { object: "member that leads", what, remedy });
+      const what = `the reply is longer than ${REPLY_FRAME_BYTES_MAX} bytes`;
+      const remedy = "Set a limit to request less data.";
+      const tooLarge = failure("TOO_LARGE", { object: "leader", what, remedy });
       this.#writer.add({ ...reply, reply: { ok: false, failure: tooLarge } });
     }
-    this.#flow();
+    this.#updateBackpressure();
     if (this.#flushScheduled) return;
     this.#flushScheduled = true;
     this.#clock.soon(() => {
       this.#flushScheduled = false;
       if (this.#isClosed || this.#writer.length === 0) return;
       this.#isBlocked = !this.#stream.write(this.#writer.take());
-      this.#flow();
+      this.#updateBackpressure();
     });
   }
 
-  #flow(): void {
+  #updateBackpressure(): void {
     const isFull = this.#isBlocked || this.#inFlight >= IN_FLIGHT_MAX;
     if (isFull === this.#isPaused || this.#isClosed) return;
     this.#isPaused = isFull;

@@ -1,12 +1,15 @@
 /**
- * Makes a history of events: pairs invocations with returns, gathers what belongs to one watch.
+ * Builds a history from events. Pairs invocations with their returns and groups the events of each
+ * watch.
  *
- * Invariants: I1 an operation is invoked once and returns at most once, after it was invoked. I2 times never go back.
- * I3 nothing is delivered on a watch that was not asked for, or that has ended.
+ * Invariants:
+ * - I1 An operation is invoked once and returns at most once, after its invocation.
+ * - I2 Timestamps never decrease.
+ * - I3 A watch has no events before it was requested or after it has ended.
  */
 import { must } from "../../../base/assert.ts";
 import type { Call } from "./calls.ts";
-import { refusal } from "./fields.ts";
+import { invalidHistory } from "./fields.ts";
 import type {
   Answered,
   Delivered,
@@ -20,25 +23,25 @@ import type {
   Observed,
   Operation,
   OperationOutcome,
-  Placed,
+  Indexed,
   StateHash,
-  WatchAsked,
+  WatchRequested,
   WatchEnded,
-  WatchStands,
+  WatchConfirmed,
   WatchStream,
 } from "./history.ts";
-import { PLAIN_HEADER } from "./history.ts";
+import { DEFAULT_HEADER } from "./history.ts";
 
 interface OpenWatch {
-  readonly asked: Placed<WatchAsked>;
-  stands: Placed<WatchStands> | undefined;
-  readonly batches: Placed<Delivered>[];
-  ended: Placed<WatchEnded> | undefined;
+  readonly requested: Indexed<WatchRequested>;
+  confirmed: Indexed<WatchConfirmed> | undefined;
+  readonly batches: Indexed<Delivered>[];
+  ended: Indexed<WatchEnded> | undefined;
 }
 interface OpenOperation {
   readonly event: Invoked;
   readonly place: number;
-  /** Index among the operations. */
+  /** Index in `#operations`. */
   readonly at: number;
 }
 
@@ -48,32 +51,32 @@ export class HistoryBuilder {
   readonly #open = new Map<number, OpenOperation>();
   readonly #used = new Set<number>();
   readonly #watches = new Map<string, OpenWatch>();
-  readonly #states: Placed<StateHash>[] = [];
-  readonly #losses: Placed<Lost>[] = [];
-  readonly #observations: Placed<Observed>[] = [];
-  readonly #faults: Placed<Fault>[] = [];
+  readonly #states: Indexed<StateHash>[] = [];
+  readonly #losses: Indexed<Lost>[] = [];
+  readonly #observations: Indexed<Observed>[] = [];
+  readonly #faults: Indexed<Fault>[] = [];
   readonly #times: number[] = [];
 
-  constructor(header: Header = PLAIN_HEADER) {
+  constructor(header: Header = DEFAULT_HEADER) {
     this.#header = header;
   }
 
-  /** The call of an operation that has not returned. */
+  /** Returns the call of operation `op` if the operation is still pending. */
   callOf(op: number): Call | undefined {
     return this.#open.get(op)?.event.call;
   }
 
-  /** Takes the next event; `where` names it in messages. Errors: INVALID. */
+  /** Appends an event. `where` identifies the event in error messages. Throws INVALID. */
   add(event: HistoryEvent, where = `event ${this.#times.length + 1}`): void {
     const place = this.#times.length;
     const at = event.at * this.#header.unitMs;
     if (at < (this.#times.at(-1) ?? Number.NEGATIVE_INFINITY))
-      throw refusal(`${where}.at`, "is before the event in front of it");
-    this.#take(event, place, where);
+      throw invalidHistory(`${where}.at`, "is before the time of the previous event");
+    this.#dispatch(event, place, where);
     this.#times.push(at);
   }
 
-  #take(event: HistoryEvent, place: number, where: string): void {
+  #dispatch(event: HistoryEvent, place: number, where: string): void {
     switch (event.type) {
       case "invoke":
         return this.#invoke(event, place, where);
@@ -82,16 +85,17 @@ export class HistoryBuilder {
       case "indefinite":
         return this.#return(event, place, where);
       case "watch":
-        if (this.#watches.has(event.watch)) throw refusal(where, `asks for ${event.watch} again`);
+        if (this.#watches.has(event.watch))
+          throw invalidHistory(where, `starts watch ${event.watch} again`);
         this.#watches.set(event.watch, {
-          asked: { ...event, place },
-          stands: undefined,
+          requested: { ...event, place },
+          confirmed: undefined,
           batches: [],
           ended: undefined,
         });
         return;
       case "watching":
-        this.#watch(event.watch, where).stands ??= { ...event, place };
+        this.#watch(event.watch, where).confirmed ??= { ...event, place };
         return;
       case "batch":
         this.#watch(event.watch, where).batches.push({ ...event, place });
@@ -112,13 +116,16 @@ export class HistoryBuilder {
 
   #watch(name: string, where: string): OpenWatch {
     const watch = this.#watches.get(name);
-    if (watch === undefined) throw refusal(where, `is of watch ${name}, which was not asked for`);
-    if (watch.ended !== undefined) throw refusal(where, `is of watch ${name}, which has ended`);
+    if (watch === undefined)
+      throw invalidHistory(where, `refers to watch ${name}, which was never started`);
+    if (watch.ended !== undefined)
+      throw invalidHistory(where, `refers to watch ${name}, which has ended`);
     return watch;
   }
 
   #invoke(event: Invoked, place: number, where: string): void {
-    if (this.#used.has(event.op)) throw refusal(where, `invokes operation ${event.op} again`);
+    if (this.#used.has(event.op))
+      throw invalidHistory(where, `invokes operation ${event.op} again`);
     this.#used.add(event.op);
     this.#open.set(event.op, { event, place, at: this.#operations.length });
     this.#operations.push(undefined);
@@ -127,7 +134,7 @@ export class HistoryBuilder {
   #return(event: Answered | Failed, place: number, where: string): void {
     const open = this.#open.get(event.op);
     if (open === undefined)
-      throw refusal(where, `is of operation ${event.op}, which is not under way`);
+      throw invalidHistory(where, `refers to operation ${event.op}, which is not pending`);
     this.#open.delete(event.op);
     const outcome: OperationOutcome =
       event.type === "answer"
@@ -141,7 +148,10 @@ export class HistoryBuilder {
     });
   }
 
-  /** Written out, so that all operations have one shape: there may be millions. */
+  /**
+   * Lists every field instead of spreading, so that all operations share one object shape. There
+   * may be millions.
+   */
   #operation(
     { event, place, at }: OpenOperation,
     outcome: OperationOutcome,
@@ -161,7 +171,7 @@ export class HistoryBuilder {
     };
   }
 
-  /** The history; what has not returned is indefinite. */
+  /** Returns the history. Operations that are still pending become indefinite. */
   build(): History {
     const end = {
       returned: Number.POSITIVE_INFINITY,
@@ -185,8 +195,11 @@ export class HistoryBuilder {
   }
 }
 
-/** The history of these events. Errors: INVALID. */
-export function historyOf(events: Iterable<HistoryEvent>, header: Header = PLAIN_HEADER): History {
+/** Builds a history from `events`. Throws INVALID. */
+export function historyOf(
+  events: Iterable<HistoryEvent>,
+  header: Header = DEFAULT_HEADER,
+): History {
   const builder = new HistoryBuilder(header);
   for (const event of events) builder.add(event);
   return builder.build();

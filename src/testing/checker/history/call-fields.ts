@@ -1,7 +1,9 @@
 /**
- * The fields of every call and every answer, as `docs/internals/spec/history.md` has them.
+ * JSON codecs for every call and its result, as specified in `docs/internals/spec/history.md`.
  *
- * Invariant: I1 there is a table for each kind; the types of the contract check that none lacks a field.
+ * Invariants:
+ * - I1 Each kind of call has a codec. The compiler checks against the contract's types that no
+ *   field is missing.
  */
 import type {
   Compare,
@@ -21,11 +23,11 @@ import type { Bytes } from "../../../base/bytes.ts";
 import type { Answer, AnswerOf, Call, GuardedCall } from "./calls.ts";
 import {
   bytes,
-  defaulted,
+  withDefault,
   type Field,
   flag,
   id,
-  later,
+  lazy,
   list,
   nullable,
   number,
@@ -34,24 +36,24 @@ import {
   record,
   string,
   union,
-  whole,
+  integer,
 } from "./fields.ts";
 
 export const keyValue: Field<KeyValue> = record<KeyValue>({
   key: bytes,
-  value: defaulted(bytes, "" as Bytes),
-  createRevision: defaulted(whole, 0),
-  modRevision: whole,
-  version: defaulted(whole, 0),
-  lease: defaulted(id, 0n),
+  value: withDefault(bytes, "" as Bytes),
+  createRevision: withDefault(integer, 0),
+  modRevision: integer,
+  version: withDefault(integer, 0),
+  lease: withDefault(id, 0n),
 });
 
 const range = record<RangeRequest>({
   kind: oneOf("range"),
   key: bytes,
   end: optional(bytes),
-  revision: optional(whole),
-  limit: optional(whole),
+  revision: optional(integer),
+  limit: optional(integer),
   sort: optional(
     record<NonNullable<RangeRequest["sort"]>>({
       target: oneOf("key", "version", "create", "mod", "value"),
@@ -60,10 +62,10 @@ const range = record<RangeRequest>({
   ),
   keysOnly: optional(flag),
   countOnly: optional(flag),
-  minModRevision: optional(whole),
-  maxModRevision: optional(whole),
-  minCreateRevision: optional(whole),
-  maxCreateRevision: optional(whole),
+  minModRevision: optional(integer),
+  maxModRevision: optional(integer),
+  minCreateRevision: optional(integer),
+  maxCreateRevision: optional(integer),
   consistency: optional(oneOf("linearizable", "serializable")),
 });
 const put = record<PutRequest>({
@@ -82,17 +84,17 @@ const deleteRange = record<DeleteRangeRequest>({
   prevKv: optional(flag),
 });
 
-const counted = <K extends "version" | "create" | "mod">(
+const numericTarget = <K extends "version" | "create" | "mod">(
   kind: K,
 ): Field<{ readonly kind: K; readonly value: number }> =>
   record<{ readonly kind: K; readonly value: number }>({
     kind: oneOf(kind),
-    value: whole,
+    value: integer,
   } as never);
 const target = union<Compare["target"]>("kind", {
-  version: counted("version"),
-  create: counted("create"),
-  mod: counted("mod"),
+  version: numericTarget("version"),
+  create: numericTarget("create"),
+  mod: numericTarget("mod"),
   lease: record<{ readonly kind: "lease"; readonly value: bigint }>({
     kind: oneOf("lease"),
     value: id,
@@ -102,7 +104,7 @@ const target = union<Compare["target"]>("kind", {
     value: bytes,
   }),
 });
-const operation: Field<TxnOperation> = later(() =>
+const operation: Field<TxnOperation> = lazy(() =>
   union<TxnOperation>("kind", { range, put, deleteRange, txn }),
 );
 const txn: Field<TxnRequest> = record<TxnRequest>({
@@ -130,37 +132,37 @@ export const callField: Field<Call> = union<Call>("kind", {
   leaseGrant: record({ kind: oneOf("leaseGrant"), id, ttlMs: number }),
   leaseRevoke: record({ kind: oneOf("leaseRevoke"), id }),
   leaseKeepAlive: record({ kind: oneOf("leaseKeepAlive"), id }),
-  compact: record({ kind: oneOf("compact"), revision: whole, physical: optional(flag) }),
+  compact: record({ kind: oneOf("compact"), revision: integer, physical: optional(flag) }),
   read: record({ kind: oneOf("read"), key }),
   write: record({ kind: oneOf("write"), key, value: register }),
   append: record({ kind: oneOf("append"), key, value: string }),
   cas: record({ kind: oneOf("cas"), key, from: register, to: register }),
   acquire: record({ kind: oneOf("acquire"), name: string }),
   campaign: record({ kind: oneOf("campaign"), name: string }),
-  release: record({ kind: oneOf("release"), name: string, token: whole }),
-  resign: record({ kind: oneOf("resign"), name: string, token: whole }),
+  release: record({ kind: oneOf("release"), name: string, token: integer }),
+  resign: record({ kind: oneOf("resign"), name: string, token: integer }),
   guarded: record<GuardedCall>({
     kind: oneOf("guarded"),
     resource: string,
-    token: whole,
+    token: integer,
     holder: string,
   }),
 });
 
 const rangeAnswer = {
-  revision: whole,
-  kvs: defaulted<readonly KeyValue[]>(list(keyValue), []),
-  more: defaulted(flag, false),
-  count: whole,
+  revision: integer,
+  kvs: withDefault<readonly KeyValue[]>(list(keyValue), []),
+  more: withDefault(flag, false),
+  count: integer,
 };
-const putAnswer = { revision: whole, prevKv: optional(keyValue) };
+const putAnswer = { revision: integer, prevKv: optional(keyValue) };
 const deleteAnswer = {
-  revision: whole,
-  deleted: whole,
-  prevKvs: defaulted<readonly KeyValue[]>(list(keyValue), []),
+  revision: integer,
+  deleted: integer,
+  prevKvs: withDefault<readonly KeyValue[]>(list(keyValue), []),
 };
-const responses = later(() => list(operationResponse));
-const txnAnswer = { revision: whole, succeeded: flag, responses };
+const responses = lazy(() => list(operationResponse));
+const txnAnswer = { revision: integer, succeeded: flag, responses };
 type Kind<K extends string, T> = { readonly kind: K } & T;
 const operationResponse: Field<TxnOperationResponse> = union<TxnOperationResponse>("kind", {
   range: record<Kind<"range", RangeResponse>>({ kind: oneOf("range"), ...rangeAnswer }),
@@ -171,9 +173,12 @@ const operationResponse: Field<TxnOperationResponse> = union<TxnOperationRespons
   }),
   txn: record<Kind<"txn", TxnResponse>>({ kind: oneOf("txn"), ...txnAnswer }),
 });
-const revisionAlone = record<{ readonly revision: number }>({ revision: whole });
+const revisionOnly = record<{ readonly revision: number }>({ revision: integer });
 const nothing = record<Record<never, never>>({});
-const acquired = record<AnswerOf["acquire"]>({ token: nullable(whole), place: optional(whole) });
+const acquired = record<AnswerOf["acquire"]>({
+  token: nullable(integer),
+  place: optional(integer),
+});
 const released = record<AnswerOf["release"]>({ held: flag });
 
 const answers: { readonly [K in keyof AnswerOf]: Field<AnswerOf[K]> } = {
@@ -181,10 +186,10 @@ const answers: { readonly [K in keyof AnswerOf]: Field<AnswerOf[K]> } = {
   put: record<PutResponse>(putAnswer),
   deleteRange: record<DeleteRangeResponse>(deleteAnswer),
   txn: record<TxnResponse>(txnAnswer),
-  leaseGrant: record<AnswerOf["leaseGrant"]>({ revision: whole, id, ttlMs: number }),
-  leaseRevoke: revisionAlone,
-  leaseKeepAlive: record<AnswerOf["leaseKeepAlive"]>({ revision: whole, ttlMs: number }),
-  compact: revisionAlone,
+  leaseGrant: record<AnswerOf["leaseGrant"]>({ revision: integer, id, ttlMs: number }),
+  leaseRevoke: revisionOnly,
+  leaseKeepAlive: record<AnswerOf["leaseKeepAlive"]>({ revision: integer, ttlMs: number }),
+  compact: revisionOnly,
   read: record<AnswerOf["read"]>({ value: register }),
   write: nothing,
   append: nothing,
@@ -196,7 +201,7 @@ const answers: { readonly [K in keyof AnswerOf]: Field<AnswerOf[K]> } = {
   guarded: record<AnswerOf["guarded"]>({ accepted: flag }),
 };
 
-/** The fields of the answer to a call of this kind. */
+/** Returns the codec for the result of a call of this kind. */
 export function answerField(kind: Call["kind"]): Field<Answer> {
   return answers[kind] as Field<Answer>;
 }

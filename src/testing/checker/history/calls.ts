@@ -1,9 +1,10 @@
 /**
- * What a recorded history tells of: calls and their answers. Those of the keyspace are the contract's own requests and
- * responses; beside them stand registers, ownership of locks and elections, and writes to a resource that checks tokens.
+ * The calls and results that a history can record. Keyspace calls use the contract's request and
+ * response types. The other calls cover registers, locks, elections, and writes to a resource that
+ * checks fencing tokens.
  *
- * Leaves out: procedures (`run`), which a checker cannot carry out; what they do shows as ownership, or lies outside the
- * scope that a header declares.
+ * Procedures (`run`) are omitted because the checker cannot execute them. Their effects are either
+ * recorded as ownership calls or lie outside the scope declared in the header.
  */
 import type {
   CompactRequest,
@@ -27,9 +28,9 @@ export type KeyspaceCall =
   | LeaseKeepAliveRequest
   | CompactRequest;
 
-/** What a register holds; null: it was never written. */
+/** The value of a register, or null if it was never written. */
 export type RegisterValue = string | null;
-/** A register, or the one of a map that `key` names. */
+/** A call on a register. `key` selects the register if there are several. */
 export type RegisterCall =
   | { readonly kind: "read"; readonly key?: string | undefined }
   | { readonly kind: "write"; readonly key?: string | undefined; readonly value: RegisterValue }
@@ -41,12 +42,12 @@ export type RegisterCall =
       readonly to: RegisterValue;
     };
 
-/** Taking and giving back a lock, or the leadership of an election. */
+/** A call that acquires or releases a lock or the leadership of an election. */
 export type OwnershipCall =
   | { readonly kind: "acquire" | "campaign"; readonly name: string }
   | { readonly kind: "release" | "resign"; readonly name: string; readonly token: number };
 
-/** A write to a resource that refuses tokens lower than one that it has seen. */
+/** A write to a resource that rejects any token below the highest it has seen. */
 export interface GuardedCall {
   readonly kind: "guarded";
   readonly resource: string;
@@ -56,19 +57,19 @@ export interface GuardedCall {
 
 export type Call = KeyspaceCall | RegisterCall | OwnershipCall | GuardedCall;
 
-/** What acquiring came to. */
+/** The result of `acquire` or `campaign`. */
 export interface Acquired {
-  /** null: not acquired. */
+  /** The fencing token, or null if the caller did not become the holder. */
   readonly token: number | null;
-  /** Create revision of the contender, where ownership goes by age. */
+  /** The contender's create revision. Set if contenders are served in arrival order. */
   readonly place?: number | undefined;
 }
-/** What giving back came to; `held`: it was owned until then. */
+/** The result of `release` or `resign`. `held` is true if the caller was still the holder. */
 export interface Released {
   readonly held: boolean;
 }
 
-/** The answer of each kind of call. */
+/** Maps each kind of call to its result type. */
 export interface AnswerOf {
   range: ResponseOf["range"];
   put: ResponseOf["put"];

@@ -1,13 +1,17 @@
 /**
- * Reads the part of EDN that logs of operations use: nil, numbers, strings, keywords, symbols, vectors, lists, sets, maps.
- * A tag before a value is skipped.
+ * Parses the subset of EDN that operation logs use: nil, numbers, strings, keywords, symbols,
+ * vectors, lists, sets and maps. Tags are skipped. Characters, ratios, discarded forms and
+ * namespaced maps are not supported.
  *
- * Source: the edn format (edn-format.org). Leaves out: characters, ratios, discarded forms, namespaced maps.
+ * Source: the edn format (edn-format.org).
  */
 
-import { NESTED_MAX, refusal } from "./fields.ts";
+import { NESTED_MAX, invalidHistory } from "./fields.ts";
 
-/** Keywords and symbols are `{ word }`, with the colon of a keyword; maps have text as keys, `:type`. */
+/**
+ * A parsed value. Keywords and symbols become `{ word }`, and keywords keep their colon. Map keys
+ * are strings such as `:type`.
+ */
 export type Edn =
   | null
   | boolean
@@ -32,10 +36,10 @@ class Reader {
     this.#where = where;
   }
 
-  /** The next value, or undefined where none begins. */
+  /** Parses the next value. Returns undefined if no value starts here. */
   value(): Edn | undefined {
     if (this.#depth > NESTED_MAX)
-      throw refusal(this.#where, `is nested more than ${NESTED_MAX} deep`);
+      throw invalidHistory(this.#where, `is nested more than ${NESTED_MAX} deep`);
     this.#depth++;
     const value = this.#next();
     this.#depth--;
@@ -49,8 +53,9 @@ class Reader {
     if (first === '"') return this.#string();
     if (first === "#") return this.#tagged();
     if (first === "{") return this.#map();
-    if (first === "[" || first === "(") return { items: this.#until(CLOSING[first] as string) };
-    return ENDS_WORD.test(first) ? undefined : meaning(this.#word());
+    if (first === "[" || first === "(")
+      return { items: this.#itemsUntil(CLOSING[first] as string) };
+    return ENDS_WORD.test(first) ? undefined : parseAtom(this.#word());
   }
 
   #skip(): void {
@@ -64,10 +69,10 @@ class Reader {
     return this.#text.slice(from, this.#at);
   }
 
-  /** A set, or a value behind a tag. */
+  /** Parses a set or a tagged value. */
   #tagged(): Edn | undefined {
     this.#at++;
-    if (this.#text[this.#at] === "{") return { items: this.#until("}") };
+    if (this.#text[this.#at] === "{") return { items: this.#itemsUntil("}") };
     this.#word();
     return this.value();
   }
@@ -85,14 +90,14 @@ class Reader {
       );
   }
 
-  #until(close: string): Edn[] {
+  #itemsUntil(close: string): Edn[] {
     this.#at++;
     const items: Edn[] = [];
     for (;;) {
       this.#skip();
       if (this.#text[this.#at] === close) break;
       const item = this.value();
-      if (item === undefined) throw new SyntaxError(`no ${close}`);
+      if (item === undefined) throw new SyntaxError(`missing ${close}`);
       items.push(item);
     }
     this.#at++;
@@ -100,22 +105,25 @@ class Reader {
   }
 
   #map(): Edn {
-    const items = this.#until("}");
+    const items = this.#itemsUntil("}");
     const map = new Map<string, Edn>();
     for (let at = 0; at + 1 < items.length; at += 2)
-      map.set(shown(items[at] as Edn), items[at + 1] as Edn);
+      map.set(formatEdn(items[at] as Edn), items[at + 1] as Edn);
     return { map };
   }
 }
 
-function meaning(word: string): Edn {
+function parseAtom(word: string): Edn {
   if (word === "nil") return null;
   if (word === "true" || word === "false") return word === "true";
   if (/^[-+]?\d+(\.\d+)?([eE][-+]?\d+)?[NM]?$/.test(word)) return Number(word.replace(/[NM]$/, ""));
   return { word };
 }
 
-/** The value that `text` begins with; undefined if it begins with none. Errors: INVALID, of `where`, if it is too deep. */
+/**
+ * Parses the value at the start of `text`, or returns undefined if there is none. Throws INVALID,
+ * naming `where`, if the value is nested too deeply.
+ */
 export function readEdn(text: string, where: string): Edn | undefined {
   try {
     return new Reader(text, where).value();
@@ -125,11 +133,11 @@ export function readEdn(text: string, where: string): Edn | undefined {
   }
 }
 
-/** A value as text: a register's value, a key, a word. */
-export function shown(edn: Edn): string {
+/** Formats a value as text, for use as a register value, key or name. */
+export function formatEdn(edn: Edn): string {
   if (edn === null) return "nil";
   if (typeof edn !== "object") return String(edn);
   if ("word" in edn) return edn.word;
-  if ("items" in edn) return `[${edn.items.map(shown).join(" ")}]`;
-  return `{${[...edn.map].map(([key, value]) => `${key} ${shown(value)}`).join(", ")}}`;
+  if ("items" in edn) return `[${edn.items.map(formatEdn).join(" ")}]`;
+  return `{${[...edn.map].map(([key, value]) => `${key} ${formatEdn(value)}`).join(", ")}}`;
 }

@@ -1,6 +1,4 @@
-/**
- * The formats of recorded histories, and which one a text is in.
- */
+/** Lists the supported history formats and detects the format of a file. */
 import type { History } from "./history.ts";
 import { ImportReader } from "./imports.ts";
 import { LineReader } from "./lines.ts";
@@ -9,20 +7,22 @@ import { LineReader } from "./lines.ts";
 export const FORMATS = ["quorate", "jepsen", "porcupine"] as const;
 export type HistoryFormat = (typeof FORMATS)[number];
 
-/** What takes a history line by line. */
+/** Parses a history line by line. */
 export interface HistoryReader {
-  /** Errors: INVALID. */
+  /** Parses the next line. Throws INVALID. */
   push(line: string): void;
-  /** Errors: INVALID. */
+  /** Returns the parsed history. Throws INVALID. */
   end(): History;
 }
 
-/** A reader of `format`; `keyed`: values of a Jepsen log are `[key value]`. */
+/**
+ * Returns a reader for `format`. Set `keyed` if the values of a Jepsen log are `[key value]` pairs.
+ */
 export function historyReader(format: HistoryFormat, keyed: boolean): HistoryReader {
   return format === "quorate" ? new LineReader() : new ImportReader({ keyed });
 }
 
-/** The format of a history by its first line that is not empty. */
+/** Detects the format of a history from its first non-empty line. */
 export function formatOf(line: string): HistoryFormat {
   if (/^\s*\{\s*"/.test(line)) return "quorate";
   return /:key\s/.test(line) ? "porcupine" : "jepsen";

@@ -1,43 +1,47 @@
 /**
- * A recorded history: what clients asked and were told, what watches delivered, what members and resources said, in the
- * order in which one observer saw it.
+ * The types of a recorded history. A history lists calls, results, watch events and reports from
+ * members and resources, in the order in which a single observer saw them.
  *
- * Invariants: I1 the order of events is real time: what stands before happened before, on one monotonic clock. I2 an
- * operation without a return may take effect at any time after its invocation, also after the last event. I3 a definite
- * failure had no effect.
- * Source: Herlihy and Wing, "Linearizability" (TOPLAS 1990), §2; Jepsen's histories for the kinds of return.
+ * Invariants:
+ * - I1 Events are in real-time order, measured on one monotonic clock.
+ * - I2 An operation that never returns may take effect at any time after its invocation, even after
+ *   the last event.
+ * - I3 An operation that failed with a definite error had no effect.
+ *
+ * Source: Herlihy and Wing, "Linearizability" (TOPLAS 1990), §2. The kinds of outcome follow
+ * Jepsen's histories.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { WatchEvent } from "../../../contract/keyspace.ts";
 import type { Answer, Call } from "./calls.ts";
 
-/** Keys of which a history tells every write; `end` as in a range. */
+/** A key range in which the history records every write. `end` works as in a range request. */
 export interface Scope {
   readonly key: Bytes;
   readonly end?: Bytes | undefined;
 }
 
-/** What holds for the whole history. */
+/** Settings that apply to the whole history. */
 export interface Header {
-  /** ms in one unit of `at`; default 1. */
+  /** Milliseconds per unit of `at`. Default 1. */
   readonly unitMs: number;
-  /** Revision of the store when recording began, with none of the keys in it; default 1. */
+  /** The store's revision when recording began. The scope must have been empty then. Default 1. */
   readonly since?: number | undefined;
-  /** Keys that only recorded operations change; absent: all. */
+  /** The keys that only recorded operations change. Default: all keys. */
   readonly scope?: readonly Scope[] | undefined;
-  /** By how much clocks may differ over a lease's time, ms. */
+  /** Maximum clock drift over one lease TTL, in ms. */
   readonly marginMs: number;
 }
-export const PLAIN_HEADER: Header = { unitMs: 1, marginMs: 0 };
+export const DEFAULT_HEADER: Header = { unitMs: 1, marginMs: 0 };
 
 interface Timed {
-  /** When, on one monotonic clock, in the header's unit. */
+  /** The time of the event on the observer's monotonic clock, in the header's unit. */
   readonly at: number;
 }
 export interface Invoked extends Timed {
   readonly type: "invoke";
   readonly process: string;
-  /** Names the operation in the whole history. */
+  /** The operation's id, unique within the history. */
   readonly op: number;
   readonly call: Call;
 }
@@ -46,28 +50,31 @@ export interface Answered extends Timed {
   readonly op: number;
   readonly answer: Answer;
 }
-/** `definite`: it did not happen. `indefinite`: it may have, or may yet. */
+/**
+ * An operation failed. If `definite`, it had no effect. If `indefinite`, it may have taken effect
+ * or may do so later.
+ */
 export interface Failed extends Timed {
   readonly type: "definite" | "indefinite";
   readonly op: number;
   readonly code?: string | undefined;
 }
-export interface WatchAsked extends Timed {
+export interface WatchRequested extends Timed {
   readonly type: "watch";
   readonly process: string;
   readonly watch: string;
   readonly key: Bytes;
   readonly end?: Bytes | undefined;
-  /** First revision wanted; absent: from now on. */
+  /** The first revision requested. If absent, the watch starts with the next change. */
   readonly from?: number | undefined;
   readonly prevKv?: boolean | undefined;
   readonly without?: "put" | "delete" | undefined;
   readonly fragment?: boolean | undefined;
-  /** The watch that this one goes on with. */
+  /** The name of the earlier watch that this watch resumes. */
   readonly resumes?: string | undefined;
 }
-/** The backend has the watch, which stands at `revision`. */
-export interface WatchStands extends Timed {
+/** The backend confirmed the watch when the store was at `revision`. */
+export interface WatchConfirmed extends Timed {
   readonly type: "watching";
   readonly watch: string;
   readonly revision: number;
@@ -75,7 +82,7 @@ export interface WatchStands extends Timed {
 export interface Delivered extends Timed {
   readonly type: "batch";
   readonly watch: string;
-  /** Everything up to here has been delivered, unless `partial`. */
+  /** All changes up to this revision have been delivered, unless `partial` is set. */
   readonly revision: number;
   readonly events: readonly WatchEvent[];
   readonly partial?: boolean | undefined;
@@ -93,24 +100,24 @@ export interface StateHash extends Timed {
   readonly compactRevision?: number | undefined;
   readonly hash: string;
 }
-/** An owner learnt that it owns no longer. */
+/** A holder learnt that it had lost its lock or leadership. */
 export interface Lost extends Timed {
   readonly type: "lost";
   readonly process: string;
   readonly name: string;
   readonly token: number;
 }
-/** Somebody saw who owns. */
+/** A process observed the current leader of an election. */
 export interface Observed extends Timed {
   readonly type: "observed";
   readonly process: string;
-  /** Observations of one stream come in order. */
+  /** Observations within one stream are ordered. */
   readonly stream: string;
   readonly name: string;
-  /** null: nobody. */
+  /** The leader's token, or null if there is no leader. */
   readonly token: number | null;
 }
-/** Something was done to the system; for the timeline alone. */
+/** An injected fault. Only the timeline uses these events. */
 export interface Fault extends Timed {
   readonly type: "fault";
   readonly fault: string;
@@ -121,8 +128,8 @@ export type HistoryEvent =
   | Invoked
   | Answered
   | Failed
-  | WatchAsked
-  | WatchStands
+  | WatchRequested
+  | WatchConfirmed
   | Delivered
   | WatchEnded
   | StateHash
@@ -130,51 +137,53 @@ export type HistoryEvent =
   | Observed
   | Fault;
 
-/** What an operation came to. */
 export type OperationOutcome =
   | { readonly kind: "answer"; readonly answer: Answer }
   | { readonly kind: "definite" | "indefinite"; readonly code?: string | undefined };
 
-/** One call from its invocation to its return. Places are indices of events. */
+/** One call, from invocation to return. `invoked`, `returned` and `failed` are event indices. */
 export interface Operation {
   readonly id: number;
-  /** Among all operations of the history. */
+  /** Index in `History.operations`. */
   readonly index: number;
   readonly process: string;
   readonly call: Call;
   readonly invoked: number;
   readonly invokedAt: number;
-  /** Infinity: it never returned, or nothing is known of its end. */
+  /** Infinity if the operation never returned or its outcome is indefinite. */
   readonly returned: number;
   readonly returnedAt: number;
-  /** Place of the failure, for the timeline, where `returned` says nothing. */
+  /**
+   * The index of the error event, if any. Unlike `returned`, it is finite for indefinite errors, so
+   * the timeline can draw them.
+   */
   readonly failed: number | undefined;
   readonly outcome: OperationOutcome;
 }
 
-/** An event with its place. */
-export type Placed<E extends HistoryEvent> = E & { readonly place: number };
+/** An event with its index in the history (`place`). */
+export type Indexed<E extends HistoryEvent> = E & { readonly place: number };
 
-/** One watch with all that it delivered. */
+/** A watch and all of its events. */
 export interface WatchStream {
-  readonly asked: Placed<WatchAsked>;
-  readonly stands: Placed<WatchStands> | undefined;
-  readonly batches: readonly Placed<Delivered>[];
-  readonly ended: Placed<WatchEnded> | undefined;
+  readonly requested: Indexed<WatchRequested>;
+  readonly confirmed: Indexed<WatchConfirmed> | undefined;
+  readonly batches: readonly Indexed<Delivered>[];
+  readonly ended: Indexed<WatchEnded> | undefined;
 }
 
-/** A whole history, sorted by what it tells of. */
+/** A complete history, with its events grouped by type. */
 export interface History {
   readonly header: Header;
   /** Number of events. */
   readonly events: number;
-  /** By invocation. */
+  /** In order of invocation. */
   readonly operations: readonly Operation[];
   readonly watches: readonly WatchStream[];
-  readonly states: readonly Placed<StateHash>[];
-  readonly losses: readonly Placed<Lost>[];
-  readonly observations: readonly Placed<Observed>[];
-  readonly faults: readonly Placed<Fault>[];
-  /** When each event was, by place; ms. */
+  readonly states: readonly Indexed<StateHash>[];
+  readonly losses: readonly Indexed<Lost>[];
+  readonly observations: readonly Indexed<Observed>[];
+  readonly faults: readonly Indexed<Fault>[];
+  /** The time of each event in ms, by event index. */
   readonly times: Float64Array;
 }

@@ -1,4 +1,4 @@
-/** The logs that other tools write: simulated registers told in their words, and Jepsen's maps. */
+/** Tests the import of Jepsen and porcupine logs. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seeds } from "../../../../test/support/effort.ts";
@@ -10,7 +10,7 @@ import { formatOf, historyReader } from "./formats.ts";
 import type { History } from "./history.ts";
 import { type ImportOptions, ImportReader } from "./imports.ts";
 
-/** One step of a call, as a format writes it; `value` is EDN. */
+/** Formats an invocation or return as a log line. `value` is EDN. */
 type Form = (process: string, type: string, call: RegisterCall, value: string) => string;
 
 const FORMS: readonly { readonly name: string; readonly keys: number; readonly form: Form }[] = [
@@ -35,17 +35,20 @@ function edn(value: RegisterValue): string {
   return /^\d+$/.test(value) ? value : `"${value}"`;
 }
 
-function asked(call: RegisterCall): string {
+function formatArgument(call: RegisterCall): string {
   if (call.kind === "read") return "nil";
   return call.kind === "cas" ? `[${edn(call.from)} ${edn(call.to)}]` : edn(call.value);
 }
 
-/** The log of one seed's clients; the reads for which `told` gives another value are told wrongly. */
+/**
+ * Returns the log of simulated register clients. If `override` returns a value for a read, that
+ * value replaces the real result.
+ */
 function logOf(
   seed: number,
   keys: number,
   form: Form,
-  told: (read: number) => RegisterValue | undefined = () => undefined,
+  override: (read: number) => RegisterValue | undefined = () => undefined,
 ): readonly string[] {
   const world = new World({ seed, lossless: false });
   const clients = new RegisterClients(world, keys);
@@ -55,25 +58,25 @@ function logOf(
   const open = new Map<string, number>();
   const lines: string[] = [];
   let reads = 0;
-  const say = (op: number, type: string, value?: string): void => {
-    const { process, call } = calls.get(op) ?? assert.fail("it was begun");
-    lines.push(form(process, type, call, value ?? asked(call)));
+  const log = (op: number, type: string, value?: string): void => {
+    const { process, call } = calls.get(op) ?? assert.fail("the operation was never invoked");
+    lines.push(form(process, type, call, value ?? formatArgument(call)));
     if (type === "invoke") open.set(process, op);
     else open.delete(process);
   };
   for (const event of world.events) {
     if (event.type === "invoke") {
       const left = open.get(event.process);
-      if (left !== undefined) say(left, "info", ":timed-out");
+      if (left !== undefined) log(left, "info", ":timed-out");
       calls.set(event.op, { process: event.process, call: event.call as RegisterCall });
-      say(event.op, "invoke");
+      log(event.op, "invoke");
     } else if (event.type === "answer") {
       const answer = event.answer as Answer & { value?: RegisterValue; done?: boolean };
-      if (answer.done === false) say(event.op, "fail");
-      else if (calls.get(event.op)?.call.kind !== "read") say(event.op, "ok");
-      else say(event.op, "ok", edn(told(reads++) ?? answer.value ?? null));
-    } else if (event.type === "definite") say(event.op, "fail", ":overloaded");
-    else if (event.type === "indefinite") say(event.op, "info", ":timed-out");
+      if (answer.done === false) log(event.op, "fail");
+      else if (calls.get(event.op)?.call.kind !== "read") log(event.op, "ok");
+      else log(event.op, "ok", edn(override(reads++) ?? answer.value ?? null));
+    } else if (event.type === "definite") log(event.op, "fail", ":overloaded");
+    else if (event.type === "indefinite") log(event.op, "info", ":timed-out");
   }
   return lines;
 }
@@ -91,18 +94,18 @@ function read(lines: readonly string[], options: ImportOptions = {}): History {
 }
 
 for (const { name, keys, form } of FORMS) {
-  test(`[HIST-IMPORT] what registers did, told as ${name} tells it, is judged as it was`, () => {
+  test(`[HIST-IMPORT] a correct ${name} log is valid, and becomes invalid if a read is altered`, () => {
     for (const seed of seeds({ count: 200, ms: 500 })) {
       const lines = logOf(seed, keys, form);
       assert.equal(formatOf(lines[0] ?? ""), name);
       assert.equal(verdict(lines), "valid", `seed ${seed}`);
-      const spoilt = logOf(seed, keys, form, (read) => (read === 2 ? "never written" : undefined));
-      assert.equal(verdict(spoilt), "invalid", `seed ${seed}, spoilt`);
+      const mutated = logOf(seed, keys, form, (read) => (read === 2 ? "never written" : undefined));
+      assert.equal(verdict(mutated), "invalid", `seed ${seed}, mutated`);
     }
   });
 }
 
-test("[HIST-IMPORT] Jepsen's maps read with times, failures, faults and keyed values", () => {
+test("[HIST-IMPORT] Jepsen maps are imported with their times, errors, faults and keyed values", () => {
   const history = read(
     [
       "[{:type :invoke, :f :write, :value [7 [1 2]], :process 0, :time 1000000, :index 0}",
@@ -127,7 +130,7 @@ test("[HIST-IMPORT] Jepsen's maps read with times, failures, faults and keyed va
   assert.equal(check(history).result, "valid");
 });
 
-test("[HIST-IMPORT] a failed comparison is an answer, unless the log gives another reason", () => {
+test("[HIST-IMPORT] a failed cas counts as a value mismatch unless the log gives another reason", () => {
   const log = (end: string): History =>
     read([
       "INFO  jepsen.util - 0\t:invoke\t:write\t1",
@@ -140,13 +143,16 @@ test("[HIST-IMPORT] a failed comparison is an answer, unless the log gives anoth
   assert.equal(check(log(":timed-out")).result, "valid");
 });
 
-test("[HIST-IMPORT] what cannot be read names its line", () => {
+test("[HIST-IMPORT] the error for a malformed log names the line", () => {
   const bad: readonly (readonly [readonly string[], RegExp])[] = [
     [["nothing"], /log: has no line/],
-    [["INFO  jepsen.util - 0 :ok :read 1"], /line 1: ends what process 0 did not begin/],
+    [
+      ["INFO  jepsen.util - 0 :ok :read 1"],
+      /line 1: ends an operation that process 0 did not invoke/,
+    ],
     [["INFO  jepsen.util - 0 :invoke :dequeue nil"], /line 1: has the operation dequeue/],
     [["INFO  jepsen.util - 0 :invoke :cas 3"], /line 1: compares with 3/],
-    [["", "{:process 0, :type :invoke, :f :read, :value [1"], /line 2: is not a map/],
+    [["", "{:process 0, :type :invoke, :f :read, :value [1"], /line 2: is not a valid EDN map/],
     ...["[", "{", "#{", "#tag "].map(
       (open) =>
         [

@@ -1,24 +1,30 @@
 /**
- * Reads histories of registers that others record: Jepsen's log lines (`jepsen.util - 0 :invoke :write 3`), Jepsen's
- * EDN maps, and the maps with `:key` that porcupine's key-value logs have.
+ * Imports register histories from other tools: Jepsen's log lines
+ * (`jepsen.util - 0 :invoke :write 3`), Jepsen's EDN maps, and porcupine's key-value maps, which
+ * have a `:key`.
  *
- * Invariants: I1 a process has at most one operation under way; `:info` leaves it indefinite. I2 lines that are of no
- * operation are passed over; an operation that cannot be read is INVALID and names its line.
- * `:fail` is definite. A failed `cas` that says no other reason is the answer that the comparison did not hold, as
- * porcupine takes it. Source: jepsen-io/history, README; anishathalye/porcupine, test_data.
+ * `:fail` is a definite error. As in porcupine, a `cas` that fails without a reason means that the
+ * value did not match.
+ *
+ * Invariants:
+ * - I1 A process has at most one pending operation. `:info` ends that operation as indefinite.
+ * - I2 Lines that do not describe an operation are skipped. A malformed operation throws INVALID
+ *   with the line number.
+ *
+ * Source: jepsen-io/history, README; anishathalye/porcupine, test_data.
  */
 import { HistoryBuilder } from "./builder.ts";
 import type { Answer, RegisterCall, RegisterValue } from "./calls.ts";
-import { type Edn, readEdn, shown } from "./edn.ts";
-import { refusal } from "./fields.ts";
+import { type Edn, readEdn, formatEdn } from "./edn.ts";
+import { invalidHistory } from "./fields.ts";
 import type { History, HistoryEvent } from "./history.ts";
 
 export interface ImportOptions {
-  /** Values are `[key value]`, as jepsen.independent has them. */
+  /** Whether values are `[key value]` pairs, as in jepsen.independent. */
   readonly keyed?: boolean | undefined;
 }
 
-/** One line as both forms say it. */
+/** A parsed log line or EDN map. */
 interface Step {
   readonly process: string;
   readonly type: string;
@@ -48,7 +54,7 @@ export class ImportReader {
   push(line: string): void {
     this.#line++;
     const where = `line ${this.#line}`;
-    const step = stepOf(line, where);
+    const step = parseStep(line, where);
     if (step === undefined) return;
     if (this.#builder === undefined) {
       this.#timed = step.at !== undefined;
@@ -65,13 +71,18 @@ export class ImportReader {
     if (!/^\d+$/.test(process)) return this.#fault(step);
     const open = this.#open.get(process);
     if (type === "invoke") {
-      if (open !== undefined) throw refusal(where, `invokes while process ${process} has a call`);
+      if (open !== undefined)
+        throw invalidHistory(
+          where,
+          `invokes an operation while process ${process} has one pending`,
+        );
       const call = callOf(step, this.#keyed, where);
       const op = ++this.#ops;
       this.#open.set(process, { op, call });
       return { type: "invoke", at, process, op, call };
     }
-    if (open === undefined) throw refusal(where, `ends what process ${process} did not begin`);
+    if (open === undefined)
+      throw invalidHistory(where, `ends an operation that process ${process} did not invoke`);
     this.#open.delete(process);
     const { op, call } = open;
     if (type === "info") return { type: "indefinite", at, op, code: codeOf(step.value) };
@@ -84,17 +95,18 @@ export class ImportReader {
 
   #fault({ process, verb, value }: Step): HistoryEvent {
     const phase = /start/.test(verb) ? "begin" : /stop|heal|end/.test(verb) ? "end" : "once";
-    const what = value === null ? verb : `${verb} ${shown(value)}`;
+    const what = value === null ? verb : `${verb} ${formatEdn(value)}`;
     return { type: "fault", at: this.#at, fault: process, what, phase };
   }
 
   end(): History {
-    if (this.#builder === undefined) throw refusal("log", "has no line of an operation");
+    if (this.#builder === undefined)
+      throw invalidHistory("log", "has no line that describes an operation");
     return this.#builder.build();
   }
 }
 
-function stepOf(line: string, where: string): Step | undefined {
+function parseStep(line: string, where: string): Step | undefined {
   const found = LOG_LINE.exec(line);
   if (found !== null) {
     const [, who = "", type = "", verb = "", rest = ""] = found;
@@ -113,9 +125,9 @@ function stepOf(line: string, where: string): Step | undefined {
   if (!/^\s*\[?\s*(#[\w.]+)?\{.*:process/.test(line)) return undefined;
   const edn = readEdn(line.replace(/^\s*\[/, ""), where);
   if (typeof edn !== "object" || edn === null || !("map" in edn))
-    throw refusal(where, "is not a map that can be read");
+    throw invalidHistory(where, "is not a valid EDN map");
   const { map } = edn;
-  const word = (name: string): string => shown(map.get(name) ?? null).replace(/^:/, "");
+  const word = (name: string): string => formatEdn(map.get(name) ?? null).replace(/^:/, "");
   const time = map.get(":time");
   const key = map.get(":key");
   return {
@@ -123,7 +135,7 @@ function stepOf(line: string, where: string): Step | undefined {
     type: word(":type"),
     verb: word(":f"),
     value: map.get(":value") ?? null,
-    key: key === undefined ? undefined : shown(key),
+    key: key === undefined ? undefined : formatEdn(key),
     failed: map.has(":error"),
     at: typeof time === "number" ? time : undefined,
   };
@@ -134,8 +146,8 @@ function codeOf(value: Edn): string | undefined {
   return isWord ? value.word.replace(/^:/, "") : undefined;
 }
 
-/** Key and value; the value of a keyed register is the second of a pair. */
-function placed(step: Step, keyed: boolean, where: string): { key?: string; value: Edn } {
+/** Extracts the key and value of a step. In a keyed log, both come from a `[key value]` pair. */
+function keyAndValue(step: Step, keyed: boolean, where: string): { key?: string; value: Edn } {
   if (step.key !== undefined) return { key: step.key, value: step.value };
   if (!keyed) return { value: step.value };
   const { value } = step;
@@ -145,17 +157,19 @@ function placed(step: Step, keyed: boolean, where: string): { key?: string; valu
     !("items" in value) ||
     value.items.length !== 2
   )
-    throw refusal(where, `has the value ${shown(value)}, which is not [key value]`);
-  return { key: shown(value.items[0] ?? null), value: value.items[1] ?? null };
+    throw invalidHistory(where, `has the value ${formatEdn(value)}, which is not [key value]`);
+  return { key: formatEdn(value.items[0] ?? null), value: value.items[1] ?? null };
 }
 
-/** Key-value logs know no absent key: it reads as the empty text. */
+/**
+ * Converts an EDN value to a register value. Key-value logs use the empty string for a missing key.
+ */
 function valueOf(edn: Edn): RegisterValue {
-  return edn === null || edn === "" ? null : shown(edn);
+  return edn === null || edn === "" ? null : formatEdn(edn);
 }
 
 function callOf(step: Step, keyed: boolean, where: string): RegisterCall {
-  const { key, value } = placed(step, keyed, where);
+  const { key, value } = keyAndValue(step, keyed, where);
   switch (step.verb) {
     case "read":
     case "get":
@@ -168,16 +182,17 @@ function callOf(step: Step, keyed: boolean, where: string): RegisterCall {
     case "cas": {
       const items =
         typeof value === "object" && value !== null && "items" in value ? value.items : [];
-      if (items.length !== 2) throw refusal(where, `compares with ${shown(value)}, not [from to]`);
+      if (items.length !== 2)
+        throw invalidHistory(where, `compares with ${formatEdn(value)}, not [from to]`);
       return { kind: "cas", key, from: valueOf(items[0] ?? null), to: valueOf(items[1] ?? null) };
     }
     default:
-      throw refusal(where, `has the operation ${step.verb}, which no model of a register has`);
+      throw invalidHistory(where, `has the operation ${step.verb}, which registers do not support`);
   }
 }
 
 function answerOf(call: RegisterCall, step: Step, keyed: boolean, where: string): Answer {
   if (call.kind === "cas") return { done: true };
   if (call.kind !== "read") return {};
-  return { value: valueOf(placed(step, keyed, where).value) };
+  return { value: valueOf(keyAndValue(step, keyed, where).value) };
 }

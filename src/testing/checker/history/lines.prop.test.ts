@@ -1,25 +1,25 @@
-/** Histories as JSON lines: what is written reads as the same, and invalid input is refused by line and field. */
+/** Tests the JSON lines format: round trips and errors for invalid input. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { QuorateError } from "../../../base/errors.ts";
 import { seeds } from "../../../../test/support/effort.ts";
 import { validHistory } from "../../../../test/support/workload/workload.ts";
 import { historyOf } from "./builder.ts";
-import { type History, PLAIN_HEADER } from "./history.ts";
-import { headerLine, readLines, written } from "./lines.ts";
+import { type History, DEFAULT_HEADER } from "./history.ts";
+import { headerLine, readLines, formatHistory } from "./lines.ts";
 
 const HEADER = '{"quorate":"history","version":1}';
 
-test("[HIST-LINES] what is written reads as the same history", () => {
+test("[HIST-LINES] a history is unchanged after it is written and parsed again", () => {
   for (const seed of seeds({ count: 60, ms: 1_000 })) {
     const events = validHistory({ seed, leasing: seed % 2 === 0 });
-    const text = written(events, PLAIN_HEADER);
+    const text = formatHistory(events, DEFAULT_HEADER);
     assert.deepEqual(plain(readLines(text)), plain(historyOf(events)), `seed ${seed}`);
     assert.equal(text.split("\n").length, events.length + 2);
   }
 });
 
-/** What is undefined is as good as absent. */
+/** Converts a history to plain JSON, so that undefined and absent fields compare equal. */
 function plain(history: History): unknown {
   const text = JSON.stringify(history, (_, each: unknown) =>
     typeof each === "bigint" ? `${each}n` : each,
@@ -27,7 +27,7 @@ function plain(history: History): unknown {
   return JSON.parse(text);
 }
 
-test("[HIST-LINES] bytes that are not UTF-8 and units of time survive", () => {
+test("[HIST-LINES] non-UTF-8 bytes and the time unit are preserved", () => {
   const line =
     '{"type":"invoke","at":5,"process":"c","op":1,"call":{"kind":"put","key":{"base64":"/w=="},"value":"é"}}';
   const history = readLines(
@@ -43,11 +43,11 @@ test("[HIST-LINES] bytes that are not UTF-8 and units of time survive", () => {
   );
 });
 
-test("[HIST-LINES] transactions are read as deep as the native protocol carries them", () => {
+test("[HIST-LINES] transactions may be nested as deeply as the native protocol allows", () => {
   assert.equal(readLines(`${HEADER}\n${nested(129)}`).operations.length, 1);
 });
 
-test("[HIST-LINES] what never returned is indefinite", () => {
+test("[HIST-LINES] an operation that never returns is indefinite", () => {
   const call = '{"type":"invoke","at":0,"process":"c","op":1,"call":{"kind":"read"}}';
   const [operation] = readLines(`${HEADER}\n\n${call}`).operations;
   assert.deepEqual(operation?.outcome, { kind: "indefinite" });
@@ -58,7 +58,7 @@ const INVOKE = '{"type":"invoke","at":1,"process":"c","op":1,"call":{"kind":"rea
 const DEEP = 100_000;
 const LIST = `${"[".repeat(DEEP)}${"]".repeat(DEEP)}`;
 
-/** An invocation of a transaction that has others in it, so many deep. */
+/** Returns the invocation of a transaction nested `depth` levels deep. */
 function nested(depth: number): string {
   const begin = '{"kind":"txn","compare":[],"success":[';
   const end = '],"failure":[]}';
@@ -67,33 +67,37 @@ function nested(depth: number): string {
 }
 
 const REFUSED: readonly (readonly [string, readonly string[], RegExp])[] = [
-  ["nothing at all", [], /history: is empty/],
+  ["an empty file", [], /history: is empty/],
   ["another kind of file", ['{"a":1}'], /line 1: is not a header/],
   ["a later version", ['{"quorate":"history","version":2}'], /line 1\.version: is 2/],
   [
     "a margin below zero",
     ['{"quorate":"history","version":1,"marginMs":-5000}'],
-    /line 1\.marginMs: is -5000 and must be a number from 0 on/,
+    /line 1\.marginMs: is -5000 and must be a non-negative number/,
   ],
-  ["a list without an end of depth", [HEADER, LIST], /line 2: is a list and must be an object/],
+  ["a deeply nested list", [HEADER, LIST], /line 2: is a list and must be an object/],
   [
-    "the same as a value",
+    "a deeply nested list as a value",
     [HEADER, INVOKE.replace('"c"', LIST)],
     /line 2\.process: is a list and must be text/,
   ],
   [
-    "the same as a type",
+    "a deeply nested list as a type",
     [HEADER, INVOKE.replace('"invoke"', LIST)],
-    /line 2\.type: is a list, which is no type of event/,
+    /line 2\.type: is a list, which is not an event type/,
   ],
   [
-    "transactions in transactions",
+    "deeply nested transactions",
     [HEADER, nested(5_000)],
     /line 2\.call\.success\[0\].*: is nested more than 128 deep/,
   ],
-  ["no JSON", [HEADER, "{"], /line 2: is not JSON/],
+  ["invalid JSON", [HEADER, "{"], /line 2: is not JSON/],
   ["an unknown type", [HEADER, '{"type":"invoked","at":1}'], /line 2\.type: is "invoked"/],
-  ["an unknown field", [HEADER, INVOKE.replace('"at"', '"ad":1,"at"')], /line 2: has a field "ad"/],
+  [
+    "an unknown field",
+    [HEADER, INVOKE.replace('"at"', '"ad":1,"at"')],
+    /line 2: has an unknown field "ad"/,
+  ],
   ["an unknown call", [HEADER, INVOKE.replace("read", "reed")], /line 2\.call\.kind: is "reed"/],
   [
     "a missing field",
@@ -101,29 +105,29 @@ const REFUSED: readonly (readonly [string, readonly string[], RegExp])[] = [
     /line 2\.process: is missing/,
   ],
   [
-    "time that goes back",
+    "a decreasing timestamp",
     [HEADER, INVOKE, '{"type":"indefinite","at":0,"op":1}'],
     /line 3\.at: is before/,
   ],
   ["an operation invoked twice", [HEADER, INVOKE, INVOKE], /line 3: invokes operation 1 again/],
   [
-    "an answer of another kind",
+    "a result of the wrong kind",
     [HEADER, INVOKE, '{"type":"answer","at":1,"op":1,"answer":{"done":true}}'],
-    /line 3\.answer: has a field "done"/,
+    /line 3\.answer: has an unknown field "done"/,
   ],
   [
-    "an answer to nothing",
+    "a result without an invocation",
     [HEADER, '{"type":"answer","at":1,"op":7,"answer":{}}'],
-    /line 2: is of operation 7, which is not under way/,
+    /line 2: refers to operation 7, which is not pending/,
   ],
   [
-    "a batch of a watch that was not asked for",
+    "a batch for an unknown watch",
     [HEADER, '{"type":"batch","at":1,"watch":"w","revision":3}'],
-    /line 2: is of watch w/,
+    /line 2: refers to watch w/,
   ],
 ];
 
-test("[HIST-LINES] invalid input is refused and names line and field", () => {
+test("[HIST-LINES] the error for invalid input names the line and the field", () => {
   for (const [what, lines, message] of REFUSED)
     assert.throws(
       () => readLines(lines.join("\n")),

@@ -1,7 +1,10 @@
 /**
- * Histories as JSON lines: `docs/internals/spec/history.md`. The first line says what the file is; each further one is an event.
+ * Reads and writes histories as JSON lines (`docs/internals/spec/history.md`). The first line is
+ * the header. Every other line is an event.
  *
- * Invariants: I1 what is written reads as the same events. I2 invalid input is refused and names line and field.
+ * Invariants:
+ * - I1 Events are unchanged after they are written and parsed again.
+ * - I2 The error for invalid input names the line and the field.
  */
 import type { WatchEvent } from "../../../contract/keyspace.ts";
 import { HistoryBuilder } from "./builder.ts";
@@ -9,23 +12,23 @@ import type { Call } from "./calls.ts";
 import { answerField, callField, keyValue } from "./call-fields.ts";
 import {
   type AnyField,
-  brief,
+  describeJson,
   bytes,
-  defaulted,
+  withDefault,
   type Field,
   type Fields,
   flag,
   list,
-  notNegative,
+  nonNegative,
   nullable,
   number,
   objectOf,
   oneOf,
   optional,
   record,
-  refusal,
+  invalidHistory,
   string,
-  whole,
+  integer,
 } from "./fields.ts";
 import type {
   Answered,
@@ -40,9 +43,9 @@ import type {
   Observed,
   Scope,
   StateHash,
-  WatchAsked,
+  WatchRequested,
   WatchEnded,
-  WatchStands,
+  WatchConfirmed,
 } from "./history.ts";
 
 const VERSION = 1;
@@ -58,18 +61,18 @@ interface HeaderLine {
 }
 const header = record<HeaderLine>({
   quorate: oneOf("history"),
-  version: whole,
-  unit: defaulted(oneOf("s", "ms", "us", "ns"), "ms"),
-  since: optional(whole),
+  version: integer,
+  unit: withDefault(oneOf("s", "ms", "us", "ns"), "ms"),
+  since: optional(integer),
   scope: optional(list(record<Scope>({ key: bytes, end: optional(bytes) }))),
-  marginMs: defaulted(notNegative, 0),
+  marginMs: withDefault(nonNegative, 0),
 });
 
 const at = number;
 const failed = record<Failed>({
   type: oneOf("definite", "indefinite"),
   at,
-  op: whole,
+  op: integer,
   code: optional(string),
 });
 const watchEvent = record<WatchEvent>({
@@ -83,31 +86,36 @@ const TABLES: Readonly<Record<Exclude<HistoryEvent["type"], "answer">, AnyField>
     type: oneOf("invoke"),
     at,
     process: string,
-    op: whole,
+    op: integer,
     call: callField,
   }),
   definite: failed,
   indefinite: failed,
-  watch: record<WatchAsked>({
+  watch: record<WatchRequested>({
     type: oneOf("watch"),
     at,
     process: string,
     watch: string,
     key: bytes,
     end: optional(bytes),
-    from: optional(whole),
+    from: optional(integer),
     prevKv: optional(flag),
     without: optional(oneOf("put", "delete")),
     fragment: optional(flag),
     resumes: optional(string),
   }),
-  watching: record<WatchStands>({ type: oneOf("watching"), at, watch: string, revision: whole }),
+  watching: record<WatchConfirmed>({
+    type: oneOf("watching"),
+    at,
+    watch: string,
+    revision: integer,
+  }),
   batch: record<Delivered>({
     type: oneOf("batch"),
     at,
     watch: string,
-    revision: whole,
-    events: defaulted<readonly WatchEvent[]>(list(watchEvent), []),
+    revision: integer,
+    events: withDefault<readonly WatchEvent[]>(list(watchEvent), []),
     partial: optional(flag),
   }),
   "watch-ended": record<WatchEnded>({
@@ -120,18 +128,18 @@ const TABLES: Readonly<Record<Exclude<HistoryEvent["type"], "answer">, AnyField>
     type: oneOf("state"),
     at,
     member: string,
-    revision: whole,
-    compactRevision: optional(whole),
+    revision: integer,
+    compactRevision: optional(integer),
     hash: string,
   }),
-  lost: record<Lost>({ type: oneOf("lost"), at, process: string, name: string, token: whole }),
+  lost: record<Lost>({ type: oneOf("lost"), at, process: string, name: string, token: integer }),
   observed: record<Observed>({
     type: oneOf("observed"),
     at,
     process: string,
     stream: string,
     name: string,
-    token: nullable(whole),
+    token: nullable(integer),
   }),
   fault: record<Fault>({
     type: oneOf("fault"),
@@ -141,15 +149,15 @@ const TABLES: Readonly<Record<Exclude<HistoryEvent["type"], "answer">, AnyField>
     phase: oneOf("begin", "end", "once"),
   }),
 };
-const ANSWERED: Omit<Fields<Answered>, "answer"> = { type: oneOf("answer"), at, op: whole };
-/** One table for each kind of call. */
-const answeredTables = new Map<Call["kind"], Field<Answered>>();
+const ANSWERED: Omit<Fields<Answered>, "answer"> = { type: oneOf("answer"), at, op: integer };
+/** Cached codecs for `answer` events, by kind of call. */
+const answerCodecs = new Map<Call["kind"], Field<Answered>>();
 
-function answered(kind: Call["kind"]): Field<Answered> {
-  let table = answeredTables.get(kind);
+function answerCodec(kind: Call["kind"]): Field<Answered> {
+  let table = answerCodecs.get(kind);
   if (table === undefined) {
     table = record<Answered>({ ...ANSWERED, answer: answerField(kind) });
-    answeredTables.set(kind, table);
+    answerCodecs.set(kind, table);
   }
   return table;
 }
@@ -159,12 +167,12 @@ export class LineReader {
   #builder: HistoryBuilder | undefined;
   #line = 0;
 
-  /** Takes the next line. Errors: INVALID. */
+  /** Parses the next line. Throws INVALID. */
   push(line: string): void {
     this.#line++;
     if (line.trim() === "") return;
     const where = `line ${this.#line}`;
-    const json = parsed(line, where);
+    const json = parseJson(line, where);
     if (this.#builder === undefined) {
       this.#builder = new HistoryBuilder(readHeader(json, where));
       return;
@@ -176,51 +184,59 @@ export class LineReader {
     const given = objectOf(json, where);
     const type = given["type"];
     if (type === "answer") {
-      const call = builder.callOf(whole.read(given["op"], `${where}.op`));
+      const call = builder.callOf(integer.read(given["op"], `${where}.op`));
       if (call === undefined)
-        throw refusal(where, `is of operation ${String(given["op"])}, which is not under way`);
-      return answered(call.kind).read(given, where);
+        throw invalidHistory(
+          where,
+          `refers to operation ${String(given["op"])}, which is not pending`,
+        );
+      return answerCodec(call.kind).read(given, where);
     }
     if (typeof type !== "string" || !Object.hasOwn(TABLES, type))
-      throw refusal(`${where}.type`, `is ${brief(type)}, which is no type of event`);
+      throw invalidHistory(`${where}.type`, `is ${describeJson(type)}, which is not an event type`);
     const table = TABLES[type as keyof typeof TABLES] as unknown as Field<HistoryEvent>;
     return table.read(given, where);
   }
 
-  /** What was read. Errors: INVALID if there was no header. */
+  /** Returns the parsed history. Throws INVALID if there was no header. */
   end(): History {
-    if (this.#builder === undefined) throw refusal("history", "is empty");
+    if (this.#builder === undefined) throw invalidHistory("history", "is empty");
     return this.#builder.build();
   }
 }
 
-function parsed(line: string, where: string): unknown {
+function parseJson(line: string, where: string): unknown {
   try {
     return JSON.parse(line) as unknown;
   } catch {
-    throw refusal(where, "is not JSON");
+    throw invalidHistory(where, "is not JSON");
   }
 }
 
 function readHeader(json: unknown, where: string): Header {
   if (objectOf(json, where)["quorate"] !== "history")
-    throw refusal(where, 'is not a header: {"quorate":"history","version":1}');
+    throw invalidHistory(where, 'is not a header: {"quorate":"history","version":1}');
   const { version, unit, since, scope, marginMs } = header.read(json, where);
   if (version !== VERSION)
-    throw refusal(`${where}.version`, `is ${version}; this program reads version ${VERSION}`);
+    throw invalidHistory(
+      `${where}.version`,
+      `is ${version}; this program reads version ${VERSION}`,
+    );
   return { unitMs: UNITS[unit], since, scope, marginMs };
 }
 
-/** The line of a header. */
+/** Formats the header line. */
 export function headerLine({ unitMs, since, scope, marginMs }: Header): string {
   const unit = (Object.keys(UNITS) as (keyof typeof UNITS)[]).find((u) => UNITS[u] === unitMs);
-  if (unit === undefined) throw refusal("header", `has a unit of ${unitMs} ms`);
+  if (unit === undefined) throw invalidHistory("header", `has an unsupported unit of ${unitMs} ms`);
   return JSON.stringify(
     header.write({ quorate: "history", version: VERSION, unit, since, scope, marginMs }),
   );
 }
 
-/** The lines of events; `callKinds` remembers what answers are of, over calls of this function. */
+/**
+ * Formats events as lines. Remembers the kind of each pending call in order to encode its result.
+ */
 export class LineWriter {
   readonly #kinds = new Map<number, Call["kind"]>();
 
@@ -232,21 +248,21 @@ export class LineWriter {
     if (event.type === "invoke") this.#kinds.set(event.op, event.call.kind);
     if (event.type !== "answer") return TABLES[event.type];
     const kind = this.#kinds.get(event.op);
-    if (kind === undefined) throw refusal(`operation ${event.op}`, "was not invoked");
+    if (kind === undefined) throw invalidHistory(`operation ${event.op}`, "was not invoked");
     this.#kinds.delete(event.op);
-    return answered(kind);
+    return answerCodec(kind);
   }
 }
 
-/** A whole history as text. */
-export function written(events: Iterable<HistoryEvent>, given: Header): string {
+/** Formats a complete history as JSON lines. */
+export function formatHistory(events: Iterable<HistoryEvent>, given: Header): string {
   const writer = new LineWriter();
   let out = `${headerLine(given)}\n`;
   for (const event of events) out += `${writer.line(event)}\n`;
   return out;
 }
 
-/** A whole history from text. Errors: INVALID. */
+/** Parses a complete history from JSON lines. Throws INVALID. */
 export function readLines(text: string): History {
   const reader = new LineReader();
   for (const line of text.split("\n")) reader.push(line);

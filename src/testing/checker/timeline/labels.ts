@@ -1,12 +1,12 @@
-/** What a bar says: a few words in it, everything in its tooltip. Nothing here is escaped yet. */
+/** Labels and tooltips for the bars of a timeline. The caller must escape them for HTML. */
 import { printable } from "../../../base/bytes.ts";
 import type { Acquired, AnswerOf, Call, Released } from "../history/calls.ts";
 import type { Operation } from "../history/history.ts";
 
 const DETAILS_MAX = 700;
 
-/** A call in a few words. */
-export function callWords(call: Call): string {
+/** Returns a short label for a call. */
+export function callLabel(call: Call): string {
   switch (call.kind) {
     case "put":
       return `put ${printable(call.key)}=${printable(call.value)}`;
@@ -43,8 +43,8 @@ export function callWords(call: Call): string {
   }
 }
 
-/** What it came to. */
-export function outcomeWords({ call, outcome }: Operation): string {
+/** Returns a short label for an operation's outcome. */
+export function outcomeLabel({ call, outcome }: Operation): string {
   if (outcome.kind !== "answer")
     return outcome.code ?? (outcome.kind === "definite" ? "failed" : "?");
   const { answer } = outcome;
@@ -84,8 +84,11 @@ export function outcomeWords({ call, outcome }: Operation): string {
   }
 }
 
-/** Whether the answer was a "no". */
-export function saidNo({ outcome }: Operation): boolean {
+/**
+ * Reports whether the operation returned a negative result, such as a refused lock or a failed
+ * `cas`.
+ */
+export function isNegativeResult({ outcome }: Operation): boolean {
   if (outcome.kind !== "answer") return false;
   const { answer } = outcome;
   return (
@@ -96,18 +99,20 @@ export function saidNo({ outcome }: Operation): boolean {
   );
 }
 
-/** Everything that is known of an operation. */
+/** Returns the tooltip of an operation. */
 export function details(operation: Operation): string {
   const { id, process, call, outcome, invokedAt, returnedAt } = operation;
   const end = Number.isFinite(returnedAt)
     ? `returned at ${returnedAt.toFixed(3)} ms`
     : "no known end";
-  const came =
-    outcome.kind === "answer" ? written(outcome.answer) : `${outcome.kind} ${outcome.code ?? ""}`;
-  return `${call.kind} ${id} of ${process}\ninvoked at ${invokedAt.toFixed(3)} ms, ${end}\n${written(call)}\n→ ${came}`;
+  const result =
+    outcome.kind === "answer"
+      ? formatJson(outcome.answer)
+      : `${outcome.kind} ${outcome.code ?? ""}`;
+  return `${call.kind} ${id} of ${process}\ninvoked at ${invokedAt.toFixed(3)} ms, ${end}\n${formatJson(call)}\n→ ${result}`;
 }
 
-function written(value: object): string {
+function formatJson(value: object): string {
   const text = JSON.stringify(value, (_, each: unknown) =>
     typeof each === "bigint" ? BigInt.asUintN(64, each).toString(16) : each,
   );

@@ -1,21 +1,24 @@
 /**
- * Where everything stands on a timeline: a window around the failure, a column for each event in it, rows for what overlaps.
+ * Lays out a timeline. Picks a window around the violation, gives each event in it a column, and
+ * puts overlapping operations in separate rows.
  *
- * Invariants: I1 at most `OPERATIONS_MAX` operations are shown, those nearest to the failure. I2 columns are in the order of
- * events, not to scale: what matters is what was before what. I3 no two bars of a row overlap.
+ * Invariants:
+ * - I1 The window covers at most `OPERATIONS_MAX` invocations, those nearest to the violation.
+ * - I2 Columns show the order of events and are not to scale.
+ * - I3 No two bars in a row overlap.
  */
-import type { Fault, History, Operation, Placed, WatchStream } from "../history/history.ts";
+import type { Fault, History, Operation, Indexed, WatchStream } from "../history/history.ts";
 
 export const OPERATIONS_MAX = 2_000;
-/** Of the window so much is behind the failure. */
-const BEHIND = 0.25;
+/** The fraction of the window that comes after the violation. */
+const FRACTION_AFTER = 0.25;
 
 /** A bar from one column to another. */
 export interface Bar {
   readonly operation: Operation;
   readonly from: number;
   readonly to: number;
-  /** It goes on beyond `to`, nobody knows how long. */
+  /** Whether the operation continues past `to` for an unknown time. */
   readonly open: boolean;
 }
 export interface Mark {
@@ -37,7 +40,7 @@ export interface Band {
 export interface Layout {
   readonly lanes: readonly Lane[];
   readonly bands: readonly Band[];
-  /** Column and time of some events, for the axis. */
+  /** The labels of the time axis. */
   readonly ticks: readonly { readonly column: number; readonly at: number }[];
   readonly columns: number;
   readonly failure: number | undefined;
@@ -47,7 +50,10 @@ export interface Layout {
 
 const TICKS = 8;
 
-/** Lays out the history around the event at `failure`, by default around its end; lanes named `first` on top. */
+/**
+ * Lays out the history around the event index `failure`, by default around the end. The lanes named
+ * in `first` go on top.
+ */
 export function layout(
   history: History,
   failure: number | undefined,
@@ -81,7 +87,7 @@ interface Window {
   readonly to: number;
 }
 
-/** Where an operation stops being drawn. */
+/** Returns the event index at which the operation's bar ends. */
 function drawnTo(operation: Operation): number {
   return Number.isFinite(operation.returned)
     ? operation.returned
@@ -92,16 +98,16 @@ function overlaps(operation: Operation, { from, to }: Window): boolean {
   return operation.invoked <= to && drawnTo(operation) >= from;
 }
 
-/** From so many invocations in front of the failure to so many behind it. */
+/** Returns a window of at most `OPERATIONS_MAX` invocations around `failure`. */
 function windowOf({ operations, events }: History, failure: number): Window {
   if (operations.length <= OPERATIONS_MAX) return { from: 0, to: events };
   const near = operations.findIndex(({ invoked }) => invoked > failure);
   const middle = near < 0 ? operations.length : near;
-  const wanted = Math.min(operations.length, middle + Math.floor(OPERATIONS_MAX * BEHIND));
+  const wanted = Math.min(operations.length, middle + Math.floor(OPERATIONS_MAX * FRACTION_AFTER));
   const first = Math.max(0, wanted - OPERATIONS_MAX);
   const last = Math.min(operations.length, first + OPERATIONS_MAX);
   const to = last === operations.length ? events : (operations[last]?.invoked ?? events) - 1;
-  // What is still under way from before would be more than there is room for.
+  // The window does not extend back to older pending operations, because it could grow too large.
   return { from: operations[first]?.invoked ?? 0, to };
 }
 
@@ -112,8 +118,8 @@ function columnsOf(
 ): ReadonlyMap<number, number> {
   const places = [
     ...chosen.flatMap((each) => [each.invoked, drawnTo(each)]),
-    ...history.watches.flatMap(({ asked, stands, batches, ended }) =>
-      [asked, stands, ...batches, ended].flatMap((each) => each?.place ?? []),
+    ...history.watches.flatMap(({ requested, confirmed, batches, ended }) =>
+      [requested, confirmed, ...batches, ended].flatMap((each) => each?.place ?? []),
     ),
     ...[history.losses, history.observations, history.states, history.faults].flatMap((all) =>
       all.map(({ place }) => place),
@@ -124,14 +130,14 @@ function columnsOf(
 }
 
 function bandsOf(
-  faults: readonly Placed<Fault>[],
+  faults: readonly Indexed<Fault>[],
   { from, to }: Window,
   column: (place: number) => number,
   end: number,
 ): readonly Band[] {
-  const open = new Map<string, Placed<Fault>>();
+  const open = new Map<string, Indexed<Fault>>();
   const bands: Band[] = [];
-  const add = (begin: Placed<Fault>, last: number): void => {
+  const add = (begin: Indexed<Fault>, last: number): void => {
     if (begin.place > to || last < from) return;
     bands.push({ what: begin.what, from: column(begin.place), to: last > to ? end : column(last) });
   };
@@ -174,7 +180,7 @@ function lanesOf(
   }));
 }
 
-/** `c2` is in front of `c10`. */
+/** Compares names in natural order, so that `c2` sorts before `c10`. */
 function byName(a: string, b: string): number {
   const [left, right] = [a, b].map((name) =>
     name.replaceAll(/\d+/g, (digits) => digits.padStart(8, "0")),
@@ -220,7 +226,7 @@ function marksOf(
       place,
       "observed",
       String(token ?? "–"),
-      `${process} saw that ${name} is owned with token ${token ?? "none"}`,
+      `${process} observed the leader of ${name}: token ${token ?? "none"}`,
     );
   for (const { member, place, revision, hash } of states)
     put(
@@ -234,18 +240,18 @@ function marksOf(
 }
 
 function putWatch(
-  { asked, stands, batches, ended }: WatchStream,
+  { requested, confirmed, batches, ended }: WatchStream,
   put: (lane: string, place: number, kind: Mark["kind"], label: string, details: string) => void,
 ): void {
-  const lane = `watch ${asked.watch}`;
-  const from = asked.from === undefined ? "from now on" : `from revision ${asked.from}`;
-  put(lane, asked.place, "stands", "▷", `${lane} of ${asked.process}, asked for ${from}`);
-  if (stands !== undefined)
-    put(lane, stands.place, "stands", "▶", `stands at revision ${stands.revision}`);
+  const lane = `watch ${requested.watch}`;
+  const from = requested.from === undefined ? "from now on" : `from revision ${requested.from}`;
+  put(lane, requested.place, "stands", "▷", `${lane} of ${requested.process}, requested ${from}`);
+  if (confirmed !== undefined)
+    put(lane, confirmed.place, "stands", "▶", `confirmed at revision ${confirmed.revision}`);
   for (const { place, revision, events } of batches) {
-    const told = events.map(({ kind, kv }) => `${kind} ${kv.key} @${kv.modRevision} ${kv.value}`);
+    const lines = events.map(({ kind, kv }) => `${kind} ${kv.key} @${kv.modRevision} ${kv.value}`);
     const label = events.length === 0 ? "·" : String(events.length);
-    put(lane, place, "batch", label, [`up to revision ${revision}`, ...told].join("\n"));
+    put(lane, place, "batch", label, [`up to revision ${revision}`, ...lines].join("\n"));
   }
   if (ended !== undefined) put(lane, ended.place, "ended", "■", `ended: ${ended.code ?? "closed"}`);
 }

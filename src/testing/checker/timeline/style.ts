@@ -1,4 +1,4 @@
-/** The look of a timeline: one style sheet, light and dark, no assets from elsewhere. */
+/** The timeline's style sheet. It has a light and a dark theme and loads no external assets. */
 export const STYLE = `
 :root { color-scheme: light dark; --ground: #fbfbf9; --card: #fff; --ink: #1d2433; --soft: #667085; --line: #e4e5e0;
   --ok: #2f7d6d; --ok-ground: #dcefe9; --no: #56648a; --no-ground: #e3e7f3; --maybe: #a15c00; --maybe-ground: #fdebc8;

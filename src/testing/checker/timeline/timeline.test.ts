@@ -1,4 +1,7 @@
-/** The page: it needs nothing else, escapes everything, marks the failure, and stays small. */
+/**
+ * Tests that the timeline page is self-contained, escapes its input, marks the violation and stays
+ * small.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "../../../base/prng.ts";
@@ -10,15 +13,15 @@ import { validHistory } from "../../../../test/support/workload/workload.ts";
 import { layout, OPERATIONS_MAX } from "./layout.ts";
 import { timeline } from "./timeline.ts";
 
-function spoilt(name: string, seed: number, calls: number): History {
+function mutatedHistory(name: string, seed: number, calls: number): History {
   const mutation = MUTATIONS.find((each) => each.name === name);
   const events = mutation?.apply(validHistory({ seed, calls }), prng(seed));
   assert.ok(events !== undefined);
   return historyOf(events);
 }
 
-test("[HIST-TIMELINE] the operation that has no place is marked, and linked from what is said of it", () => {
-  const history = spoilt("a read of a value that nobody wrote", 8, 10);
+test("[HIST-TIMELINE] the offending operation is highlighted, and the violation links to it", () => {
+  const history = mutatedHistory("a read of a value that nobody wrote", 8, 10);
   const report = check(history);
   const [violation] = report.verdicts.flatMap(({ violations }) => violations);
   const id = violation?.operations[0];
@@ -30,7 +33,7 @@ test("[HIST-TIMELINE] the operation that has no place is marked, and linked from
   for (const { id: each } of history.operations) assert.ok(page.includes(`id="op-${each}"`));
 });
 
-test("[HIST-TIMELINE] it loads nothing and escapes all that comes from the history", () => {
+test("[HIST-TIMELINE] the page loads no external assets and escapes all text from the history", () => {
   const evil = '"><script>alert(1)</script>&\u001b[2J';
   const events: HistoryEvent[] = [
     { type: "fault", at: 0, fault: "f", what: evil, phase: "begin" },
@@ -49,13 +52,13 @@ test("[HIST-TIMELINE] it loads nothing and escapes all that comes from the histo
   ];
   const history = historyOf(events);
   const page = timeline(history, check(history), evil);
-  assert.equal(page.match(/<script>/g)?.length, 1, "only its own");
+  assert.equal(page.match(/<script>/g)?.length, 1, "the page must contain only its own script");
   assert.doesNotMatch(page, /alert\(1\)<\/script>|\u001b/);
   assert.doesNotMatch(page, /(src|href)="(?!#)|url\(|@import/);
 });
 
-test("[HIST-TIMELINE] of a long history the operations around the failure are drawn", () => {
-  const history = spoilt("two owners at one time", 3, 900);
+test("[HIST-TIMELINE] for a long history, only the operations around the violation are drawn", () => {
+  const history = mutatedHistory("two owners at one time", 3, 900);
   const report = check(history, { only: ["lock"] });
   const place = report.verdicts[0]?.violations[0]?.place ?? 0;
   assert.ok(history.operations.length > 2 * OPERATIONS_MAX);
@@ -66,7 +69,7 @@ test("[HIST-TIMELINE] of a long history the operations around the failure are dr
   assert.ok(timeline(history, report, "long").length < 2 << 20);
 });
 
-test("[HIST-TIMELINE] bars of a row do not overlap, and every event has its column", () => {
+test("[HIST-TIMELINE] bars in a row do not overlap, and every process has a lane", () => {
   const history = historyOf(validHistory({ seed: 5, calls: 12, clients: 4 }));
   const { lanes, columns } = layout(history, undefined, new Set());
   for (const { name, rows } of lanes)

@@ -1,21 +1,24 @@
 /**
- * A history as one page of HTML: processes as lanes, operations as bars, the point of failure marked, faults as bands.
+ * Renders a history as an HTML page. Processes are lanes, operations are bars and faults are bands.
+ * The first violation is marked.
  *
- * Invariants: I1 the page needs nothing but itself. I2 all that comes from the history is escaped. I3 what a bar has no room
- * for is in its tooltip.
+ * Invariants:
+ * - I1 The page is self-contained.
+ * - I2 All text from the history is escaped.
+ * - I3 Details that do not fit in a bar are in its tooltip.
  */
 import type { Report } from "../check.ts";
 import type { Verdict, Violation } from "../verdict.ts";
 import type { History } from "../history/history.ts";
 import { type Band, type Bar, type Lane, layout, type Layout, type Mark } from "./layout.ts";
 import { STYLE } from "./style.ts";
-import { callWords, details, outcomeWords, saidNo } from "./labels.ts";
+import { callLabel, details, outcomeLabel, isNegativeResult } from "./labels.ts";
 
 const NAME_PX = 140;
 const ROW_PX = 25;
 const WIDE_PX = 34;
 const NARROW_PX = 18;
-/** Up to so many columns there is room for wide ones. */
+/** A timeline with more columns than this uses narrow columns. */
 const WIDE_COLUMNS = 400;
 
 const ENTITIES: Readonly<Record<string, string>> = {
@@ -25,26 +28,26 @@ const ENTITIES: Readonly<Record<string, string>> = {
   '"': "&quot;",
   "'": "&#39;",
 };
-/** Text of a history as text of HTML; control characters become visible. */
-function escaped(text: string): string {
+/** Escapes text for HTML and replaces control characters with a visible dot. */
+function escapeHtml(text: string): string {
   return text
     .replaceAll(/[&<>"']/g, (each) => ENTITIES[each] as string)
     .replaceAll(/[\0-\x08\x0b-\x1f\x7f]/g, "\u00b7");
 }
 
-/** The page. `name` is what the history is called. */
+/** Returns the HTML page, with `name` as its title. */
 export function timeline(history: History, report: Report, name: string): string {
   const violations = report.verdicts.flatMap((verdict) => verdict.violations);
   const [first] = violations.toSorted((a, b) => a.place - b.place);
-  const drawn = layout(history, first?.place, concerned(history, first));
+  const drawn = layout(history, first?.place, involvedLanes(history, first));
   const shown = new Set(
     drawn.lanes.flatMap(({ rows }) => rows.flat().map(({ operation }) => operation.id)),
   );
   const page = new Page(drawn, first);
   return `<!doctype html>
-<html lang="en"><head><meta charset="utf-8"><title>${escaped(name)}: ${report.result}</title>
+<html lang="en"><head><meta charset="utf-8"><title>${escapeHtml(name)}: ${report.result}</title>
 <meta name="viewport" content="width=device-width"><style>${STYLE}</style></head><body>
-<header><h1>${escaped(name)}<span class="badge ${report.result}">${report.result}</span></h1>
+<header><h1>${escapeHtml(name)}<span class="badge ${report.result}">${report.result}</span></h1>
 <p class="soft">${history.events} events, ${drawn.all} operations${drawn.shown < drawn.all ? `; the ${drawn.shown} nearest to the failure are drawn` : ""}. Columns are in the order of events, not to scale.</p>
 <table>${report.verdicts.map(verdictRow).join("\n")}</table>
 <ol>${violations.map((each) => violationItem(each, shown)).join("\n")}</ol></header>
@@ -57,31 +60,31 @@ ${page.body()}
 `;
 }
 
-/** Lanes that the first violation has to do with. */
-function concerned({ operations }: History, first: Violation | undefined): ReadonlySet<string> {
+/** Returns the names of the lanes involved in the first violation. */
+function involvedLanes({ operations }: History, first: Violation | undefined): ReadonlySet<string> {
   const ids = new Set(first?.operations);
   const processes = operations.flatMap(({ id, process }) => (ids.has(id) ? [process] : []));
   return new Set(first?.watch === undefined ? processes : [...processes, `watch ${first.watch}`]);
 }
 
 function verdictRow({ check, result, counts }: Verdict): string {
-  const told = Object.entries(counts).map(
+  const text = Object.entries(counts).map(
     ([what, count]) => `${count.toLocaleString("en")} ${what}`,
   );
-  return `<tr><td><b>${check}</b></td><td><span class="badge ${result}">${result}</span></td><td class="counts">${told.join(" · ")}</td></tr>`;
+  return `<tr><td><b>${check}</b></td><td><span class="badge ${result}">${result}</span></td><td class="counts">${text.join(" · ")}</td></tr>`;
 }
 
 function violationItem({ rule, what, operations }: Violation, shown: ReadonlySet<number>): string {
   const links = operations
     .filter((id) => shown.has(id))
     .map((id) => `<a href="#op-${id}">operation ${id}</a>`);
-  return `<li>${escaped(what)}.<br><code>${rule}</code> ${links.join(" ")}</li>`;
+  return `<li>${escapeHtml(what)}.<br><code>${rule}</code> ${links.join(" ")}</li>`;
 }
 
 const LEGEND = `<div class="legend">
-<span><i class="answer"></i>answered</span><span><i class="refused"></i>answered no</span>
-<span><i class="definite"></i>failed, certainly without effect</span><span><i class="indefinite"></i>outcome unknown: may happen at any time after</span>
-<span><i class="bad"></i>cannot be placed</span><span><i class="answer near"></i>has to do with it</span></div>`;
+<span><i class="answer"></i>succeeded</span><span><i class="refused"></i>negative result</span>
+<span><i class="definite"></i>failed without effect</span><span><i class="indefinite"></i>outcome unknown: may take effect at any later time</span>
+<span><i class="bad"></i>violates a rule</span><span><i class="answer near"></i>involved in the violation</span></div>`;
 
 class Page {
   readonly #drawn: Layout;
@@ -125,7 +128,7 @@ class Page {
 
   #band({ what, from, to }: Band): string {
     const width = Math.max(4, (to - from) * this.#column);
-    return `<div class="band" style="left:${this.#x(from)}px;width:${width}px"><span>${escaped(what)}</span></div>`;
+    return `<div class="band" style="left:${this.#x(from)}px;width:${width}px"><span>${escapeHtml(what)}</span></div>`;
   }
 
   #lane({ name, rows, marks }: Lane): string {
@@ -133,21 +136,21 @@ class Page {
       Math.max(1, rows.length + (marks.length > 0 && rows.length > 0 ? 1 : 0)) * ROW_PX + 6;
     const bars = rows.flatMap((row, at) => row.map((bar) => this.#bar(bar, at)));
     const top = rows.length * ROW_PX + 6;
-    return `<div class="lane" style="height:${height}px"><div class="name" title="${escaped(name)}">${escaped(name)}</div>${bars.join("")}${marks.map((mark) => this.#mark(mark, top, name)).join("")}</div>`;
+    return `<div class="lane" style="height:${height}px"><div class="name" title="${escapeHtml(name)}">${escapeHtml(name)}</div>${bars.join("")}${marks.map((mark) => this.#mark(mark, top, name)).join("")}</div>`;
   }
 
   #bar({ operation, from, to, open }: Bar, row: number): string {
     const { id, outcome } = operation;
-    const kind = saidNo(operation) ? "refused" : open ? "indefinite" : outcome.kind;
+    const kind = isNegativeResult(operation) ? "refused" : open ? "indefinite" : outcome.kind;
     const near = id === this.#bad ? " bad" : this.#near.has(id) ? " near" : "";
     const left = this.#x(from);
     const width = (to - from) * this.#column - 3;
-    const words = `${callWords(operation.call)} → ${outcomeWords(operation)}`;
-    return `<div class="bar ${kind}${near}" id="op-${id}" style="left:${left}px;top:${row * ROW_PX + 4}px;width:${width}px" title="${escaped(details(operation))}"><span>${escaped(words)}</span></div>`;
+    const words = `${callLabel(operation.call)} → ${outcomeLabel(operation)}`;
+    return `<div class="bar ${kind}${near}" id="op-${id}" style="left:${left}px;top:${row * ROW_PX + 4}px;width:${width}px" title="${escapeHtml(details(operation))}"><span>${escapeHtml(words)}</span></div>`;
   }
 
-  #mark({ column, kind, label, details: told }: Mark, top: number, lane: string): string {
+  #mark({ column, kind, label, details: text }: Mark, top: number, lane: string): string {
     const bad = lane === this.#watch && column === this.#drawn.failure ? " bad" : "";
-    return `<div class="mark ${kind}${bad}" style="left:${this.#x(column)}px;top:${top}px" title="${escaped(told)}">${escaped(label)}</div>`;
+    return `<div class="mark ${kind}${bad}" style="left:${this.#x(column)}px;top:${top}px" title="${escapeHtml(text)}">${escapeHtml(label)}</div>`;
   }
 }

@@ -122,7 +122,7 @@ export const calls = {
       outcome: "definite",
       object: /^server 127\.0\.0\.1:1$/,
       what: /ECONNREFUSED/,
-      remedy: /^Check that a Quorate server listens there\.$/,
+      remedy: /^Check that a Quorate server is listening at that address\.$/,
       exit: 3,
       provoke: (fixture) => printed(fixture.shell(), "quorate get a"),
     },
@@ -208,7 +208,7 @@ export const calls = {
       how: "more is written at once than may wait for the disk",
       outcome: "definite",
       object: /^log$/,
-      what: /bytes of changes wait for the disk$/,
+      what: /bytes of changes are waiting for the disk$/,
       remedy: /^Send less at a time/,
       exit: 3,
       provoke: async (fixture) => {
@@ -224,8 +224,8 @@ export const calls = {
       how: "more calls wait for a server that does not answer than a connection carries",
       outcome: "definite",
       object: /^quorate:\/\//,
-      what: /^has 163\d\d requests without an answer/,
-      remedy: /^Await answers before sending more\.$/,
+      what: /^has 163\d\d pending requests/,
+      remedy: /^Wait for pending calls to finish before you send more\.$/,
       exit: 3,
       provoke: async (fixture) => {
         const proxy = await fixture.proxy();
@@ -265,8 +265,8 @@ export const calls = {
       how: "the server that comes back has forgotten who sent the write that may have happened",
       outcome: "indefinite",
       object: /^caller [0-9a-f]+$/,
-      what: /whether command 2 has happened cannot be told$/,
-      remedy: /^Read the state, then decide/,
+      what: /command 2 may or may not have taken effect$/,
+      remedy: /^Read the state before you retry/,
       exit: 4,
       provoke: async (fixture) => {
         const proxy = await fixture.proxy();
@@ -298,7 +298,7 @@ export const calls = {
       how: "a server is asked while it shuts down",
       outcome: "definite",
       object: /^memory server$/,
-      remedy: /^Connect to another one/,
+      remedy: /^Connect to another server/,
       exit: 3,
       provoke: async (fixture) => {
         const { driver } = await fixture.server();

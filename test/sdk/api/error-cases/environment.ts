@@ -128,7 +128,7 @@ export const placeErrors = {
       how: "the url names a web server",
       outcome: "definite",
       object: /^server 127\.0\.0\.1:\d+$/,
-      what: /^answers in another protocol/,
+      what: /^replied in another protocol/,
       remedy: /^Check that a Quorate server listens there\.$/,
       exit: 3,
       provoke: async (fixture) => {
@@ -192,7 +192,7 @@ export const placeErrors = {
       outcome: "indefinite",
       object: /^node$/,
       what: /ENOSPC/,
-      remedy: /space, quota, disk; then start again\.$/,
+      remedy: /free space, quota and disk\. Then restart\.$/,
       exit: 4,
       provoke: async () => {
         const disk = new SimDisk({ random: prng(1) });
@@ -228,7 +228,7 @@ export const placeErrors = {
       how: "the data directory was written by a later version",
       outcome: "definite",
       object: /^identity\.json of /,
-      what: /^is of format 4, and this version reads formats 2 to 3$/,
+      what: /^has format 4, but this version reads formats 2 to 3$/,
       remedy: /^Run the version that wrote it, or a newer one; nothing here was changed\.$/,
       exit: 3,
       provoke: async (fixture) => {
@@ -246,7 +246,7 @@ export const placeErrors = {
       outcome: "definite",
       object: /^listen 127\.0\.0\.1:\d+$/,
       what: /^is taken by another process$/,
-      remedy: /--listen another port\.$/,
+      remedy: /--listen to another port\.$/,
       holder: /^a server that answers .*"quorate":/,
       exit: 3,
       provoke: async (fixture) => {
@@ -258,8 +258,8 @@ export const placeErrors = {
       how: "a server is to listen where something silent does",
       outcome: "definite",
       object: /^listen 127\.0\.0\.1:\d+$/,
-      remedy: /--listen another port\.$/,
-      holder: /^a process that does not say what it is$/,
+      remedy: /--listen to another port\.$/,
+      holder: /^an unknown process$/,
       exit: 3,
       provoke: async (fixture) => {
         const silent = createListener((socket) => fixture.later(() => socket.destroy()));

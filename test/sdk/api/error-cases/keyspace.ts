@@ -72,7 +72,7 @@ export const keyspaceErrors = {
       outcome: "definite",
       object: /^watch a$/,
       what: /have been compacted/,
-      remedy: /watch from the revision after it\.$/,
+      remedy: /watch from the next revision\.$/,
       exit: 3,
       provoke: async (fixture) => {
         const { keyspace } = (await fixture.connect()).commitment;
@@ -179,8 +179,8 @@ export const keyspaceErrors = {
       how: "a lease is granted by an id that is taken",
       outcome: "definite",
       object: /^lease 1000$/,
-      what: /^is granted already$/,
-      remedy: /revoke it first\.$/,
+      what: /^already exists$/,
+      remedy: /revoke the lease first\.$/,
       exit: 3,
       provoke: async (fixture) => {
         const shell = fixture.shell((await fixture.server()).url);
@@ -206,7 +206,7 @@ export const keyspaceErrors = {
       outcome: "definite",
       object: /^watch a$/,
       what: /^changes from revision \d+ on have been compacted, the oldest is \d+$/,
-      remedy: /watch from the revision after it\.$/,
+      remedy: /watch from the next revision\.$/,
       exit: 3,
       provoke: async (fixture) => {
         const { keyspace } = (await fixture.connect()).commitment;

@@ -36,7 +36,7 @@ export const userErrors = {
       how: "users are enabled and a client says nothing of who it is",
       outcome: "definite",
       object: /^client$/,
-      what: /says of none who it is/,
+      what: /no credentials were sent/,
       remedy: /^Give a user and password\.$/,
       exit: 3,
       provoke: async (fixture) => {
@@ -52,7 +52,7 @@ export const userErrors = {
       outcome: "definite",
       object: /^key a$/,
       what: /^may not be read by user ann$/,
-      remedy: /^Grant one of the user's roles/,
+      remedy: /^Grant the missing permission to one of the user's roles/,
       exit: 3,
       provoke: async (fixture) => {
         const { driver } = await guarded(fixture);
@@ -67,7 +67,7 @@ export const userErrors = {
       outcome: "definite",
       object: /^client$/,
       what: /have changed since/,
-      remedy: /^Ask again;/,
+      remedy: /^Retry\. If that fails/,
       exit: 3,
       provoke: async (fixture) => {
         const { driver } = await guarded(fixture);
@@ -82,7 +82,7 @@ export const userErrors = {
       how: "users are to be enabled without a root",
       outcome: "definite",
       object: /^users$/,
-      what: /without a user root$/,
+      what: /without the user root$/,
       remedy: /^Add the user root first\.$/,
       exit: 3,
       provoke: async (fixture) => {

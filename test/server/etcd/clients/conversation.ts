@@ -1,18 +1,18 @@
-/** A conversation of the npm package `etcd3` with a server; what it was told, with revisions as differences. */
+/** A fixed sequence of calls that uses the npm package `etcd3`. */
 import { Etcd3 } from "etcd3";
 
-/** Told in order. */
-export async function converse(endpoint: string): Promise<readonly unknown[]> {
+/** Runs the calls and returns their results in order. Revisions are relative to the first put. */
+export async function runScenario(endpoint: string): Promise<readonly unknown[]> {
   const client = new Etcd3({ hosts: `http://${endpoint}` });
-  const told: unknown[] = [];
+  const results: unknown[] = [];
   try {
     const put = await client.put("js/a").value("1");
     const first = Number(put.header.revision);
-    told.push(["get", await client.get("js/a").string(), await client.get("js/none").string()]);
+    results.push(["get", await client.get("js/a").string(), await client.get("js/none").string()]);
     await client.put("js/b").value("2");
-    told.push(["all", await client.getAll().prefix("js/").sort("Key", "Descend").strings()]);
-    told.push(["keys", await client.getAll().prefix("js/").keys()]);
-    told.push(["count", await client.getAll().prefix("js/").count()]);
+    results.push(["all", await client.getAll().prefix("js/").sort("Key", "Descend").strings()]);
+    results.push(["keys", await client.getAll().prefix("js/").keys()]);
+    results.push(["count", await client.getAll().prefix("js/").count()]);
 
     const txn = await client
       .if("js/a", "Value", "==", "1")
@@ -20,7 +20,7 @@ export async function converse(endpoint: string): Promise<readonly unknown[]> {
       .then(client.put("js/c").value("3"), client.get("js/c"))
       .else(client.delete().key("js/a"))
       .commit();
-    told.push([
+    results.push([
       "transaction",
       txn.succeeded,
       txn.responses.length,
@@ -31,41 +31,41 @@ export async function converse(endpoint: string): Promise<readonly unknown[]> {
       .then()
       .else(client.get("js/a"))
       .commit();
-    told.push(["failed transaction", refused.succeeded, refused.responses.length]);
+    results.push(["failed transaction", refused.succeeded, refused.responses.length]);
 
     const lease = client.lease(20, { autoKeepAlive: false });
     await lease.put("js/leased").value("5");
     await lease.keepaliveOnce();
-    told.push(["leased", await client.get("js/leased").string()]);
+    results.push(["leased", await client.get("js/leased").string()]);
     await lease.revoke();
-    told.push(["revoked", await client.get("js/leased").string()]);
+    results.push(["revoked", await client.get("js/leased").string()]);
 
-    told.push(["watch", await watched(client)]);
-    told.push(["lock", await locked(client)]);
-    told.push(["election", await elected(client)]);
+    results.push(["watch", await runWatch(client)]);
+    results.push(["lock", await runLock(client)]);
+    results.push(["election", await runElection(client)]);
     const gone = await client.delete().prefix("js/");
-    told.push(["delete", gone.deleted, await client.getAll().prefix("js/").count()]);
+    results.push(["delete", gone.deleted, await client.getAll().prefix("js/").count()]);
     const missing = await client.getAll().prefix("js/").revision(first).strings();
-    told.push(["past", missing]);
+    results.push(["past", missing]);
   } finally {
     client.close();
   }
-  return told;
+  return results;
 }
 
-async function watched(client: Etcd3): Promise<readonly unknown[]> {
+async function runWatch(client: Etcd3): Promise<readonly unknown[]> {
   const seen: unknown[] = [];
   const watcher = await client.watch().prefix("js/w/").withPreviousKV().create();
   const enough = new Promise<void>((resolve) => {
-    const heard = (kind: string, key: string, value: string, before: string | undefined): void => {
+    const record = (kind: string, key: string, value: string, before: string | undefined): void => {
       seen.push([kind, key, value, before]);
       if (seen.length === 3) resolve();
     };
     watcher.on("put", (kv, previous) =>
-      heard("put", kv.key.toString(), kv.value.toString(), previous?.value.toString()),
+      record("put", kv.key.toString(), kv.value.toString(), previous?.value.toString()),
     );
     watcher.on("delete", (kv, previous) =>
-      heard("delete", kv.key.toString(), kv.value.toString(), previous?.value.toString()),
+      record("delete", kv.key.toString(), kv.value.toString(), previous?.value.toString()),
     );
   });
   await client.put("js/w/1").value("a");
@@ -76,8 +76,8 @@ async function watched(client: Etcd3): Promise<readonly unknown[]> {
   return seen;
 }
 
-/** One owns, another is refused until it has let go. */
-async function locked(client: Etcd3): Promise<readonly unknown[]> {
+/** Tries to acquire a lock while it is held, and again after it is released. */
+async function runLock(client: Etcd3): Promise<readonly unknown[]> {
   const lock = client.lock("js");
   await lock.acquire();
   const second = await client
@@ -94,7 +94,7 @@ async function locked(client: Etcd3): Promise<readonly unknown[]> {
   return [second, "acquired after release"];
 }
 
-async function elected(client: Etcd3): Promise<readonly unknown[]> {
+async function runElection(client: Etcd3): Promise<readonly unknown[]> {
   const election = client.election("js-chief", 10);
   const campaign = election.campaign("me");
   await new Promise<void>((resolve) => campaign.once("elected", () => resolve()));

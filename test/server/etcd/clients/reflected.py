@@ -1,5 +1,5 @@
-"""A client that knows nothing but reflection: it asks for the descriptors, lets Debian's protobuf check them, makes its
-messages of them and calls. What it was told goes out as JSON lines."""
+"""A client that uses only reflection. It fetches the descriptors, validates them with Debian's protobuf,
+builds messages from them and makes calls. It prints the results as JSON lines."""
 import json
 import sys
 
@@ -11,7 +11,7 @@ version = sys.argv[2]
 home = "grpc.reflection." + version
 
 
-def tell(what, *values):
+def report(what, *values):
     print(json.dumps([what, *values]))
 
 
@@ -26,7 +26,7 @@ def varint(data, at):
 
 
 def fields(data):
-    """The fields of a message whose descriptor is not known yet."""
+    """Yields the fields of a message whose descriptor is not known yet."""
     at = 0
     while at < len(data):
         tag, at = varint(data, at)
@@ -36,17 +36,17 @@ def fields(data):
         at += length
 
 
-# `file_containing_symbol`, by hand: the messages of reflection are not known either.
+# Encode `file_containing_symbol` by hand, because reflection's own descriptors are not known yet.
 symbol = (home + ".ServerReflection").encode()
 path = f"/{home}.ServerReflection/ServerReflectionInfo"
 raw = channel.stream_stream(path, request_serializer=None, response_deserializer=None)
-[answer] = raw(iter([bytes([4 << 3 | 2, len(symbol)]) + symbol]), timeout=10)
+[reply] = raw(iter([bytes([4 << 3 | 2, len(symbol)]) + symbol]), timeout=10)
 pool = descriptor_pool.DescriptorPool()
-[files] = [data for number, data in fields(answer) if number == 4]
+[files] = [data for number, data in fields(reply) if number == 4]
 
 
 def add(descriptors):
-    """Adds files that are not there yet; what a file needs comes after it."""
+    """Adds new files to the pool in reverse order, because a reply lists dependencies last."""
     for each in reversed(list(descriptors)):
         file = descriptor_pb2.FileDescriptorProto.FromString(each)
         try:
@@ -65,20 +65,20 @@ def message(name):
 
 Request = message(home + ".ServerReflectionRequest")
 Response = message(home + ".ServerReflectionResponse")
-ask = channel.stream_stream(path, Request.SerializeToString, Response.FromString)
+reflection_stream = channel.stream_stream(path, Request.SerializeToString, Response.FromString)
 
 
-def asked(*requests):
-    return list(ask(iter(requests), timeout=10))
+def reflect(*requests):
+    return list(reflection_stream(iter(requests), timeout=10))
 
 
-[listed] = asked(Request(list_services=""))
+[listed] = reflect(Request(list_services=""))
 services = [each.name for each in listed.list_services_response.service]
-tell("services", services)
-for each in asked(*[Request(file_containing_symbol=name) for name in services]):
+report("services", services)
+for each in reflect(*[Request(file_containing_symbol=name) for name in services]):
     add(each.file_descriptor_response.file_descriptor_proto)
 for name in services:
-    tell("methods", name, [each.name for each in pool.FindServiceByName(name).methods])
+    report("methods", name, [each.name for each in pool.FindServiceByName(name).methods])
 
 
 def call(service, method, **values):
@@ -90,14 +90,14 @@ def call(service, method, **values):
 
 KV = "etcdserverpb.KV"
 key = version.encode()
-tell("put", call(KV, "Put", key=key, value=b"1").header.revision > 1)
+report("put", call(KV, "Put", key=key, value=b"1").header.revision > 1)
 [kv] = call(KV, "Range", key=key).kvs
-tell("range", kv.key.decode(), kv.value.decode(), kv.version)
+report("range", kv.key.decode(), kv.value.decode(), kv.version)
 Op, Compare = message("etcdserverpb.RequestOp"), message("etcdserverpb.Compare")
 put = Op()
 put.request_put.key, put.request_put.value = key, b"2"
 done = call(KV, "Txn", compare=[Compare(target="VERSION", version=1, key=key)], success=[put])
-tell("txn", done.succeeded, [each.WhichOneof("response") for each in done.responses])
-tell("status", call("etcdserverpb.Maintenance", "Status").version)
-[missing] = asked(Request(file_containing_symbol="etcdserverpb.Nothing"))
-tell("missing", missing.error_response.error_code, missing.original_request.file_containing_symbol)
+report("txn", done.succeeded, [each.WhichOneof("response") for each in done.responses])
+report("status", call("etcdserverpb.Maintenance", "Status").version)
+[missing] = reflect(Request(file_containing_symbol="etcdserverpb.Nothing"))
+report("missing", missing.error_response.error_code, missing.original_request.file_containing_symbol)

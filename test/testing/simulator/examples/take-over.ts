@@ -8,13 +8,13 @@ export async function takeOver(): Promise<void> {
   const [a, b] = [await world.another("a"), await world.another("b")];
   const first = await a.q.lock("report").acquire();
   const waiting = b.q.lock("report").acquire();
-  a.pause(60_000); // a SIGSTOP, a long garbage collection, a laptop that sleeps
+  a.pause(60_000); // like SIGSTOP, a long garbage collection or a sleeping laptop
 
-  const second = await clock.runUntil(waiting); // time passes until b owns it
+  const second = await clock.runUntil(waiting); // time passes until b holds the lock
   assert.ok(clock.elapsedMs >= 10_000 && clock.elapsedMs <= 12_000); // a's lease was 10 s
   assert.ok(second.token > first.token);
 
-  await clock.advance(60_000); // a goes on, and finds out
+  await clock.advance(60_000); // a resumes and notices that it lost the lock
   assert.equal(first.signal.aborted, true);
   assert.equal(second.signal.aborted, false);
 }
