@@ -20,7 +20,7 @@ export function readThenWrite(kv: Kv): Rides {
     (await kv.get(`ride/${ride}`))?.value;
   const free: Rides["decline"] = async (ride, driver) => {
     if ((await rideOf(driver)) === ride) await kv.delete(`driver/${driver}`);
-    return { ok: true };
+    return { ok: true, duplicate: false };
   };
   return {
     async offer(ride, { to, respondMs }) {
@@ -35,7 +35,7 @@ export function readThenWrite(kv: Kv): Rides {
       const taker = await driverOf(ride);
       return taker === undefined
         ? { ok: false, reason: "nobody", why: "nobody accepted" }
-        : { ok: true, taker };
+        : { ok: true, duplicate: false, taker };
     },
     async *offersFor(driver, { signal }) {
       for (; !signal.aborted; await sleep(POLL_MS)) {
@@ -47,7 +47,7 @@ export function readThenWrite(kv: Kv): Rides {
       if ((await rideOf(driver)) !== ride || ((await driverOf(ride)) ?? driver) !== driver)
         return { ok: false, reason: "expired", why: "too late" };
       await kv.put(`ride/${ride}`, driver);
-      return { ok: true };
+      return { ok: true, duplicate: false };
     },
     decline: free,
     complete: free,

@@ -9,7 +9,7 @@ const { PORT, OUTSIDE, PASS, UNSAFE } = process.env;
 const q = await connect();
 // The simulated crowd lives fast: it has 2 s to pay. A real shop would give 10 minutes.
 const concert = q.inventory(define.inventory("concert", { holdMs: 2_000, perCustomer: 4 }));
-const room = q.waitingRoom("concert", { admit: "60/s", inside: 500, keepMs: 20_000 });
+const room = q.waitingRoom("concert", { admit: "60/s", inside: 500, stayMs: 20_000 });
 const seats = UNSAFE === undefined ? concert : readThenWrite(q, 2_000);
 // The same stock under another policy: more time, and no limit.
 const boxOffice =
@@ -37,7 +37,7 @@ app.use(["/enter", "/hold"], (request, response, next) =>
 );
 app.post("/enter", (_request, response) => response.json({ ok: true }));
 app.post("/leave", async (request, response) => {
-  response.json({ ok: await room.leave(bodyOf(request).customer) });
+  response.json(await room.leave(bodyOf(request).customer));
 });
 app.post("/hold", async (request, response) => {
   const { customer, pass, seats: wanted } = bodyOf(request);

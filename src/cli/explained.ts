@@ -82,12 +82,12 @@ function scheduleFacts(schedule: Explained & { readonly primitive: "schedule" })
     times && "everyMs" in times && `every ${times.everyMs} ms`,
     times && "at" in times && `once at ${at(times.at)}`,
     queue && `adds to queue ${queue}`,
-    paused ? "paused" : `next ${at(next[0] ?? "none")}`,
+    paused ? "paused" : `next ${at(next[0]?.plannedAt ?? "none")}`,
     running && `${running.by} runs ${at(running.plannedAt)}, attempt ${running.attempt}`,
     last && `last ${at(last.plannedAt)} ${last.ok ? "done" : `failed: ${last.error}`}`,
     added && `last job ${added.id}`,
-    skipped && `skipped ${at(skipped.from)} to ${at(skipped.to)} (${skipped.why})`,
-    backfill && `backfill ${at(backfill.reached ?? backfill.from)} to ${at(backfill.to)}`,
+    skipped && `skipped ${at(skipped.firstAt)} to ${at(skipped.lastAt)} (${skipped.why})`,
+    backfill && `backfill ${at(backfill.reachedAt ?? backfill.firstAt)} to ${at(backfill.lastAt)}`,
   ];
   return facts.filter(Boolean).join("; ");
 }

@@ -21,8 +21,8 @@ export { queue } from "../mechanisms/assignment/queue/queue.ts";
 export type {
   Added,
   AddOptions,
+  Cancelled,
   JobResult,
-  ListOptions,
   QueueHandle,
   QueueSummary,
   Retried,

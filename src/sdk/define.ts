@@ -1,10 +1,10 @@
-/** `define`: what a user writes once about a queue, a topic or an inventory, as a plain value without a connection. */
+/** `define`: what a user writes once about a queue, an outbox or an inventory, as a plain value without a connection. */
 import { defineQueue } from "../mechanisms/assignment/queue/definition.ts";
 import { defineInventory } from "../mechanisms/selection/inventory/definition.ts";
-import { defineTopic } from "../mechanisms/suppression/outbox/topic.ts";
+import { defineOutbox } from "../mechanisms/suppression/outbox/definition.ts";
 
 export const define: {
   readonly queue: typeof defineQueue;
   readonly inventory: typeof defineInventory;
-  readonly topic: typeof defineTopic;
-} = { queue: defineQueue, inventory: defineInventory, topic: defineTopic };
+  readonly outbox: typeof defineOutbox;
+} = { queue: defineQueue, inventory: defineInventory, outbox: defineOutbox };

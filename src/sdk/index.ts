@@ -22,3 +22,7 @@ export type {
   KvChange,
   Kv,
 } from "../mechanisms/kv/kv.ts";
+export type { RetryOptions } from "../contract/retry-options.ts";
+export type { Listed, ListOptions } from "../mechanisms/kit/list.ts";
+export type { Accepted, Deleted } from "../mechanisms/kit/results.ts";
+export type { When } from "../mechanisms/kit/when.ts";

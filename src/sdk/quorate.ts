@@ -3,7 +3,6 @@
  * holds nothing.
  */
 import type { Bytes } from "../base/bytes.ts";
-import { fail } from "../base/errors.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
 import type { Keyspace, WireState } from "../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
@@ -15,10 +14,13 @@ import type { LimitOptions } from "../mechanisms/aggregation/limit/policy.ts";
 import type { ScheduleOptions } from "../mechanisms/assignment/schedule/plan.ts";
 import type { ScheduleHandle } from "../mechanisms/assignment/schedule/schedule.ts";
 import { schedule } from "../mechanisms/assignment/schedule/schedule.ts";
-import type { QueueDefinition } from "../mechanisms/assignment/queue/definition.ts";
+import type { QueueDefinition, QueueOptions } from "../mechanisms/assignment/queue/definition.ts";
 import type { QueueHandle } from "../mechanisms/assignment/queue/queue.ts";
 import { queue } from "../mechanisms/assignment/queue/queue.ts";
-import type { InventoryDefinition } from "../mechanisms/selection/inventory/definition.ts";
+import type {
+  InventoryDefinition,
+  InventoryOptions,
+} from "../mechanisms/selection/inventory/definition.ts";
 import type { InventoryHandle } from "../mechanisms/selection/inventory/handle.ts";
 import { inventory } from "../mechanisms/selection/inventory/inventory.ts";
 import type { Explained, ExplainOptions } from "../mechanisms/explain.ts";
@@ -61,8 +63,10 @@ import {
   type InboxOptions,
 } from "../mechanisms/suppression/inbox/inbox.ts";
 import { outbox, type OutboxHandle } from "../mechanisms/suppression/outbox/outbox.ts";
-import type { TopicDefinition, TopicHandle } from "../mechanisms/suppression/outbox/topic.ts";
-import { topic } from "../mechanisms/suppression/outbox/topic.ts";
+import type {
+  OutboxDefinition,
+  OutboxOptions,
+} from "../mechanisms/suppression/outbox/definition.ts";
 import { explaining } from "./explaining.ts";
 import type { OwnedLayer, LayerOptions } from "./layer.ts";
 import { commitmentLayer } from "./layer.ts";
@@ -70,6 +74,7 @@ import type { ConnectionState } from "./states.ts";
 import { states } from "./states.ts";
 import type { Name } from "../mechanisms/kit/name.ts";
 import { nameText, prefixOf } from "../mechanisms/kit/name.ts";
+import type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
 
 /** The primitives, over any commitment layer: a connection, or a namespace of one. */
 export class Primitives implements OnCommitment {
@@ -135,15 +140,15 @@ export class Primitives implements OnCommitment {
   once(name: Name, options: OnceOptions): OnceHandle {
     return once(this, name, options);
   }
-  /** Publishes messages, also inside your database transaction. */
-  topic<In, Out = In>(given: TopicDefinition<In, Out> | Name): TopicHandle<In>;
-  topic<In, Out>(given: TopicDefinition<In, Out> | Name, options?: unknown): TopicHandle<In> {
-    refuseOptions("topic", options);
-    return topic(this, given);
-  }
-  /** Sends the messages of a topic to another system: at least once, and in order for each key. */
-  outbox<In, Out = In>(given: TopicDefinition<In, Out> | Name): OutboxHandle<Out> {
-    return outbox(this, given);
+  /** Publishes messages, also in your SQL transaction, and sends each at least once. */
+  outbox<In, Out>(definition: OutboxDefinition<In, Out>): OutboxHandle<In, Out>;
+  outbox<In, Out = In>(
+    name: Name,
+    options: OutboxOptions<Out> & { readonly payload: StandardSchema<In, Out> },
+  ): OutboxHandle<In, Out>;
+  outbox<T = unknown>(name: Name, options?: OutboxOptions<T>): OutboxHandle<T>;
+  outbox(given: OutboxDefinition | Name, options?: OutboxOptions<unknown>): OutboxHandle {
+    return outbox(this, given as Name, options);
   }
   /** Applies each message once, inside your database transaction. */
   inbox(name: Name, options?: InboxOptions): InboxHandle {
@@ -162,17 +167,20 @@ export class Primitives implements OnCommitment {
     return schedule(this, name, options);
   }
   /** Seats or tickets that are held until a deadline and sold once. */
-  inventory(given: InventoryDefinition | Name): InventoryHandle;
-  inventory(given: InventoryDefinition | Name, options?: unknown): InventoryHandle {
-    refuseOptions("inventory", options);
-    return inventory(this, given);
+  inventory(definition: InventoryDefinition): InventoryHandle;
+  inventory(name: Name, options?: InventoryOptions): InventoryHandle;
+  inventory(given: InventoryDefinition | Name, options?: InventoryOptions): InventoryHandle {
+    return inventory(this, given as Name, options);
   }
   /** Jobs that any process adds and any worker does, at least once. */
   queue<In, Out>(definition: QueueDefinition<In, Out>): QueueHandle<In, Out>;
-  queue<T = unknown>(name: Name): QueueHandle<T>;
-  queue(given: QueueDefinition | Name, options?: unknown): QueueHandle {
-    refuseOptions("queue", options);
-    return queue(this, given as QueueDefinition);
+  queue<In, Out = In>(
+    name: Name,
+    options: QueueOptions<Out> & { readonly payload: StandardSchema<In, Out> },
+  ): QueueHandle<In, Out>;
+  queue<T = unknown>(name: Name, options?: QueueOptions<T>): QueueHandle<T>;
+  queue(given: QueueDefinition | Name, options?: QueueOptions<unknown>): QueueHandle {
+    return queue(this, given as Name, options);
   }
   /** The same primitives under a prefix of their own; the same connection and session. */
   namespace(name: Name): Primitives {
@@ -234,11 +242,4 @@ export class Quorate extends Primitives implements AsyncDisposable {
 function callerOf(): string | undefined {
   const [, , , caller] = new Error("where").stack?.split("\n") ?? [];
   return caller?.trim();
-}
-
-/** Most handles take options after the name. Those with a definition must not silently ignore them. */
-function refuseOptions(object: "inventory" | "queue" | "topic", options: unknown): void {
-  if (options === undefined) return;
-  const remedy = `Write q.${object}(define.${object}(name, options)).`;
-  throw fail("INVALID", { object, what: "takes its options from a definition", remedy });
 }

@@ -8,6 +8,7 @@ export type {
   OnceResult,
   OnceRunOptions,
   OnceAttempt,
+  Resolved,
 } from "../mechanisms/suppression/once/once.ts";
 export type { Key } from "../structures/hash.ts";
 export { blockedBloomFilter, bloomFilter } from "../structures/suppression/bloom.ts";
@@ -25,12 +26,10 @@ export { outbox } from "../mechanisms/suppression/outbox/outbox.ts";
 export type {
   Message,
   OutboxHandle,
+  PublishOptions,
   RelayOptions,
 } from "../mechanisms/suppression/outbox/outbox.ts";
-export { topic } from "../mechanisms/suppression/outbox/topic.ts";
 export type {
-  PublishOptions,
-  TopicDefinition,
-  TopicHandle,
-  TopicOptions,
-} from "../mechanisms/suppression/outbox/topic.ts";
+  OutboxDefinition,
+  OutboxOptions,
+} from "../mechanisms/suppression/outbox/definition.ts";

@@ -77,7 +77,7 @@ test("[POLICY-1] [POLICY-2] [POLICY-6] any mix of options, errors, delays and ab
       idempotent: fc.boolean(),
       timeoutMs: ms.map((each) => 4 * each),
       attemptTimeoutMs: ms,
-      retry: fc.record({ attempts: small, baseMs: ms }),
+      retry: fc.record({ attempts: small, minMs: ms }),
       hedge: fc.record({ afterMs: ms }),
       breaker: fc.record({ failures: small, openMs: ms }),
       bulkhead: fc.record({ concurrency: small, queue: fc.nat(3) }),
@@ -155,7 +155,7 @@ test("[POLICY-2] in real time, a slow attempt is retried, a predicate may throw,
   const guarded = policy({
     idempotent: true,
     attemptTimeoutMs: 2,
-    retry: { baseMs: 1 },
+    retry: { minMs: 1 },
     hedge: { afterMs: 9_000 },
     isTransient: () => assert.fail("predicate"),
   });
@@ -198,7 +198,7 @@ test("[POLICY-3] full jitter more than halves the calls of 100 clients that cont
   const jittered = policy({
     idempotent: true,
     timeoutMs: Infinity,
-    retry: { attempts: 100, baseMs: 10, maxMs: 2_000 },
+    retry: { attempts: 100, minMs: 10, maxMs: 2_000 },
     budget: { burst: Infinity },
     clock,
   });

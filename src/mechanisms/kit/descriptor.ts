@@ -5,7 +5,7 @@ import type { CallOptions } from "../../contract/keyspace.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
 import type { Name } from "./name.ts";
 import type { Kind } from "./object.ts";
-import { type Schema, shape } from "./schema.ts";
+import { flag, integer, means, oneOf, optional, type Schema, shape, text } from "./schema.ts";
 
 export type Mechanism =
   | "membership"
@@ -58,6 +58,18 @@ export function reads(
 /** A method that costs one round trip and one flush. */
 export function writes(...given: Parameters<typeof reads>): Method {
   return { ...reads(...given), cost: "1 round trip, 1 flush", ...given[3] };
+}
+
+/** The result of a change that returns no data. */
+export const changed: Fields = shape({ ok: flag, duplicate: optional(flag) });
+
+/** The input of a method that lists items with these states. */
+export function listing(...states: readonly string[]): Fields["fields"] {
+  return {
+    state: means("list only items in this state", optional(oneOf(...states))),
+    limit: means("list at most this many items", optional(integer)),
+    after: means("continue a listing after this cursor", optional(text)),
+  };
 }
 
 export interface Descriptor extends Kind {

@@ -67,7 +67,7 @@ export async function* follow(
   }
 }
 
-/** Each change of `key` from now on, as `show` makes it. While it waits, the process stays alive. */
+/** The value of `key` now and at each change, as `show` makes it. Keeps the process alive. */
 export async function* changes<T>(
   on: PrimitiveObject,
   key: Bytes,
@@ -76,7 +76,6 @@ export async function* changes<T>(
 ): AsyncGenerator<T, void> {
   requireCallOptions(on.object, options, {});
   const following = follow(on, key, options);
-  await following.next();
   for await (const change of keepingAlive(on.layer, following)) yield show(change);
 }
 

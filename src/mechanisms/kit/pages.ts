@@ -12,15 +12,16 @@ export interface Paging {
   readonly isSnapshot: boolean;
 }
 
-/** The keys below `part`. Cost: one round trip for each page. */
+/** The keys below `part` that follow `afterPart`. Cost: one round trip for each page. */
 export async function* pages(
   on: PrimitiveObject,
   part: string,
   options: CallOptions,
   { limit, isSnapshot }: Paging = { limit: 1_000, isSnapshot: true },
+  afterPart: string = part,
 ): AsyncGenerator<{ readonly kvs: readonly KeyValue[]; readonly revision: number }, void> {
-  let last = on.inStore(on.key(part));
-  const end = prefixEnd(last);
+  let last = on.inStore(on.key(afterPart));
+  const end = prefixEnd(on.inStore(on.key(part)));
   let revision: number | undefined;
   for (let more = true; more;) {
     const request: RangeRequest = { kind: "range", key: after(last), end, limit, revision };

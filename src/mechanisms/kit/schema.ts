@@ -4,6 +4,7 @@
  * A schema reads a value that anybody may have written and builds a fresh one of the right type, or nothing.
  */
 
+import { dateOf } from "./date-of.ts";
 import type { Name } from "./name.ts";
 
 export interface Schema<T> {
@@ -46,6 +47,17 @@ export const json: Schema<unknown> = schema(
   "JSON data",
   (value): value is unknown => value !== undefined,
 );
+
+/** A time of day needs its offset: otherwise the time zone of the machine would decide. */
+const ISO_8601 = /^\d{4}-\d\d-\d\d(T\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d))?$/;
+export const date: Schema<Date> = {
+  accepts: "an instant, as 2026-03-01 (00:00 UTC) or 2026-03-01T02:00+01:00",
+  read: (value) => {
+    // oxlint-disable-next-line no-restricted-globals -- an instant that is known, not the time
+    const ms = typeof value === "string" && ISO_8601.test(value) ? Date.parse(value) : NaN;
+    return Number.isNaN(ms) ? undefined : dateOf(ms);
+  },
+};
 
 export function oneOf<const T extends string>(...values: readonly T[]): Schema<T> {
   const isOne = (value: unknown): value is T => values.includes(value as T);

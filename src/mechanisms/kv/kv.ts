@@ -22,6 +22,7 @@ import { keepingAlive } from "../kit/follow.ts";
 import { withObjectName } from "../kit/object.ts";
 import type { Name } from "../kit/name.ts";
 import { nameText, prefixEnd } from "../kit/name.ts";
+import { type Deleted, deleted } from "../kit/results.ts";
 
 /** A key with its value. */
 export interface KvEntry {
@@ -75,16 +76,14 @@ export interface Kv {
     value: string,
     options?: KvWriteOptions,
   ): Promise<{ readonly ok: true; readonly revision: number } | KvRefused>;
-  /** Deletes `key`; `deleted` is false if it did not exist. Cost: one round trip and one flush. */
-  delete(
-    key: Name,
-    options?: KvWriteOptions,
-  ): Promise<{ readonly ok: true; readonly deleted: boolean } | KvRefused>;
+  /** Deletes `key`. Cost: one round trip and one flush. */
+  delete(key: Name, options?: KvWriteOptions): Promise<Deleted | KvRefused>;
   /** Reads several keys at one revision. Cost: one round trip. */
   range(keys: KvKeys, options?: KvRangeOptions): Promise<KvPage>;
   /**
-   * Every change in order, from `fromRevision` or from now on, until `signal` aborts. The loop throws COMPACTED if the
-   * changes since `fromRevision` are no longer kept: read the keys again.
+   * Yields a `put` for each present key, then every change in order, until `signal` aborts. With
+   * `fromRevision` it yields only the changes from that revision on. The loop throws COMPACTED if
+   * they are no longer kept: watch again without `fromRevision`.
    */
   watch(
     keys: KvKeys,
@@ -127,7 +126,8 @@ export function kv(on: OnCommitment): Kv {
       const done = await write(layer, name, (key) => ({ kind: "deleteRange", key }), options);
       if ("ok" in done) return done;
       const [response] = done.responses;
-      return { ok: true, deleted: response?.kind === "deleteRange" && response.deleted > 0 };
+      const existed = response?.kind === "deleteRange" && response.deleted > 0;
+      return deleted(`key ${nameText(name, "key")}`, existed);
     },
     watch: (keys, options) => keepingAlive(layer, changes(layer, keys, options)),
   };
@@ -178,8 +178,20 @@ async function* changes(
 ): AsyncGenerator<KvChange, void> {
   const { key, end, object } = selected(layer, keys);
   requireKnownOptions(object, options, { fromRevision: true, signal: true });
-  const request = { key, end, startRevision: options.fromRevision };
-  for await (const { events } of layer.keyspace.watch(request, { signal: options.signal }))
+  const { signal } = options;
+  let startRevision = options.fromRevision;
+  if (startRevision === undefined) {
+    const reading = layer.keyspace.call({ kind: "range", key, end }, { signal });
+    const present = await withObjectName({ object }, reading).catch((error: unknown) => {
+      if (signal?.aborted !== true) throw error;
+    });
+    if (present === undefined) return;
+    for (const each of present.kvs.toSorted((a, b) => a.modRevision - b.modRevision))
+      yield { kind: "put", ...entryOf(layer, each) };
+    startRevision = present.revision + 1;
+  }
+  const request = { key, end, startRevision };
+  for await (const { events } of layer.keyspace.watch(request, { signal }))
     for (const { kind, kv: changed } of events) {
       const entry = entryOf(layer, changed);
       yield kind === "put"

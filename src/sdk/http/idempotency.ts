@@ -102,7 +102,7 @@ export async function handle(
       waitMs: ATTACH_MS,
     });
     if (!result.ok) return refusal(result.reason, result.retryAfterMs);
-    if (!result.replayed) return undefined;
+    if (!result.duplicate) return undefined;
     const response = replayed(result.value);
     // What the handler made is replaced, with all of its fields.
     return own.hasBegun

@@ -1,17 +1,17 @@
 /** A client for servers that honour `Idempotency-Key`: it repeats a request until its outcome is known. */
+import { requireKnownOptions } from "../../contract/call-options.ts";
+import { parseRetry, type RetryOptions } from "../../contract/retry-options.ts";
 
 export interface IdempotentFetchOptions {
   /** The key; default: a new one for each call. Give your own if the request may be repeated by another process. */
   readonly key?: string | undefined;
-  /** How often it is sent at most; default 10. */
-  readonly attempts?: number | undefined;
+  /** Default: 10 attempts, with a backoff from 250 to 10,000 ms. */
+  readonly retry?: RetryOptions | undefined;
 }
 
-const ATTEMPTS = 10;
+const RETRY = { attempts: 10, minMs: 250, maxMs: 10_000 };
 // Captured, so that fake timers of a test do not stop it.
 const { setTimeout, clearTimeout } = globalThis;
-const PAUSE_MS = 250;
-const PAUSE_MS_MAX = 10_000;
 /** A response that asks for a longer pause is returned. */
 const ASKED_MS_MAX = 300_000;
 
@@ -23,8 +23,11 @@ const ASKED_MS_MAX = 300_000;
 export async function idempotentFetch(
   input: string | URL | Request,
   init?: RequestInit,
-  { key, attempts = ATTEMPTS }: IdempotentFetchOptions = {},
+  options: IdempotentFetchOptions = {},
 ): Promise<Response> {
+  requireKnownOptions("idempotentFetch", options, { key: true, retry: true });
+  const { key, retry } = options;
+  const { attempts, minMs, maxMs } = parseRetry("idempotentFetch", RETRY, retry);
   // One request for all attempts: its body is made once, so that it has the same bytes each time.
   const request = new Request(input, init);
   if (key !== undefined) request.headers.set("idempotency-key", key);
@@ -33,7 +36,7 @@ export async function idempotentFetch(
   const { signal } = request;
   for (let attempt = 1; ; attempt++) {
     const isLast = attempt >= attempts;
-    let pauseMs = Math.min(PAUSE_MS * 2 ** (attempt - 1), PAUSE_MS_MAX) * (0.5 + Math.random() / 2);
+    let pauseMs = Math.min(minMs * 2 ** (attempt - 1), maxMs) * (0.5 + Math.random() / 2);
     try {
       const response = await fetch(isLast ? request : request.clone());
       const after = response.headers.get("retry-after");

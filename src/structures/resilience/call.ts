@@ -172,8 +172,8 @@ export class Call<T> {
 
   #retry(error: unknown): void {
     const { breaker, budget, clock, random, settings } = this.#shared;
-    const { attempts, baseMs, maxMs } = settings.retry;
-    const limitMs = Math.min(maxMs, baseMs * 2 ** (this.#rounds - 1));
+    const { attempts, minMs, maxMs } = settings.retry;
+    const limitMs = Math.min(maxMs, minMs * 2 ** (this.#rounds - 1));
     const delayMs = retryAfterMsOf(error) + (random.u32() / 2 ** 32) * limitMs;
     const canStart =
       clock.monotonicMs() + delayMs < this.#deadlineMs && delayMs >= breaker.retryAfterMs;

@@ -8,8 +8,8 @@ export interface RetrySettings {
   /** How often the function is tried, including the first time. Default 3. */
   readonly attempts: number;
   /** The wait before a retry is random, from 0 up to a limit (full jitter). This is the first limit. Default 100. */
-  readonly baseMs: number;
-  /** The limit doubles with each retry, up to this. Default 5,000, or `baseMs` if that is higher. */
+  readonly minMs: number;
+  /** The limit doubles with each retry, up to this. Default 5,000, or `minMs` if that is higher. */
   readonly maxMs: number;
 }
 
@@ -168,16 +168,16 @@ function parseHedge(object: string, { hedge, idempotent }: PolicyOptions): numbe
 }
 
 function parseRetry(object: string, { retry = { attempts: 1 } }: PolicyOptions): RetrySettings {
-  requireKnownOptions(object, retry, { attempts: true, baseMs: true, maxMs: true });
-  const baseMs = requireNumber(object, "baseMs", retry.baseMs ?? 100, 1, DELAY_MS_MAX);
+  requireKnownOptions(object, retry, { attempts: true, minMs: true, maxMs: true });
+  const minMs = requireNumber(object, "minMs", retry.minMs ?? 100, 1, DELAY_MS_MAX);
   const maxMs = requireNumber(
     object,
     "maxMs",
-    retry.maxMs ?? Math.max(baseMs, 5_000),
+    retry.maxMs ?? Math.max(minMs, 5_000),
     1,
     DELAY_MS_MAX,
   );
-  return { attempts: requireInteger(object, "attempts", retry.attempts ?? 3, 1), baseMs, maxMs };
+  return { attempts: requireInteger(object, "attempts", retry.attempts ?? 3, 1), minMs, maxMs };
 }
 
 function parseBudget(object: string, { budget = {} }: PolicyOptions): BudgetSettings {

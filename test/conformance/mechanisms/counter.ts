@@ -94,7 +94,7 @@ export function counterConformance(variant: Variant): void {
       await untilLast(seen, added.at(-1));
       stop.abort();
       await following;
-      assert.deepEqual(seen, added.slice(-seen.length));
+      assert.deepEqual(seen, [0, ...added].slice(-seen.length));
     });
 
     test("[CNT-6] what is not a whole number is refused before anything is sent (one session)", async ({

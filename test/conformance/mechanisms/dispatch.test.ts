@@ -74,7 +74,11 @@ for (const variant of variants)
         there.accept("ride", "ann"),
         here.cancel("ride"),
       ]);
-      assert.deepEqual(cancelled, { ok: true, taker: accepted.ok ? "ann" : undefined });
+      assert.deepEqual(cancelled, {
+        ok: true,
+        duplicate: false,
+        taker: accepted.ok ? "ann" : undefined,
+      });
       assert.equal((await here.explain()).taken, 0);
     });
 
@@ -89,11 +93,12 @@ for (const variant of variants)
       await gone.close();
       assert.deepEqual(await a.dispatch("orphan").offer("ride", { ...START, to: ["bob"] }), {
         ok: true,
+        duplicate: true,
         taker: "ann",
       });
       const found = await b.dispatch("orphan").current("ann");
       assert.deepEqual([found?.job, found?.accepted], ["ride", true]);
-      assert.deepEqual(await found?.complete(), { ok: true });
+      assert.deepEqual(await found?.complete(), { ok: true, duplicate: false });
       assert.equal((await a.dispatch("orphan").explain()).taken, 0);
     });
 

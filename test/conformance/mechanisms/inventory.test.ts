@@ -58,7 +58,7 @@ function latePayments(test: Test): void {
     const [a, b] = await stocked(on, 5);
     const { id } = ok(await a.hold(2, { for: "ann" }));
     const sales = await Promise.all([a, b].map((each) => each.confirm(id, { key: "p1" })));
-    assert.equal(sales.filter((each) => ok(each).repeated).length, 1);
+    assert.equal(sales.filter((each) => ok(each).duplicate).length, 1);
     assert.equal(reasonOf(await b.confirm(id, { key: "p2" })), "sold");
     const other = ok(await a.hold(1, { for: "ann" }));
     await assert.rejects(b.confirm(other.id, { key: "p1" }), { code: "INVALID" });
@@ -102,7 +102,7 @@ function races(test: Test): void {
       const [first, click] = await Promise.all([a.hold(units, ann), b.hold(units, ann)]);
       assert.equal(ok(click).id, ok(first).id);
       const again = ok(await b.hold(units, ann));
-      assert.deepEqual(again, { ...first, repeated: true, note: again.note });
+      assert.deepEqual(again, { ...first, duplicate: true, note: again.note });
       assert.match(again.note ?? "", /already existed/);
       assert.equal(
         reasonOf(await b.hold(units, { for: "bob" })),
@@ -119,14 +119,14 @@ function returns(test: Test): void {
     const [a, b] = await stocked(on, ["A1"]);
     const ann = ok(await a.hold(1, { for: "ann" }));
     const voided = await Promise.all([a.void(ann.id), b.void(ann.id)]);
-    assert.deepEqual(voided.map(reasonOf).sort(), ["ok", "voided"]);
+    assert.deepEqual(voided.filter((each) => ok(each).duplicate).length, 1);
     const bob = ok(await b.hold(1, { for: "bob" }));
-    assert.equal(reasonOf(await a.void(ann.id)), "voided");
+    assert.equal(ok(await a.void(ann.id)).duplicate, true);
     ok(await b.confirm(bob.id, { key: "p" }));
     assert.equal(reasonOf(await a.void(bob.id)), "sold");
     assert.deepEqual(await audit(a), [0, 0, 1]);
     const undone = await Promise.all([a.restock(bob.id), b.restock(bob.id)]);
-    assert.deepEqual(undone.map(reasonOf).sort(), ["ok", "restocked"]);
+    assert.deepEqual(undone.filter((each) => ok(each).duplicate).length, 1);
     assert.equal(reasonOf(await b.confirm(bob.id, { key: "p" })), "restocked");
     assert.deepEqual(await audit(a), [1, 0, 0]);
   });
@@ -147,7 +147,7 @@ function returns(test: Test): void {
     ok(await a.stock(back, { overwrite: true }));
     assert.deepEqual(await b.stock(seats(8)), { ok: true, total: 96, free: 95 });
     assert.deepEqual(await audit(a), [95, 0, 1]);
-    assert.deepEqual([await a.remove(), await b.remove()], [true, false]);
+    assert.deepEqual([(await a.delete()).ok, (await b.delete()).ok], [true, false]);
     assert.deepEqual(await audit(a), [0, 0, 0]);
   });
 

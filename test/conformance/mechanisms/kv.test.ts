@@ -12,8 +12,12 @@ for (const variant of variants)
       assert.deepEqual([entry?.key, entry?.value], ["plain/ü", "größer"]);
       await a.kv.put(["plain", "a/b"], "");
       assert.equal((await b.kv.get("plain/a%2Fb"))?.value, "");
-      assert.deepEqual(await b.kv.delete("plain/ü"), { ok: true, deleted: true });
-      assert.deepEqual(await b.kv.delete("plain/ü"), { ok: true, deleted: false });
+      assert.deepEqual(await b.kv.delete("plain/ü"), { ok: true });
+      assert.deepEqual(await b.kv.delete("plain/ü"), {
+        ok: false,
+        reason: "not-found",
+        why: "there is no key plain/ü",
+      });
     });
 
     test("[PLAIN-2] a write with an old revision is refused with the current entry", async ({
@@ -25,7 +29,10 @@ for (const variant of variants)
       assert.deepEqual(late.ok || [late.reason, late.current], ["conflict", entry]);
       assert.ok((await a.kv.put("cas", "3", { ifRevision: entry.revision })).ok);
       const stale = await a.kv.delete("cas", { ifRevision: entry.revision });
-      assert.deepEqual(stale.ok || [stale.reason, stale.current?.value], ["conflict", "3"]);
+      assert.deepEqual("current" in stale && [stale.reason, stale.current?.value], [
+        "conflict",
+        "3",
+      ]);
     });
 
     test("[PLAIN-2] a write that needs a lock is refused after its release", async ({ a, b }) => {
@@ -65,6 +72,16 @@ for (const variant of variants)
         if (seen.length === 2) break;
       }
       assert.deepEqual(seen, ["w/2=new", "-w/1"]);
+    });
+
+    test("[PLAIN-4] a watch without a revision begins with the present keys", async ({ a, b }) => {
+      for (const key of ["p/2", "p/1"]) await a.kv.put(key, "");
+      const seen: string[] = [];
+      for await (const { kind, key } of b.kv.watch({ prefix: "p/" })) {
+        if (seen.push(`${kind} ${key}`) === 1) await a.kv.delete("p/1");
+        if (seen.length === 3) break;
+      }
+      assert.deepEqual(seen, ["put p/2", "put p/1", "delete p/1"]);
     });
 
     test("[PLAIN-5] a namespace has keys of its own", async ({ a }) => {

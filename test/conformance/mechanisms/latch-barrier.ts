@@ -96,16 +96,16 @@ export function latchBarrierConformance(variant: Variant): void {
       a,
       b,
     }) => {
-      const one = a.latch("cleared", { count: 2 });
+      const one = a.latch("deleted", { count: 2 });
       await one.countDown();
-      const waiting = b.latch("cleared", { count: 2 }).wait();
+      const waiting = b.latch("deleted", { count: 2 }).wait();
       // What the same connection asks later is answered later: then the wait has looked.
-      assert.equal(await b.latch("cleared", { count: 2 }).count(), 1);
-      assert.equal(await one.clear(), true);
+      assert.equal(await b.latch("deleted", { count: 2 }).count(), 1);
+      assert.equal((await one.delete()).ok, true);
       const ended = await waiting;
       assert.ok(!ended.ok);
-      assert.equal(ended.reason, "cleared");
-      assert.equal(await one.clear(), false);
+      assert.equal(ended.reason, "deleted");
+      assert.equal((await one.delete()).ok, false);
       assert.equal(await one.count(), 2);
     });
 
@@ -124,7 +124,7 @@ export function latchBarrierConformance(variant: Variant): void {
       stop.abort();
       await following;
       assert.ok(seen.length >= 3);
-      assert.deepEqual(seen, counted.slice(-seen.length));
+      assert.deepEqual(seen, [1_000, ...counted].slice(-seen.length));
     });
 
     test("[BAR-1] nobody goes on before all have arrived; generations follow each other (3 parties)", async ({
@@ -363,8 +363,8 @@ export function latchBarrierConformance(variant: Variant): void {
         QuorateError.is(error, "INVALID"),
       );
       await second.release();
-      assert.equal(await one.clear(), true);
-      assert.equal(await one.clear(), false);
+      assert.equal((await one.delete()).ok, true);
+      assert.equal((await one.delete()).ok, false);
     });
 
     test("[GRD-3] of many who ask at once the highest stays (32 admissions)", async ({ a, b }) => {

@@ -165,7 +165,7 @@ export function lockMethodConformance(variant: Variant): void {
         ["double-barrier x", () => a.doubleBarrier("x", { parties: 2 }).enter(bad)],
         ["guard x", () => a.guard("x").admit({ token: 1, holder: "h" }, bad)],
         ["guard x", () => a.guard("x").last(bad)],
-        ["guard x", () => a.guard("x").clear(bad)],
+        ["guard x", () => a.guard("x").delete(bad)],
       ];
       for (const session of ["without a session", "with one"]) {
         if (session === "with one") await a.commitment.session();

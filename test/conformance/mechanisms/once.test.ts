@@ -25,7 +25,7 @@ for (const variant of variants)
       const results = await Promise.all(calls);
       assert.equal(done, 1);
       for (const each of results) assert.deepEqual(each.ok && each.value, { charge: 1 });
-      assert.equal(results.filter((each) => each.ok && each.replayed).length, 59);
+      assert.equal(results.filter((each) => each.ok && each.duplicate).length, 59);
     });
 
     test("[ONC-2] another payload under the same key is refused at once, also during the work; the order of fields does not matter", async ({
@@ -46,7 +46,7 @@ for (const variant of variants)
       assert.ok(first.ok);
       const same = { card: { name: "ann", no: 2 }, amount: 1 };
       const again = await two.run("k", () => "second", { payload: same });
-      assert.deepEqual(again, { ok: true, value: "first", replayed: true });
+      assert.deepEqual(again, { ok: true, value: "first", duplicate: true });
       const list = await two.run("list", () => 1, { payload: [1, 2] });
       assert.ok(list.ok);
       const turned = await two.run("list", () => 1, { payload: [2, 1] });
@@ -66,7 +66,7 @@ for (const variant of variants)
       await assert.rejects(a.once("again", rerun).run("k", work), /attempt 1/);
       await assert.rejects(b.once("again", rerun).run("k", work), /attempt 2/);
       const third = await a.once("again", rerun).run("k", work);
-      assert.deepEqual(third, { ok: true, value: 3, replayed: false });
+      assert.deepEqual(third, { ok: true, value: 3, duplicate: false });
       assert.equal(new Set(seen).size, 1);
     });
 
@@ -84,15 +84,15 @@ for (const variant of variants)
       const unknown = [];
       for await (const each of pay.list({ state: "unknown" })) unknown.push(each.key);
       assert.deepEqual(unknown, ["k"]);
-      assert.equal(await pay.resolve("k", { result: "was charged" }), true);
-      assert.equal(await pay.resolve("k", "rerun"), false, "it has been decided");
+      assert.equal((await pay.resolve("k", { result: "was charged" })).ok, true);
+      assert.equal((await pay.resolve("k", "rerun")).ok, false, "it has been decided");
       const replayed = await pay.run("k", () => "again");
-      assert.deepEqual(replayed, { ok: true, value: "was charged", replayed: true });
+      assert.deepEqual(replayed, { ok: true, value: "was charged", duplicate: true });
 
       await assert.rejects(pay.run("l", fails), /timeout/);
-      assert.equal(await pay.resolve("l", "rerun"), true);
+      assert.equal((await pay.resolve("l", "rerun")).ok, true);
       const second = await pay.run("l", ({ attempt }) => attempt);
-      assert.deepEqual(second, { ok: true, value: 2, replayed: false });
+      assert.deepEqual(second, { ok: true, value: 2, duplicate: false });
     });
 
     test("[ONC-5] `reject` does not wait for work in flight; forgotten work leaves the key free", async ({
@@ -111,7 +111,7 @@ for (const variant of variants)
       assert.deepEqual(await quick.run("k", ({ attempt }) => attempt), {
         ok: true,
         value: 1,
-        replayed: false,
+        duplicate: false,
       });
     });
 

@@ -100,7 +100,7 @@ function shapes(test: QueueTest): void {
     }));
     parents.work(async (job) => (await job.children()).map(({ result }) => result));
     await parents.jobs.add("report", { id: "it", children });
-    assert.equal((await parents.remote.add("again", { id: "it", children })).ok, false);
+    assert.equal((await parents.remote.add("again", { id: "it", children })).duplicate, true);
     parts.work(sum, 8);
     const value = upTo(40).map((at) => (at % 10 === 0 ? at + 100 : at));
     assert.deepEqual(await parents.jobs.result("it"), { ok: true, value });

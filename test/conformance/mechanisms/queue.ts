@@ -122,7 +122,7 @@ export function retries(test: QueueTest): void {
   test("[QUE-33] a handler can fail its job for good, or choose the delay", async (make) => {
     const queue = make<JobError["retry"]>({ retry: { attempts: 5, minMs: 0 } });
     queue.work(({ payload }) => Promise.reject(new JobError("refused", { retry: payload })));
-    await queue.add(false, { afterMs: HOUR_MS });
+    await queue.add(false, { delayMs: HOUR_MS });
     assert.equal((await queue.reaches("#1", "failed"))?.attempts, 1);
     const later = await queue.reaches("#2", "delayed");
     assert.ok(Number(later?.runAt) - Number(later?.addedAt) > 0.99 * HOUR_MS);
@@ -161,7 +161,7 @@ export function ends(test: QueueTest): void {
       const queue = make({ key: () => "one", timeoutMs: 50, keepFailedMs });
       await queue.jobs.add("first", { id: "it" });
       const again = await queue.remote.add("dropped", { id: "it" });
-      assert.ok(!again.ok && again.reason === "exists" && again.why.includes("#1"));
+      assert.ok(again.duplicate && again.id === "it");
       if (how === "cancelled") await queue.jobs.cancel("it");
       if (how === "killed") await queue.claimAndGoSilent();
       queue.work(({ payload }) => {
@@ -169,7 +169,7 @@ export function ends(test: QueueTest): void {
         return how === "timed out" ? gate().opened : failing();
       });
       await queue.jobs.result("#1");
-      assert.ok((await queue.jobs.add("second", { id: "it" })).ok);
+      assert.ok(!(await queue.jobs.add("second", { id: "it" })).duplicate);
       assert.deepEqual(await queue.jobs.result("it"), { ok: true, value: "second" });
     });
 
@@ -179,8 +179,8 @@ export function ends(test: QueueTest): void {
     await queue.jobs.add("old", { id: "it" });
     await queue.reaches("it", "failed");
     await queue.jobs.add("new", { id: "it", delayMs: HOUR_MS });
-    assert.equal(await queue.jobs.cancel("#1"), true);
-    assert.equal((await queue.jobs.add("third", { id: "it" })).ok, false);
+    assert.equal((await queue.jobs.cancel("#1")).ok, true);
+    assert.equal((await queue.jobs.add("third", { id: "it" })).duplicate, true);
   });
 
   test("[QUE-12] another process cancels jobs: one that runs is told why, and is not tried again", async (make) => {
@@ -192,11 +192,11 @@ export function ends(test: QueueTest): void {
       failing();
     });
     await queue.starts(1);
-    assert.equal(await queue.jobs.cancel("#2"), true);
-    assert.equal(await queue.jobs.cancel("#1", { reason: "account closed" }), true);
+    assert.equal((await queue.jobs.cancel("#2")).ok, true);
+    assert.equal((await queue.jobs.cancel("#1", { reason: "account closed" })).ok, true);
     await queue.reaches("#1", "gone");
     assert.ok(QuorateError.is(reason, "CANCELLED") && /account closed/.test(reason.message));
-    assert.deepEqual([queue.started, await queue.jobs.cancel("#1")], [["runs"], false]);
+    assert.deepEqual([queue.started, (await queue.jobs.cancel("#1")).ok], [["runs"], false]);
   });
 
   test("[QUE-24] with replace only the last data is worked on, also if it comes during the work", async (make) => {

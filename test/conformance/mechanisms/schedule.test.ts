@@ -55,8 +55,8 @@ for (const variant of variants)
       await work();
       await work();
       assert.equal(runs, 1);
-      assert.equal(await b.schedule("single").remove(), true);
-      assert.equal(await a.schedule("single").remove(), false);
+      assert.equal((await b.schedule("single").delete()).ok, true);
+      assert.equal((await a.schedule("single").delete()).ok, false);
       await work();
       assert.equal(runs, 2);
     });
@@ -66,11 +66,11 @@ for (const variant of variants)
       const until = async (holds: (now: ScheduleExplanation) => boolean): Promise<void> => {
         while (!holds(await theirs.explain())) await new Promise((done) => setImmediate(done));
       };
-      assert.equal(await theirs.pause(), false, "nobody has stored it");
+      assert.equal((await theirs.pause()).ok, false, "nobody has stored it");
       let runs = 0;
       const { done } = mine.work(() => void runs++);
       await until(({ last }) => last !== undefined);
-      assert.equal(await theirs.pause(), true);
+      assert.equal((await theirs.pause()).ok, true);
       await until(({ running }) => running === undefined);
       const before = runs;
       const pausedAt = performance.now();
@@ -79,9 +79,9 @@ for (const variant of variants)
         return performance.now() - pausedAt > 60;
       });
       assert.equal(runs, before);
-      assert.equal(await theirs.resume(), true);
+      assert.equal((await theirs.resume()).ok, true);
       await until(() => runs > before);
-      await theirs.remove();
+      await theirs.delete();
       await done;
     });
 
@@ -95,7 +95,7 @@ for (const variant of variants)
       const first = await plannedJobs(a, "added", 4);
       await store(b);
       const times = [...first, ...(await plannedJobs(b, "added", 4))];
-      await a.schedule("adding").remove();
+      await a.schedule("adding").delete();
       assert.deepEqual(
         times,
         times.map((_, at) => (first[0] ?? 0) + at * 20),
@@ -119,7 +119,7 @@ for (const variant of variants)
           async () => (await b.schedule(name).explain()).skipped?.why === why,
           () => `${name} skips`,
         );
-      await a.schedule("behind").remove();
+      await a.schedule("behind").delete();
       assert.equal((await b.queue("late").explain()).ready, 0);
       assert.equal((await b.queue("unworked").explain()).ready, 1);
     });
@@ -133,7 +133,11 @@ for (const variant of variants)
       const spring = a.schedule("spring", { cron: "30 2 26,27 3 *", timeZone });
       await spring.addTo("backfilled", null);
       await spring.pause();
-      assert.deepEqual(await b.schedule("spring").backfill(...year), { ok: true, count: 2 });
+      assert.deepEqual(await b.schedule("spring").backfill(...year), {
+        ok: true,
+        duplicate: false,
+        count: 2,
+      });
       await spring.resume();
       assert.deepEqual(
         await plannedJobs(b, "backfilled", 2),
@@ -154,7 +158,7 @@ for (const variant of variants)
         () => ran.length >= 2,
         () => "two runs",
       );
-      await b.schedule("autumn").remove();
+      await b.schedule("autumn").delete();
       await Promise.all(workers.map(({ done }) => done));
       assert.deepEqual(ran, ["2023-10-29T00:30Z", "2023-10-30T01:30Z"].map(Date.parse));
     });

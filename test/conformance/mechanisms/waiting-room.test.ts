@@ -52,7 +52,7 @@ for (const variant of variants)
     });
 
     test("[WAI-5] an expired place goes to the next visitor (2 sessions)", async ({ a, b }) => {
-      const options = { admit: "1000/s", inside: 1, keepMs: 50 } as const;
+      const options = { admit: "1000/s", inside: 1, stayMs: 50 } as const;
       const ann = await a.waitingRoom("short", options).enter("ann");
       assert.ok(ann.ok);
       await until(

@@ -103,7 +103,7 @@ test("[SCH-3] whatever a run throws is stored as a short text, and the schedule 
     [Object.create(null), "an object that cannot be shown"],
     [new AggregateError([new Error("refused")]), "AggregateError; caused by Error: refused"],
   ];
-  const report = world.q.schedule("s", { everyMs: 1_000, attempts: 1 });
+  const report = world.q.schedule("s", { everyMs: 1_000, retry: { attempts: 1 } });
   let runs = 0;
   report.work(() => {
     throw cases[runs++]?.[0];

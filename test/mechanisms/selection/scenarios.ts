@@ -61,7 +61,7 @@ export function shop(world: World, count: number): void {
       const room = q.waitingRoom("shop", {
         admit: "2/s",
         inside: 2,
-        keepMs: 86_400_000,
+        stayMs: 86_400_000,
         awayMs: 86_400_000,
       });
       const visit = async (visitor: string): Promise<void> => {

@@ -320,8 +320,8 @@ describe("connection", { timeout: 120_000 }, () => {
   });
 
   test("[API-7] every primitive has a descriptor, with an answer to each question (the facade)", () => {
-    // `topic` and `inbox` are the two ends of an outbox. They have no keys of their own, and its descriptor covers them.
-    const others = new Set(["constructor", "explain", "kv", "namespace", "topic", "inbox"]);
+    // An inbox has no keys of its own. The descriptor of the outbox covers it.
+    const others = new Set(["constructor", "explain", "kv", "namespace", "inbox"]);
     const methods = Object.getOwnPropertyNames(Primitives.prototype);
     const camel = (name: string): string =>
       name.replaceAll(/-(.)/g, (_, letter: string) => letter.toUpperCase());

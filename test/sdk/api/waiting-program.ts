@@ -45,12 +45,12 @@ const loops: Readonly<
   },
   "latch.watch": {
     changes: () => q.latch("a", { count: 99 }).watch(),
-    count: 1,
+    count: 2,
     change: () => q.latch("a", { count: 99 }).countDown(),
   },
   "barrier.watch": {
     changes: () => q.barrier("a", { parties: 2 }).watch(),
-    count: 1,
+    count: 2,
     change: () => q.barrier("a", { parties: 2 }).arrive({ waitMs: 1 }),
   },
 };

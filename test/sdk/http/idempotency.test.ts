@@ -243,7 +243,7 @@ for (const [name, serve] of Object.entries(servers))
         const value = { status: 201, headers: [["x-own", "theirs"]], text: "{}" };
         const run: OnceHandle["run"] = async <T>(_key: string, work: (once: never) => unknown) => {
           await work({} as never);
-          return { ok: true, value: value as T, replayed: true };
+          return { ok: true, value: value as T, duplicate: true };
         };
         const handler = (): Reply => ({ headers: { "x-own": "mine", "set-cookie": "a=1" } });
         await using server = await serve({ run } as OnceHandle, handler);

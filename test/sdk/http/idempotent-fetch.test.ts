@@ -71,7 +71,7 @@ describe("idempotentFetch", () => {
 
   test("[HTT-13] ends with its attempts, and with its signal also while it waits", async () => {
     await against([status(503), status(503)], async (url) => {
-      assert.equal((await idempotentFetch(url, post, { attempts: 2 })).status, 503);
+      assert.equal((await idempotentFetch(url, post, { retry: { attempts: 2 } })).status, 503);
     });
     const leaving = new AbortController();
     const busy: Answer = (response) => {

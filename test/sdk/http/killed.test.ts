@@ -29,7 +29,7 @@ test("[HTT-12] the retry after a kill runs at once with the same effectKey, and 
   try {
     const [url] = (await event(killed, "message")) as [string];
     const request = { method: "POST", body: "{}", headers: { "content-type": "application/json" } };
-    const lost = idempotentFetch(url, request, { key: "order-1", attempts: 1 });
+    const lost = idempotentFetch(url, request, { key: "order-1", retry: { attempts: 1 } });
     const failed = assert.rejects(lost);
     assert.deepEqual((await event(killed, "message"))[0], "charged");
     killed.kill("SIGKILL");

@@ -16,7 +16,7 @@ import type { WaitingRoomHandle } from "../../../src/sdk/selection.ts";
 import { simulate } from "../../../src/testing/index.ts";
 import { listening } from "./servers.ts";
 
-const OPTIONS = { admit: "6/min", inside: 1, keepMs: 60_000 } as const;
+const OPTIONS = { admit: "6/min", inside: 1, stayMs: 60_000 } as const;
 
 const shops: Readonly<
   Record<string, (room: WaitingRoomHandle) => RequestListener | Promise<RequestListener>>

@@ -50,7 +50,7 @@ export interface CounterHandle {
   get(options?: CallOptions): Promise<number>;
   /** Sets it to 0; returns the value that it had, so that no `add` in between is missed. */
   reset(options?: CallOptions): Promise<number>;
-  /** The value at each change. */
+  /** The value now and at each change. */
   watch(options?: CallOptions): AsyncGenerator<CounterChange, void>;
   explain(options?: CallOptions): Promise<CounterExplanation>;
 }

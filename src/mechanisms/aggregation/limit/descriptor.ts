@@ -1,5 +1,5 @@
 /** The limit as data: for docs, the command line and `explain`. */
-import { type Descriptor, writes } from "../../kit/descriptor.ts";
+import { changed, type Descriptor, writes } from "../../kit/descriptor.ts";
 import {
   flag,
   integer,
@@ -71,7 +71,7 @@ export const limitDescriptor: Descriptor = {
     wait: writes("wait until it may happen", admitted, input, { ...call, waits: true }),
     reset: writes(
       "forget what a key has used",
-      flag,
+      changed,
       { key: name },
       { positional: ["key"], deletes: true },
     ),

@@ -14,8 +14,9 @@ import type { WaitOptions } from "../../kit/follow.ts";
 import { summaries, whyStopped } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { keyPart, nameText } from "../../kit/name.ts";
-import type { Kind, PrimitiveObject } from "../../kit/object.ts";
+import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
+import { type Accepted, type Deleted, deleted } from "../../kit/results.ts";
 import { decideAlone, shareOf } from "./local.ts";
 import type { LimitOptions, RatedPolicy } from "./policy.ts";
 import { policiesOf } from "./policy.ts";
@@ -39,7 +40,7 @@ export interface Reservation extends Admitted {
   /** How long to wait before it may happen; 0 unless `waitMs` was given. */
   readonly delayMs: number;
   /** Gives back what has not flowed back by itself, because it did not happen. Never throws. */
-  cancel(): Promise<void>;
+  cancel(): Promise<Accepted | Refused<"outage">>;
 }
 
 export interface LimitExplanation {
@@ -68,13 +69,15 @@ export interface LimitHandle {
   reserve(key: Name, options?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted>;
   /** Waits for its turn, in the order of asking; `limited` at once if that would take more than `waitMs` (default: no limit). */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
-  /** Forgets what `key` has used, not what it is within. False if there was nothing. */
-  reset(key: Name, options?: CallOptions): Promise<boolean>;
+  /** Forgets what `key` has used, not what it is within. */
+  reset(key: Name, options?: CallOptions): Promise<Deleted>;
   /** What `key` has left. Without a key: how many there are. */
   explain(key: Name, options?: CallOptions): Promise<LimitExplanation>;
   explain(options?: CallOptions): Promise<LimitSummary>;
-  /** What `explain` says, now and when it has changed, at most once a second. */
-  watch(key: Name, options?: CallOptions): AsyncGenerator<LimitExplanation, void>;
+  /** What `explain(key)` says, now and when it has changed, at most once a second. */
+  follow(key: Name, options?: CallOptions): AsyncGenerator<LimitExplanation, void>;
+  /** The same for `explain()`. */
+  watch(options?: CallOptions): AsyncGenerator<LimitSummary, void>;
 }
 
 /** A healthy backend answers in milliseconds. After a second most pauses are over, and a request can still be served. */
@@ -118,12 +121,20 @@ class Limit implements LimitHandle {
     const [reply, isOutage] = await this.#ask(step, call);
     const result = this.#result(key, [reply, isOutage]);
     if (!result.ok) return result;
-    let back = isOutage ? undefined : reply;
-    const cancel = async (): Promise<void> => {
-      const given = { ...step, cost: 0, back };
-      back = undefined;
-      // If it does not arrive, it flows back with time.
-      if (given.back !== undefined) await this.#object.step(take, given).catch(() => {});
+    const giveBack: Reservation["cancel"] = async () => {
+      try {
+        if (!isOutage) await this.#object.step(take, { ...step, cost: 0, back: reply });
+        return { ok: true, duplicate: false };
+      } catch (error) {
+        // If it does not arrive, it flows back with time.
+        return { ok: false, reason: "outage", why: String(error) };
+      }
+    };
+    let cancelling: ReturnType<typeof giveBack> | undefined;
+    const cancel: Reservation["cancel"] = async () => {
+      const duplicate = cancelling !== undefined;
+      const first = await (cancelling ??= giveBack());
+      return first.ok ? { ok: true, duplicate } : first;
     };
     return { ...result, delayMs: reply.delayMs, cancel };
   }
@@ -152,8 +163,9 @@ class Limit implements LimitHandle {
     }
   }
 
-  reset(key: Name, options?: CallOptions): Promise<boolean> {
-    return this.#object.delete(this.#step(key).keys[0] as never, options);
+  async reset(key: Name, options?: CallOptions): Promise<Deleted> {
+    const existed = await this.#object.delete(this.#step(key).keys[0] as never, options);
+    return deleted(`key ${nameText(key, "key")}`, existed);
   }
 
   explain(key: Name, options?: CallOptions): Promise<LimitExplanation>;
@@ -173,10 +185,15 @@ class Limit implements LimitHandle {
     };
   }
 
-  watch(key: Name, options: CallOptions = {}): AsyncGenerator<LimitExplanation, void> {
+  follow(key: Name, options: CallOptions = {}): AsyncGenerator<LimitExplanation, void> {
     requireCallOptions(this.#object.object, options, {});
     const read = (): Promise<LimitExplanation> => this.explain(key, options);
     return summaries(this.#object, options.signal, read, ({ remaining }) => `${remaining}`);
+  }
+
+  watch(options: CallOptions = {}): AsyncGenerator<LimitSummary, void> {
+    requireCallOptions(this.#object.object, options, {});
+    return summaries(this.#object, options.signal, () => this.#summary(options), JSON.stringify);
   }
 
   async #summary(options: CallOptions): Promise<LimitSummary> {

@@ -6,6 +6,8 @@ import { parseRate, type Rate } from "../../kit/rate.ts";
 import { nameText, type Name } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { isDuration, parseRetry, type RetryOptions } from "../../../contract/retry-options.ts";
+import { isDefinition } from "../../kit/definition.ts";
 
 export const QUEUE: Kind = {
   name: "queue",
@@ -33,13 +35,7 @@ export interface QueueOptions<T> {
    * How often a job is tried (default 5). The delay between two attempts doubles from `minMs` (default 1,000) up to `maxMs`
    * (default 60,000).
    */
-  readonly retry?:
-    | {
-        readonly attempts?: number | undefined;
-        readonly minMs?: number | undefined;
-        readonly maxMs?: number | undefined;
-      }
-    | undefined;
+  readonly retry?: RetryOptions | undefined;
   /** How long one attempt may take, ms. Then it fails and its signal aborts; later jobs do not wait for it. Default: no limit. */
   readonly timeoutMs?: number | undefined;
   /** How long a worker may be silent before others get its jobs, ms; default 10,000. Jobs may take longer than that. */
@@ -59,6 +55,7 @@ export interface QueueDefinition<In = unknown, Out = In> extends QueueOptions<Ou
 }
 
 const DAY_MS = 86_400_000;
+const RETRY = { attempts: 5, minMs: 1_000, maxMs: 60_000 };
 
 const NAMES: OptionNames<QueueOptions<never> & { readonly payload: unknown }> = {
   claimMs: true,
@@ -88,17 +85,14 @@ export function defineQueue(name: Name, options: QueueOptions<never> = {}): obje
   return definition;
 }
 
-/** `given` if it is a definition, else the queue of that name with the default options. */
+/** `given` if it is a definition, else the queue of that name with these options. */
 export function definitionOf(
   given: Pick<QueueDefinition, "kind" | "name"> | Name,
+  options?: QueueOptions<unknown>,
 ): QueueDefinition {
-  const isDefinition = (given as Partial<QueueDefinition> | undefined)?.kind === "queue";
-  return isDefinition ? (given as QueueDefinition) : defineQueue(given as Name);
-}
-
-/** Whether it is a number of ms from 0 to 100 years. */
-export function isDuration(given: unknown): given is number {
-  return typeof given === "number" && given >= 0 && given <= 36_525 * DAY_MS;
+  return isDefinition("queue", given, options)
+    ? (given as QueueDefinition)
+    : defineQueue(given as Name, options);
 }
 
 /** The options as numbers, with their defaults. */
@@ -126,10 +120,8 @@ export function policyOf(definition: Named, kind = "queue"): QueuePolicy {
 function readPolicy(definition: Named, label: string): QueuePolicy {
   const { perKey = {}, concurrency, timeoutMs } = definition;
   requireKnownOptions(`${label}, perKey`, perKey, { concurrency: true, rate: true });
-  const retryNames = { attempts: true, minMs: true, maxMs: true };
-  requireKnownOptions(`${label}, retry`, definition.retry ?? {}, retryNames);
   const { claimMs = 10_000, keepResultMs = 0, keepFailedMs = 14 * DAY_MS } = definition;
-  const { attempts = 5, minMs = 1_000, maxMs = 60_000 } = definition.retry ?? {};
+  const { attempts, minMs, maxMs } = parseRetry(label, RETRY, definition.retry);
   const wrong = (what: string, given: unknown, remedy: string): Error =>
     fail("INVALID", { object: label, what: `${what} is ${shownValue(given)}`, remedy });
   const rateOf = (what: string, rate: string | undefined): QueuePolicy["rate"] => {
@@ -140,11 +132,11 @@ function readPolicy(definition: Named, label: string): QueuePolicy {
   };
   const keyRate = rateOf("perKey.rate", perKey.rate);
   const { concurrency: slots = 1 } = perKey;
-  const counts = { attempts, concurrency, "perKey.concurrency": slots };
+  const counts = { concurrency, "perKey.concurrency": slots };
   for (const [what, given] of Object.entries(counts))
     if (given !== undefined && !(Number.isSafeInteger(given) && given >= 1))
       throw wrong(what, given, "Give a positive whole number.");
-  for (const [what, given] of Object.entries({ minMs, maxMs, keepResultMs, keepFailedMs }))
+  for (const [what, given] of Object.entries({ keepResultMs, keepFailedMs }))
     if (!isDuration(given)) throw wrong(what, given, "Give milliseconds, up to 100 years.");
   if (!(claimMs >= 100 && isDuration(claimMs)))
     throw wrong("claimMs", claimMs, "Give milliseconds, 100 or more.");

@@ -1,7 +1,8 @@
 /** The queue as data: for docs, the command line and `explain`. */
-import { type Descriptor, reads, writes } from "../../kit/descriptor.ts";
+import { changed, type Descriptor, listing, reads, writes } from "../../kit/descriptor.ts";
 import * as is from "../../kit/schema.ts";
 import { QUEUE } from "./definition.ts";
+import { CHILD_STATES } from "./job-info.ts";
 import { PLACES } from "./layout.ts";
 import { queue } from "./queue.ts";
 
@@ -14,13 +15,10 @@ const adding = {
   payload: json,
   id: means("add nothing while a job with this id waits or runs", optional(text)),
   replace: means("replace the job that has this id", optional(flag)),
+  at: means("do not start it before this instant", optional(is.date)),
   delayMs: means("do not start it earlier", optional(integer)),
   priority: means("higher goes first, -500 to 500", optional(integer)),
   children: means('jobs that it waits for, as [{"queue":"a","payload":1}]', optional(json)),
-};
-const listing = {
-  state: means("list only jobs in this state", optional(state)),
-  limit: means("list at most this many jobs", optional(integer)),
 };
 const cancelling = { id: text, reason: means("why the job is cancelled", optional(text)) };
 
@@ -53,23 +51,31 @@ export const queueDescriptor: Descriptor = {
     add: writes("add a job; from a shell it has the default policy", json, adding, {
       positional: ["payload"],
     }),
-    list: reads("list jobs", list(json), listing, paged),
+    list: reads("list jobs", list(json), listing(...Object.keys(PLACES)), paged),
     get: reads("show a job, by its id or as '#17'", optional(json), { id: text }, one),
-    children: reads("list the children of a job", list(json), { id: text }, one),
+    children: reads(
+      "list the children of a job",
+      list(json),
+      { id: text, ...listing(...CHILD_STATES) },
+      one,
+    ),
     follow: reads("show a job until it has ended", json, { id: text }, { ...one, ...polls }),
     explain: reads("count the jobs in each state", json),
     watch: reads("show these counts whenever they change", json, {}, polls),
     retry: writes("queue a failed job again", shape({ ok: flag }), { id: text }, one),
     retryAll: writes("queue all failed jobs again", integer, {}, { ...paged, preview: "explain" }),
-    cancel: writes("cancel the job and its children", flag, cancelling, { ...one, preview: "get" }),
+    cancel: writes("cancel the job and its children", changed, cancelling, {
+      ...one,
+      preview: "get",
+    }),
     cancelAll: writes(
       "cancel all jobs in that state",
       integer,
       { state },
       { ...paged, positional: ["state"], deletes: true },
     ),
-    pause: writes("begin no job until it is resumed", json),
-    resume: writes("let jobs begin again", json),
+    pause: writes("begin no job until it is resumed", changed),
+    resume: writes("let jobs begin again", changed),
   },
   examples: [
     'emails add \'{"to":"ann"}\' --id welcome/ann',

@@ -56,9 +56,9 @@ export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[])
       if (part !== "end" && part.job.isParent === true) open.push(parent);
     } else if (part === "end") review(jobs, parent.name, { ...family, openUntil: undefined });
     else {
-      const { prefix, job, delayMs, onFailure } = part;
+      const { prefix, job, onFailure } = part;
       const index = family.added++;
-      const name = root.other(prefix).create({ ...job, parent: { ...parent, index } }, delayMs);
+      const name = root.other(prefix).create({ ...job, parent: { ...parent, index } }, part);
       const entry: ChildEntry = { prefix, name, onFailure, state: "pending" };
       jobs.putJson(entryKey(parent.name, index), entry);
       jobs.putJson(`m${parent.name}`, { ...family, pending: family.pending + 1 });
@@ -72,8 +72,8 @@ export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[])
 }
 
 /** Lets a parent wait for its children. Without `known` it is new, and has none yet. */
-export function block(jobs: Jobs, name: string, delayMs: number, known?: Family): void {
-  const [runAt, openUntil] = [jobs.tx.now + delayMs, jobs.tx.now + OPEN_MS];
+export function block(jobs: Jobs, name: string, runAt: number, known?: Family): void {
+  const openUntil = jobs.tx.now + OPEN_MS;
   jobs.put(`h${name}`, triesText({ count: 0 }));
   review(jobs, name, known ?? { added: 0, pending: 0, failing: 0, starting: 0, runAt, openUntil });
 }

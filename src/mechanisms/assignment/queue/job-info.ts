@@ -4,11 +4,19 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { pages, type Paging } from "../../kit/pages.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
 import type { ChildEntry, Outcome } from "./flows.ts";
 import { type JobState, queueOf, shownId, shownName } from "./layout.ts";
 import type { Found } from "./procedures.ts";
 
 export const PAGING: Paging = { limit: 32, isSnapshot: false };
+
+export const CHILD_STATES: readonly ChildInfo["state"][] = [
+  "pending",
+  "done",
+  "failed",
+  "cancelled",
+];
 
 /** A job as it is now. */
 export interface JobInfo {
@@ -71,9 +79,12 @@ export async function* childrenOf(
   call: CallOptions,
 ): AsyncGenerator<ChildInfo, void> {
   for await (const { kvs } of pages(on, `o${parent}/`, call, PAGING))
-    for (const { value } of kvs) {
-      const { prefix, name, onFailure, ...outcome } = JSON.parse(text(value)) as ChildEntry;
-      if (onFailure === "remove" && ["failed", "cancelled"].includes(outcome.state)) continue;
-      yield { queue: queueOf({ prefix, name }), number: shownName(name), ...outcome };
-    }
+    yield* kvs.flatMap((kv) => childOf(kv) ?? []);
+}
+
+/** Returns undefined for a child that its parent no longer sees. */
+export function childOf({ value }: KeyValue): ChildInfo | undefined {
+  const { prefix, name, onFailure, ...outcome } = JSON.parse(text(value)) as ChildEntry;
+  if (onFailure === "remove" && ["failed", "cancelled"].includes(outcome.state)) return undefined;
+  return { queue: queueOf({ prefix, name }), number: shownName(name), ...outcome };
 }

@@ -12,6 +12,7 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { RULES, type Policy, type State } from "../../aggregation/limit/algorithms.ts";
 import { prefixEnd } from "../../kit/name.ts";
+import type { Start } from "../../kit/when.ts";
 import { block, disown, tellParent } from "./flows.ts";
 import type { Job, Tries } from "./layout.ts";
 import { instant, jobName, jobRecord, PLACES, priorityText, triesOf, triesText } from "./layout.ts";
@@ -46,9 +47,8 @@ type End = { readonly is: "done" | "failed" | "cancelled"; readonly result?: unk
 export type NewJob = Omit<Job, "addedAt">;
 
 /** A job to be added. It is stored like this if it follows a running job with the same id. */
-export interface JobToAdd {
+export interface JobToAdd extends Start {
   readonly job: NewJob;
-  readonly delayMs: number;
 }
 
 export interface QueueArgs {
@@ -115,14 +115,15 @@ export class Jobs {
   }
 
   /** Makes a job and returns its name. */
-  create(given: NewJob, delayMs: number): string {
+  create(given: NewJob, { atMs, delayMs }: Start): string {
+    const runAt = atMs ?? this.tx.now + delayMs;
     const number = Number(this.get("n")?.value ?? 0) + 1;
     const [name, job] = [jobName(number), { ...given, addedAt: this.tx.now }];
     this.put("n", String(number));
     this.put(`j${name}`, jobRecord.encode(job));
     if (job.id !== undefined) this.put(`u${job.id}`, name);
-    if (job.isParent === true) block(this, name, delayMs);
-    else if (delayMs > 0) this.delay(name, { count: 0 }, this.tx.now + delayMs);
+    if (job.isParent === true) block(this, name, runAt);
+    else if (runAt > this.tx.now) this.delay(name, { count: 0 }, runAt);
     else this.admit(name, job, { count: 0 });
     return name;
   }
@@ -192,8 +193,8 @@ export class Jobs {
     const next = job.id === undefined ? undefined : this.get(`v${job.id}`);
     if (next === undefined) return;
     this.tx.delete(next.key);
-    const { job: replacement, delayMs } = JSON.parse(text(next.value)) as JobToAdd;
-    this.create(replacement, delayMs);
+    const { job: replacement, ...start } = JSON.parse(text(next.value)) as JobToAdd;
+    this.create(replacement, start);
   }
 
   /** Deletes the record with all that belongs to it, and the id unless another job has it. */

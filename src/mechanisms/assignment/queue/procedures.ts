@@ -40,6 +40,7 @@ export interface Report {
   /** Failed for good, whatever attempts are left. */
   readonly final?: boolean | undefined;
   readonly retryAfterMs?: number | undefined;
+  readonly retryAtMs?: number | undefined;
   /** With `progress`: the log of this attempt. */
   readonly lines?: readonly string[] | undefined;
 }
@@ -124,8 +125,9 @@ export type QueueAnswer =
   /** The claims of the worker have run out. */
   | { readonly is: "lost" }
   | { readonly is: "found"; readonly found: Found }
-  | { readonly is: "ok" }
-  | { readonly is: "none" };
+  | { readonly is: "ok"; readonly duplicate?: boolean | undefined }
+  /** The step found no job to act on. `exists`: there is one, but in the wrong state. */
+  | { readonly is: "none"; readonly exists?: boolean | undefined };
 
 /** A turn takes no further job once the payloads are that long together, in bytes. */
 const PAYLOAD_BYTES = 1_048_576;
@@ -239,12 +241,13 @@ function endAttempt(jobs: Jobs, name: string, job: Job, tries: Tries, failure?: 
     return jobs.end(name, job, tries, { is: "failed" });
   if (failure === undefined) return jobs.ready(name, job, tries);
   const delayMs = failure.retryAfterMs ?? retryDelay(name, tries.count, job.retry);
-  jobs.delay(name, job.key === undefined ? tries : { ...tries, slot: true }, jobs.tx.now + delayMs);
+  const runAt = Math.max(jobs.tx.now, failure.retryAtMs ?? jobs.tx.now + delayMs);
+  jobs.delay(name, job.key === undefined ? tries : { ...tries, slot: true }, runAt);
 }
 
 /** The steps of all callers and workers of a process. */
 export const queueSteps: BatchProcedure<QueueStep, QueueAnswer> = batchProcedure(
-  "assignment/queue/steps@2",
+  "assignment/queue/steps@3",
   (tx, step) => {
     const jobs = jobsOf(tx, step.prefix);
     switch (step.do) {
@@ -263,9 +266,11 @@ export const queueSteps: BatchProcedure<QueueStep, QueueAnswer> = batchProcedure
       case "look":
         return look(jobs, nameOf(jobs, step.name));
       case "pause":
+        if (jobs.get("q") !== undefined) return { is: "ok", duplicate: true };
         jobs.put("q", "");
         return { is: "ok" };
       case "resume":
+        if (jobs.get("q") === undefined) return { is: "ok", duplicate: true };
         jobs.delete("q");
         jobs.wake();
         return { is: "ok" };
@@ -273,18 +278,18 @@ export const queueSteps: BatchProcedure<QueueStep, QueueAnswer> = batchProcedure
   },
 );
 
-function add(jobs: Jobs, { job, delayMs, replace, parts }: AddStep): QueueAnswer {
+function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): QueueAnswer {
   const { id } = job;
   const known = id === undefined ? undefined : jobs.get(`u${id}`)?.value;
   if (id !== undefined && known !== undefined && jobs.job(known)?.end === undefined) {
     if (replace !== true) return { is: "taken", name: known };
     if (find(jobs, known)?.state === "running") {
-      jobs.putJson(`v${id}`, { job, delayMs } satisfies JobToAdd);
+      jobs.putJson(`v${id}`, { job, atMs, delayMs } satisfies JobToAdd);
       return { is: "added", name: known };
     }
     cancel(jobs, known, "replaced");
   }
-  const name = jobs.create(job, delayMs);
+  const name = jobs.create(job, { atMs, delayMs });
   if (job.isParent !== true) return { is: "added", name };
   return extend(jobs, [{ prefix: jobs.prefix, name }], parts ?? []);
 }
@@ -336,12 +341,14 @@ function look(jobs: Jobs, name: string): QueueAnswer {
 
 function cancel(jobs: Jobs, name: string, reason: string): QueueAnswer {
   const found = find(jobs, name);
-  if (found === undefined || found.state === "done") return { is: "none" };
+  if (found === undefined || found.state === "done")
+    return { is: "none", exists: found !== undefined };
   const { state, job, tries, entry } = found;
   if (entry === undefined) {
+    const duplicate = jobs.get(`x${name}`) !== undefined;
     jobs.put(`x${name}`, utf8(reason));
     if (job.id !== undefined) jobs.delete(`v${job.id}`);
-    return { is: "ok" };
+    return { is: "ok", duplicate };
   }
   jobs.delete(entry);
   if (state === "ready") jobs.wasServed(job.tenant ?? "", 0);
@@ -354,7 +361,7 @@ function cancel(jobs: Jobs, name: string, reason: string): QueueAnswer {
 /** Queues a failed job again, with all of its attempts. */
 function retry(jobs: Jobs, name: string): QueueAnswer {
   const job = jobs.job(name);
-  if (job?.end?.is !== "failed") return { is: "none" };
+  if (job?.end?.is !== "failed") return { is: "none", exists: job !== undefined };
   const { end, ...fresh } = job;
   const { id } = job;
   const other = id === undefined ? undefined : jobs.get(`u${id}`)?.value;
@@ -373,7 +380,7 @@ function retry(jobs: Jobs, name: string): QueueAnswer {
   if (id !== undefined) jobs.put(`u${id}`, name);
   tellParent(jobs, name, job, { state: "pending" });
   if (family === undefined) jobs.admit(name, fresh, { count: 0 });
-  else block(jobs, name, 0, family);
+  else block(jobs, name, jobs.tx.now, family);
   return { is: "ok" };
 }
 

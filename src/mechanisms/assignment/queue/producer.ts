@@ -7,15 +7,14 @@ import { jsonCopy } from "../../../contract/json-data.ts";
 import { keyPart, type Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { validated } from "../../kit/standard-schema.ts";
-import { definitionOf, isDuration, policyOf, QUEUE, type QueueDefinition } from "./definition.ts";
+import { parseWhen, type When } from "../../kit/when.ts";
+import { definitionOf, policyOf, QUEUE, type QueueDefinition } from "./definition.ts";
 import type { FlowPart } from "./flows.ts";
 import type { JobToAdd } from "./jobs.ts";
 import { CHILD_POLICIES, type ChildPolicy, type JobRef, PRIORITY_MAX } from "./layout.ts";
 import { type QueueAnswer, queueSteps } from "./procedures.ts";
 
-export interface JobOptions {
-  /** The job does not start before this time is over, ms. */
-  readonly delayMs?: number | undefined;
+export interface JobOptions extends When {
   /** From -500 to 500; default 0. Higher ones go first. */
   readonly priority?: number | undefined;
   /** Jobs that are added with this one. It starts when they have ended, and can read their results. */
@@ -36,7 +35,15 @@ export interface ChildJob extends JobOptions {
   readonly onFailure?: ChildPolicy | undefined;
 }
 
-const CHILD_NAMES = { queue: 0, payload: 0, onFailure: 0, delayMs: 0, priority: 0, children: 0 };
+const CHILD_NAMES = {
+  queue: 0,
+  payload: 0,
+  onFailure: 0,
+  at: 0,
+  delayMs: 0,
+  priority: 0,
+  children: 0,
+};
 const DEPTH_MAX = 100;
 const PARTS_MAX = 128;
 
@@ -45,10 +52,10 @@ export async function prepareJob<Out>(
   on: PrimitiveObject,
   definition: QueueDefinition<unknown, Out>,
   given: unknown,
-  { id, delayMs = 0, priority, children = [] }: JobOptions & { readonly id?: string | undefined },
+  options: JobOptions & { readonly id?: string | undefined },
 ): Promise<JobToAdd> {
-  if (!isDuration(delayMs))
-    throw on.invalid(`delayMs is ${shownValue(delayMs)}`, "Give milliseconds, up to 100 years.");
+  const { id, priority, children = [] } = options;
+  const start = parseWhen(on.object, options);
   if (priority !== undefined && !(Number.isInteger(priority) && Math.abs(priority) <= PRIORITY_MAX))
     throw on.invalid(`priority is ${shownValue(priority)}`, "Give a whole number, -500 to 500.");
   if (typeof id === "string" && id.startsWith("#"))
@@ -80,8 +87,8 @@ export async function prepareJob<Out>(
     tenant: partOf(on, "the result of fairBy", tenant),
     isParent: children.length > 0 || undefined,
   };
-  if (key === undefined) return { job, delayMs };
-  return { job: { ...job, key: partOf(on, "key", key), slots, rate: keyRate }, delayMs };
+  if (key === undefined) return { job, ...start };
+  return { job: { ...job, key: partOf(on, "key", key), slots, rate: keyRate }, ...start };
 }
 
 /** Text of a user as a part of keys. */
@@ -114,8 +121,8 @@ export async function prepareParts(
       );
     const definition = definitionOf(queue);
     const own = objectOf({ commitment: on.layer }, QUEUE, definition.name);
-    const { job, delayMs } = await prepareJob(own, definition, payload, child);
-    parts.push({ prefix: own.prefix, job, delayMs, onFailure });
+    const prepared = await prepareJob(own, definition, payload, child);
+    parts.push({ prefix: own.prefix, ...prepared, onFailure });
     if (below.length > 0) parts.push(await prepareParts(own, definition, below, depth + 1));
   }
   return [...parts.flat(), "end"];

@@ -27,17 +27,26 @@ import {
 } from "../../kit/object.ts";
 import { pages } from "../../kit/pages.ts";
 import { errorText } from "../../kit/error-text.ts";
+import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
+import { type Accepted, notFound } from "../../kit/results.ts";
+import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { addFlow, type JobOptions, partOf, prepareJob, prepareParts } from "./producer.ts";
 import { inBatches, type BatchHandler, type BatchOptions } from "./batches.ts";
-import { definitionOf, policyOf, QUEUE, type QueueDefinition } from "./definition.ts";
+import {
+  definitionOf,
+  policyOf,
+  QUEUE,
+  type QueueDefinition,
+  type QueueOptions,
+} from "./definition.ts";
 import { jobAt, jobName, jobRecord, type JobState, PLACES, shownName } from "./layout.ts";
 import { type Found, type QueueAnswer, type QueueStep, queueSteps } from "./procedures.ts";
-import { type ChildInfo, childrenOf, infoOf, type JobInfo, PAGING } from "./job-info.ts";
+import { CHILD_STATES, type ChildInfo, childOf, infoOf, type JobInfo, PAGING } from "./job-info.ts";
 import { startWorker, type Handler, type Work, type WorkOptions } from "./worker.ts";
 
 /**
- * With `tx`, the job appears about 50 ms after the commit. `add` then always returns `ok: true`: a job whose `id` exists by then
- * is not added. Without an `id` the job gets a random one.
+ * With `tx`, the job appears about 50 ms after the commit. A job whose `id` exists by then is not
+ * added, although `add` has returned `duplicate: false`. Without an `id` the job gets a random one.
  */
 export interface AddOptions extends TxOptions, JobOptions {
   /** No other job has this id while this one waits or runs: adding it again does nothing, and says so. */
@@ -49,29 +58,23 @@ export interface AddOptions extends TxOptions, JobOptions {
   readonly replace?: boolean | undefined;
 }
 
-export type Added =
-  | { readonly ok: true; readonly id: string }
-  /** A job with this id waits or runs already. */
-  | { readonly ok: false; readonly reason: "exists"; readonly why: string; readonly id: string };
+/** `duplicate`: a job with this id already waits or runs, so nothing was added. */
+export type Added = Accepted & { readonly id: string };
 
-export interface ListOptions extends CallOptions {
-  /** Default: all states. */
-  readonly state?: JobState | undefined;
-  /** Default: all jobs. */
-  readonly limit?: number | undefined;
-}
+/** "done": the job has already succeeded. */
+export type Cancelled = Accepted | Refused<"not-found" | "done">;
 
 type CancelOptions = CallOptions & { readonly reason?: string | undefined };
 
 export type JobResult =
   | { readonly ok: true; readonly value: unknown }
-  /** "gone": it was cancelled, or its result is no longer kept. "timeout": it has not ended. */
-  | Refused<"failed" | "gone" | "timeout">;
+  /** "not-found": it was cancelled, or is no longer kept. "timeout": it has not ended. */
+  | Refused<"failed" | "not-found" | "timeout">;
 
 export type Retried =
   | { readonly ok: true }
   /** "taken": another job has its id now. "children": they would fail it again. */
-  | Refused<"not-failed" | "taken" | "children">;
+  | Refused<"not-found" | "not-failed" | "taken" | "children">;
 
 /** How many jobs are in which state. */
 export interface QueueSummary {
@@ -105,9 +108,9 @@ export interface QueueHandle<In = unknown, Out = In> {
   result(id: string, options?: WaitOptions): Promise<JobResult>;
   /**
    * A job that waits never runs; one that runs sees its signal aborted, and is not tried again; a failed one is deleted. Its
-   * children are cancelled right afterwards. False if there is no such job.
+   * children are cancelled right afterwards.
    */
-  cancel(id: string, options?: CancelOptions): Promise<boolean>;
+  cancel(id: string, options?: CancelOptions): Promise<Cancelled>;
   /** Queues a failed job again, with all of its attempts. */
   retry(id: string, options?: CallOptions): Promise<Retried>;
   /** Queues all failed jobs again, and returns how many. Not atomic. */
@@ -115,14 +118,17 @@ export interface QueueHandle<In = unknown, Out = In> {
   /** Cancels the jobs that were in this state when the call listed them, and returns how many. Not atomic. */
   cancelAll(state: Exclude<JobState, "done">, options?: CallOptions): Promise<number>;
   /** Lists jobs. One that moves meanwhile may be missed. Cost: two round trips for 32 jobs. */
-  list(options?: ListOptions): AsyncGenerator<JobInfo, void>;
+  list(options?: ListOptions<JobState>): AsyncGenerator<Listed<JobInfo>, void>;
   /** The children of a job, for as long as the job is kept. */
-  children(id: string, options?: CallOptions): AsyncGenerator<ChildInfo, void>;
+  children(
+    id: string,
+    options?: ListOptions<ChildInfo["state"]>,
+  ): AsyncGenerator<Listed<ChildInfo>, void>;
   /** The job now and after changes, at most once a second, until it has ended. */
   follow(id: string, options?: CallOptions): AsyncGenerator<JobInfo, void>;
   /** No job begins until `resume`, in any process. */
-  pause(options?: CallOptions): Promise<void>;
-  resume(options?: CallOptions): Promise<void>;
+  pause(options?: CallOptions): Promise<Accepted>;
+  resume(options?: CallOptions): Promise<Accepted>;
   explain(options?: CallOptions): Promise<QueueSummary>;
   /** The summary now and after changes, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<QueueSummary, void>;
@@ -133,12 +139,22 @@ export function queue<In, Out = In>(
   on: OnCommitment,
   given: QueueDefinition<In, Out>,
 ): QueueHandle<In, Out>;
-export function queue<T = unknown>(on: OnCommitment, given: Name): QueueHandle<T>;
-export function queue<In, Out>(
+export function queue<In, Out = In>(
   on: OnCommitment,
-  given: QueueDefinition<In, Out> | Name,
-): QueueHandle<In, Out> {
-  return new Queue(on, definitionOf(given) as QueueDefinition<In, Out>);
+  name: Name,
+  options: QueueOptions<Out> & { readonly payload: StandardSchema<In, Out> },
+): QueueHandle<In, Out>;
+export function queue<T = unknown>(
+  on: OnCommitment,
+  name: Name,
+  options?: QueueOptions<T>,
+): QueueHandle<T>;
+export function queue(
+  on: OnCommitment,
+  given: QueueDefinition | Name,
+  options?: QueueOptions<unknown>,
+): QueueHandle {
+  return new Queue(on, definitionOf(given, options));
 }
 
 /** Other primitives keep a queue under a `kind` of their own. */
@@ -156,31 +172,29 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   async add(payload: In, options: AddOptions = {}, extra?: never): Promise<Added> {
     const on = this.#on;
     if (extra !== undefined) throw on.invalid("add got 3 arguments", "Call add(payload, options).");
-    const names = { id: 0, delayMs: 0, priority: 0, replace: 0, children: 0, tx: 0 };
+    const names = { id: 0, at: 0, delayMs: 0, priority: 0, replace: 0, children: 0, tx: 0 };
     requireCallOptions(on.object, options, names);
     const { id, replace, children = [] } = options;
     if (replace === true && id === undefined)
       throw on.invalid("replace needs an id", "Give the id of the job to be replaced.");
-    const { job, delayMs } = await prepareJob(on, this.#definition, payload, options);
+    const { job, ...start } = await prepareJob(on, this.#definition, payload, options);
     const parts = job.isParent === true && (await prepareParts(on, this.#definition, children));
     if (parts !== false && (replace === true || options.tx !== undefined))
       throw on.invalid("children cannot go with replace or tx", "Add a job that adds the flow.");
     if (options.tx !== undefined) {
       const named = { ...job, id: job.id ?? randomId(on.layer.entropy) };
-      const step = { do: "add", prefix: on.prefix, job: named, delayMs, replace } as const;
+      const step = { do: "add", prefix: on.prefix, job: named, ...start, replace } as const;
       await (await join(on, options)).stage(later(queueSteps, [step]));
-      return { ok: true, id: id ?? named.id };
+      return { ok: true, duplicate: false, id: id ?? named.id };
     }
     let call: CallOptions = { signal: options.signal, timeoutMs: options.timeoutMs };
     const hasKeyedChild = parts && parts.some((p) => p !== "end" && p.job.key !== undefined);
     if (this.#definition.key !== undefined || hasKeyedChild) call = await afterStaged(on, call);
     const answer = await (parts === false
-      ? this.#step({ do: "add", job, delayMs, replace }, call)
-      : addFlow(on, { job, delayMs }, parts, call));
+      ? this.#step({ do: "add", job, ...start, replace }, call)
+      : addFlow(on, { job, ...start }, parts, call));
     const number = "name" in answer ? shownName(answer.name) : "";
-    if (answer.is === "added") return { ok: true, id: id ?? number };
-    const why = `${id ?? ""} waits or runs already, as job ${number}`;
-    return { ok: false, reason: "exists", why, id: id ?? number };
+    return { ok: true, duplicate: answer.is !== "added", id: id ?? number };
   }
 
   work(handler: Handler<Out>, options: WorkOptions = {}): Work {
@@ -205,7 +219,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   }
 
   async result(id: string, options: WaitOptions = {}): Promise<JobResult> {
-    const gone = { ok: false, reason: "gone", why: `there is no job ${id} any more` } as const;
+    const gone = notFound(`job ${id}`);
     requireCallOptions(this.#on.object, options, { waitMs: true });
     const call = { signal: options.signal, timeoutMs: options.timeoutMs };
     const found = await this.#find(id, call);
@@ -223,19 +237,23 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     return { ok: false, reason: "failed", why: failed?.error ?? "it has failed" };
   }
 
-  async cancel(id: string, options: CancelOptions = {}): Promise<boolean> {
+  async cancel(id: string, options: CancelOptions = {}): Promise<Cancelled> {
     requireCallOptions(this.#on.object, options, { reason: true });
     const { reason = "no reason given", signal, timeoutMs } = options;
     const step = { do: "cancel", name: this.#nameOf(id), reason: errorText(reason) } as const;
-    return (await this.#step(step, { signal, timeoutMs })).is !== "none";
+    const answer = await this.#step(step, { signal, timeoutMs });
+    if (answer.is !== "none") return accepted(answer);
+    if (answer.exists !== true) return notFound(`job ${id}`);
+    return { ok: false, reason: "done", why: `job ${id} is already done` };
   }
 
   async retry(id: string, options?: CallOptions): Promise<Retried> {
     const answer = await this.#step({ do: "retry", name: this.#nameOf(id) }, options);
     if (answer.is === "ok") return { ok: true };
     if (answer.is === "children") return { ok: false, reason: "children", why: answer.why };
+    if (answer.is === "none" && answer.exists !== true) return notFound(`job ${id}`);
     if (answer.is !== "taken")
-      return { ok: false, reason: "not-failed", why: `there is no failed job ${id}` };
+      return { ok: false, reason: "not-failed", why: `job ${id} has not failed` };
     return { ok: false, reason: "taken", why: `job ${shownName(answer.name)} has its id now` };
   }
 
@@ -253,25 +271,30 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   }
 
   cancelAll(state: JobState, options: CallOptions = {}): Promise<number> {
-    return this.#changeAll(state, options, (id) => this.cancel(id, options));
+    return this.#changeAll(state, options, async (id) => (await this.cancel(id, options)).ok);
   }
 
-  async *list(options: ListOptions = {}): AsyncGenerator<JobInfo, void> {
-    requireCallOptions(this.#on.object, options, { state: true, limit: true });
-    const { state, limit, ...call } = options;
-    this.#on.requireCount("limit", limit ?? 1);
-    let listed = 0;
-    for await (const ids of this.#numbers(state === undefined ? "j" : this.#letterOf(state), call))
-      for (const job of await Promise.all(ids.map((id) => this.get(id, call)))) {
-        if (job === undefined || job.state !== (state ?? job.state)) continue;
-        yield job;
-        if (++listed === limit) return;
-      }
+  async *list(options: ListOptions<JobState> = {}): AsyncGenerator<Listed<JobInfo>, void> {
+    const part = options?.state === undefined ? "j" : this.#letterOf(options.state);
+    yield* listItems(this.#on, options, {
+      states: Object.keys(PLACES),
+      part,
+      paging: PAGING,
+      read: (kvs, call) =>
+        Promise.all(kvs.map(({ key }) => this.get(this.#numberAt(part, key), call))),
+    });
   }
 
-  async *children(id: string, options: CallOptions = {}): AsyncGenerator<ChildInfo, void> {
-    const found = await this.#find(id, options);
-    if (found !== undefined) yield* childrenOf(this.#on, found.name, options);
+  async *children(id: string, options: ListOptions = {}): AsyncGenerator<Listed<ChildInfo>, void> {
+    requireListOptions(this.#on, options, CHILD_STATES);
+    const found = await this.#find(id, { signal: options.signal, timeoutMs: options.timeoutMs });
+    if (found === undefined) return;
+    yield* listItems(this.#on, options, {
+      states: CHILD_STATES,
+      part: `o${found.name}/`,
+      paging: PAGING,
+      read: (kvs) => kvs.map(childOf),
+    });
   }
 
   async *follow(id: string, options: CallOptions = {}): AsyncGenerator<JobInfo, void> {
@@ -285,11 +308,11 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     }
   }
 
-  async pause(options?: CallOptions): Promise<void> {
-    await this.#step({ do: "pause" }, options);
+  async pause(options?: CallOptions): Promise<Accepted> {
+    return accepted(await this.#step({ do: "pause" }, options));
   }
-  async resume(options?: CallOptions): Promise<void> {
-    await this.#step({ do: "resume" }, options);
+  async resume(options?: CallOptions): Promise<Accepted> {
+    return accepted(await this.#step({ do: "resume" }, options));
   }
 
   async explain(options: CallOptions = {}): Promise<QueueSummary> {
@@ -328,9 +351,13 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   }
 
   async *#numbers(letter: string, call: CallOptions): AsyncGenerator<readonly string[], void> {
-    const { length } = this.#on.inStore(this.#on.key(letter));
     for await (const { kvs } of pages(this.#on, letter, call, PAGING))
-      yield kvs.map(({ key }) => shownName(jobAt(letter, key.slice(length))));
+      yield kvs.map(({ key }) => this.#numberAt(letter, key));
+  }
+
+  #numberAt(letter: string, key: string): string {
+    const { length } = this.#on.inStore(this.#on.key(letter));
+    return shownName(jobAt(letter, key.slice(length)));
   }
 
   #letterOf(state: JobState): string {
@@ -360,6 +387,10 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     const isById = (step.do === "look" || step.do === "cancel") && !step.name.startsWith("#");
     return isById ? includingStaged(this.#on, ask, options) : ask();
   }
+}
+
+function accepted(answer: QueueAnswer): Accepted {
+  return { ok: true, duplicate: answer.is === "ok" && answer.duplicate === true };
 }
 
 type StepOf<S> = S extends unknown ? Omit<S, "prefix"> : never;

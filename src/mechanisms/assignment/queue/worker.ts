@@ -23,7 +23,10 @@ import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { validated } from "../../kit/standard-schema.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
-import { isDuration, policyOf, type QueueDefinition } from "./definition.ts";
+import { requireKnownOptions } from "../../../contract/call-options.ts";
+import { isDuration } from "../../../contract/retry-options.ts";
+import { parseWhen, type When } from "../../kit/when.ts";
+import { policyOf, type QueueDefinition } from "./definition.ts";
 import { LOG_LINES_MAX, shownId } from "./layout.ts";
 import { queueSteps, type Claimed, type Report } from "./procedures.ts";
 import { type ChildInfo, childrenOf } from "./job-info.ts";
@@ -52,12 +55,17 @@ export interface RunningJob<T> {
 /** Thrown by a handler that knows better than the retry policy. */
 export class JobError extends Error {
   override readonly name = "JobError";
-  /** False: the job fails for good. `afterMs`: the delay before the next attempt, if one is left. */
-  readonly retry: false | { readonly afterMs: number };
+  /** False: the job fails for good. Otherwise: when the next attempt starts, if one is left. */
+  readonly retry: false | When;
 
   constructor(message: string, options: Pick<JobError, "retry"> & { readonly cause?: unknown }) {
     super(message, options);
-    this.retry = options.retry;
+    const { retry } = options;
+    if (retry !== false) {
+      requireKnownOptions("JobError, retry", retry, { at: true, delayMs: true });
+      if (retry.at !== undefined) parseWhen("JobError, retry", retry);
+    }
+    this.retry = retry;
   }
 }
 
@@ -428,7 +436,9 @@ function failureOf(thrown: unknown): Update {
   const failure = { is: "failed", error: errorText(thrown) } as const;
   if (name !== "JobError") return failure;
   if (retry === false) return { ...failure, final: true };
-  return isDuration(retry?.afterMs) ? { ...failure, retryAfterMs: retry.afterMs } : failure;
+  if (retry?.at !== undefined) return { ...failure, retryAtMs: Number(retry.at) };
+  // A delay often comes from a response header. If it is invalid, the retry policy applies.
+  return isDuration(retry?.delayMs) ? { ...failure, retryAfterMs: retry.delayMs } : failure;
 }
 
 function successOf(job: Claimed["job"], value: unknown): Update {

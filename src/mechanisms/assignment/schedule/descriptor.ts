@@ -1,20 +1,18 @@
 /** The schedule as data: for docs, the command line and `explain`. */
-import { dateOf } from "../../kit/date-of.ts";
-import { type Descriptor, reads, writes } from "../../kit/descriptor.ts";
-import type { Schema } from "../../kit/schema.ts";
-import { flag, integer, json, number, oneOf, optional, shape, text } from "../../kit/schema.ts";
+import { changed, type Descriptor, reads, writes } from "../../kit/descriptor.ts";
+import {
+  date,
+  flag,
+  integer,
+  json,
+  number,
+  oneOf,
+  optional,
+  shape,
+  text,
+} from "../../kit/schema.ts";
 import { schedule, SCHEDULE } from "./schedule.ts";
 
-/** A time of day needs its offset: otherwise the time zone of the machine would decide. */
-const ISO_8601 = /^\d{4}-\d\d-\d\d(T\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d))?$/;
-const date: Schema<Date> = {
-  accepts: "an instant, as 2026-03-01 (00:00 UTC) or 2026-03-01T02:00+01:00",
-  read: (value) => {
-    // oxlint-disable-next-line no-restricted-globals -- an instant that is known, not the time
-    const ms = typeof value === "string" && ISO_8601.test(value) ? Date.parse(value) : NaN;
-    return Number.isNaN(ms) ? undefined : dateOf(ms);
-  },
-};
 const span = { from: date, to: date };
 const positional = ["from", "to"];
 
@@ -37,7 +35,7 @@ export const scheduleDescriptor: Descriptor = {
     "a process that dies during the work may have done half of it: make the work repeatable, or guard what it writes to with the token",
     "work that blocks the event loop for longer than claimMs loses its run: raise claimMs",
     "each schedule that a process works on costs it a watch: for thousands of them, use addTo",
-    "a one-shot schedule stays stored after its run, so that it does not run again, until remove deletes it",
+    "a one-shot schedule stays stored after its run, so that it does not run again, until you delete it",
   ],
   layout: [
     "schedule/<name>/state",
@@ -47,22 +45,26 @@ export const scheduleDescriptor: Descriptor = {
     cron: optional(text),
     timeZone: optional(text),
     everyMs: optional(integer),
-    at: optional(number),
+    at: optional(date),
+    delayMs: optional(number),
     overlap: optional(oneOf("skip", "wait", "allow")),
     misfire: optional(oneOf("latest", "all", "skip")),
-    attempts: optional(integer),
+    retry: optional(
+      shape({ attempts: optional(integer), minMs: optional(number), maxMs: optional(number) }),
+    ),
+    claimMs: optional(integer),
   }),
   methods: {
-    pause: writes("begin no run until it is resumed", flag),
-    resume: writes("go on with the next planned time", flag),
+    pause: writes("begin no run until it is resumed", changed),
+    resume: writes("go on with the next planned time", changed),
     pastTimes: reads("list the planned times of a past span", json, span, { positional }),
     backfill: writes(
       "run the planned times of a past span, also those that have run",
-      shape({ count: integer }),
+      shape({ ok: flag, duplicate: flag, count: integer }),
       span,
       { positional, preview: "pastTimes", cost: "2 round trips, 1 flush" },
     ),
-    remove: writes("delete it, and end its workers", flag, {}, { deletes: true }),
+    delete: writes("delete it, and end its workers", changed, {}, { deletes: true }),
   },
   examples: [
     "list",

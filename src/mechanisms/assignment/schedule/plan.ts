@@ -1,8 +1,9 @@
 /** The options of a schedule, and their checks. */
 import { requireKnownOptions, shownValue } from "../../../contract/call-options.ts";
-import { dateOf } from "../../kit/date-of.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import type { Plan } from "./state.ts";
+import { parseRetry, type RetryOptions } from "../../../contract/retry-options.ts";
+import { parseWhen, type When } from "../../kit/when.ts";
+import { type Plan, RETRY } from "./state.ts";
 import { nextOf } from "./times.ts";
 
 /** When it runs. */
@@ -16,7 +17,12 @@ export type ScheduleTimes =
   /** Counted from when the schedule was first stored, not from the start of a process. */
   | { readonly everyMs: number }
   /** Once. An instant that has passed is a missed time. */
-  | { readonly at: Date };
+  | { readonly at: Date }
+  /**
+   * Once, this long after the schedule was first stored, by the backend's clock. Storing the same
+   * delay again does not restart it, so any number of processes can declare it.
+   */
+  | { readonly delayMs: number };
 
 export type ScheduleOptions = ScheduleTimes & {
   /**
@@ -29,8 +35,13 @@ export type ScheduleOptions = ScheduleTimes & {
    * each is run, one after the other. `skip`: those that are more than a minute late are skipped.
    */
   readonly misfire?: "latest" | "all" | "skip" | undefined;
-  /** How often a planned time is tried if the work throws or its process dies; default 3. Only for `work`: a queue has `retry`. */
-  readonly attempts?: number | undefined;
+  /**
+   * Retries a planned time if the work throws or its process dies. Default: 3 attempts, with a
+   * backoff from 1,000 to 60,000 ms. Only for `work`: with `addTo`, the queue's options apply.
+   */
+  readonly retry?: RetryOptions | undefined;
+  /** How long a silent process keeps a run, ms; default 30,000. Only for `work`. */
+  readonly claimMs?: number | undefined;
 };
 
 /** Throws INVALID for an expression or a time zone that is wrong, and for a date that never comes. */
@@ -51,21 +62,21 @@ export async function requireCron(on: PrimitiveObject, times: Plan["times"]): Pr
 }
 
 const EVERY_MS_MAX = 100 * 365 * 86_400_000;
-const TIMES = { cron: true, timeZone: true, everyMs: true, at: true };
-const NAMES = { ...TIMES, overlap: true, misfire: true, attempts: true };
+const TIMES = { cron: true, timeZone: true, everyMs: true, at: true, delayMs: true };
+const NAMES = { ...TIMES, overlap: true, misfire: true, retry: true, claimMs: true };
 
 /** The plan for `work`. Throws INVALID for options that cannot be used. */
 export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
   requireKnownOptions(on.object, options, NAMES);
-  const { overlap = "skip", misfire = "latest", attempts = 3, ...given } = options;
-  const { cron, timeZone, everyMs, at } = given as {
-    readonly [N in "cron" | "timeZone" | "everyMs" | "at"]?: unknown;
+  const { overlap = "skip", misfire = "latest", retry, claimMs, ...given } = options;
+  const { cron, timeZone, everyMs, at, delayMs } = given as When & {
+    readonly [N in "cron" | "timeZone" | "everyMs"]?: unknown;
   };
-  if ([cron, everyMs, at].filter((each) => each !== undefined).length !== 1)
-    throw on.invalid("has no times, or several", "Give one of cron, everyMs and at.");
+  if ([cron, everyMs, at, delayMs].filter((each) => each !== undefined).length !== 1)
+    throw on.invalid("has no times, or several", "Give one of cron, everyMs, at and delayMs.");
   if (everyMs !== undefined) on.requireCount("everyMs", everyMs);
-  on.requireCount("attempts", attempts);
-  const atMs = at === undefined ? undefined : instantMs(on, "at", at);
+  if (claimMs !== undefined) on.requireCount("claimMs", claimMs);
+  const { atMs } = parseWhen(on.object, { at, delayMs });
   const wrong = (what: string, value: unknown, accepted: string): Error =>
     on.invalid(`${what} is ${shownValue(value)}`, `Give ${accepted}.`);
   if (cron !== undefined && typeof cron !== "string") throw wrong("cron", cron, '"0 2 * * *"');
@@ -76,13 +87,12 @@ export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
     throw wrong("overlap", overlap, '"skip", "wait" or "allow"');
   if (!["latest", "all", "skip"].includes(misfire))
     throw wrong("misfire", misfire, '"latest", "all" or "skip"');
-  const times = { cron, timeZone, everyMs: everyMs as number | undefined, at: atMs };
-  return { times, overlap, misfire, attempts };
-}
-
-/** A Date in ms since 1970. Throws INVALID unless it is a valid Date. */
-export function instantMs(on: PrimitiveObject, what: string, given: unknown): number {
-  const ms: unknown = given?.valueOf();
-  if (typeof ms === "number" && dateOf(ms).getTime() === ms) return ms;
-  throw on.invalid(`${what} is ${shownValue(given)}`, "Give a valid Date.");
+  const times = {
+    cron,
+    timeZone,
+    everyMs: everyMs as number | undefined,
+    at: atMs,
+    delayMs: delayMs && Math.ceil(delayMs),
+  };
+  return { times, overlap, misfire, ...parseRetry(on.object, RETRY, retry) };
 }

@@ -15,8 +15,8 @@ import { prefixOf } from "../../kit/name.ts";
 import { tokenBase } from "../../selection/contention/contenders.ts";
 import { QUEUE } from "../queue/definition.ts";
 import type { Plan, ScheduleState, Skipped } from "./state.ts";
-import { planSchema, scheduleState } from "./state.ts";
-import { passed } from "./times.ts";
+import { planSchema, RETRY, scheduleState } from "./state.ts";
+import { onlyTime, passed } from "./times.ts";
 
 export type ScheduleStep = { readonly key: string } & (
   | { readonly do: "look" }
@@ -44,7 +44,7 @@ export type ScheduleStep = { readonly key: string } & (
   | { readonly do: "pause" }
   | { readonly do: "resume" }
   | { readonly do: "backfill"; readonly from: number; readonly to: number }
-  | { readonly do: "remove" }
+  | { readonly do: "delete" }
 );
 
 export interface ScheduleAnswer {
@@ -53,6 +53,8 @@ export interface ScheduleAnswer {
   readonly state?: ScheduleState | undefined;
   /** Whether the step did what it says. */
   readonly ok: boolean;
+  /** The record already was as the step wanted it. */
+  readonly duplicate?: boolean | undefined;
   /** The fencing token of a claim is the sum of both. */
   readonly revision: number;
   readonly tokenBase: number;
@@ -69,23 +71,21 @@ export const FIRE: ProcedureName<FireArgs> = {
   contention: ({ queue }) => queuePrefix(queue),
 };
 
-const RETRY_MS = 1_000;
-const RETRY_MS_MAX = 60_000;
-
 /** The steps of all callers of a process. */
 export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleAnswer> = batchProcedure(
-  "assignment/schedule/steps@2",
+  "assignment/schedule/steps@3",
   (tx, step) => {
     const key = step.key as Bytes;
     const kv = tx.get(key);
     const before = kv === undefined ? undefined : scheduleState.decode(kv);
-    if (step.do === "remove") return remove(tx, key, before);
+    if (step.do === "delete") return remove(tx, key, before);
     const after = step.do === "define" ? define(tx, step.plan, before) : change(tx, step, before);
     if (after !== undefined && after !== before) store(tx, key, after);
     const ok = after !== undefined && didClaim(step, after);
     const state = after ?? before;
     // On a foreign backend, steps that use the commit revision cannot share a commit.
-    if (step.do !== "claim") return { now: tx.now, state, ok, revision: 0, tokenBase: 0 };
+    if (step.do !== "claim")
+      return { now: tx.now, state, ok, duplicate: after === before, revision: 0, tokenBase: 0 };
     return { now: tx.now, state, ok, revision: tx.commitRevision, tokenBase: tokenBase(tx) };
   },
 );
@@ -134,15 +134,15 @@ function define(tx: Tx, given: Plan, state: ScheduleState | undefined): Schedule
   const same = (a: unknown, b: unknown): boolean => JSON.stringify(a) === JSON.stringify(b);
   if (state !== undefined && same(state.plan, plan)) return state;
   if (state !== undefined && same(state.plan.times, plan.times)) return { ...state, plan };
-  const { at = Infinity } = plan.times;
   const since = Math.floor(tx.now);
+  const at = onlyTime(plan.times, since) ?? Infinity;
   return { ...state, plan, since, last: Math.min(since, at - 1), backfill: undefined };
 }
 
 /** The state after a step; undefined if the step came too late. */
 function change(
   tx: Tx,
-  step: Exclude<ScheduleStep, { readonly do: "define" | "remove" }>,
+  step: Exclude<ScheduleStep, { readonly do: "define" | "delete" }>,
   state: ScheduleState | undefined,
 ): ScheduleState | undefined {
   const { now } = tx;
@@ -165,7 +165,8 @@ function change(
   if (how === "back")
     return { ...state, run: { ...run, attempt: run.attempt - 1, claim: "", until: now } };
   if (how === "done" || run.attempt >= plan.attempts) return ended(now, state, error);
-  const delayMs = Math.min(RETRY_MS * 2 ** (run.attempt - 1), RETRY_MS_MAX);
+  const { minMs = RETRY.minMs, maxMs = RETRY.maxMs } = plan;
+  const delayMs = Math.min(minMs * 2 ** Math.min(run.attempt - 1, 64), maxMs);
   return { ...state, run: { ...run, claim: "", until: now + delayMs, error } };
 }
 

@@ -16,16 +16,18 @@ import { objectOf } from "../../kit/object.ts";
 import { prepareJob } from "../queue/producer.ts";
 import type { QueueDefinition } from "../queue/definition.ts";
 import { definitionOf, QUEUE } from "../queue/definition.ts";
+import { type Accepted, type Deleted, deleted, notFound } from "../../kit/results.ts";
+import { instantMs } from "../../kit/when.ts";
 import type { ScheduleOptions } from "./plan.ts";
-import { instantMs, planOf, requireCron } from "./plan.ts";
+import { planOf, requireCron } from "./plan.ts";
 import { scheduleSteps } from "./procedures.ts";
 import type { Plan } from "./state.ts";
 import { scheduleState } from "./state.ts";
 import type { ScheduleExplanation, ScheduleStatus } from "./status.ts";
 import { explained, shown } from "./status.ts";
 import { nextOf } from "./times.ts";
-import type { ScheduledWork, ScheduleWorkOptions } from "./work.ts";
-import { CLAIM_MS, Worker } from "./work.ts";
+import type { ScheduledWork, ScheduleWorkOptions, WorkerOptions } from "./work.ts";
+import { Worker } from "./work.ts";
 
 export const SCHEDULE: Kind = { name: "schedule", requires: { consistency: "linearizable" } };
 
@@ -39,9 +41,9 @@ export interface ScheduleWorker {
 
 export type Backfilled =
   /** `count` planned times will be run. */
-  | { readonly ok: true; readonly count: number }
-  /** "unknown": no such schedule is stored. "busy": another backfill is under way. */
-  | Refused<"unknown" | "busy">;
+  | (Accepted & { readonly count: number })
+  /** "not-found": no such schedule is stored. "busy": another backfill is under way. */
+  | Refused<"not-found" | "busy">;
 
 /** Planned times of one backfill, at most. */
 const BACKFILL_MAX = 10_000;
@@ -63,7 +65,7 @@ export interface ScheduleHandle {
     queue: QueueDefinition<In, Out> | Name,
     payload: NoInfer<In>,
     options?: CallOptions,
-  ): Promise<void>;
+  ): Promise<Accepted>;
   /**
    * Runs each planned time from `from` to `to` (both included), oldest first, whether or not it has run before. Returns when the
    * request is stored. Times that are due go first. While the schedule is paused, the backfill waits.
@@ -78,15 +80,15 @@ export interface ScheduleHandle {
     to: Date,
     options?: CallOptions,
   ): AsyncGenerator<{ readonly plannedAt: Date }, void>;
-  /** No run begins until `resume`. A run that has begun goes on. False if there is no such schedule, or it is paused already. */
-  pause(options?: CallOptions): Promise<boolean>;
-  /** Goes on with the next planned time: those up to now are skipped. False if it was not paused. */
-  resume(options?: CallOptions): Promise<boolean>;
-  /** Deletes what is stored, and ends its workers. Jobs that it has added stay. False if there was nothing. */
-  remove(options?: CallOptions): Promise<boolean>;
+  /** No run begins until `resume`. A run that has begun goes on. */
+  pause(options?: CallOptions): Promise<Accepted | Refused<"not-found">>;
+  /** Goes on with the next planned time: those up to now are skipped. */
+  resume(options?: CallOptions): Promise<Accepted | Refused<"not-found">>;
+  /** Deletes what is stored, and ends its workers. Jobs that it has added stay. */
+  delete(options?: CallOptions): Promise<Deleted>;
   /** The next times, the last run, and what was skipped. */
   explain(options?: CallOptions): Promise<ScheduleExplanation>;
-  /** What happens to it from now on. */
+  /** The status now and at each change. */
   watch(options?: CallOptions): AsyncGenerator<ScheduleStatus, void>;
 }
 
@@ -98,8 +100,12 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
   const object = objectOf(on, SCHEDULE, name);
   const plan = options === undefined ? undefined : planOf(object, options);
   const key = object.key("state");
-  const step = async (what: "look" | "pause" | "resume" | "remove", call?: CallOptions) =>
+  const step = async (what: "look" | "pause" | "resume" | "delete", call?: CallOptions) =>
     await object.step(scheduleSteps, { do: what, key }, call);
+  const toggle = async (what: "pause" | "resume", call?: CallOptions) => {
+    const { ok, state } = await step(what, call);
+    return state === undefined ? notFound(object.object) : { ok: true as const, duplicate: !ok };
+  };
   const requirePlan = (): Plan => {
     if (plan !== undefined) return plan;
     throw object.invalid("has no times", 'Give them, as { cron: "0 2 * * *" }.');
@@ -108,21 +114,23 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
     name: object.name,
     work: (work, given = {}) => {
       requireWork(object.object, work);
-      requireKnownOptions(object.object, given, { signal: true, claimMs: true, onError: true });
-      object.requireCount("claimMs", given.claimMs ?? CLAIM_MS);
+      requireKnownOptions(object.object, given, { signal: true, onError: true });
       if (plan?.overlap === "allow")
         throw object.invalid(
           'cannot work with overlap "allow"',
           "For runs side by side, use addTo and a queue.",
         );
-      return { done: begin(object, requirePlan(), work, given) };
+      const { signal, onError } = given;
+      return {
+        done: begin(object, requirePlan(), work, { signal, onError, claimMs: options?.claimMs }),
+      };
     },
     addTo: async (queue, payload, call) => {
-      const { overlap = "allow", attempts } = options ?? {};
-      if (attempts !== undefined)
+      const { overlap = "allow", retry, claimMs } = options ?? {};
+      if (retry !== undefined || claimMs !== undefined)
         throw object.invalid(
-          "cannot use attempts with addTo",
-          "Define the queue with retry: { attempts }.",
+          "cannot use retry or claimMs with addTo",
+          "Give them in the definition of the queue.",
         );
       const definition = definitionOf(queue);
       const { job } = await prepareJob(
@@ -134,7 +142,8 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
       const target = { queue: definition.name, job, schedule: object.name };
       const adding = { ...requirePlan(), overlap, target };
       await requireCron(object, adding.times);
-      await object.step(scheduleSteps, { do: "define", key, plan: adding }, call);
+      const stored = await object.step(scheduleSteps, { do: "define", key, plan: adding }, call);
+      return { ok: true, duplicate: stored.duplicate === true };
     },
     backfill: async (from, to, call) =>
       await backfill(object, await pastTimes(object, from, to, call), call),
@@ -142,9 +151,9 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
       for (const at of (await pastTimes(object, from, to, call)) ?? [])
         yield { plannedAt: dateOf(at) };
     },
-    pause: async (call) => (await step("pause", call)).ok,
-    resume: async (call) => (await step("resume", call)).ok,
-    remove: async (call) => (await step("remove", call)).ok,
+    pause: (call) => toggle("pause", call),
+    resume: (call) => toggle("resume", call),
+    delete: async (call) => deleted(object.object, (await step("delete", call)).ok),
     explain: async (call) => await explained(object, await step("look", call)),
     watch: (call) => changes(object, key, call, ({ kv }) => shown(kv && scheduleState.decode(kv))),
   };
@@ -154,7 +163,7 @@ async function begin(
   on: PrimitiveObject,
   plan: Plan,
   work: ScheduledWork,
-  options: ScheduleWorkOptions,
+  options: WorkerOptions,
 ): Promise<void> {
   await requireCron(on, plan.times);
   await new Worker(on, work, options).run(plan);
@@ -167,8 +176,8 @@ async function pastTimes(
   to: Date,
   call?: CallOptions,
 ): Promise<readonly number[] | undefined> {
-  const fromMs = instantMs(on, "from", from);
-  const toMs = instantMs(on, "to", to);
+  const fromMs = instantMs(on.object, "from", from);
+  const toMs = instantMs(on.object, "to", to);
   if (fromMs > toMs) throw on.invalid("from is after to", "Give the earlier instant first.");
   const { state, now } = await on.step(scheduleSteps, { do: "look", key: on.key("state") }, call);
   if (state === undefined) return undefined;
@@ -188,14 +197,13 @@ async function backfill(
   times: readonly number[] | undefined,
   call?: CallOptions,
 ): Promise<Backfilled> {
-  const unknown = { ok: false, reason: "unknown", why: `${on.object} is not stored` } as const;
-  if (times === undefined) return unknown;
+  if (times === undefined) return notFound(on.object);
   const [from, to] = [times[0], times.at(-1)];
-  if (from === undefined || to === undefined) return { ok: true, count: 0 };
+  if (from === undefined || to === undefined) return { ok: true, duplicate: false, count: 0 };
   const step = { do: "backfill", key: on.key("state"), from, to } as const;
-  const { ok, state } = await on.step(scheduleSteps, step, call);
-  if (ok) return { ok, count: times.length };
-  if (state?.backfill === undefined) return unknown;
+  const { ok, duplicate = false, state } = await on.step(scheduleSteps, step, call);
+  if (ok) return { ok, duplicate, count: times.length };
+  if (state?.backfill === undefined) return notFound(on.object);
   const why = `${on.object} has not finished its backfill up to ${dateOf(state.backfill.to).toISOString()}`;
   return { ok: false, reason: "busy", why };
 }

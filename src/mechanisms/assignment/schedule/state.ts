@@ -5,18 +5,24 @@ import type { Schema } from "../../kit/schema.ts";
 import { flag, integer, json, number, oneOf, optional, shape, text } from "../../kit/schema.ts";
 import type { NewJob } from "../queue/jobs.ts";
 
+/** The defaults of the option `retry`. */
+export const RETRY = { attempts: 3, minMs: 1_000, maxMs: 60_000 } as const;
+
 /** What the user has asked for. */
 export interface Plan {
-  /** One of `cron`, `everyMs` and `at`. */
+  /** One of `cron`, `everyMs`, `at` and `delayMs`. */
   readonly times: {
     readonly cron?: string | undefined;
     readonly timeZone?: string | undefined;
     readonly everyMs?: number | undefined;
     readonly at?: number | undefined;
+    readonly delayMs?: number | undefined;
   };
   readonly overlap: "skip" | "wait" | "allow";
   readonly misfire: "latest" | "all" | "skip";
   readonly attempts: number;
+  readonly minMs?: number | undefined;
+  readonly maxMs?: number | undefined;
   /** Absent: workers of the schedule run it. */
   readonly target?: Target | undefined;
 }
@@ -91,10 +97,13 @@ export const planSchema: Schema<Plan> = shape({
     timeZone: optional(text),
     everyMs: optional(integer),
     at: optional(number),
+    delayMs: optional(integer),
   }),
   overlap: oneOf("skip", "wait", "allow"),
   misfire: oneOf("latest", "all", "skip"),
   attempts: integer,
+  minMs: optional(number),
+  maxMs: optional(number),
   target: optional(shape({ queue: text, schedule: text, job: json as Schema<NewJob> })),
 });
 

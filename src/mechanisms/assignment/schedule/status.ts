@@ -3,8 +3,8 @@ import { dateOf } from "../../kit/date-of.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import type { ScheduleTimes } from "./plan.ts";
 import type { ScheduleAnswer } from "./procedures.ts";
-import type { Plan, ScheduleState } from "./state.ts";
-import { jobId, nextOf } from "./times.ts";
+import type { ScheduleState } from "./state.ts";
+import { jobId, nextOf, onlyTime } from "./times.ts";
 
 /** A run that has begun. */
 export interface ScheduleRun {
@@ -23,13 +23,17 @@ export interface ScheduleStatus {
   readonly last?: (ScheduleRun & { readonly endedAt: Date; readonly ok: boolean }) | undefined;
   /** The planned times that were skipped last: the first one, the last one, and why. */
   readonly skipped?:
-    | { readonly from: Date; readonly to: Date; readonly why: "missed" | "overlap" | "paused" }
+    | {
+        readonly firstAt: Date;
+        readonly lastAt: Date;
+        readonly why: "missed" | "overlap" | "paused";
+      }
     | undefined;
   /** The job that it has added last. `queue.get(id)` shows its state. */
   readonly added?: { readonly plannedAt: Date; readonly id: string } | undefined;
   /** The backfill that is under way: its first and last planned time, and the one that was begun last. */
   readonly backfill?:
-    | { readonly from: Date; readonly to: Date; readonly reached?: Date | undefined }
+    | { readonly firstAt: Date; readonly lastAt: Date; readonly reachedAt?: Date | undefined }
     | undefined;
 }
 
@@ -42,7 +46,7 @@ export interface ScheduleExplanation extends ScheduleStatus {
   /** The queue that it adds jobs to. */
   readonly queue?: string | undefined;
   /** The next five planned times. Empty while it is paused. */
-  readonly next: readonly Date[];
+  readonly next: readonly { readonly plannedAt: Date }[];
 }
 
 export async function explained(
@@ -58,11 +62,11 @@ export async function explained(
   const plan = state?.plan;
   return {
     object: on.object,
-    times: plan && timesOf(plan.times),
+    times: state && timesOf(state),
     overlap: plan?.overlap,
     misfire: plan?.misfire,
     queue: plan?.target?.queue,
-    next: times,
+    next: times.map((plannedAt) => ({ plannedAt })),
     ...shown(state),
   };
 }
@@ -77,21 +81,23 @@ export function shown(state: ScheduleState | undefined): ScheduleStatus {
     running: run && runOf(run),
     last: ended && { ...runOf(ended), endedAt: dateOf(ended.endedAt), ok: ended.ok },
     skipped: skipped && {
-      from: dateOf(skipped.from),
-      to: dateOf(skipped.to),
+      firstAt: dateOf(skipped.from),
+      lastAt: dateOf(skipped.to),
       why: skipped.why,
     },
     added: added &&
       plan?.target && { plannedAt: dateOf(added.at), id: jobId(plan.target, added.at) },
     backfill: backfill && {
-      from: dateOf(backfill.from),
-      to: dateOf(backfill.to),
-      reached: backfill.last < backfill.from ? undefined : dateOf(backfill.last),
+      firstAt: dateOf(backfill.from),
+      lastAt: dateOf(backfill.to),
+      reachedAt: backfill.last < backfill.from ? undefined : dateOf(backfill.last),
     },
   };
 }
 
-function timesOf({ cron, timeZone = "UTC", everyMs, at = 0 }: Plan["times"]): ScheduleTimes {
+function timesOf({ plan, since }: ScheduleState): ScheduleTimes {
+  const { cron, timeZone = "UTC", everyMs } = plan.times;
+  const at = onlyTime(plan.times, since) ?? 0;
   if (cron !== undefined) return { cron, timeZone };
   return everyMs === undefined ? { at: dateOf(at) } : { everyMs };
 }

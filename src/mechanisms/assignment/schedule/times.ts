@@ -34,7 +34,14 @@ export function plannedTimes(times: Plan["times"], since: number, readCron: Read
   return cron === undefined ? plainTimes(times, since) : readCron(cron, timeZone);
 }
 
-function plainTimes({ everyMs, at }: Plan["times"], since: number): Next {
+/** The planned time of a schedule that runs once; undefined if it repeats. */
+export function onlyTime({ at, delayMs }: Plan["times"], since: number): number | undefined {
+  return delayMs === undefined ? at : since + delayMs;
+}
+
+function plainTimes(times: Plan["times"], since: number): Next {
+  const { everyMs } = times;
+  const at = onlyTime(times, since);
   if (everyMs !== undefined)
     return (after) => since + everyMs * (Math.floor((after - since) / everyMs) + 1);
   return (after) => (at !== undefined && at > after ? at : undefined);

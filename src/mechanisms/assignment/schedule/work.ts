@@ -39,31 +39,32 @@ export interface ScheduledRun {
 export interface ScheduleWorkOptions {
   /** Ends the worker: aborts the signal of the work, and waits until it has ended. */
   readonly signal?: AbortSignal | undefined;
-  /** How long a silent process keeps a run, ms; default 30,000. It is extended while the work runs. */
-  readonly claimMs?: number | undefined;
   /** Called with what the work throws, in place of the logger. `explain` shows the last error in any case. */
   readonly onError?: ((error: unknown, run: ScheduledRun) => void) | undefined;
 }
 
 export type ScheduledWork = (run: ScheduledRun) => unknown;
 
+/** The options of `work`, with `claimMs` of the handle. */
+export type WorkerOptions = ScheduleWorkOptions & { readonly claimMs: number | undefined };
+
 type WithoutKey<S> = S extends unknown ? Omit<S, "key"> : never;
 type Step = WithoutKey<ScheduleStep>;
 
-export const CLAIM_MS = 30_000;
+const CLAIM_MS = 30_000;
 const RETRY_MS = 100;
 const RETRY_MS_MAX = 5_000;
 
 export class Worker {
   readonly #on: PrimitiveObject;
   readonly #work: ScheduledWork;
-  readonly #options: ScheduleWorkOptions;
+  readonly #options: WorkerOptions;
   /** Of the next run. A lost reply to a claim is recognised by it. */
   #claim: string;
   /** Aborts with the reason for which the work is to stop. */
   readonly #stopping = new AbortController();
 
-  constructor(on: PrimitiveObject, work: ScheduledWork, options: ScheduleWorkOptions) {
+  constructor(on: PrimitiveObject, work: ScheduledWork, options: WorkerOptions) {
     this.#on = on;
     this.#work = work;
     this.#options = options;

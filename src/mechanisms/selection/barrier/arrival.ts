@@ -15,7 +15,7 @@ import { about, runProcedure, objectOf, withObjectName } from "../../kit/object.
 import { endedBy } from "../../membership/session/ended-by.ts";
 import type { CallTime } from "../../kit/call-time.ts";
 import type { QueueingOptions } from "../contention/wait-loop.ts";
-import type { ProcedureResult, WatchEvent } from "../../../contract/keyspace.ts";
+import type { CallOptions, ProcedureResult, WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { contenderKey, decodeRecord, describe } from "../contention/layout.ts";
 import { inSessions } from "../contention/sessions.ts";
@@ -74,12 +74,15 @@ export interface MeetingExplanation {
 }
 
 export interface MeetingChange {
-  readonly kind: "arrived" | "gone" | "complete";
+  /** The first change has the kind "state". */
+  readonly kind: "state" | "arrived" | "gone" | "complete";
   readonly revision: number;
   /** Of a completed one. */
   readonly generation: number | undefined;
   /** Of who arrived or went. */
   readonly who: string | undefined;
+  /** With the kind "state": the barrier as it was when the watch began. */
+  readonly state?: MeetingExplanation | undefined;
 }
 
 export interface Meeting extends PrimitiveObject {
@@ -242,8 +245,18 @@ function takeOut(
 }
 
 /** Reads who is there. Cost: one round trip, no flush. */
-export async function explainMeeting(on: Meeting): Promise<MeetingExplanation> {
-  const { result } = await runProcedure(on, survey, { prefix: on.prefix });
+export async function explainMeeting(
+  on: Meeting,
+  options?: CallOptions,
+): Promise<MeetingExplanation> {
+  return (await readMeeting(on, options)).state;
+}
+
+async function readMeeting(
+  on: Meeting,
+  options?: CallOptions,
+): Promise<{ readonly state: MeetingExplanation; readonly revision: number }> {
+  const { result, revision } = await runProcedure(on, survey, { prefix: on.prefix }, options);
   const parties = (all: readonly Present[]): MeetingParty[] =>
     all.map(({ key, record }) => ({
       who: describe(record, key),
@@ -254,13 +267,14 @@ export async function explainMeeting(on: Meeting): Promise<MeetingExplanation> {
       sinceMs:
         record.since === undefined ? undefined : Math.max(0, Math.round(result.now - record.since)),
     }));
-  return {
+  const state = {
     object: on.object,
     parties: result.parties ?? on.parties,
     generation: result.generation,
     arrived: parties(result.arrived),
     inside: parties(result.inside),
   };
+  return { state, revision };
 }
 
 /** Who arrives, who goes, what is completed, in commit order. Bound: as `Keyspace.watch`. */
@@ -278,7 +292,13 @@ async function* follow(
 ): AsyncGenerator<MeetingChange, void> {
   const { keyspace, prefix } = on.layer;
   const from = (prefix + on.prefix) as Bytes;
-  const watch = keyspace.watch({ key: from, end: prefixEnd(from), prevKv: true }, { signal });
+  const first = await readMeeting(on, { signal }).catch((error: unknown) => {
+    if (signal?.aborted !== true) throw error;
+  });
+  if (first === undefined) return;
+  yield { kind: "state", ...first, generation: undefined, who: undefined };
+  const request = { key: from, end: prefixEnd(from), startRevision: first.revision + 1 };
+  const watch = keyspace.watch({ ...request, prevKv: true }, { signal });
   for await (const { events } of watch) {
     const isState = ({ kv }: WatchEvent): boolean =>
       kv.key.slice(prefix.length) === stateKey(on.prefix);

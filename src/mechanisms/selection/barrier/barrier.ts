@@ -17,6 +17,7 @@ import type {
 } from "./arrival.ts";
 import { explainMeeting, meet, meeting, meetingChanges } from "./arrival.ts";
 import type { Name } from "../../kit/name.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
 
 export const BARRIER: Kind = { name: "barrier", requires: { consistency: "linearizable" } };
 
@@ -31,11 +32,11 @@ export interface BarrierHandle {
   readonly name: string;
   /** Arrives and waits for the others, at most `waitMs` (default: for ever). Aborting rejects with ABORTED (definite). */
   arrive(options?: QueueingOptions): Promise<AllArrived | BarrierRefused>;
-  /** Follows who arrives and goes, and each completed generation. */
+  /** The present state, then who arrives and goes, and each completed generation. */
   watch(options?: {
     readonly signal?: AbortSignal | undefined;
   }): AsyncGenerator<MeetingChange, void>;
-  explain(): Promise<MeetingExplanation>;
+  explain(options?: CallOptions): Promise<MeetingExplanation>;
 }
 
 /** The barrier called `name`. No I/O. Throws INVALID for an empty name or parties out of range. */
@@ -48,6 +49,6 @@ export function barrier(on: OnCommitment, name: Name, options: BarrierOptions): 
       return met.ok ? { ok: true, generation: met.generation } : met;
     },
     watch: (given) => meetingChanges(it, given),
-    explain: () => explainMeeting(it),
+    explain: (given) => explainMeeting(it, given),
   };
 }

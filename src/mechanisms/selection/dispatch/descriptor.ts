@@ -11,6 +11,7 @@ const candidates: Schema<readonly string[]> = {
 };
 const result = shape({
   ok: flag,
+  duplicate: optional(flag),
   taker: optional(text),
   reason: optional(text),
   why: optional(text),
@@ -24,7 +25,7 @@ const offer = shape({
 });
 const job = shape({
   state: text,
-  since: json,
+  changedAt: json,
   taker: optional(text),
   expiresAt: optional(json),
   asked: list(text),
@@ -107,7 +108,7 @@ export const dispatchDescriptor: Descriptor = {
       { positional: ["job"] },
     ),
     get: reads("show the state of a job", job, { job: text }, { positional: ["job"] }),
-    watch: reads(
+    follow: reads(
       "follow a job until it has ended",
       job,
       { job: text },

@@ -15,6 +15,7 @@ import type { Name } from "../../kit/name.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf, withObjectName } from "../../kit/object.ts";
+import type { Accepted } from "../../kit/results.ts";
 import type { OfferOptions, OfferResult } from "./offering.ts";
 import { offer } from "./offering.ts";
 import type { DispatchState } from "./procedures.ts";
@@ -34,7 +35,7 @@ export interface DispatchedJob<T = unknown> {
   readonly job: string;
   readonly state: DispatchState;
   /** When it got that state, by the backend's clock. */
-  readonly since: Date;
+  readonly changedAt: Date;
   /** While `offered`: who may respond. Afterwards: who accepted. */
   readonly taker: string | undefined;
   /** While `offered`: the deadline to respond. */
@@ -47,7 +48,7 @@ export interface DispatchedJob<T = unknown> {
 }
 
 /** `taker`: who had accepted the job, if anybody. */
-export type DispatchCancelResult = ({ readonly ok: true } | Refused<"completed">) & {
+export type DispatchCancelResult = (Accepted | Refused<"completed">) & {
   readonly taker: string | undefined;
 };
 
@@ -96,7 +97,7 @@ export interface DispatchHandle<T = unknown> {
   /** Counts open offers and busy takers. Cost: 1 round trip for each 1,000 of them. */
   explain(options?: CallOptions): Promise<DispatchExplanation>;
   /** What `get` returns, now and at each change, until the job is completed or cancelled. Cost: 1 round trip and 1 watch. */
-  watch(job: string, options?: CallOptions): AsyncGenerator<DispatchedJob<T>, void>;
+  follow(job: string, options?: CallOptions): AsyncGenerator<DispatchedJob<T>, void>;
   /** What `explain` returns, now and when it has changed, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<DispatchExplanation, void>;
 }
@@ -116,22 +117,18 @@ export function dispatch<T = unknown>(
   const { keepMs = KEEP_MS } = options;
   requireDuration(object, "keepMs", keepMs);
 
-  function watch(job: string, call?: CallOptions): AsyncGenerator<DispatchedJob<T>, void>;
-  function watch(call?: CallOptions): AsyncGenerator<DispatchExplanation, void>;
-  function watch(first?: string | CallOptions, call?: CallOptions): AsyncGenerator<object, void> {
-    if (typeof first === "string") return keepingAlive(layer, watchJob(object, first, call));
-    requireCallOptions(object.object, first, {});
-    return summaries(object, first?.signal, () => explain(object, first), JSON.stringify);
-  }
-
   return {
     name: object.name,
     offer: (job, call) => offer(object, job, call, keepMs),
     cancel: async (job, call) => {
-      const { ok, job: found } = await send(object, { do: "cancel", prefix, job, keepMs }, call);
+      const {
+        ok,
+        duplicate,
+        job: found,
+      } = await send(object, { do: "cancel", prefix, job, keepMs }, call);
       const taker = found?.taker;
       return ok
-        ? { ok, taker }
+        ? { ok, duplicate, taker }
         : { ok, reason: "completed", why: `${job} was completed by ${taker}`, taker };
     },
     offersFor: (taker, call) => keepingAlive(layer, offersFor<T>(object, taker, call)),
@@ -146,21 +143,25 @@ export function dispatch<T = unknown>(
       return kv === undefined ? undefined : shown(job, kv);
     },
     explain: (call) => explain(object, call),
-    watch,
+    follow: (job, call) => keepingAlive(layer, followJob<T>(object, job, call)),
+    watch: (call) => {
+      requireCallOptions(object.object, call, {});
+      return summaries(object, call?.signal, () => explain(object, call), JSON.stringify);
+    },
   };
 }
 
-async function* watchJob(
+async function* followJob<T>(
   on: PrimitiveObject,
   job: string,
   call?: CallOptions,
-): AsyncGenerator<DispatchedJob, void> {
+): AsyncGenerator<DispatchedJob<T>, void> {
   requireCallOptions(on.object, call, {});
   requireId(on, "the job", job);
   let last = "";
   for await (const { kv } of follow(on, jobKey({ prefix: on.prefix, job }), call)) {
     if (kv === undefined) continue;
-    const found = shown(job, kv);
+    const found = shown<T>(job, kv);
     // Each retry of a waiting job writes it, without a change that users can see.
     const text = JSON.stringify(found);
     if (text !== last) yield found;
@@ -174,7 +175,7 @@ function shown<T>(job: string, kv: KeyValue): DispatchedJob<T> {
   return {
     job,
     state,
-    since: dateOf(since),
+    changedAt: dateOf(since),
     taker,
     expiresAt: state === "offered" ? dateOf(until) : undefined,
     asked,

@@ -12,6 +12,7 @@ import type { WaitOptions } from "../../kit/follow.ts";
 import { until, whyStopped } from "../../kit/follow.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import { isTransient } from "../../kit/transient.ts";
+import type { Accepted } from "../../kit/results.ts";
 import type { Job, JobStep, Search } from "./procedures.ts";
 import { CANDIDATES_MAX, isPending, jobKey, jobRecord, jobSteps } from "./procedures.ts";
 import { BACKOFF_MS, send } from "./steps.ts";
@@ -27,7 +28,7 @@ export interface OfferOptions<T = unknown> extends WaitOptions {
 
 /** `pending`: `waitMs` is over, and the search continues. */
 export type OfferResult =
-  | { readonly ok: true; readonly taker: string }
+  | (Accepted & { readonly taker: string })
   | Refused<"nobody" | "cancelled" | "pending">;
 
 /** The payload is written again with each change of its job. */
@@ -42,7 +43,8 @@ export async function offer(
   keepMs: number,
 ): Promise<OfferResult> {
   const { prefix, layer } = on;
-  let step: JobStep = { do: "offer", prefix, job, search: searchOf(on, options), keepMs };
+  const search = searchOf(on, options);
+  let step: JobStep = { do: "offer", prefix, job, search, keepMs };
   const { signal } = options;
   const isStopped = (): boolean => signal?.aborted === true || layer.closing.aborted;
   if (isStopped()) throw whyStopped(on, signal);
@@ -52,7 +54,8 @@ export async function offer(
     try {
       const { job: found } = await send(on, step, { signal, timeoutMs: time.answerMs });
       if (found === undefined) throw forgotten(on, job);
-      if (!isPending(found) || (time.waitMs <= 0 && !time.isOver)) return resultOf(job, found);
+      if (!isPending(found) || (time.waitMs <= 0 && !time.isOver))
+        return resultOf(job, found, search);
       // The search is stored. A second `offer` step could start another one.
       step = { do: "poll", prefix, job };
       const waitMs = Math.max(0, Math.min(time.waitMs, CHECK_MS));
@@ -62,7 +65,7 @@ export async function offer(
         { signal, waitMs, timeoutMs: time.answerMs },
         endOfSearch,
       );
-      if (ended !== undefined) return resultOf(job, ended);
+      if (ended !== undefined) return resultOf(job, ended, search);
     } catch (error) {
       if (!isStopped() && !isTransient(error)) throw error;
       cause = error;
@@ -81,11 +84,15 @@ function endOfSearch(kv: KeyValue | undefined): Job | undefined {
   return job === undefined || isPending(job) ? undefined : job;
 }
 
-function resultOf(name: string, { state, taker, asked, search }: Job): OfferResult {
+function resultOf(name: string, { state, taker, asked, search }: Job, own: Search): OfferResult {
   switch (state) {
     case "taken":
     case "completed":
-      return { ok: true, taker: must(taker, "a job that was accepted has a taker") };
+      return {
+        ok: true,
+        duplicate: search.id !== own.id,
+        taker: must(taker, "a job that was accepted has a taker"),
+      };
     case "cancelled":
       return { ok: false, reason: state, why: `${name} was cancelled` };
     case "nobody": {

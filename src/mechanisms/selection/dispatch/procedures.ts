@@ -96,6 +96,8 @@ export type JobStep = JobName &
 export interface JobReply {
   /** False if the step was refused. */
   readonly ok: boolean;
+  /** The job already was as the step wanted it. */
+  readonly duplicate: boolean;
   /** The job after the step. */
   readonly job?: Job | undefined;
   readonly now: number;
@@ -105,11 +107,16 @@ const PICKING: ReadonlySet<JobStep["do"]> = new Set(["offer", "decline", "releas
 
 /** The steps of all callers of a process. */
 export const jobSteps: BatchProcedure<JobStep, JobReply> = {
-  ...batchProcedure("selection/dispatch/steps@1", (tx, step) => {
+  ...batchProcedure("selection/dispatch/steps@2", (tx, step) => {
     const before = readJob(tx, step);
     const decided = decide(tx, step, before);
     if (decided !== undefined && decided !== before) store(tx, step, before, decided);
-    return { ok: decided !== undefined, job: decided ?? before, now: tx.now };
+    return {
+      ok: decided !== undefined,
+      duplicate: decided === before,
+      job: decided ?? before,
+      now: tx.now,
+    };
   }),
   // On etcd and PostgreSQL, steps that pick a candidate conflict often. An accept must not miss its deadline behind them.
   contention: (steps) =>

@@ -7,6 +7,7 @@ import { dateOf } from "../../kit/date-of.ts";
 import { follow } from "../../kit/follow.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import { isTransient } from "../../kit/transient.ts";
+import { type Accepted, notFound } from "../../kit/results.ts";
 import type { Job, JobName, JobReply, TakerStep } from "./procedures.ts";
 import { occupiedBy, takerKey, takerRecord } from "./procedures.ts";
 import { BACKOFF_MS, send } from "./steps.ts";
@@ -21,13 +22,13 @@ export interface TakerOptions extends CallOptions {
  * `not-offered`: this taker has had no offer of the job. `not-accepted`: the offer is still open.
  */
 export interface TakerRefused extends Refused<
-  "expired" | "taken" | "completed" | "cancelled" | "not-offered" | "not-accepted"
+  "expired" | "taken" | "completed" | "cancelled" | "not-found" | "not-offered" | "not-accepted"
 > {
   /** With `taken` and `completed`: who accepted the job. */
   readonly taker?: string | undefined;
 }
 
-export type TakerResult = { readonly ok: true } | TakerRefused;
+export type TakerResult = Accepted | TakerRefused;
 
 /** One job, offered to one taker. The methods are those of the handle, for exactly this offer. */
 export interface Offer<T = unknown> {
@@ -59,7 +60,7 @@ export async function respond(
   if (offerId !== undefined) requireId(on, "offerId", offerId);
   const step = { do: verb, prefix: on.prefix, job, taker, offerId };
   const reply = await send(on, step, call);
-  return reply.ok ? { ok: true } : refusalOf(step, reply);
+  return reply.ok ? { ok: true, duplicate: reply.duplicate } : refusalOf(step, reply);
 }
 
 /** The open or accepted offer that `taker` has now. */
@@ -173,19 +174,20 @@ function refusalOf(
   { job: name, taker, offerId }: JobName & TakerStep,
   { job, now }: JobReply,
 ): TakerRefused {
-  if (job?.state === "cancelled")
+  if (job === undefined) return notFound(`job ${name}`);
+  if (job.state === "cancelled")
     return { ok: false, reason: "cancelled", why: `${name} was cancelled` };
-  if (job?.state === "taken" || job?.state === "completed")
+  if (job.state === "taken" || job.state === "completed")
     return {
       ok: false,
       reason: job.state,
       why: `${name} was ${job.state} by ${job.taker}`,
       taker: job.taker,
     };
-  const isOlderOffer = offerId !== undefined && offerId !== job?.search.id;
-  if (!isOlderOffer && job?.asked.includes(taker) !== true)
+  const isOlderOffer = offerId !== undefined && offerId !== job.search.id;
+  if (!isOlderOffer && !job.asked.includes(taker))
     return { ok: false, reason: "not-offered", why: `${name} is not offered to ${taker}` };
-  if (!isOlderOffer && job?.taker === taker && now < job.until)
+  if (!isOlderOffer && job.taker === taker && now < job.until)
     return { ok: false, reason: "not-accepted", why: `${taker} has not accepted ${name}` };
   return { ok: false, reason: "expired", why: `the offer of ${name} to ${taker} has ended` };
 }

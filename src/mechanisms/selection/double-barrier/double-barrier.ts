@@ -8,7 +8,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
-import type { ProcedureResult } from "../../../contract/keyspace.ts";
+import type { CallOptions, ProcedureResult } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { until, whyStopped } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
@@ -56,11 +56,11 @@ export interface DoubleBarrierHandle {
   readonly name: string;
   /** Comes and waits for the others, at most `waitMs` (default: for ever). Aborting rejects with ABORTED (definite). */
   enter(options?: QueueingOptions): Promise<BarrierEntry | BarrierRefused>;
-  /** Follows who comes and goes, and each completed generation. */
+  /** The present state, then who comes and goes, and each completed generation. */
   watch(options?: {
     readonly signal?: AbortSignal | undefined;
   }): AsyncGenerator<MeetingChange, void>;
-  explain(): Promise<MeetingExplanation>;
+  explain(options?: CallOptions): Promise<MeetingExplanation>;
 }
 
 /** The double barrier called `name`. No I/O. Throws INVALID for an empty name or parties out of range. */
@@ -77,7 +77,7 @@ export function doubleBarrier(
       return met.ok ? membership(it, met) : met;
     },
     watch: (given) => meetingChanges(it, given),
-    explain: () => explainMeeting(it),
+    explain: (given) => explainMeeting(it, given),
   };
 }
 

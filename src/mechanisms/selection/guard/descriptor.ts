@@ -1,6 +1,6 @@
 /** The guard as data: for docs, the command line and `explain`. */
-import { type Descriptor, reads, writes } from "../../kit/descriptor.ts";
-import { flag, integer, means, shape, text } from "../../kit/schema.ts";
+import { changed, type Descriptor, reads, writes } from "../../kit/descriptor.ts";
+import { integer, means, shape, text } from "../../kit/schema.ts";
 import { GUARD, storedGuard } from "./stored-guard.ts";
 
 const owner = {
@@ -30,7 +30,7 @@ export const guardDescriptor: Descriptor = {
   methods: {
     admit: writes("admit a token, or refuse a lower one", shape({}), owner),
     last: reads("show who was admitted last", shape(owner)),
-    clear: writes("forget what was admitted", flag, {}, { deletes: true }),
+    delete: writes("forget what was admitted", changed, {}, { deletes: true }),
   },
   examples: ["report admit --token 7 --holder nightly", "report last"],
   handle: storedGuard,

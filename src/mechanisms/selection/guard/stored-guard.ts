@@ -12,6 +12,8 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import { join, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf, withObjectName } from "../../kit/object.ts";
+import { type Deleted, deleted } from "../../kit/results.ts";
+import { summaries } from "../../kit/follow.ts";
 import type { Guarded, Owner } from "./guard.ts";
 import { accepts, ownerOf, staleToken } from "./guard.ts";
 import { admit, guarded } from "./procedures.ts";
@@ -38,9 +40,11 @@ export interface GuardHandle {
   admit(owner: Owner, options?: TxOptions): Promise<void>;
   /** Who was admitted last. */
   last(options?: CallOptions): Promise<Guarded | undefined>;
-  /** Forgets the resource, and with it what was refused; false if nothing was known. */
-  clear(options?: CallOptions): Promise<boolean>;
+  /** Forgets the resource, and with it what was refused. */
+  delete(options?: CallOptions): Promise<Deleted>;
   explain(options?: CallOptions): Promise<GuardExplanation>;
+  /** What `explain` returns, now and when it has changed, at most once a second. */
+  watch(options?: CallOptions): AsyncGenerator<GuardExplanation, void>;
 }
 
 /**
@@ -60,6 +64,7 @@ export function storedGuard(on: OnCommitment, name: Name): GuardHandle {
     const { token, holder } = guarded.decode(kv);
     return { token, holder };
   };
+  const explain: GuardHandle["explain"] = async (given) => ({ object, ...(await last(given)) });
   return {
     name: it.name,
     last,
@@ -83,12 +88,13 @@ export function storedGuard(on: OnCommitment, name: Name): GuardHandle {
       await joined.abort();
       throw staleToken(object, token, holder, highest);
     },
-    clear: async (given) => {
+    delete: async (given) => {
       requireCallOptions(object, given, {});
       const table = await keyspace.guardTable?.();
-      if (table === undefined) return await it.delete(key, given);
-      return await withObjectName(it, table.clear(it.inStore(key), given));
+      if (table === undefined) return deleted(object, await it.delete(key, given));
+      return deleted(object, await withObjectName(it, table.clear(it.inStore(key), given)));
     },
-    explain: async (given) => ({ object, ...(await last(given)) }),
+    explain,
+    watch: (given) => summaries(it, given?.signal, () => explain(given), JSON.stringify),
   };
 }

@@ -1,5 +1,5 @@
 /** The inventory as data: for docs, the command line and `explain`. */
-import { type Descriptor, reads, writes } from "../../kit/descriptor.ts";
+import { changed, type Descriptor, listing, reads, writes } from "../../kit/descriptor.ts";
 import type { Schema } from "../../kit/schema.ts";
 import {
   flag,
@@ -12,7 +12,6 @@ import {
   shape,
   text,
 } from "../../kit/schema.ts";
-import { defineInventory } from "./definition.ts";
 import { INVENTORY, inventory } from "./inventory.ts";
 import type { Units } from "./layout.ts";
 
@@ -28,7 +27,7 @@ const overwrite = means("change the total, or put withdrawn units on sale again"
 const stocked = shape({ ok: flag, total: integer, free: integer });
 const ofHold = { ok: flag, id: text, state: text, for: text, units: list(text), quantity: integer };
 const open = shape({ ...ofHold, line: optional(text), expiresAt: json });
-const closed = shape(ofHold);
+const closed = shape({ ...ofHold, duplicate: flag });
 const byId = { positional: ["id"] } as const;
 const byUnits = { positional: ["units"] } as const;
 const paged = { cost: "1 round trip for each 1,000" } as const;
@@ -51,7 +50,7 @@ export const inventoryDescriptor: Descriptor = {
   failureModes: [
     "a payment arrives after its hold has expired: confirm refuses, and you refund",
     "confirm throws an indefinite error: the sale may exist, so repeat the call and do not refund",
-    "units and sales stay in memory until remove(): keep a catalogue of millions in a database, and stock only what is on sale",
+    "units and sales stay in memory until delete(): keep a catalogue of millions in a database, and stock only what is on sale",
     "on etcd and PostgreSQL all processes compete for the totals: give each section of a large venue its own inventory",
   ],
   layout: [
@@ -110,8 +109,13 @@ export const inventoryDescriptor: Descriptor = {
       { id: text },
       byId,
     ),
-    holds: reads("list open holds and sales", list(json), {}, paged),
-    units: reads("list the named units", list(json), {}, paged),
+    list: reads(
+      "list open holds and sales",
+      list(json),
+      listing("held", "confirming", "sold"),
+      paged,
+    ),
+    units: reads("list the named units", list(json), listing("free", "held", "sold"), paged),
     explain: reads(
       "show who has a unit, and for how long",
       shape({ summary: text }),
@@ -124,9 +128,9 @@ export const inventoryDescriptor: Descriptor = {
       {},
       { streams: true, cost: "2 round trips a second" },
     ),
-    remove: writes(
+    delete: writes(
       "delete the inventory with its sales",
-      flag,
+      changed,
       {},
       { deletes: true, cost: "1 round trip and flush for each 90 keys" },
     ),
@@ -135,8 +139,8 @@ export const inventoryDescriptor: Descriptor = {
     "concert stock A11,A12,A13",
     "concert hold A11,A12 --for ann --hold-ms 300000",
     "concert explain A12",
-    "concert holds",
+    "concert list",
   ],
-  handle: (on, name, options) => inventory(on, defineInventory(name, options)),
+  handle: inventory,
   looking: {},
 };

@@ -2,6 +2,8 @@
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { TxOptions } from "../../kit/sql-transaction.ts";
 import type { Refused } from "../../kit/object.ts";
+import type { Listed, ListOptions } from "../../kit/list.ts";
+import type { Deleted } from "../../kit/results.ts";
 import type { HoldState, Units } from "./layout.ts";
 
 /**
@@ -23,7 +25,7 @@ export interface InventoryHandle {
   /**
    * Reserves the named units, or any units of that quantity, until a deadline: all or none. A quantity takes the free units that
    * were stocked first. One hold has at most 32 named units.
-   * If the customer already holds exactly these units or this quantity, the result is that hold, with `repeated: true`.
+   * If the customer already holds exactly these units or this quantity, the result is that hold, with `duplicate: true`.
    * No more stock is taken then. For separate holds, as in a basket, give each its own `line`.
    */
   hold(units: Units, options: HoldOptions): Promise<HoldResult>;
@@ -41,9 +43,9 @@ export interface InventoryHandle {
   /** One hold or sale. */
   get(id: string, options?: CallOptions): Promise<Hold | undefined>;
   /** All open holds and all sales, as of one instant. Cost: one round trip for each 1,000. */
-  holds(options?: CallOptions): AsyncGenerator<Hold, void>;
+  list(options?: ListOptions<"held" | "confirming" | "sold">): AsyncGenerator<Listed<Hold>, void>;
   /** All named units by name, as of one instant. Cost: one round trip for each 1,000. */
-  units(options?: CallOptions): AsyncGenerator<UnitState, void>;
+  units(options?: ListOptions<"free" | "held" | "sold">): AsyncGenerator<Listed<UnitState>, void>;
   /** First all named units, then those that have changed, until `signal` aborts. Survives restarts of the backend. */
   watchUnits(options?: CallOptions): AsyncGenerator<readonly UnitState[], void>;
   /** Who has one unit, or the totals. Cost: two round trips. */
@@ -51,8 +53,8 @@ export interface InventoryHandle {
   explain(options?: CallOptions): Promise<InventorySummary>;
   /** The totals now and after changes, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<InventorySummary, void>;
-  /** Deletes the inventory with all its holds and sales. False if there was none. Cost: one round trip and flush for each 90 keys. */
-  remove(options?: CallOptions): Promise<boolean>;
+  /** Deletes the inventory with all its holds and sales. Cost: one round trip and flush for each 90 keys. */
+  delete(options?: CallOptions): Promise<Deleted>;
 }
 
 export interface StockOptions extends CallOptions {
@@ -103,16 +105,16 @@ export interface Hold {
 }
 
 type Done = Hold & { readonly ok: true };
-/** `repeated`: an earlier call made this hold or sale. */
-type Made = Done & { readonly repeated: boolean };
-/** The reason is the state of the hold. "unknown": the id is wrong, or `keepMs` is over. */
-type NotOpen = Refused<"expired" | "voided" | "sold" | "restocked" | "unknown">;
+/** `duplicate`: an earlier call had already made this change. */
+type Made = Done & { readonly duplicate: boolean };
+/** The reason is the state of the hold. "not-found": the id is wrong, or `keepMs` is over. */
+type NotOpen = Refused<"expired" | "voided" | "sold" | "restocked" | "not-found">;
 
 /**
  * "taken": named units are held or sold. "sold-out": fewer units are free than the quantity. "limit": the customer has too many.
- * "unknown": there is no such unit, or no stock yet.
+ * "not-found": there is no such unit, or no stock yet.
  */
-export interface HoldRefused extends Refused<"taken" | "sold-out" | "limit" | "unknown"> {
+export interface HoldRefused extends Refused<"taken" | "sold-out" | "limit" | "not-found"> {
   /** The wanted units that are held or sold. */
   readonly taken: readonly string[];
   /** How many units of the inventory are free. */
@@ -121,23 +123,23 @@ export interface HoldRefused extends Refused<"taken" | "sold-out" | "limit" | "u
   readonly own: readonly Hold[];
 }
 
-/** With `repeated`, `note` says in words that the hold existed and that no more stock was taken. */
+/** With `duplicate`, `note` says in words that the hold existed and that no more stock was taken. */
 export type HoldResult = (Made & { readonly note?: string | undefined }) | HoldRefused;
 /** `capped`: the hold has reached `maxHoldMs`, and ends earlier than was asked. */
 export type Extended = (Done & { readonly capped: boolean }) | NotOpen;
 /** "sold": the hold was confirmed with another key, so the customer has paid twice. */
 export type Confirmed = Made | NotOpen;
-export type Voided = Done | NotOpen;
-export type Restocked = Done | Refused<"held" | "expired" | "voided" | "restocked" | "unknown">;
+export type Voided = Made | Refused<"expired" | "sold" | "restocked" | "not-found">;
+export type Restocked = Made | Refused<"held" | "expired" | "voided" | "not-found">;
 export type Stocked =
   | { readonly ok: true; readonly total: number; readonly free: number }
-  | Refused<"taken" | "unknown" | "exists">;
+  | Refused<"taken" | "not-found" | "exists">;
 
 /** It names no customer and no hold, so it can be shown to everybody. */
 export interface UnitState {
   readonly unit: string;
-  /** "unknown": it was withdrawn, or never stocked. */
-  readonly state: "free" | "held" | "sold" | "unknown";
+  /** "not-found": it was withdrawn, or never stocked. */
+  readonly state: "free" | "held" | "sold" | "not-found";
 }
 
 export interface UnitExplanation extends UnitState {

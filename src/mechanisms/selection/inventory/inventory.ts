@@ -15,16 +15,18 @@ import { keepingAlive, summaries } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
-import { pages } from "../../kit/pages.ts";
+import { isDefinition } from "../../kit/definition.ts";
+import { type Listed, listItems, type ListOptions } from "../../kit/list.ts";
+import { type Deleted, deleted } from "../../kit/results.ts";
 import { confirmInTransaction, holdOrWait, send } from "./calls.ts";
-import type { InventoryDefinition } from "./definition.ts";
+import type { InventoryDefinition, InventoryOptions } from "./definition.ts";
 import { defineInventory, requireHoldMs } from "./definition.ts";
 import type * as Api from "./handle.ts";
 import type { Units } from "./layout.ts";
 import { holdRecord, UNITS_MAX } from "./layout.ts";
 import { followUnits, summaryOf, unitExplanationOf, unitStateOf } from "./observe.ts";
 import type { ConfirmStep, HoldStep, Reply, Step } from "./procedures.ts";
-import { expected, holdOf, resultOf, stockedOf } from "./results.ts";
+import { endedOf, expected, holdOf, resultOf, stockedOf } from "./results.ts";
 
 export const INVENTORY: Kind = {
   name: "inventory",
@@ -38,15 +40,21 @@ const EXISTED =
   "this hold already existed, so no more stock was taken; for a second hold, give another line";
 
 /** The inventory of this definition or name. No I/O. */
+export function inventory(on: OnCommitment, definition: InventoryDefinition): Api.InventoryHandle;
+export function inventory(
+  on: OnCommitment,
+  name: Name,
+  options?: InventoryOptions,
+): Api.InventoryHandle;
 export function inventory(
   on: OnCommitment,
   given: InventoryDefinition | Name,
+  options?: InventoryOptions,
 ): Api.InventoryHandle {
-  return new Inventory(on, isDefinition(given) ? given : defineInventory(given));
-}
-
-function isDefinition(given: unknown): given is InventoryDefinition {
-  return (given as Partial<InventoryDefinition> | undefined)?.kind === "inventory";
+  const definition = isDefinition("inventory", given, options)
+    ? (given as InventoryDefinition)
+    : defineInventory(given as Name, options);
+  return new Inventory(on, definition);
 }
 
 class Inventory implements Api.InventoryHandle {
@@ -104,8 +112,8 @@ class Inventory implements Api.InventoryHandle {
     };
     const reply = expected(await holdOrWait(on, step, options), "short", "done", "same");
     if (reply.is === "same")
-      return { ok: true, repeated: true, note: EXISTED, ...holdOf(reply.hold) };
-    if (reply.is !== "short") return { ok: true, repeated: false, ...holdOf(reply.hold) };
+      return { ok: true, duplicate: true, note: EXISTED, ...holdOf(reply.hold) };
+    if (reply.is !== "short") return { ok: true, duplicate: false, ...holdOf(reply.hold) };
     const { reason, why, taken, free, own } = reply;
     return { ok: false, reason, why, taken, free, own: own.map(holdOf) };
   }
@@ -135,19 +143,19 @@ class Inventory implements Api.InventoryHandle {
       perCustomer: this.#definition.perCustomer,
     };
     const reply = await (tx === undefined ? send : confirmInTransaction)(on, step, options);
-    return resultOf(id, reply, "held", { repeated: reply.is === "same" });
+    return resultOf(id, reply, "held", { duplicate: reply.is === "same" });
   }
 
   async void(id: string, options?: CallOptions): Promise<Api.Voided> {
     requireCallOptions(this.#on.object, options, {});
     const reply = await send(this.#on, { do: "void", id: this.#id(id) }, options);
-    return resultOf(id, reply, "held", {});
+    return endedOf(id, reply, "held", "voided");
   }
 
   async restock(id: string, options?: CallOptions): Promise<Api.Restocked> {
     requireCallOptions(this.#on.object, options, {});
     const reply = await send(this.#on, { do: "restock", id: this.#id(id) }, options);
-    return resultOf(id, reply, "sold", {});
+    return endedOf(id, reply, "sold", "restocked");
   }
 
   async get(id: string, options?: CallOptions): Promise<Api.Hold | undefined> {
@@ -157,16 +165,23 @@ class Inventory implements Api.InventoryHandle {
     return hold && holdOf(hold);
   }
 
-  async *holds(options: CallOptions = {}): AsyncGenerator<Api.Hold, void> {
-    requireCallOptions(this.#on.object, options, {});
-    for await (const { kvs } of pages(this.#on, "h", options))
-      yield* kvs.map((kv) => holdOf(holdRecord.decode(kv)));
+  list(options: ListOptions = {}): AsyncGenerator<Listed<Api.Hold>, void> {
+    return listItems(this.#on, options, {
+      states: ["held", "confirming", "sold"],
+      part: "h",
+      read: (kvs) => kvs.map((kv) => holdOf(holdRecord.decode(kv))),
+    });
   }
 
-  async *units(options: CallOptions = {}): AsyncGenerator<Api.UnitState, void> {
-    requireCallOptions(this.#on.object, options, {});
-    for await (const { kvs } of pages(this.#on, "u", options))
-      yield* kvs.map((kv) => unitStateOf(this.#on, kv)).filter(({ state }) => state !== "unknown");
+  units(options: ListOptions = {}): AsyncGenerator<Listed<Api.UnitState>, void> {
+    return listItems(this.#on, options, {
+      states: ["free", "held", "sold"],
+      part: "u",
+      read: (kvs) =>
+        kvs
+          .map((kv) => unitStateOf(this.#on, kv))
+          .map((unit) => (unit.state === "not-found" ? undefined : unit)),
+    });
   }
 
   watchUnits(options: CallOptions = {}): AsyncGenerator<readonly Api.UnitState[], void> {
@@ -187,11 +202,11 @@ class Inventory implements Api.InventoryHandle {
     return summaries(this.#on, options.signal, () => this.explain(options), JSON.stringify);
   }
 
-  async remove(options?: CallOptions): Promise<boolean> {
+  async delete(options?: CallOptions): Promise<Deleted> {
     requireCallOptions(this.#on.object, options, {});
     for (let isFirst = true; ; isFirst = false) {
       const reply = await this.#part({ do: "remove", isFirst }, isFirst, options);
-      if (reply.is === "refused") return !isFirst;
+      if (reply.is === "refused") return deleted(this.#on.object, !isFirst);
     }
   }
 

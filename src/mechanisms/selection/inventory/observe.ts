@@ -22,7 +22,7 @@ export function unitStateOf(on: PrimitiveObject, kv: KeyValue, exists = true): U
   const stored = exists ? unitRecord.decode(kv) : undefined;
   return {
     unit,
-    state: stored === undefined || stored.withdrawn === true ? "unknown" : stateOf(stored),
+    state: stored === undefined || stored.withdrawn === true ? "not-found" : stateOf(stored),
   };
 }
 
@@ -37,15 +37,15 @@ export async function* followUnits(
   const key = on.inStore(on.key("u"));
   const known = new Map<string, UnitState["state"]>();
   const learn = ({ unit, state }: UnitState): boolean => {
-    const before = known.get(unit) ?? "unknown";
-    if (state === "unknown") known.delete(unit);
+    const before = known.get(unit) ?? "not-found";
+    if (state === "not-found") known.delete(unit);
     else known.set(unit, state);
     return state !== before;
   };
   for (let isFirst = true; !isStopped(); await sleep(clock, RETRY_MS, signal)) {
     try {
       const all = new Map<string, UnitState>();
-      for (const unit of known.keys()) all.set(unit, { unit, state: "unknown" });
+      for (const unit of known.keys()) all.set(unit, { unit, state: "not-found" });
       let startRevision = 0;
       for await (const { kvs, revision } of pages(on, "u", options)) {
         for (const each of kvs.map((kv) => unitStateOf(on, kv))) all.set(each.unit, each);
@@ -84,7 +84,7 @@ export async function unitExplanationOf(
   options: CallOptions,
 ): Promise<UnitExplanation> {
   const reply = await send(on, { do: "look", unit }, options);
-  const { state = "unknown", hold, now } = expected(reply, "seen");
+  const { state = "not-found", hold, now } = expected(reply, "seen");
   const waiters = await waitersOf(on, now, options);
   const waiting = waiters.filter(({ units }) => units.includes(unit)).length;
   const status = hold === undefined ? state : statusOf(hold, now);

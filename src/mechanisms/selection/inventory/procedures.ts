@@ -92,7 +92,7 @@ export type Step =
 /** Why stock cannot be taken. */
 export interface Shortage {
   readonly is: "short";
-  readonly reason: "taken" | "sold-out" | "limit" | "unknown";
+  readonly reason: "taken" | "sold-out" | "limit" | "not-found";
   readonly why: string;
   readonly taken: readonly string[];
   readonly free: number;
@@ -123,12 +123,12 @@ export type Reply =
 
 /** The steps of all callers of a process. */
 export const inventorySteps: BatchProcedure<readonly [prefix: string, step: Step], Reply> =
-  batchProcedure("selection/inventory/steps@1", (tx, [prefix, step]) => {
+  batchProcedure("selection/inventory/steps@2", (tx, [prefix, step]) => {
     const ledger = new Ledger(tx, prefix);
     const { removing = false } = ledger.totals;
     if (removing && step.do !== "remove") {
       if (step.do === "look" || step.do === "settle") return seen(ledger);
-      throw invalid("is being removed", "If that was interrupted, call remove() again.");
+      throw invalid("is being deleted", "If that was interrupted, call delete() again.");
     }
     switch (step.do) {
       case "remove":
@@ -223,7 +223,8 @@ function available(
   { has, holds }: Customer,
   { perCustomer = Infinity }: Taking,
 ): Portion | Shortage {
-  if (!ledger.exists) return short(ledger, "unknown", "there is no stock yet: call stock() first");
+  if (!ledger.exists)
+    return short(ledger, "not-found", "there is no stock yet: call stock() first");
   const quantity = quantityOf(wanted);
   if (has + quantity > perCustomer) {
     const why = `the customer has ${has} and wants ${quantity} more; the limit is ${perCustomer}`;
@@ -243,7 +244,7 @@ function freeUnits(ledger: Ledger, units: readonly string[]): Portion | Shortage
   const taken = new Map<string, string>();
   const found = new Map(units.map((name) => [name, ledger.unit(name)]));
   for (const [name, unit] of found) {
-    if (unit === undefined) return short(ledger, "unknown", `there is no unit ${name}`);
+    if (unit === undefined) return short(ledger, "not-found", `there is no unit ${name}`);
     if (unit.hold !== undefined) taken.set(name, stateOf(unit));
     ranks.push(unit.rank);
   }

@@ -2,6 +2,7 @@
 import { assert } from "../../../base/assert.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import type { Refused } from "../../kit/object.ts";
+import type { Accepted } from "../../kit/results.ts";
 import type { Hold, Stocked } from "./handle.ts";
 import type { HoldState, StoredHold } from "./layout.ts";
 import { freeOf } from "./layout.ts";
@@ -31,7 +32,7 @@ export function holdOf(stored: StoredHold): Hold {
   };
 }
 
-type Other<S> = Exclude<HoldState, S | "confirming"> | "unknown";
+type Other<S> = Exclude<HoldState, S | "confirming"> | "not-found";
 
 /** The result of a step that needs a hold in the state `needed`. `more` is added to a success. */
 export function resultOf<S extends "held" | "sold", M extends object>(
@@ -42,8 +43,21 @@ export function resultOf<S extends "held" | "sold", M extends object>(
 ): (Hold & M & { readonly ok: true }) | Refused<Other<S>> {
   const reply = expected(given, "done", "same", "capped", "refused");
   if (reply.is !== "refused") return { ok: true, ...holdOf(reply.hold), ...more };
-  const reason = (reply.hold?.state ?? "unknown") as Other<S>;
+  const reason = (reply.hold?.state ?? "not-found") as Other<S>;
   return { ok: false, reason, why: `hold ${id} ${whyNot(reply.hold, needed)}` };
+}
+
+/** The result of a step that moves a hold from the state `needed` to the state `end`. */
+export function endedOf<S extends "held" | "sold", E extends "voided" | "restocked">(
+  id: string,
+  reply: Reply,
+  needed: S,
+  end: E,
+): (Hold & Accepted) | Refused<Exclude<Other<S>, E>> {
+  if (reply.is === "refused" && reply.hold?.state === end)
+    return { ok: true, ...holdOf(reply.hold), duplicate: true };
+  const result = resultOf(id, reply, needed, { duplicate: false });
+  return result.ok ? result : (result as Refused<Exclude<Other<S>, E>>);
 }
 
 function whyNot(hold: StoredHold | undefined, needed: HoldState): string {
@@ -61,5 +75,9 @@ export function stockedOf(given: Reply): Stocked {
   }
   if (reply.is === "seen")
     return { ok: true, total: reply.totals.total, free: freeOf(reply.totals) };
-  return { ok: false, reason: reply.reason === "unknown" ? "unknown" : "taken", why: reply.why };
+  return {
+    ok: false,
+    reason: reply.reason === "not-found" ? "not-found" : "taken",
+    why: reply.why,
+  };
 }

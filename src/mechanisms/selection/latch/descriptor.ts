@@ -1,6 +1,6 @@
 /** The latch as data: for docs, the command line and `explain`. */
-import { type Descriptor, reads, writes } from "../../kit/descriptor.ts";
-import { flag, integer, means, optional, shape } from "../../kit/schema.ts";
+import { changed, type Descriptor, reads, writes } from "../../kit/descriptor.ts";
+import { integer, means, optional, shape } from "../../kit/schema.ts";
 import { latch, LATCH } from "./latch.ts";
 
 export const latchDescriptor: Descriptor = {
@@ -20,7 +20,7 @@ export const latchDescriptor: Descriptor = {
   failureModes: [
     "a countdown with an indefinite error may have counted: read the count before you repeat it",
     "a process that dies before it counts keeps the latch closed: set waitMs, or use a barrier",
-    "an open latch stays in the store until clear removes it",
+    "an open latch stays in the store until you delete it",
   ],
   layout: ["latch/<name>/state", 'value: JSON {"layout":1,"count","of"}'],
   options: shape({ count: means("how many countdowns open it", integer) }),
@@ -28,7 +28,7 @@ export const latchDescriptor: Descriptor = {
     countDown: writes("count down", integer, { by: optional(integer) }, { needs: ["count"] }),
     wait: reads("wait until it is open", shape({}), {}, { waits: true }),
     count: reads("show how many countdowns are missing", integer),
-    clear: writes("remove it", flag, {}, { deletes: true }),
+    delete: writes("delete it", changed, {}, { deletes: true }),
   },
   examples: ["warm count-down --count 2", "warm count-down --count 2 --by 1", "warm wait"],
   handle: latch,

@@ -5,6 +5,7 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import { changes, until, type WaitOptions } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf, type Refused } from "../../kit/object.ts";
+import { type Deleted, deleted } from "../../kit/results.ts";
 import { countDown, state } from "./procedures.ts";
 
 export const LATCH: Kind = { name: "latch", requires: { consistency: "linearizable" } };
@@ -14,10 +15,10 @@ export interface LatchOptions {
   readonly count: number;
 }
 
-/** "cleared": another process removed the latch during the wait. */
+/** "deleted": another process deleted the latch during the wait. */
 export type Opened =
   | { readonly ok: true }
-  | (Refused<"timeout" | "cleared"> & { readonly count: number });
+  | (Refused<"timeout" | "deleted"> & { readonly count: number });
 
 export interface LatchExplanation {
   readonly object: string;
@@ -38,9 +39,9 @@ export interface LatchHandle {
   /** Waits until the latch is open, at most `waitMs` (default: for ever). Aborting throws ABORTED (definite). */
   wait(options?: WaitOptions): Promise<Opened>;
   count(options?: CallOptions): Promise<number>;
-  /** Removes it, so that the name can be used again. False if there was none. */
-  clear(options?: CallOptions): Promise<boolean>;
-  /** The count at each change. */
+  /** Deletes it, so that the name can be used again. */
+  delete(options?: CallOptions): Promise<Deleted>;
+  /** The count now and at each change. */
   watch(options?: CallOptions): AsyncGenerator<LatchChange, void>;
   explain(options?: CallOptions): Promise<LatchExplanation>;
 }
@@ -67,18 +68,18 @@ export function latch(on: OnCommitment, name: Name, options: LatchOptions): Latc
     wait: async (options) => {
       let [begun, count] = [false, of];
       const end = await until(object, key, options, (kv) => {
-        // Before the first countdown there is nothing that could be cleared.
-        if (kv === undefined) return begun ? "cleared" : undefined;
+        // Before the first countdown there is nothing that could be deleted.
+        if (kv === undefined) return begun ? "deleted" : undefined;
         begun = true;
         ({ count } = state.decode(kv));
         return count === 0 ? "open" : undefined;
       });
       if (end === "open") return { ok: true };
-      const why = end === "cleared" ? "was removed" : `${count} still missing`;
+      const why = end === "deleted" ? "was deleted" : `${count} still missing`;
       return { ok: false, reason: end ?? "timeout", why, count };
     },
     count: async (options) => (await explain(options)).count,
-    clear: (options) => object.delete(key, options),
+    delete: async (options) => deleted(object.object, await object.delete(key, options)),
     watch: (options) =>
       changes(object, key, options, ({ kv, revision }) => {
         return { revision, count: kv === undefined ? of : state.decode(kv).count };

@@ -1,5 +1,5 @@
 /** The waiting room as data: for docs, the command line and `explain`. */
-import { type Descriptor, reads, writes } from "../../kit/descriptor.ts";
+import { changed, type Descriptor, reads, writes } from "../../kit/descriptor.ts";
 import { flag, integer, json, means, oneOf, optional, shape, text } from "../../kit/schema.ts";
 import { WAITING_ROOM, waitingRoom } from "./waiting-room.ts";
 
@@ -29,7 +29,7 @@ export const waitingRoomDescriptor: Descriptor = {
   guarantee:
     "visitors are admitted in the order of arrival, no faster than the rate, and never into a full room",
   failureModes: [
-    "a visitor who is done but does not leave blocks a place until keepMs is over",
+    "a visitor who is done but does not leave blocks a place until stayMs is over",
     "a visitor who walks away just before the turn blocks a place for up to 1.5 times awayMs",
     "a client that can invent ids can fill the line: use account ids or signed cookies",
     "if the backend runs but your own servers are down for longer than awayMs, waiting visitors lose their places",
@@ -43,7 +43,7 @@ export const waitingRoomDescriptor: Descriptor = {
   options: shape({
     admit: means("how fast visitors are admitted, such as 200/min", text),
     inside: means("how many may be inside at a time", integer),
-    keepMs: means("how long a visitor may stay (default: 10 minutes)", optional(integer)),
+    stayMs: means("how long a visitor may stay (default: 10 minutes)", optional(integer)),
     awayMs: means(
       "how long a waiting visitor may be silent (default: 2 minutes)",
       optional(integer),
@@ -62,7 +62,7 @@ export const waitingRoomDescriptor: Descriptor = {
     ),
     leave: writes(
       "free the place of a visitor",
-      flag,
+      changed,
       { visitor: text },
       { positional: ["visitor"] },
     ),

@@ -41,7 +41,7 @@ export interface Policy {
   readonly admit: string;
   readonly perDay: number;
   readonly capacity: number;
-  readonly keepMs: number;
+  readonly stayMs: number;
   readonly awayMs: number;
 }
 
@@ -79,7 +79,7 @@ export const roomState: StoredRecord<RoomState> = record(
       admit: text,
       perDay: number,
       capacity: integer,
-      keepMs: integer,
+      stayMs: integer,
       awayMs: integer,
     }),
     next: integer,
@@ -121,7 +121,7 @@ export type RoomReply =
 
 /** The steps of all callers of a process. */
 export const roomSteps: BatchProcedure<RoomStep, RoomReply> = batchProcedure(
-  "selection/waiting-room/steps@1",
+  "selection/waiting-room/steps@2",
   (tx, { do: verb, prefix, visitor, policy }) => {
     const stored = readRoom(tx, prefix);
     if (stored === undefined && verb === "leave") return { is: "absent" };
@@ -166,7 +166,7 @@ function isSamePolicy(a: Policy, b: Policy): boolean {
   return (
     a.admit === b.admit &&
     a.capacity === b.capacity &&
-    a.keepMs === b.keepMs &&
+    a.stayMs === b.stayMs &&
     a.awayMs === b.awayMs
   );
 }
@@ -197,7 +197,7 @@ class Room {
       inside: 0,
       credit: fullCredit(policy),
       creditAt: this.#now,
-      stayMs: policy.keepMs,
+      stayMs: policy.stayMs,
       graceUntil: 0,
       dueAt: Infinity,
     };
@@ -300,7 +300,7 @@ class Room {
         ticket,
         state: "entered",
         since,
-        until: since + state.policy.keepMs,
+        until: since + state.policy.stayMs,
       });
     state.waiting++;
     const place = this.#put({ visitor, ticket, state: "waiting", since, until: this.#renewed() });
@@ -312,9 +312,9 @@ class Room {
   }
 
   #revisit(place: Place): Place {
-    const { keepMs, awayMs } = this.#state.policy;
+    const { stayMs, awayMs } = this.#state.policy;
     if (place.state === "called")
-      return this.#move(place, { ...place, state: "entered", until: this.#now + keepMs });
+      return this.#move(place, { ...place, state: "entered", until: this.#now + stayMs });
     if (place.state === "waiting" && place.until <= this.#now + awayMs)
       return this.#put({ ...place, until: this.#renewed() });
     return place;

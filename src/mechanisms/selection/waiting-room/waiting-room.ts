@@ -19,6 +19,7 @@ import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
 import type { Rate } from "../../kit/rate.ts";
 import { parseRate } from "../../kit/rate.ts";
+import { type Deleted, deleted } from "../../kit/results.ts";
 import type { Policy, RoomReply, RoomStep } from "./procedures.ts";
 import { DAY_MS, etaMsOf, roomState, roomSteps } from "./procedures.ts";
 
@@ -34,7 +35,7 @@ export interface WaitingRoomOptions {
   /** How many visitors may be inside at a time. */
   readonly inside: number;
   /** How long a visitor may stay, from the first `enter` that returns `ok: true`. Default 10 minutes. */
-  readonly keepMs?: number | undefined;
+  readonly stayMs?: number | undefined;
   /** A waiting visitor who has not asked for this long may lose the place. Default 2 minutes. */
   readonly awayMs?: number | undefined;
 }
@@ -76,15 +77,15 @@ export interface WaitingRoomHandle {
    * Errors: INVALID (definite); TIMEOUT and UNAVAILABLE, which may be indefinite. It is always safe to call again.
    */
   enter(visitor: string, options?: CallOptions): Promise<PlaceInside | PlaceInLine>;
-  /** Frees the place of `visitor`, inside or in the line. False if there was none. Cost: 1 round trip and flush. */
-  leave(visitor: string, options?: CallOptions): Promise<boolean>;
+  /** Frees the place of `visitor`, inside or in the line. Cost: 1 round trip and flush. */
+  leave(visitor: string, options?: CallOptions): Promise<Deleted>;
   /** How many visitors wait and how many are inside. Cost: 1 round trip. */
   explain(options?: CallOptions): Promise<WaitingRoomExplanation>;
   /** What `explain` returns, now and when it has changed, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<WaitingRoomExplanation, void>;
 }
 
-const KEEP_MS = 600_000;
+const STAY_MS = 600_000;
 /** Browsers may run the timers of a hidden tab only once a minute. */
 const AWAY_MS = 120_000;
 const POLL_MS_MIN = 1_000;
@@ -136,7 +137,10 @@ export function waitingRoom(
         retryAfterMs: pollMs(policy, position),
       };
     },
-    leave: async (visitor, call) => (await step("leave", visitor, call)).is === "left",
+    leave: async (visitor, call) => {
+      const { is } = await step("leave", visitor, call);
+      return deleted(`visitor ${visitor}`, is === "left");
+    },
     explain,
     watch: (call) => {
       requireCallOptions(object.object, call, {});
@@ -155,15 +159,15 @@ function policyOf(on: PrimitiveObject, options: WaitingRoomOptions): Policy {
   requireKnownOptions(on.object, options, {
     admit: true,
     inside: true,
-    keepMs: true,
+    stayMs: true,
     awayMs: true,
   });
-  const { admit, inside, keepMs = KEEP_MS, awayMs = AWAY_MS } = options;
+  const { admit, inside, stayMs = STAY_MS, awayMs = AWAY_MS } = options;
   const rate = parseRate(admit);
   if (rate === undefined)
     throw on.invalid(`admit is ${shownValue(admit)}`, 'Give a rate such as "200/min".');
   on.requireCount("inside", inside);
-  requireDuration(on, "keepMs", keepMs);
+  requireDuration(on, "stayMs", stayMs);
   requireDuration(on, "awayMs", awayMs);
-  return { admit, perDay: rate.count * (DAY_MS / rate.periodMs), capacity: inside, keepMs, awayMs };
+  return { admit, perDay: rate.count * (DAY_MS / rate.periodMs), capacity: inside, stayMs, awayMs };
 }

@@ -9,6 +9,7 @@ import { join } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf } from "../../kit/object.ts";
 import { onceIn } from "../once/in-transaction.ts";
+import type { Accepted } from "../../kit/results.ts";
 
 const INBOX: Kind = { name: "inbox", requires: { consistency: "linearizable" } };
 const KEEP_MS = 30 * 86_400_000;
@@ -30,7 +31,7 @@ export interface InboxHandle {
     id: string,
     apply: () => unknown,
     options: { readonly tx: SqlTransaction },
-  ): Promise<{ readonly duplicate: boolean }>;
+  ): Promise<Accepted>;
 }
 
 /** The inbox called `name`. Use one for each sender. No I/O. */
@@ -50,7 +51,7 @@ export function inbox(on: OnCommitment, name: Name, options: InboxOptions = {}):
       requireKnownOptions(it.object, given, { tx: true });
       const wanted = { key: it.key(id), print: "", keepMs, waitMs: Infinity };
       const { is } = await onceIn(await join(it, given), wanted, async () => void (await apply()));
-      return { duplicate: is !== "yours" };
+      return { ok: true, duplicate: is !== "yours" };
     },
   };
 }

@@ -1,6 +1,6 @@
 /** Idempotency keys as data: for docs, the command line and `explain`. */
-import { type Descriptor, reads, writes } from "../../kit/descriptor.ts";
-import { flag, json, list, means, number, oneOf, optional, shape, text } from "../../kit/schema.ts";
+import { changed, type Descriptor, listing, reads, writes } from "../../kit/descriptor.ts";
+import { json, list, number, oneOf, optional, shape, text } from "../../kit/schema.ts";
 import { once, ONCE } from "./once.ts";
 
 export const onceDescriptor: Descriptor = {
@@ -35,15 +35,12 @@ export const onceDescriptor: Descriptor = {
   }),
   methods: {
     get: reads("show one key", json, { key: text }, { positional: ["key"] }),
-    list: reads(
-      "list the keys",
-      list(json),
-      { state: means("only keys in this state", optional(oneOf("running", "unknown", "done"))) },
-      { cost: "1 round trip for each 1,000 keys" },
-    ),
+    list: reads("list the keys", list(json), listing("running", "unknown", "done"), {
+      cost: "1 round trip for each 1,000 keys",
+    }),
     resolve: writes(
       'decide about a key whose outcome is unknown: rerun, or {"result": …}',
-      flag,
+      changed,
       { key: text, decision: json },
       { positional: ["key", "decision"], cost: "2 round trips, 1 flush" },
     ),

@@ -20,13 +20,16 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { whileClaimed } from "../../kit/claim.ts";
-import { until } from "../../kit/follow.ts";
+import { summaries, until } from "../../kit/follow.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
 import { join, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf, withObjectName } from "../../kit/object.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import { type Listed, listItems, type ListOptions } from "../../kit/list.ts";
+import { type Accepted, notFound } from "../../kit/results.ts";
 import { fingerprint } from "./fingerprint.ts";
 import { onceIn } from "./in-transaction.ts";
 import type { OnceStep } from "./procedures.ts";
@@ -77,12 +80,15 @@ export interface OnceRunOptions extends WaitOptions, TxOptions {
 }
 
 export type OnceResult<T> =
-  | { readonly ok: true; readonly value: T; /** It was done before. */ readonly replayed: boolean }
+  | { readonly ok: true; readonly value: T; /** It was done before. */ readonly duplicate: boolean }
   /** "mismatch": the key was used with another payload. "unknown": it may have happened, and a person has to decide. */
   | (Refused<"in-flight" | "mismatch" | "unknown"> & {
       /** When it makes sense to ask again, ms. */
       readonly retryAfterMs?: number | undefined;
     });
+
+/** "conflict": the key is running again, or already has another result. */
+export type Resolved = Accepted | Refused<"not-found" | "conflict">;
 
 /** One key as it is now. */
 export interface OnceRecord {
@@ -91,7 +97,7 @@ export interface OnceRecord {
   readonly attempt: number;
   readonly effectKey: string;
   /** The deadline of the claim. */
-  readonly until: Date;
+  readonly claimExpiresAt: Date;
   readonly result?: unknown;
 }
 
@@ -115,19 +121,18 @@ export interface OnceHandle {
   ): Promise<OnceResult<T>>;
   get(key: string, options?: CallOptions): Promise<OnceRecord | undefined>;
   /** All keys in this state, in the order of their names. Cost: one round trip for each 1,000 keys. */
-  list(
-    options?: CallOptions & { readonly state?: OnceRecord["state"] | undefined },
-  ): AsyncGenerator<OnceRecord, void>;
+  list(options?: ListOptions<OnceRecord["state"]>): AsyncGenerator<Listed<OnceRecord>, void>;
   /**
-   * Decides about a key whose outcome is unknown: stores what came of it, or lets the next call do it again. False if it is not
-   * unknown any more.
+   * Decides about a key whose outcome is unknown: stores what came of it, or lets the next call do it again.
    */
   resolve(
     key: string,
     decision: { readonly result: unknown } | "rerun",
     options?: CallOptions,
-  ): Promise<boolean>;
+  ): Promise<Resolved>;
   explain(options?: CallOptions): Promise<OnceExplanation>;
+  /** What `explain` returns, now and when it has changed, at most once a second. */
+  watch(options?: CallOptions): AsyncGenerator<OnceExplanation, void>;
 }
 
 const RUN_OPTIONS = { payload: true, waitMs: true, tx: true };
@@ -141,6 +146,10 @@ const LISTED_AT_ONCE = 1_000;
 export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHandle {
   const object = objectOf(on, ONCE, name);
   requireOptions(object, options);
+  const explain: OnceHandle["explain"] = async (given) => {
+    const keys = await object.count(after(object.prefix), prefixEnd(object.prefix), given);
+    return { object: object.object, keys };
+  };
   return {
     name: object.name,
     run: async (key, work, given) => {
@@ -156,10 +165,8 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
     },
     list: (given) => list(object, given),
     resolve: (key, decision, given) => resolve(object, key, decision, given),
-    explain: async (given) => {
-      const keys = await object.count(after(object.prefix), prefixEnd(object.prefix), given);
-      return { object: object.object, keys };
-    },
+    explain,
+    watch: (given) => summaries(object, given?.signal, () => explain(given), JSON.stringify),
   };
 }
 
@@ -192,7 +199,7 @@ async function run<T>(
     });
     switch (answer.is) {
       case "done":
-        return { ok: true, value: answer.result as T, replayed: true };
+        return { ok: true, value: answer.result as T, duplicate: true };
       case "mismatch":
         return refused("mismatch", `${name} was used with another payload`);
       case "unknown":
@@ -246,7 +253,7 @@ async function runInTransaction<T>(
   if (is === "mismatch") return refused("mismatch", `${name} was used with another payload`);
   if (is === "running")
     return { ...refused("in-flight", `${name} is being worked on`), retryAfterMs: RETRY_MS };
-  return { ok: true, value: result as T, replayed: is === "done" };
+  return { ok: true, value: result as T, duplicate: is === "done" };
 }
 
 interface Claimed {
@@ -291,7 +298,7 @@ async function perform<T>(
       // The work is done, so its caller gets the result. For later calls the outcome is unknown.
       return !signal().aborted;
     });
-    return isMine || isForgotten ? { ok: true, value, replayed: false } : undefined;
+    return isMine || isForgotten ? { ok: true, value, duplicate: false } : undefined;
   });
 }
 
@@ -302,26 +309,16 @@ function refused(
   return { ok: false, reason, why };
 }
 
-async function* list(
-  on: PrimitiveObject,
-  options: CallOptions & { readonly state?: OnceRecord["state"] | undefined } = {},
-): AsyncGenerator<OnceRecord, void> {
-  requireCallOptions(on.object, options, { state: true });
-  const { signal, timeoutMs, state } = options;
-  const { keyspace } = on.layer;
-  const end = prefixEnd(on.inStore(on.prefix));
-  for (let key = after(on.inStore(on.prefix)); ;) {
-    const request = { kind: "range", key, end, limit: LISTED_AT_ONCE } as const;
-    const page = await withObjectName(on, keyspace.call(request, { signal, timeoutMs }));
-    const time = await now(on, { signal, timeoutMs });
-    for (const kv of page.kvs) {
-      const record = shownRecord(on, kv, time);
-      if (state === undefined || record.state === state) yield record;
-    }
-    const last = page.kvs.at(-1);
-    if (!page.more || last === undefined) return;
-    key = after(last.key);
-  }
+function list(on: PrimitiveObject, options: ListOptions = {}): ReturnType<OnceHandle["list"]> {
+  return listItems(on, options, {
+    states: ["running", "unknown", "done"],
+    part: "",
+    paging: { limit: LISTED_AT_ONCE, isSnapshot: false },
+    read: async (kvs, call) => {
+      const time = await now(on, call);
+      return kvs.map((kv) => shownRecord(on, kv, time));
+    },
+  });
 }
 
 async function resolve(
@@ -329,13 +326,20 @@ async function resolve(
   name: string,
   decision: { readonly result: unknown } | "rerun",
   options: CallOptions = {},
-): Promise<boolean> {
+): Promise<Resolved> {
   const key = recordKey(on, name);
   const { kv } = await on.read(key, options);
-  if (kv === undefined) return false;
-  const { claim } = onceState.decode(kv);
+  if (kv === undefined) return notFound(`key ${name}`);
+  const { claim, done = false, rerun = false, result } = onceState.decode(kv);
+  const isSame =
+    decision === "rerun"
+      ? rerun && !done
+      : done && JSON.stringify(result) === JSON.stringify(decision.result);
+  if (isSame) return { ok: true, duplicate: true };
   const step = { do: "decide", key, claim, ...(decision === "rerun" ? {} : decision) } as const;
-  return (await on.step(onceSteps, step, options)).is === "yours";
+  const { is } = await on.step(onceSteps, step, options);
+  if (is === "yours") return { ok: true, duplicate: false };
+  return { ok: false, reason: "conflict", why: `${name} is running or already has a result` };
 }
 
 async function now(on: PrimitiveObject, options: CallOptions = {}): Promise<number> {
@@ -348,8 +352,7 @@ function shownRecord(on: PrimitiveObject, kv: KeyValue, time: number): OnceRecor
   const { attempt, effect, until: end, done, result } = onceState.decode(kv);
   const state = done === true ? "done" : end > time ? "running" : "unknown";
   const key = text(kv.key.slice(on.inStore(on.prefix).length) as Bytes);
-  // oxlint-disable-next-line no-restricted-globals -- an instant that is known, not the time
-  return { key, state, attempt, effectKey: effect, until: new Date(end), result };
+  return { key, state, attempt, effectKey: effect, claimExpiresAt: dateOf(end), result };
 }
 
 function recordKey(on: PrimitiveObject, name: string): Bytes {

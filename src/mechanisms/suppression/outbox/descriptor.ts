@@ -1,8 +1,8 @@
 /** The outbox as data: for docs, the command line and `explain`. */
-import { type Descriptor, reads, writes } from "../../kit/descriptor.ts";
-import { flag, json, list, means, oneOf, optional, text } from "../../kit/schema.ts";
+import { changed, type Descriptor, listing, reads, writes } from "../../kit/descriptor.ts";
+import { json, list, means, oneOf, optional, text } from "../../kit/schema.ts";
 import { outbox } from "./outbox.ts";
-import { OUTBOX } from "./topic.ts";
+import { OUTBOX } from "./definition.ts";
 
 const one = { positional: ["id"] } as const;
 const state = means(
@@ -14,9 +14,9 @@ export const outboxDescriptor: Descriptor = {
   ...OUTBOX,
   mechanism: "suppression",
   layer: "commitment",
-  summary: "Sends the messages of a topic to another system, at least once",
+  summary: "Sends published messages to another system, at least once",
   answers: {
-    who: "processes that publish with q.topic, relays that send, and receivers that drop duplicates with q.inbox",
+    who: "processes that publish, relays that send, and receivers that drop duplicates with q.inbox",
     shape: "centralised: a queue of the messages that are not delivered yet",
     what: "which messages still have to be sent, and by whom",
     how: "a message is stored with the transaction that causes it; a relay claims it, sends it and deletes it",
@@ -35,13 +35,13 @@ export const outboxDescriptor: Descriptor = {
     list: reads(
       "list the messages that are not delivered yet",
       list(json),
-      { state },
+      { ...listing(), state },
       { cost: "2 round trips for 32 messages" },
     ),
-    retry: writes("send a failed message again", json, { id: text }, one),
+    retry: writes("send a failed message again", changed, { id: text }, one),
     cancel: writes(
       "delete a message",
-      flag,
+      changed,
       { id: text },
       { ...one, deletes: true, preview: "get" },
     ),

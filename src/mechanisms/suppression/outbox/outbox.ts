@@ -1,5 +1,5 @@
 /**
- * Outbox: sends the messages of a topic to another system. It is a queue under a prefix of its own.
+ * Outbox: sends published messages to another system. It is a queue under a prefix of its own.
  *
  * Invariants:
  * I1 a message is deleted only after `send` has succeeded, or when somebody gives it up.
@@ -7,15 +7,28 @@
  * I3 a relay that was replaced cannot mark a message as delivered, and its successor has a higher token.
  * Source: Richardson, Microservices Patterns (2018), §3.3.7.
  */
-import { requireKnownOptions, requireWork } from "../../../contract/call-options.ts";
+import {
+  requireCallOptions,
+  requireKnownOptions,
+  requireWork,
+} from "../../../contract/call-options.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import type { QueueHandle } from "../../assignment/queue/queue.ts";
+import { type Added, Queue, type QueueHandle } from "../../assignment/queue/queue.ts";
 import type { RunningJob, Work } from "../../assignment/queue/worker.ts";
 import type { Name } from "../../kit/name.ts";
-import { messagesOf, OUTBOX, type TopicDefinition } from "./topic.ts";
+import { randomId } from "../../../base/ports/entropy.ts";
+import { isDefinition } from "../../kit/definition.ts";
+import type { TxOptions } from "../../kit/sql-transaction.ts";
+import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { defineOutbox, OUTBOX, type OutboxDefinition, type OutboxOptions } from "./definition.ts";
 
 /** `id` is the same at each attempt: send it along, so that the receiver can deduplicate. */
 export type Message<T> = Pick<RunningJob<T>, "id" | "payload" | "attempt" | "token" | "signal">;
+
+export interface PublishOptions extends TxOptions {
+  /** What receivers deduplicate by; default a random one. Give your own to repeat a call safely after an indefinite error. */
+  readonly id?: string | undefined;
+}
 
 export interface RelayOptions {
   /** How many messages this relay sends at once; default 16. */
@@ -24,31 +37,62 @@ export interface RelayOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-type Shared = "name" | "get" | "list" | "retry" | "cancel" | "explain" | "watch";
+type Shared = "name" | "get" | "list" | "retry" | "cancel" | "explain" | "watch" | "follow";
 
-/** Apart from `relay`, the methods are those of a queue. */
-export interface OutboxHandle<T = unknown> extends Pick<QueueHandle, Shared> {
+/** Apart from `publish` and `relay`, the methods are those of a queue. */
+export interface OutboxHandle<In = unknown, Out = In> extends Pick<QueueHandle, Shared> {
+  /**
+   * Publishes a message, unless one with this `id` is still undelivered. With `tx`, `duplicate` is
+   * always false, because that check comes after the commit. Throws INVALID for a payload that does
+   * not fit. Cost: one statement in `tx`, or one round trip and flush.
+   */
+  publish(payload: In, options?: PublishOptions): Promise<Added>;
   /**
    * Calls `send` at least once for each message. Any number of processes may relay. A message is sent again if `send` throws,
    * or returns an HTTP response whose status is not 2xx.
    */
-  relay(send: (message: Message<T>) => unknown, options?: RelayOptions): Work;
+  relay(send: (message: Message<Out>) => unknown, options?: RelayOptions): Work;
 }
 
-/** The outbox of this topic. No I/O. */
-export function outbox<In, Out>(
+/** The outbox of this name or definition. No I/O. */
+export function outbox<In, Out = In>(
   on: OnCommitment,
-  given: TopicDefinition<In, Out> | Name,
-): OutboxHandle<Out> {
-  const messages = messagesOf(on, given, OUTBOX);
+  definition: OutboxDefinition<In, Out>,
+): OutboxHandle<In, Out>;
+export function outbox<In, Out = In>(
+  on: OnCommitment,
+  name: Name,
+  options: OutboxOptions<Out> & { readonly payload: StandardSchema<In, Out> },
+): OutboxHandle<In, Out>;
+export function outbox<T = unknown>(
+  on: OnCommitment,
+  name: Name,
+  options?: OutboxOptions<T>,
+): OutboxHandle<T>;
+export function outbox(
+  on: OnCommitment,
+  given: OutboxDefinition | Name,
+  policy?: OutboxOptions<unknown>,
+): OutboxHandle {
+  const definition = isDefinition("outbox", given, policy)
+    ? (given as OutboxDefinition)
+    : defineOutbox(given as Name, policy);
+  const messages = new Queue(on, definition.queue, OUTBOX);
   const { name } = messages;
   return {
     name,
+    publish: async (payload, options = {}) => {
+      requireCallOptions(`outbox ${name}`, options, { id: true, tx: true });
+      // Job numbers repeat in other outboxes and stores, and a receiver would drop those messages.
+      const { id = randomId(on.commitment.entropy) } = options;
+      return await messages.add(payload, { ...options, id });
+    },
     relay: (send, options = {}) => {
       requireWork(`outbox ${name}`, send);
       requireKnownOptions(`outbox ${name}`, options, { concurrency: true, signal: true });
       const { concurrency = 16, signal } = options;
-      const deliver = async (job: Message<Out>): Promise<void> => requireSuccess(await send(job));
+      const deliver = async (job: Message<unknown>): Promise<void> =>
+        requireSuccess(await send(job));
       return messages.work(deliver, { concurrency, signal });
     },
     get: (id, options) => messages.get(id, options),
@@ -56,6 +100,7 @@ export function outbox<In, Out>(
     retry: (id, options) => messages.retry(id, options),
     cancel: (id, options) => messages.cancel(id, options),
     explain: (options) => messages.explain(options),
+    follow: (id, options) => messages.follow(id, options),
     watch: (options) => messages.watch(options),
   };
 }

@@ -13,7 +13,7 @@ test("[UTX-2] a call with tx: undefined does not run outside the transaction", a
   const once = q.once("a", { keepMs: 1_000, onUnknown: "rerun" });
   const calls = [
     () => q.queue("a").add(1, { tx }),
-    () => q.topic("a").publish(1, { tx }),
+    () => q.outbox("a").publish(1, { tx }),
     () => q.guard("a").admit(owner, { tx }),
     () => q.inventory("a").confirm("hold", { key: "payment", tx }),
     () => once.run("key", () => assert.fail("the work ran"), { tx }),

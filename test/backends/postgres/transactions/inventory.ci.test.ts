@@ -34,7 +34,7 @@ describe("confirm with tx", { skip: postgresMissing, timeout: 300_000 }, () => {
     });
     assert.deepEqual(await audit(concert), [0, 2, 0]);
     await tx.query("commit");
-    assert.equal(ok(await again).repeated, true);
+    assert.equal(ok(await again).duplicate, true);
     assert.equal(reasonOf(await voided), "sold");
     assert.deepEqual(await audit(concert), [1, 0, 1]);
   });
@@ -45,7 +45,7 @@ describe("confirm with tx", { skip: postgresMissing, timeout: 300_000 }, () => {
     ok(await concert.confirm(id, { key: "p", only: 1, tx }));
     const retry = concert.confirm(id, { key: "p" });
     await tx.query("rollback");
-    assert.equal(ok(await retry).repeated, false);
+    assert.equal(ok(await retry).duplicate, false);
     assert.deepEqual(await audit(concert), [0, 0, 2]);
   });
 

@@ -13,7 +13,7 @@ if (task === "commit") {
   });
   process.kill(process.pid, "SIGKILL");
 } else {
-  q.outbox(define.topic("relayed", { claimMs: 500 })).relay(async ({ id }) => {
+  q.outbox(define.outbox("relayed", { claimMs: 500 })).relay(async ({ id }) => {
     await fetch(name, { headers: { id } });
     process.kill(process.pid, "SIGKILL");
   });

@@ -31,8 +31,8 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     q.outbox("late").relay(({ payload }) => sent.push(payload));
     await using a = await site.begin("isolation level serializable");
     await using b = await site.begin("isolation level serializable");
-    await q.topic("late").publish("a", { tx: a });
-    await q.topic("late").publish("b", { tx: b });
+    await q.outbox("late").publish("a", { tx: a });
+    await q.outbox("late").publish("b", { tx: b });
     await b.query("commit");
     await until(
       () => sent.length === 1,
@@ -58,7 +58,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     };
     // A mover may happen to be faster than one call.
     for (let round = 0; round < 3; round++) {
-      assert.equal(await jobs.cancel(await committed()), true);
+      assert.equal((await jobs.cancel(await committed())).ok, true);
       assert.equal((await jobs.get(await committed()))?.state, "ready");
     }
     jobs.work(({ payload }) => 2 * payload);
@@ -70,7 +70,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     const jobs = q.queue("jobs");
     await site.admin.query("insert into stuck.staged (procedure, call) values ('newer', '{}')");
     await jobs.add(1, { id: "there" });
-    assert.equal(await jobs.cancel("there"), true);
+    assert.equal((await jobs.cancel("there")).ok, true);
     const keyed = q.queue(define.queue("keyed", { key: () => "k" }));
     const unsent = { code: "TIMEOUT", outcome: "definite" };
     await Promise.all([
@@ -83,15 +83,15 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
   });
 
   test("[BOX-3] messages without tx stay behind a committed one, and in the order of their calls", async () => {
-    const Mixed = define.topic<number>("mixed", { key: () => "k" });
+    const Mixed = define.outbox<number>("mixed", { key: () => "k" });
     await using q = await connect(site.url);
     await using db = withPg(site.url);
     let count = 0;
     for (let round = 0; round < 5; round++) {
-      await db.transaction((tx) => site.q.topic(Mixed).publish(count++, { tx }));
+      await db.transaction((tx) => site.q.outbox(Mixed).publish(count++, { tx }));
       const calls = [];
       for (let call = 0; call < 5; call++) {
-        calls.push(q.topic(Mixed).publish(count++));
+        calls.push(q.outbox(Mixed).publish(count++));
         // Later calls begin while earlier ones wait.
         if (call % 2 === 1) await site.admin.query("select");
       }
@@ -128,7 +128,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
   });
 
   test("[UTX-3] [BOX-3] 64 committers, 3 movers, cut connections: each message once, in order", async () => {
-    const Events = define.topic<[number, number]>("events", {
+    const Events = define.outbox<[number, number]>("events", {
       key: ([who]) => `${who}`,
       claimMs: 120_000,
     });
@@ -144,7 +144,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     const committers = sent.map(async (_, who) => {
       for (let n = 0; n < 8; n++) {
         const publishing = db.transaction(async (tx, run) => {
-          await (n % 2 === 0 ? one : two).topic(Events).publish([who, n], { tx });
+          await (n % 2 === 0 ? one : two).outbox(Events).publish([who, n], { tx });
           // A queue would hide a call that is moved twice, because it knows the id. A counter shows it.
           await (await join(counter, { tx })).stage(later(add, [step]));
           await run("select pg_sleep(random() / 10)");
@@ -353,7 +353,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     await guard.admit({ token: 3, holder });
     await assert.rejects(inTx(2), stale);
     await inTx(3);
-    assert.deepEqual([await guard.clear(), await guard.clear()], [true, false]);
+    assert.deepEqual([(await guard.delete()).ok, (await guard.delete()).ok], [true, false]);
     assert.deepEqual(await q.explain("mixed"), []);
     await inTx(1);
     await assert.rejects(q.guard("x".repeat(3_000)).admit({ token: 1, holder }), {
@@ -367,7 +367,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     await guard.admit({ token: 2, holder: "a" }, { tx });
     const older = assert.rejects(guard.admit({ token: 1, holder: "b" }), { code: "STALE_TOKEN" });
     const newer = guard.admit({ token: 3, holder: "c" });
-    await assert.rejects(guard.clear({ timeoutMs: 200 }), { code: "TIMEOUT" });
+    await assert.rejects(guard.delete({ timeoutMs: 200 }), { code: "TIMEOUT" });
     await site.q.kv.put("beside the guard", "1");
     assert.equal(await guard.last(), undefined);
     await tx.query("commit");
@@ -402,7 +402,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
       res.end();
     });
     await using server = await listening(receiver);
-    const { id } = await db.transaction((tx) => q.topic("relayed").publish({}, { tx }));
+    const { id } = await db.transaction((tx) => q.outbox("relayed").publish({}, { tx }));
     await site.killed("relay", server.url);
     q.outbox("relayed").relay((message) => fetch(server.url, { headers: { id: message.id } }));
     await until(

@@ -110,18 +110,18 @@ describe("limit in virtual time", { timeout: 60_000 }, () => {
     await using made = await virtual();
     const stop = new AbortController();
     const api = made.q.limit("api", { rate: "7/min", onOutage: "closed" });
-    const next = api.watch("ann", { signal: stop.signal }).next();
+    const next = api.follow("ann", { signal: stop.signal }).next();
     stop.abort();
     assert.equal((await next).done, true);
   });
 
-  test("[LIM-11] watch tells what is left, at most once a second (virtual time)", async () => {
+  test("[LIM-11] follow tells what is left, at most once a second (virtual time)", async () => {
     await using made = await virtual();
     const api = made.q.limit("api", { rate: "10/h", onOutage: "open" });
     const seen: number[] = [];
     const stop = new AbortController();
     const watching = (async (): Promise<void> => {
-      for await (const { remaining } of api.watch("ann", { signal: stop.signal }))
+      for await (const { remaining } of api.follow("ann", { signal: stop.signal }))
         seen.push(remaining);
     })();
     await made.clock.settle();

@@ -42,7 +42,7 @@ test("[QUE-44] if the adder goes silent between two pages, the parent fails and 
   assert.match((await jobs.get("it"))?.error ?? "", /stopped before the last job/);
   assert.ok(started > 0 && started < children.length);
   assert.equal((await jobs.retry("it")).ok, false);
-  assert.ok((await jobs.add("again", { id: "it" })).ok);
+  assert.ok(!(await jobs.add("again", { id: "it" })).duplicate);
 });
 
 test("[QUE-44] an error between two pages is indefinite, and cancels the flow", async () => {
@@ -72,7 +72,7 @@ test("[QUE-42] a job that only claims to be a child changes nothing for the pare
   await q.commitment.keyspace.run(queueSteps, [
     { do: "add", prefix: "q/forger/", job, delayMs: 0 },
   ]);
-  assert.equal(await q.queue("forger").cancel("#1"), true);
+  assert.equal((await q.queue("forger").cancel("#1")).ok, true);
   await clock.advance(1_000);
   assert.equal((await q.queue("victim").get("#1"))?.state, "blocked");
 });

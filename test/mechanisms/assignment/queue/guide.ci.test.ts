@@ -75,6 +75,6 @@ test("[QUE-34] the program for users of other queues prints what its comments sa
   const printed = await recipe.run("thumbnails.mjs", {}).ended();
   assert.equal(
     printed,
-    "exists\n{ ok: true, value: 'small-cat.png' }\n100 [ 'attempt 1', 'attempt 2' ]\n",
+    "true\n{ ok: true, value: 'small-cat.png' }\n100 [ 'attempt 1', 'attempt 2' ]\n",
   );
 });

@@ -16,7 +16,7 @@ describe("queues over time", () => {
     const stop = new AbortController();
     const seen: unknown[] = [];
     for (let at = 0; at < 5; at++)
-      assert.deepEqual(await jobs.add(at), { ok: true, id: `#${at + 1}` });
+      assert.deepEqual(await jobs.add(at), { ok: true, duplicate: false, id: `#${at + 1}` });
     const { done } = jobs.work(({ payload, id }) => void seen.push([payload, id]), {
       signal: stop.signal,
     });
@@ -82,7 +82,7 @@ describe("queues over time", () => {
     assert.ok((await jobs.result("four")).ok);
     await clock.advance(4_000);
     const gone = await jobs.result("four");
-    assert.equal(gone.ok || gone.reason, "gone");
+    assert.equal(gone.ok || gone.reason, "not-found");
     await checkQueue(q, "results");
   });
 
@@ -227,7 +227,7 @@ describe("queues over time", () => {
     });
     const change = async (version: number): Promise<void> => {
       const added = await jobs.add(version, { id: "document", delayMs: 1_000, replace: true });
-      assert.ok(added.ok);
+      assert.ok(!added.duplicate);
     };
     for (let version = 1; version <= 5; version++) {
       await change(version);

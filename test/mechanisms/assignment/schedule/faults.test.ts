@@ -8,7 +8,13 @@ const EVERY_MS = 5_000;
 test("[SCH-1] [SCH-2] [SCH-8] no planned time is left out, and none begins after a later one (servers and workers fail)", async () => {
   await simulate({ runs: 2, faultsMs: 30_000 }, (world) => {
     const report = world.resource("report", { guard: true });
-    const times = { everyMs: EVERY_MS, overlap: "wait", misfire: "all", attempts: 100 } as const;
+    const times = {
+      everyMs: EVERY_MS,
+      overlap: "wait",
+      misfire: "all",
+      retry: { attempts: 100 },
+      claimMs: 5_000,
+    } as const;
     for (let at = 0; at < world.clients; at++)
       world.process(`worker ${at}`, async ({ q, calm }) => {
         const { done } = q.schedule("report", times).work(
@@ -16,7 +22,7 @@ test("[SCH-1] [SCH-2] [SCH-8] no planned time is left out, and none begins after
             await report.write(run, run.plannedAt.getTime());
             await world.sleep(500);
           },
-          { signal: calm, claimMs: 5_000 },
+          { signal: calm },
         );
         await done;
       });

@@ -82,7 +82,7 @@ test("[SCH-7] [SCH-18] a schedule that is moved, paused or removed leaves no due
   assert.equal(await recordsAfter(reminder.pause()), 0);
   assert.equal(await recordsAfter(reminder.addTo("jobs", 2)), 0, "a deployment does not resume it");
   assert.equal(await recordsAfter(reminder.resume()), 1);
-  assert.equal(await recordsAfter(reminder.remove()), 0);
+  assert.equal(await recordsAfter(reminder.delete()), 0);
   await clock.advance(30_000);
   assert.equal((await q.queue("jobs").explain()).ready, 0);
 });
@@ -97,10 +97,14 @@ test("[SCH-21] a backfill gives way to times that are due, and does not make the
     await clock.sleep(3_500);
   });
   await clock.advance(1_000);
-  assert.deepEqual(await report.backfill(second(-45), second(3_600)), { ok: true, count: 5 });
+  assert.deepEqual(await report.backfill(second(-45), second(3_600)), {
+    ok: true,
+    duplicate: false,
+    count: 5,
+  });
   await clock.advance(4_000);
   const { backfill } = await report.explain();
-  assert.deepEqual(backfill, { from: second(-40), to: second(0), reached: second(-30) });
+  assert.deepEqual(backfill, { firstAt: second(-40), lastAt: second(0), reachedAt: second(-30) });
   await clock.advance(22_000);
   assert.deepEqual(ran, [-40, -30, -20, 10, -10, 0, 20]);
   assert.equal((await report.explain()).backfill, undefined);
@@ -113,7 +117,7 @@ test("[SCH-22] one backfill at a time: the same one changes nothing, another one
     const result = await report.backfill(second(from), second(-1));
     return result.ok ? "ok" : result.reason;
   };
-  assert.equal(await reason(-5), "unknown");
+  assert.equal(await reason(-5), "not-found");
   await report.addTo("jobs", null);
   await report.pause();
   assert.deepEqual([await reason(-5), await reason(-5), await reason(-9)], ["ok", "ok", "busy"]);
@@ -132,7 +136,7 @@ test("[SCH-17] addTo refuses what could never run, and stores nothing", async ()
     { cron: "*/0 * * * *" },
     { cron: "" },
     { cron, timeZone: "" },
-    { cron, attempts: 2 },
+    { cron, retry: { attempts: 2 } },
     { at: null },
     { at: 9e15 },
     { everyMs: 9e15 },

@@ -78,13 +78,13 @@ describe("schedules over time", () => {
     const dying = await world.another("dying");
     const seen: ScheduledRun[] = [];
     const at = new Date(clock.now().getTime() + 1_000);
-    const first = dying.q.schedule("once", { at }).work((run) => {
+    const first = dying.q.schedule("once", { ...brief, at }).work((run) => {
       seen.push(run);
       return never;
-    }, brief);
+    });
     first.done.catch(() => {});
     await clock.advance(2_000);
-    const second = q.schedule("once", { at }).work((run) => void seen.push(run), brief);
+    const second = q.schedule("once", { ...brief, at }).work((run) => void seen.push(run));
     await clock.advance(2 * MINUTE_MS);
     assert.equal(seen.length, 1, "it works, and extends its claim");
     dying.kill();
@@ -107,7 +107,7 @@ describe("schedules over time", () => {
     const { clock } = world;
     const errors: unknown[] = [];
     const attempts: number[] = [];
-    const report = world.q.schedule("report", { everyMs: MINUTE_MS, attempts: 3 });
+    const report = world.q.schedule("report", { everyMs: MINUTE_MS, retry: { attempts: 3 } });
     report.work(
       ({ attempt, plannedAt }) => {
         attempts.push(attempt);
@@ -127,17 +127,19 @@ describe("schedules over time", () => {
     const at = new Date(clock.now().getTime());
     for (const name of ["x", "y"]) {
       const dying = await world.another(name);
-      const { done } = dying.q.schedule("deadly", { at, attempts: 2 }).work(() => {
-        attempts.push(0);
-        dying.kill();
-        return never;
-      }, brief);
+      const { done } = dying.q
+        .schedule("deadly", { ...brief, at, retry: { attempts: 2 } })
+        .work(() => {
+          attempts.push(0);
+          dying.kill();
+          return never;
+        });
       done.catch(() => {});
       await clock.advance(11_000);
     }
     const { done } = world.q
-      .schedule("deadly", { at, attempts: 2 })
-      .work(() => assert.fail(), brief);
+      .schedule("deadly", { ...brief, at, retry: { attempts: 2 } })
+      .work(() => assert.fail());
     await clock.runUntil(done);
     assert.deepEqual(attempts.slice(4), [0, 0]);
     assert.match((await world.q.schedule("deadly").explain()).last?.error ?? "", /process ended/);
@@ -149,17 +151,17 @@ describe("schedules over time", () => {
     const paused = await world.another("paused");
     const at = new Date(clock.now().getTime());
     let signal: AbortSignal | undefined;
-    const first = paused.q.schedule("once", { at }).work(async (run) => {
+    const first = paused.q.schedule("once", { ...brief, at }).work(async (run) => {
       ({ signal } = run);
       await clock.sleep(MINUTE_MS + 5_000);
-    }, brief);
+    });
     await clock.advance(1_000);
     paused.pause(MINUTE_MS);
     const ran: number[] = [];
-    const second = q.schedule("once", { at }).work(async ({ attempt }) => {
+    const second = q.schedule("once", { ...brief, at }).work(async ({ attempt }) => {
       ran.push(attempt);
       await clock.sleep(2 * MINUTE_MS);
-    }, brief);
+    });
     await clock.runUntil(Promise.all([first.done, second.done]));
     assert.deepEqual(ran, [2]);
     assert.ok(signal?.aborted === true && QuorateError.is(signal.reason, "LOST"));
@@ -223,15 +225,23 @@ describe("schedules over time", () => {
     });
     await clock.advance(3.8 * MINUTE_MS);
     const { skipped, next, last } = await long.explain();
-    assert.deepEqual([skipped && at(skipped.from), skipped && at(skipped.to)], ["02:00", "03:00"]);
+    assert.deepEqual(
+      [skipped && at(skipped.firstAt), skipped && at(skipped.lastAt)],
+      ["02:00", "03:00"],
+    );
     assert.equal(skipped?.why, "overlap");
-    assert.deepEqual(next.map(at), ["04:00", "05:00", "06:00", "07:00", "08:00"]);
+    assert.deepEqual(
+      next.map(({ plannedAt }) => at(plannedAt)),
+      ["04:00", "05:00", "06:00", "07:00", "08:00"],
+    );
     assert.deepEqual([last && at(last.plannedAt), last && at(last.endedAt)], ["01:00", "03:30"]);
     await clock.advance(0.5 * MINUTE_MS);
-    assert.deepEqual([await long.pause(), await long.pause()], [true, false]);
+    for (const duplicate of [false, true])
+      assert.deepEqual(await long.pause(), { ok: true, duplicate });
     assert.deepEqual((await long.explain()).next, []);
     await clock.advance(2 * MINUTE_MS);
-    assert.deepEqual([await long.resume(), await long.resume()], [true, false]);
+    for (const duplicate of [false, true])
+      assert.deepEqual(await long.resume(), { ok: true, duplicate });
     await clock.advance(MINUTE_MS);
     assert.deepEqual(ran, ["01:00", "04:00", "07:00"]);
     assert.equal((await long.explain()).skipped?.why, "paused");

@@ -37,8 +37,13 @@ function scenario(world: World): void {
       const workers = [
         q.queue(Jobs).work((job) => begin("addTo", job.plannedAt, job.attempt), { signal }),
         q
-          .schedule("working", { ...policy, overlap: "wait", attempts: 100 })
-          .work((run) => begin("work", run.plannedAt, run.attempt), { signal, claimMs: 2_000 }),
+          .schedule("working", {
+            ...policy,
+            overlap: "wait",
+            claimMs: 2_000,
+            retry: { attempts: 100 },
+          })
+          .work((run) => begin("work", run.plannedAt, run.attempt), { signal }),
       ];
       const stopWhenComplete = async (): Promise<void> => {
         while (!calm.aborted || !Object.values(times).every(isComplete)) await world.sleep(500);

@@ -49,14 +49,14 @@ test("[DIS-4] [DIS-9] the search continues after the offering process is killed,
   rider.kill();
   const seen: string[] = [];
   const watch = async (): Promise<void> => {
-    for await (const { state, taker } of rides.watch("ride")) {
+    for await (const { state, taker } of rides.follow("ride")) {
       seen.push(`${state} ${taker}`);
       if (taker === "bob") await rides[state === "offered" ? "accept" : "complete"]("ride", taker);
     }
   };
   await world.clock.runUntil(watch());
   assert.deepEqual(seen, ["offered ann", "offered bob", "taken bob", "completed bob"]);
-  assert.deepEqual(await rides.offer("ride", BOTH), { ok: true, taker: "bob" });
+  assert.deepEqual(await rides.offer("ride", BOTH), { ok: true, duplicate: true, taker: "bob" });
 });
 
 test("[DIS-4] abort, timeout and close end the call as indefinite, and the offer stays open", async () => {

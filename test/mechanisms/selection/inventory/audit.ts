@@ -32,7 +32,7 @@ export async function audit(
   const { total, free, held, sold } = await inventory.explain();
   const sums = { held: 0, sold: 0 };
   const states = new Map<string, string>();
-  for await (const hold of inventory.holds()) {
+  for await (const hold of inventory.list()) {
     const state = hold.state === "sold" ? "sold" : "held";
     sums[state] += hold.quantity;
     for (const unit of hold.units) {

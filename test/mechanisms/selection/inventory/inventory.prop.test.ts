@@ -119,7 +119,7 @@ const sum = (holds: readonly ModelHold[]): number =>
 const sizeOf = (units: Units): number => (typeof units === "number" ? units : units.length);
 
 function wordOf(reply: Reply): string {
-  if (reply.is === "refused") return reply.hold?.state ?? "unknown";
+  if (reply.is === "refused") return reply.hold?.state ?? "not-found";
   if (reply.is === "busy") return "confirming";
   return reply.is === "short" ? reply.reason : reply.is;
 }

@@ -50,7 +50,7 @@ test("[INV-7] a late payment that bought a new hold is not refused when it is re
   assert.equal(reasonOf(await concert.confirm(first.id, { key: "p" })), "expired");
   const second = ok(await concert.hold(1, { for: "ann" }));
   const sale = ok(await concert.confirm(second.id, { key: "p" }));
-  assert.deepEqual(await concert.confirm(first.id, { key: "p" }), { ...sale, repeated: true });
+  assert.deepEqual(await concert.confirm(first.id, { key: "p" }), { ...sale, duplicate: true });
 });
 
 test("[INV-12] [INV-13] explain counts waiters until they win, lose, give up or die", async () => {
@@ -97,7 +97,7 @@ test("[INV-13] a watcher that missed history gets what has changed, withdrawn un
   await keyspace.call({ kind: "compact", revision });
   assert.deepEqual((await world.clock.runUntil(watch.next())).value, [
     { unit: "A1", state: "held" },
-    { unit: "A3", state: "unknown" },
+    { unit: "A3", state: "not-found" },
   ]);
   await watch.return();
   const totals = { total: 2, free: 1, held: 1, sold: 0, waiting: 0 };
@@ -126,10 +126,10 @@ test("[INV-15] nothing is sold from an inventory that is half removed", async ()
   await using world = await virtual();
   const concert = world.q.inventory("concert");
   await concert.stock(seats(200));
-  const removed = concert.remove();
-  await assert.rejects(concert.hold(1, { for: "ann" }), /inventory concert.*is being removed/);
+  const removed = concert.delete();
+  await assert.rejects(concert.hold(1, { for: "ann" }), /inventory concert.*is being deleted/);
   await removed;
-  assert.equal(reasonOf(await concert.hold(1, { for: "ann" })), "unknown");
+  assert.equal(reasonOf(await concert.hold(1, { for: "ann" })), "not-found");
   assert.deepEqual(await all(concert.units()), []);
 });
 
@@ -141,17 +141,8 @@ test("[INV-15] a sale is not refused because its inventory is misnamed or remove
   ok(await concert.confirm(id, { key: "p" }));
   const missing = { code: "INVALID", message: /does not exist/ };
   await assert.rejects(world.q.inventory("consert").confirm(id, { key: "p" }), missing);
-  await concert.remove();
+  await concert.delete();
   await assert.rejects(concert.confirm(id, { key: "p" }), missing);
-});
-
-test("[INV-16] options that belong in a definition are INVALID after a name (table)", async () => {
-  await using world = await virtual();
-  for (const kind of ["inventory", "queue", "topic"] as const)
-    assert.throws(() => Reflect.apply(world.q[kind], world.q, ["concert", { keepMs: 1 }]), {
-      code: "INVALID",
-      message: new RegExp(`define.${kind}`),
-    });
 });
 
 test("[INV-16] wrong arguments are INVALID and change nothing (table)", async () => {
@@ -194,7 +185,7 @@ test("[INV-12] a waiting call finds its hold after the backend has lost the repl
   };
   t.mock.method(keyspace, "run", loseReply, { times: 1 });
   const hold = await world.clock.runUntil(concert.hold(1, { for: "ann", waitMs: 5_000 }));
-  assert.equal(ok(hold).repeated, true);
+  assert.equal(ok(hold).duplicate, true);
   assert.deepEqual(await audit(concert), [1, 1, 0]);
 });
 
@@ -204,8 +195,8 @@ test("[INV-11] start-up code that runs again leaves a withdrawn seat off sale", 
   await concert.stock(seats(3));
   ok(await concert.withdraw(["A1"]));
   assert.deepEqual(await concert.stock(seats(3)), { ok: true, total: 2, free: 2 });
-  assert.equal(reasonOf(await concert.hold(["A1"], { for: "ann" })), "unknown");
-  assert.equal(reasonOf(await concert.withdraw(["A1"])), "unknown");
+  assert.equal(reasonOf(await concert.hold(["A1"], { for: "ann" })), "not-found");
+  assert.equal(reasonOf(await concert.withdraw(["A1"])), "not-found");
   assert.deepEqual(ok(await concert.hold(1, { for: "ann" })).units, ["A2"]);
   ok(await concert.stock(seats(4)));
   assert.deepEqual(await audit(concert), [2, 1, 0]);
@@ -236,7 +227,7 @@ test("[INV-6] each line of a basket takes its own stock, once", async () => {
     );
   const first = await holdAll();
   assert.deepEqual(
-    (await holdAll()).map(({ id, repeated }) => [id, repeated]),
+    (await holdAll()).map(({ id, duplicate }) => [id, duplicate]),
     first.map(({ id }) => [id, true]),
   );
   for (const line of ["one more", undefined])

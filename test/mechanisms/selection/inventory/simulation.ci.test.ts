@@ -90,7 +90,11 @@ function sale(world: World): void {
   ): Promise<void> => {
     const before = (await concert.get(id))?.state;
     const result = await (isPaid ? concert.confirm(id, { key: id }) : concert.void(id));
-    if (!isPaid) return world.expect(!result.ok || before === "held", "stock returned twice");
+    if (!isPaid)
+      return world.expect(
+        !result.ok || result.duplicate || before === "held",
+        "stock returned twice",
+      );
     world.expect(!result.ok || before !== "expired", "confirmed after expiry");
     assert.equal(
       reasonOf(result),

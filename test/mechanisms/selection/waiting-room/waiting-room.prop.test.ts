@@ -11,7 +11,7 @@ import { roomSteps } from "../../../../src/mechanisms/selection/waiting-room/pro
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 
-const POLICY = { admit: "1/s", perDay: 86_400, keepMs: 5_000, awayMs: 4_000 };
+const POLICY = { admit: "1/s", perDay: 86_400, stayMs: 5_000, awayMs: 4_000 };
 
 interface Visitor {
   readonly name: string;
@@ -36,7 +36,7 @@ class Model {
     if (!this.#all.includes(visitor)) this.#all.push(visitor);
     this.#admit();
     if (visitor.state === "called")
-      [visitor.state, visitor.until] = ["entered", this.#now + POLICY.keepMs];
+      [visitor.state, visitor.until] = ["entered", this.#now + POLICY.stayMs];
     if (visitor.state === "entered") return `inside ${visitor.until}`;
     if (visitor.until <= this.#now + POLICY.awayMs) visitor.until = this.#now + 6_000;
     const front = this.#all.findIndex(({ state }) => state === "waiting");
@@ -122,6 +122,6 @@ test("[WAI-10] an outage of the backend costs no visitor the place in the line, 
   for (let i = 119; i >= 40; i--)
     assert.equal(
       step(store, "enter", `${i}`, policy),
-      i < 80 ? `inside ${store.now + policy.keepMs}` : `waiting ${i - 79}`,
+      i < 80 ? `inside ${store.now + policy.stayMs}` : `waiting ${i - 79}`,
     );
 });

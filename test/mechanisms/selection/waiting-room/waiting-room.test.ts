@@ -30,7 +30,7 @@ test("[WAI-3] the line moves at the rate while nobody asks, and the estimate com
 
 test("[WAI-5] asking again does not extend a place, and after its end the visitor joins the back", async () => {
   await using world = await virtual();
-  const room = world.q.waitingRoom("sale", { admit: "9/s", inside: 1, keepMs: 5_000 });
+  const room = world.q.waitingRoom("sale", { admit: "9/s", inside: 1, stayMs: 5_000 });
   const first = await room.enter("ann");
   await positions(room, ["bob", "cid"]);
   await world.clock.advance(4_999);
@@ -44,7 +44,7 @@ test("[WAI-6] [WAI-9] visitors who walked away use neither rate nor space, and l
   const room = world.q.waitingRoom("sale", {
     admit: "6/min",
     inside: 1,
-    keepMs: 20_000,
+    stayMs: 20_000,
     awayMs: 8_000,
   });
   await positions(room, crowdOf(100));
@@ -93,7 +93,7 @@ test("[API-13] a waiting room refuses invalid options and visitors", async () =>
     { admit: "0/s" },
     { admit: 5 },
     { inside: 0 },
-    { keepMs: Infinity },
+    { stayMs: Infinity },
     { awayMs: "1" },
   ])
     assert.throws(() => world.q.waitingRoom("sale", { ...options, ...wrong } as never), {

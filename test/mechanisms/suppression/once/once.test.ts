@@ -37,7 +37,7 @@ describe("once over time", () => {
     assert.deepEqual(await clock.runUntil(next), {
       ok: true,
       value: [first, 2],
-      replayed: false,
+      duplicate: false,
     });
     const tookMs = clock.elapsedMs - diedAt;
     assert.ok(tookMs > 5_000 && tookMs < 12_000, `${tookMs} ms`);
@@ -56,8 +56,8 @@ describe("once over time", () => {
     await clock.advance(1_000);
     paused.pause(60_000);
     const second = await clock.runUntil(q.once("pay", options).run("k", () => "second"));
-    assert.deepEqual(second, { ok: true, value: "second", replayed: false });
-    assert.deepEqual(await clock.runUntil(late), { ok: true, value: "second", replayed: true });
+    assert.deepEqual(second, { ok: true, value: "second", duplicate: false });
+    assert.deepEqual(await clock.runUntil(late), { ok: true, value: "second", duplicate: true });
     assert.equal(signal?.aborted, true);
   });
 
@@ -87,7 +87,7 @@ describe("once over time", () => {
       await assert.rejects(pay.run("k", work), /timeout/);
       if (onUnknown === "hold") await pay.resolve("k", "rerun");
       assert.ok((await pay.run("k", work)).ok);
-      assert.deepEqual(await pay.run("k", work), { ok: true, value: 3, replayed: false });
+      assert.deepEqual(await pay.run("k", work), { ok: true, value: 3, duplicate: false });
       assert.equal(new Set(seen).size, 1);
     }
   });
@@ -119,7 +119,7 @@ describe("once over time", () => {
     assert.deepEqual(await pay.run("k", ({ attempt }) => attempt), {
       ok: true,
       value: 1,
-      replayed: false,
+      duplicate: false,
     });
   });
 
@@ -170,7 +170,7 @@ describe("once over time", () => {
     await clock.advance(3_000);
     isSilent = true;
     const next = q.once("pay", options).run("k", () => isStopped);
-    assert.deepEqual(await clock.runUntil(next), { ok: true, value: true, replayed: false });
+    assert.deepEqual(await clock.runUntil(next), { ok: true, value: true, duplicate: false });
   });
 
   test("[ONC-14] closing waits for the work, tells it, and keeps its result (1 process)", async () => {
@@ -187,11 +187,11 @@ describe("once over time", () => {
     assert.deepEqual(await clock.runUntil(running), {
       ok: true,
       value: "charged",
-      replayed: false,
+      duplicate: false,
     });
     await clock.runUntil(closed);
     const again = await q.once("pay", options).run("k", () => "again");
-    assert.deepEqual(again, { ok: true, value: "charged", replayed: true });
+    assert.deepEqual(again, { ok: true, value: "charged", duplicate: true });
   });
 
   test("[ONC-9] a key that waits for a person costs no writes", async () => {

@@ -7,12 +7,12 @@ import { virtual } from "../../../../src/testing/index.ts";
 import { listening } from "../../../sdk/http/servers.ts";
 import { until } from "../../../support/until.ts";
 
-const Hooks = define.topic<string>("hooks", { key: (payload) => payload.slice(0, 1) });
+const Hooks = define.outbox<string>("hooks", { key: (payload) => payload.slice(0, 1) });
 
 test("[BOX-2] [BOX-3] a 500 is sent again without end, and holds up only its own key", async () => {
   const { q, clock } = await virtual();
-  const { id } = await q.topic(Hooks).publish("a1");
-  for (const payload of ["a2", "b1", "b2"]) await q.topic(Hooks).publish(payload);
+  const { id } = await q.outbox(Hooks).publish("a1");
+  for (const payload of ["a2", "b1", "b2"]) await q.outbox(Hooks).publish(payload);
   const delivered: string[] = [];
   const refused: string[] = [];
   let isDown = true;
@@ -34,7 +34,7 @@ test("[BOX-2] [BOX-3] a 500 is sent again without end, and holds up only its own
 
 test("[BOX-2] a receiver that never answers gets the message again, with a higher token", async () => {
   const { q, clock } = await virtual();
-  await q.topic(Hooks).publish("a1");
+  await q.outbox(Hooks).publish("a1");
   const tokens: number[] = [];
   q.outbox(Hooks).relay(async ({ token, signal }) => {
     if (tokens.push(token) === 1)
@@ -46,9 +46,9 @@ test("[BOX-2] a receiver that never answers gets the message again, with a highe
   await q.close();
 });
 
-test("[BOX-1] ids differ between topics, and a queue of the same name is another object", async () => {
+test("[BOX-1] ids differ between outboxes, and a queue of the same name is another object", async () => {
   await using q = await connect("memory:");
-  assert.notDeepEqual(await q.topic("a").publish(1), await q.topic("b").publish(1));
+  assert.notDeepEqual(await q.outbox("a").publish(1), await q.outbox("b").publish(1));
   assert.deepEqual(
     (await q.explain("a")).map(({ primitive }) => primitive),
     ["outbox"],
@@ -63,7 +63,7 @@ test("[BOX-2] a response of node:http is checked, and its connection is used aga
   await using server = await listening(receiver);
   await using q = await connect("memory:");
   const agent = new Agent({ keepAlive: true, maxSockets: 1 });
-  await q.topic(define.topic("http", { retry: { minMs: 1 } })).publish(1);
+  await q.outbox(define.outbox("http", { retry: { minMs: 1 } })).publish(1);
   q.outbox("http").relay(() => new Promise((resolve) => get(server.url, { agent }, resolve)));
   await until(
     () => ports.length === 2,
@@ -75,9 +75,9 @@ test("[BOX-2] a response of node:http is checked, and its connection is used aga
 test("[BOX-3] after its last attempt a message is kept as failed, and the next one is sent", async () => {
   await using world = await virtual();
   const { q, clock } = world;
-  const Limited = define.topic<number>("limited", { key: () => "k", retry: { attempts: 2 } });
-  const { id } = await q.topic(Limited).publish(500);
-  await q.topic(Limited).publish(204);
+  const Limited = define.outbox<number>("limited", { key: () => "k", retry: { attempts: 2 } });
+  const { id } = await q.outbox(Limited).publish(500);
+  await q.outbox(Limited).publish(204);
   const sent: number[] = [];
   q.outbox(Limited).relay(({ payload: status }) => {
     sent.push(status);
@@ -88,6 +88,6 @@ test("[BOX-3] after its last attempt a message is kept as failed, and the next o
   assert.equal((await q.outbox(Limited).get(id))?.state, "failed");
 });
 
-test("an invalid option of a topic is reported for the topic", () => {
-  assert.throws(() => define.topic("a", { claimMs: 1 }), /topic a: claimMs/);
+test("an invalid option of an outbox is reported for the outbox", () => {
+  assert.throws(() => define.outbox("a", { claimMs: 1 }), /outbox a: claimMs/);
 });

@@ -1,0 +1,38 @@
+/** The option `retry`, which has the same form wherever work is retried. */
+import { fail } from "../base/errors.ts";
+import { requireKnownOptions, shownValue } from "./call-options.ts";
+
+export interface RetryOptions {
+  /** The maximum number of attempts, including the first. */
+  readonly attempts?: number | undefined;
+  /** The backoff after the first attempt, ms. It doubles each time. Jitter may shorten it. */
+  readonly minMs?: number | undefined;
+  /** The longest backoff, ms. */
+  readonly maxMs?: number | undefined;
+}
+
+type RetryPolicy = Readonly<Record<keyof RetryOptions, number>>;
+
+const CENTURY_MS = 36_525 * 86_400_000;
+
+/** Fills in the defaults. Throws INVALID for an unknown option or an invalid value. */
+export function parseRetry(
+  object: string,
+  defaults: RetryPolicy,
+  given: RetryOptions = {},
+): RetryPolicy {
+  requireKnownOptions(`${object}, retry`, given, defaults);
+  const { attempts = defaults.attempts, minMs = defaults.minMs, maxMs = defaults.maxMs } = given;
+  const invalid = (name: string, value: unknown, remedy: string): Error =>
+    fail("INVALID", { object, what: `${name} is ${shownValue(value)}`, remedy });
+  if (!(Number.isSafeInteger(attempts) && attempts >= 1))
+    throw invalid("attempts", attempts, "Give a positive whole number.");
+  for (const [name, ms] of Object.entries({ minMs, maxMs }))
+    if (!isDuration(ms)) throw invalid(name, ms, "Give milliseconds, up to 100 years.");
+  return { attempts, minMs, maxMs };
+}
+
+/** Whether it is a number of ms from 0 to 100 years. */
+export function isDuration(given: unknown): given is number {
+  return typeof given === "number" && given >= 0 && given <= CENTURY_MS;
+}

@@ -1,0 +1,14 @@
+/** The arguments of a primitive that has definitions: a definition, or a name with options. */
+import { fail } from "../../base/errors.ts";
+
+/** Whether `given` is a definition of this kind. Throws INVALID if options come with it. */
+export function isDefinition(kind: string, given: unknown, options: unknown): boolean {
+  const definition = given as { readonly kind?: unknown; readonly name: string } | undefined;
+  if (definition?.kind !== kind) return false;
+  if (options === undefined) return true;
+  throw fail("INVALID", {
+    object: `${kind} ${definition.name}`,
+    what: "was given both a definition and options",
+    remedy: `Move the options into define.${kind}(name, options).`,
+  });
+}

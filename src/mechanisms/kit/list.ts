@@ -1,0 +1,71 @@
+/** Lists the items of an object, with the same options for every primitive. */
+import { type Bytes, text } from "../../base/bytes.ts";
+import { requireCallOptions, shownValue } from "../../contract/call-options.ts";
+import type { CallOptions } from "../../contract/keyspace.ts";
+import type { KeyValue } from "../../contract/requests.ts";
+import type { PrimitiveObject } from "./object.ts";
+import { pages, type Paging } from "./pages.ts";
+
+export interface ListOptions<S extends string = string> extends CallOptions {
+  /** Lists only items in this state. Default: all states. */
+  readonly state?: S | undefined;
+  /** Lists at most this many items. Default: all. */
+  readonly limit?: number | undefined;
+  /** Continues a listing: the `cursor` of its last item. Give the same `state` as before. */
+  readonly after?: string | undefined;
+}
+
+/** An item of a listing. Its `cursor` is opaque, and stays valid after the item is deleted. */
+export type Listed<T> = T & { readonly cursor: string };
+
+interface Source<T> {
+  readonly states: readonly string[];
+  /** What the keys begin with, after the prefix of the object. */
+  readonly part: string;
+  readonly paging?: Paging;
+  /** Returns one item for each key of a page, or undefined to skip that key. */
+  read(kvs: readonly KeyValue[], call: CallOptions): Page<T> | Promise<Page<T>>;
+}
+
+type Page<T> = readonly (T | undefined)[];
+
+/** Throws INVALID unless these are options of a listing whose items have these states. */
+export function requireListOptions(
+  on: PrimitiveObject,
+  options: ListOptions,
+  states: readonly string[],
+): void {
+  requireCallOptions(on.object, options, { state: true, limit: true, after: true });
+  const { state, limit = 1 } = options;
+  on.requireCount("limit", limit);
+  if (state !== undefined && !states.includes(state))
+    throw on.invalid(`state is ${shownValue(state)}`, `Use ${states.join(", ")}.`);
+}
+
+/** Yields the items in the order of their keys. */
+export async function* listItems<T extends { readonly state: string }>(
+  on: PrimitiveObject,
+  options: ListOptions,
+  source: Source<T>,
+): AsyncGenerator<Listed<T>, void> {
+  const { states, part, paging } = source;
+  requireListOptions(on, options, states);
+  const { state, limit, after = part, signal, timeoutMs } = options;
+  const call = { signal, timeoutMs };
+  if (typeof after !== "string" || !after.startsWith(part))
+    throw on.invalid(
+      `after is ${shownValue(after)}`,
+      "Give the cursor of an item of the same listing.",
+    );
+  const { length } = on.inStore(on.prefix);
+  let count = 0;
+  for await (const { kvs } of pages(on, part, call, paging, after)) {
+    const items = await source.read(kvs, call);
+    for (const [index, { key }] of kvs.entries()) {
+      const item = items[index];
+      if (item === undefined || item.state !== (state ?? item.state)) continue;
+      yield { ...item, cursor: text(key.slice(length) as Bytes) };
+      if (++count === limit) return;
+    }
+  }
+}

@@ -1,0 +1,218 @@
+/** Checks that all primitives use the forms of docs/reference/conventions.md. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { descriptors } from "../../../src/mechanisms/descriptors.ts";
+import { flag } from "../../../src/mechanisms/kit/schema.ts";
+import { idempotentFetch } from "../../../src/sdk/http/idempotent-fetch.ts";
+import { define, JobError, type Listed, type ListOptions } from "../../../src/sdk/index.ts";
+import { policy } from "../../../src/sdk/resilience.ts";
+import { virtual } from "../../../src/testing/index.ts";
+
+type Methods = Readonly<Record<string, (...given: readonly unknown[]) => unknown>>;
+
+const ONCE = { keepMs: 60_000, onUnknown: "hold" } as const;
+const INVALID = { code: "INVALID" };
+/** The primitives that have holders and waiters. Their own suites check their forms. */
+const HELD = new Set(["lock", "locks", "rwlock", "semaphore", "election"]);
+const checked = descriptors.filter(({ name }) => !HELD.has(name));
+
+async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const all = [];
+  for await (const item of items) all.push(item);
+  return all;
+}
+
+test("[API-15] [API-16] [API-17] [API-20] descriptors use the shared names and results", () => {
+  for (const { name: kind, options, methods } of checked)
+    for (const [name, { input, result, positional }] of Object.entries(methods)) {
+      const where = `${kind} ${name}`;
+      const given = { ...options?.fields, ...input.fields };
+      assert.notEqual(result.accepts, flag.accepts, where);
+      assert.doesNotMatch(result.accepts, /\b(repeated|replayed|since|until|\w+AtMs):/, where);
+      assert.doesNotMatch(name, /^(remove|clear|destroy|drop)$/, where);
+      assert.equal("at" in given, "delayMs" in given, where);
+      assert.ok(!("attempts" in given || "claimMs" in input.fields), where);
+      if (name === "watch") assert.equal(positional, undefined, where);
+      if (result.accepts.startsWith("a list"))
+        assert.ok("state" in given && "limit" in given && "after" in given, where);
+    }
+});
+
+test("[API-17] a missing item is not-found, and get returns undefined (every descriptor)", async () => {
+  await using world = await virtual();
+  for (const { name: kind, handle, looking = {}, methods } of checked) {
+    const made = handle(world.q, "a" as never, looking as never) as Methods;
+    for (const [name, { positional = [] }] of Object.entries(methods)) {
+      const changesItem = /^(cancel|retry|extend|void|restock|resolve|leave|reset|accept)$/.test(
+        name,
+      );
+      if (name !== "delete" && (positional.length === 0 || !(changesItem || name === "get")))
+        continue;
+      // A dispatch stores this cancellation, because the offer may still arrive.
+      if (kind === "dispatch" && name === "cancel") continue;
+      const result = JSON.stringify(await made[name]?.(...positional));
+      if (name === "get") assert.equal(result, undefined, kind);
+      else
+        assert.match(result, /^{"ok":false,"reason":"not-found","why":".+"}$/, `${kind} ${name}`);
+    }
+  }
+});
+
+test("[API-19] watch begins with the present state (every descriptor)", async () => {
+  await using world = await virtual();
+  for (const { name, handle, looking = {} } of checked) {
+    const made = handle(world.q, "a" as never, looking as never) as Methods;
+    const changes = made["watch"]?.() as AsyncGenerator<unknown, void>;
+    const first = changes.next();
+    await world.clock.advance(10);
+    assert.equal((await Promise.race([first, Promise.resolve()]))?.done, false, name);
+    await changes.return();
+  }
+});
+
+test("[API-18] a repeated request returns the first result as a duplicate", async () => {
+  await using world = await virtual();
+  const { q } = world;
+  const seats = q.inventory("a");
+  await seats.stock(2);
+  const [sold, voided] = [await seats.hold(1, { for: "a" }), await seats.hold(1, { for: "b" })];
+  assert.ok(sold.ok && voided.ok);
+  await q.dispatch("a").offer("job", { to: ["ann"], respondMs: 1_000, waitMs: 0 });
+  await assert.rejects(q.once("a", ONCE).run("lost", () => assert.fail()));
+  const place = await q.limit("a", { rate: "1/h", onOutage: "closed" }).reserve("k");
+  assert.ok(place.ok);
+  for (const call of [
+    () => q.queue("a").add(1, { id: "x" }),
+    () => q.queue("a").pause(),
+    () => q.queue("a").resume(),
+    () => q.outbox("a").publish(1, { id: "x" }),
+    () => q.once("a", ONCE).run("k", () => 1),
+    () => q.once("a", ONCE).resolve("lost", { result: 1 }),
+    () => q.schedule("a", { everyMs: 60_000 }).addTo("b", 1),
+    () => q.schedule("a").pause(),
+    () => seats.confirm(sold.id, { key: "p" }),
+    () => seats.restock(sold.id),
+    () => seats.void(voided.id),
+    () => q.dispatch("a").accept("job", "ann"),
+    () => q.dispatch("a").cancel("job"),
+    () => place.cancel(),
+  ]) {
+    const first = await call();
+    assert.deepEqual(first, { ...first, ok: true, duplicate: false }, String(call));
+    assert.deepEqual(await call(), { ...first, duplicate: true }, String(call));
+  }
+});
+
+test("[API-14] options follow a name, but not a definition", async () => {
+  await using world = await virtual();
+  const { q } = world;
+  for (const [kind, make] of Object.entries(define as unknown as Methods))
+    assert.throws(() => (q as unknown as Methods)[kind]?.(make("a"), {}), /definition and options/);
+  const [jobs, hooks] = [q.queue("a", { key: () => "k" }), q.outbox("a", { key: () => "k" })];
+  for (const n of [1, 2]) await Promise.all([jobs.add(n), hooks.publish(n)]);
+  for (const each of [jobs, hooks]) assert.equal((await each.explain()).parked, 1);
+  await q.inventory("a").stock(2);
+  const hold = await q.inventory("a", { perCustomer: 1 }).hold(2, { for: "ann" });
+  assert.equal(hold.ok || hold.reason, "limit");
+});
+
+test("[API-15] retry has one form, and other spellings are refused", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const retry = { attempts: 4, minMs: 100, maxMs: 150 };
+  for (const make of [
+    (options: object) => q.queue("a", options),
+    (options: object) => q.outbox("a", options),
+    (options: object) => q.schedule("a", { delayMs: 0, ...options }),
+    (options: object) => policy({ idempotent: true, ...options }),
+    (options: object) => idempotentFetch("data:,", {}, options),
+  ]) {
+    await make({ retry });
+    for (const wrong of [{ attempts: 2 }, { retry: { baseMs: 1 } }])
+      await assert.rejects(async () => await make(wrong), /has no option/);
+  }
+  const report = q.schedule("a", { delayMs: 0, retry });
+  assert.throws(() => report.work(() => {}, { claimMs: 1 } as never), INVALID);
+  assert.throws(() => new JobError("", { retry: { afterMs: 1 } as never }), INVALID);
+  assert.throws(() => q.waitingRoom("a", { admit: "1/s", inside: 1, keepMs: 1 } as never), INVALID);
+  const times: number[] = [];
+  const { done } = report.work(({ plannedAt }) => {
+    times.push(Number(clock.now()) - Number(plannedAt));
+    throw new Error("again");
+  });
+  await clock.runUntil(done);
+  assert.deepEqual(times, [0, 100, 250, 400]);
+});
+
+test("[API-16] at and delayMs give the same instant, and both together are INVALID", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const at = new Date(Number(clock.now()) + 5_000);
+  const jobs = q.queue<boolean>("a");
+  for (const when of [{ at }, { delayMs: 5_000 }]) {
+    await jobs.add(false, when);
+    await jobs.add(false, { children: [{ payload: false, ...when }] });
+    await q.schedule("a", when).addTo("b", 1);
+    assert.deepEqual((await q.schedule("a").explain()).next, [{ plannedAt: at }]);
+  }
+  await jobs.add(true, { at: new Date(0) });
+  jobs.work(() => {
+    throw new JobError("later", { retry: { at } });
+  });
+  await clock.advance(10);
+  const delayed = await collect(jobs.list({ state: "delayed" }));
+  assert.deepEqual(
+    delayed.map(({ runAt }) => runAt),
+    [at, at, at, at, at],
+  );
+  for (const wrong of [{ at, delayMs: 0 }, { at: 5 as never }]) {
+    await assert.rejects(jobs.add(false, wrong), INVALID);
+    assert.throws(() => q.schedule("a", wrong), INVALID);
+  }
+});
+
+test("[API-16] a schedule with delayMs runs once, however many processes declare it", async () => {
+  await using world = await virtual();
+  const at = new Date(Number(world.clock.now()) + 5_000);
+  for (const name of ["a", "b", "c", "d", "e"]) {
+    await (await world.another(name)).q.schedule("a", { delayMs: 5_000 }).addTo("jobs", 1);
+    await world.clock.advance(3_000);
+  }
+  const jobs = await collect(world.q.queue("jobs").list());
+  assert.deepEqual(
+    jobs.map(({ plannedAt }) => plannedAt),
+    [at],
+  );
+});
+
+test("[API-20] every listing continues after a cursor, even that of a deleted item", async () => {
+  await using world = await virtual();
+  const q = world.q.namespace("tenant");
+  const ids = ["ä", "ö/1", "ü"];
+  await q.inventory("a").stock(ids);
+  await q.queue("flow").add(0, { children: ids.map((payload) => ({ payload })) });
+  for (const id of ids) {
+    await q.queue<string>("a", { fairBy: (tenant) => tenant }).add(id, { id });
+    await q.outbox("a").publish(1, { id });
+    await q.once("a", ONCE).run(id, () => 1);
+    await q.inventory("a").hold([id], { for: id });
+  }
+  const listings: readonly ((options: ListOptions<never>) => AsyncIterable<Listed<object>>)[] = [
+    (options) => q.queue("a").list({ state: "ready", ...options }),
+    (options) => q.queue("flow").children("#1", options),
+    (options) => q.outbox("a").list(options),
+    (options) => q.once("a", ONCE).list(options),
+    (options) => q.inventory("a").list(options),
+    (options) => q.inventory("a").units(options),
+  ];
+  for (const list of listings) {
+    const page = await collect(list({ limit: 2 }));
+    const rest = await collect(list({ after: page[1]?.cursor }));
+    assert.deepEqual([page.length, rest.length], [2, 1]);
+    assert.deepEqual([...page, ...rest], await collect(list({})));
+    await assert.rejects(collect(list({ state: "wrong" as never })), INVALID);
+  }
+  const [first, ...others] = await collect(q.queue("a").list());
+  await q.queue("a").cancel("ä");
+  assert.deepEqual(await collect(q.queue("a").list({ after: first?.cursor })), others);
+});
