@@ -29,7 +29,9 @@ export async function main(
 ): Promise<ExitCode> {
   let code: ExitCode = EXIT.ok;
   const program = build(environment, async (spec, operands, flags) => {
-    code = await perform(spec, operands, flags, environment, interrupt);
+    // Commander drops `--`, but `lock NAME -- explain` differs from `lock NAME explain`.
+    const separator = argv.slice(0, -1).includes("--");
+    code = await perform(spec, operands, { ...flags, separator }, environment, interrupt);
   });
   try {
     if (argv.length === 0) program.outputHelp();

@@ -9,7 +9,7 @@ import { Shell } from "./shell.ts";
 /** What a command says that runs until it is interrupted. */
 const UNTIL_INTERRUPTED = /; \^C \w+s\n|Try next|ready to serve/;
 /** Commands whose example may rightly exit with 1. */
-const MAY_SAY_NO = /^quorate (doctor|schedule|cluster (promote|status))\b/;
+const MAY_SAY_NO = /^quorate (doctor|schedule|\S+ jobs explain|cluster (promote|status))\b/;
 /** Where a server listens by default; this one is at another port. */
 const USUAL_URL = "quorate://127.0.0.1:2379";
 

@@ -2,6 +2,7 @@
  * `lock`, `elect`, `explain` as processes: who holds, what the command gets, what happens at loss.
  */
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
 import { Shell } from "./shell.ts";
 
@@ -20,6 +21,16 @@ describe("holding things from a shell", () => {
     }
     const token = (text: string): number => Number(text.split(" ")[1]);
     assert.ok(token(second.stdout) > token(first.stdout));
+  });
+
+  test("[CLI-33] explain acquires nothing, and after -- it names a program (one server)", async () => {
+    await shell.run("quorate lock shown --hold 1h");
+    assert.match((await shell.run("quorate lock shown explain")).stdout, /lock shown is held/);
+    assert.equal((await shell.run("quorate semaphore shown explain")).code, 1);
+    assert.match((await shell.run("quorate semaphore shown -- true")).stderr, /needs --permits/);
+    writeFileSync(`${shell.directory}/explain`, "#!/bin/sh\nexit 7\n", { mode: 0o755 });
+    const ran = await shell.run("quorate lock free -- explain");
+    assert.equal(ran.code, 7, ran.stderr);
   });
 
   test("[CLI-13] a held lock is exit code 1 with the holder, and explain shows it (one server)", async () => {
@@ -62,26 +73,26 @@ describe("holding things from a shell", () => {
     assert.equal((await shell.run("quorate lock ghost --wait-ms 0 -- true")).code, 0);
   });
 
-  test("[CLI-30] with --keep a host that comes after the job has ended does not run it again (one server)", async () => {
-    const line = "quorate lock nightly --keep 1h -- echo reported";
+  test("[CLI-30] with --hold a host that comes after the job has ended does not run it again (one server)", async () => {
+    const line = "quorate lock nightly --hold 1h -- echo reported";
     const first = await shell.run(line);
     assert.deepEqual([first.code, first.stdout], [0, "reported\n"], first.stderr);
     const second = await shell.run(line);
     assert.deepEqual([second.code, second.stdout], [1, ""]);
     assert.match(second.stderr, /not acquired: held by quorate-cli@.*echo reported/);
-    const failed = await shell.run("quorate lock failing --keep 1h -- sh -c 'exit 7'");
+    const failed = await shell.run("quorate lock failing --hold 1h -- sh -c 'exit 7'");
     assert.equal(failed.code, 7);
-    assert.equal((await shell.run("quorate lock failing --keep 1h")).code, 1);
+    assert.equal((await shell.run("quorate lock failing --hold 1h")).code, 1);
   });
 
-  test("[CLI-30] with --keep a command that cannot start leaves the lock free, one that takes too long is stopped (one server)", async () => {
-    assert.equal((await shell.run("quorate lock typo --keep 1h -- no-such-program")).code, 2);
-    assert.match((await shell.run("quorate lock typo --keep 1h")).stdout, /^typo is locked until /);
-    const { code, stderr } = await shell.run("quorate lock long --keep 1s -- sleep 60");
+  test("[CLI-30] with --hold a command that cannot start leaves the lock free, one that takes too long is stopped (one server)", async () => {
+    assert.equal((await shell.run("quorate lock typo --hold 1h -- no-such-program")).code, 2);
+    assert.match((await shell.run("quorate lock typo --hold 1h")).stdout, /^typo is locked until /);
+    const { code, stderr } = await shell.run("quorate lock long --hold 1s -- sleep 60");
     assert.equal(code, 5);
-    assert.match(stderr, /^EXPIRED .* lock long: the time of --keep is over/);
-    assert.equal((await shell.run("quorate lock x --keep 1h --wait-ms 5")).code, 2);
-    assert.equal((await shell.run("quorate lock x --keep 25d")).code, 2);
+    assert.match(stderr, /^EXPIRED .* lock long: the time of --hold is over/);
+    assert.equal((await shell.run("quorate lock x --hold 1h --wait-ms 5")).code, 2);
+    assert.equal((await shell.run("quorate lock x --hold 25d")).code, 2);
   });
 
   test("[CLI-14] at loss the command is killed, with what it started, and the exit code is 5 (one server)", async () => {

@@ -71,8 +71,8 @@ const WAITING: readonly FlagSpec[] = [
   { usage: "--label <text>", meaning: "a description that others see in quorate explain" },
 ];
 
-const KEEP: FlagSpec = {
-  usage: "--keep <duration>",
+const HOLD: FlagSpec = {
+  usage: "--hold <duration>",
   meaning:
     "hold the lock for exactly this time, such as 10m or 1h, even after COMMAND has ended; does not wait",
 };
@@ -230,11 +230,14 @@ acquired within --wait-ms.
 
 If the lock is lost, COMMAND gets SIGTERM, then SIGKILL, and the exit code is 5. A process that was paused can still write
 after that. To prevent it, pass the fencing token to the database or service that COMMAND writes to, and refuse lower tokens
-there. COMMAND finds the token in the variable QUORATE_TOKEN and the name of the lock in QUORATE_LOCK.`,
-    flags: [...WAITING, KEEP, TTL],
+there. COMMAND finds the token in the variable QUORATE_TOKEN and the name of the lock in QUORATE_LOCK.
+
+quorate lock NAME explain shows the holder and the waiters, and acquires nothing. To run a program
+called explain, put -- in front of it.`,
+    flags: [...WAITING, HOLD, TTL],
     examples: [
       "quorate lock deploy -- echo deploying",
-      "quorate lock nightly-report --keep 1h -- echo 'runs on one host only'",
+      "quorate lock nightly-report --hold 1h -- echo 'runs on one host only'",
       "quorate lock orders/42",
     ],
     load: async () => (await import("../commands/lock.ts")).run,
@@ -246,7 +249,7 @@ there. COMMAND finds the token in the variable QUORATE_TOKEN and the name of the
     details: `At most --permits permits are held at a time. Otherwise it works like quorate lock, with the same variables and
 exit codes.`,
     flags: [
-      { usage: "--permits <n>", meaning: "the number of permits", required: true },
+      { usage: "--permits <n>", meaning: "the number of permits (required, except for explain)" },
       { usage: "--weight <n>", meaning: "hold this many permits (default 1)" },
       ...WAITING,
       TTL,
@@ -283,7 +286,7 @@ locks, semaphores, counters and all other kinds of that name. To see one kind, p
 Exit code 1 if there is nothing of that name.`,
     flags: [],
     examples: [
-      "quorate lock backup --keep 1m -- echo saving",
+      "quorate lock backup --hold 1m -- echo saving",
       "quorate explain",
       "quorate explain backup",
     ],

@@ -3,10 +3,16 @@
  * session have commands of their own.
  */
 import { descriptors } from "../../mechanisms/descriptors.ts";
-import type { Descriptor, Method } from "../../mechanisms/kit/descriptor.ts";
+import { type Descriptor, type Method, reads } from "../../mechanisms/kit/descriptor.ts";
 import type { Schema } from "../../mechanisms/kit/schema.ts";
-import { flag, integer } from "../../mechanisms/kit/schema.ts";
+import { flag, integer, json } from "../../mechanisms/kit/schema.ts";
 import type { CommandSpec, FlagSpec } from "./catalogue.ts";
+
+/** The method that the command of every primitive has. */
+export const EXPLAIN: Method = reads("show its present state", json);
+
+/** These primitives have a hand-written command of the same name. */
+const HAND_WRITTEN: ReadonlySet<string> = new Set(["lock", "semaphore"]);
 
 /** `countDown` as a word of a command line: `count-down`. */
 export function wordOf(name: string): string {
@@ -33,7 +39,10 @@ export function flagsOf(
 
 function usageOf(descriptor: Descriptor): readonly FlagSpec[] {
   const methods = Object.values(descriptor.methods);
-  const all = new Map(methods.flatMap((method) => [...flagsOf(descriptor, method)]));
+  const all = new Map<string, Schema<unknown>>();
+  // If several methods share a flag, the help describes it for the first one.
+  for (const [name, schema] of methods.flatMap((method) => [...flagsOf(descriptor, method)]))
+    if (!all.has(name)) all.set(name, schema);
   const flags = [...all].map(([name, { accepts, means }]) => {
     const isSwitch = accepts === flag.accepts;
     const about = isSwitch || accepts === "text" ? [means] : [means, accepts];
@@ -55,7 +64,11 @@ export function asksFirst({ deletes, preview }: Method): boolean {
 
 /** One line for each method: how it is called and what it does. */
 function methodLines({ methods }: Descriptor): string {
-  const all = Object.entries(methods).map(([name, method]) => {
+  const own = Object.entries(methods);
+  const hasExplain = own.some(
+    ([name, { positional }]) => name === "explain" && positional === undefined,
+  );
+  const all = (hasExplain ? own : [...own, ["explain", EXPLAIN] as const]).map(([name, method]) => {
     const { positional = [], needs = [] } = method;
     const does = asksFirst(method) ? `${method.does} (asks first)` : method.does;
     const values = positional.map((each) => ` <${wordOf(each)}>`);
@@ -66,8 +79,15 @@ function methodLines({ methods }: Descriptor): string {
   return all.map(([usage, does]) => `  ${usage.padEnd(width)}  ${does}`).join("\n");
 }
 
+/** A primitive without examples has no method that works from a shell, apart from `explain`. */
+function onlyExplain(descriptor: Descriptor): Descriptor {
+  const examples = ["jobs explain", "jobs explain --output json"];
+  return { ...descriptor, methods: {}, examples };
+}
+
 export const PRIMITIVE_COMMANDS: readonly CommandSpec[] = descriptors
-  .filter(({ examples }) => examples !== undefined)
+  .filter(({ name }) => !HAND_WRITTEN.has(name))
+  .map((descriptor) => (descriptor.examples === undefined ? onlyExplain(descriptor) : descriptor))
   .map((descriptor) => ({
     path: descriptor.name,
     operands: `<name> ${descriptor.lists === true ? "[method]" : "<method>"} [values...]`,

@@ -254,7 +254,7 @@ code 1 if a guarantee was violated.`,
     },
     {
       path: "help",
-      operands: "[topic...]",
+      operands: "[subject...]",
       summary: "Show the help of a command or explain an error code",
       flags: [],
       examples: ["quorate help LOST", "quorate help lock"],

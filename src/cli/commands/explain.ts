@@ -19,10 +19,16 @@ import {
 import { table } from "../output.ts";
 
 export async function run(context: Context, operands: readonly string[]): Promise<ExitCode> {
-  const [topic] = operands;
+  const [subject] = operands;
   return await connected(context, (q) =>
-    topic === undefined ? everything(context, q) : named(context, q, topic),
+    subject === undefined ? everything(context, q) : named(context, q, wanted(subject)),
   );
+}
+
+/** `quorate KIND NAME explain`. What `q.locks` holds shows as the lock of each name. */
+export function one(context: Context, kind: string, name: string): Promise<ExitCode> {
+  const primitive = (kind === "locks" ? "lock" : kind) as Primitive;
+  return connected(context, (q) => named(context, q, { primitive, name }));
 }
 
 /** Every object of one primitive. */
@@ -44,9 +50,13 @@ async function everything(context: Context, q: Quorate, primitive?: string): Pro
   return EXIT.ok;
 }
 
-async function named(context: Context, q: Quorate, topic: string): Promise<ExitCode> {
+async function named(
+  context: Context,
+  q: Quorate,
+  subject: ReturnType<typeof wanted>,
+): Promise<ExitCode> {
   const { terminal } = context;
-  const { primitive, name } = wanted(topic);
+  const { primitive, name } = subject;
   const found = await q.explain(name, { primitive, ...callOptions(context) });
   if (terminal.format === "json") terminal.json({ name, found: found.map(document) });
   else if (found.length === 0) terminal.note(`${name}: there is nothing of that name`);
@@ -62,13 +72,13 @@ async function named(context: Context, q: Quorate, topic: string): Promise<ExitC
 }
 
 /** `orders/42` is every kind of that name; `lock/orders/42` the lock alone. */
-export function wanted(topic: string): {
+export function wanted(subject: string): {
   readonly primitive: Primitive | undefined;
   readonly name: string;
 } {
-  const cut = topic.indexOf("/");
-  const primitive = PRIMITIVES.find((each) => each === topic.slice(0, Math.max(0, cut)));
-  return { primitive, name: primitive === undefined ? topic : topic.slice(cut + 1) };
+  const cut = subject.indexOf("/");
+  const primitive = PRIMITIVES.find((each) => each === subject.slice(0, Math.max(0, cut)));
+  return { primitive, name: primitive === undefined ? subject : subject.slice(cut + 1) };
 }
 
 function document({ primitive: kind, ...rest }: Explained): Readonly<Record<string, unknown>> {

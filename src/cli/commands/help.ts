@@ -8,8 +8,8 @@ import { suggest } from "../suggest.ts";
 import { helpOf } from "../program.ts";
 
 export async function run(context: Context, operands: readonly string[]): Promise<ExitCode> {
-  const topic = operands.join(" ");
-  const code = topic.toUpperCase().replace(/[- ]/g, "_");
+  const subject = operands.join(" ");
+  const code = subject.toUpperCase().replace(/[- ]/g, "_");
   if (isCode(code)) {
     const document = { code, ...ERROR_CODES[code], ...ERROR_HELP[code] };
     if (context.terminal.format === "json") context.terminal.json(document);
@@ -17,7 +17,7 @@ export async function run(context: Context, operands: readonly string[]): Promis
     return EXIT.ok;
   }
   const text = helpOf(operands, context.environment);
-  if (text === undefined) throw unknown(topic);
+  if (text === undefined) throw unknown(subject);
   if (context.terminal.format === "json") context.terminal.json({ help: text });
   else context.terminal.line(text);
   return EXIT.ok;
@@ -27,13 +27,13 @@ function isCode(word: string): word is ErrorCode {
   return Object.hasOwn(ERROR_CODES, word);
 }
 
-function unknown(topic: string): unknown {
+function unknown(subject: string): unknown {
   const known = [...COMMANDS.map((spec) => spec.path), ...Object.keys(ERROR_CODES)];
-  const meant = suggest(topic, known);
+  const meant = suggest(subject, known);
   const remedy =
     meant === undefined ? "quorate --help lists all commands." : `Did you mean ${meant}?`;
   return fail("INVALID", {
-    object: `topic ${topic}`,
+    object: `subject ${subject}`,
     what: "is neither a command nor an error code",
     remedy,
   });

@@ -15,6 +15,7 @@ import { holding } from "../holding.ts";
 import type { Quorate } from "../../sdk/index.ts";
 
 const KILL_AFTER_MS = 1000;
+const HOLDING_FLAGS = ["hold", "wait-ms", "ttl-ms", "kill-after-ms", "label", "permits", "weight"];
 
 /** What is acquired: its primitive and how. */
 interface Wanted {
@@ -32,8 +33,10 @@ export async function run(
   flags: Flags,
 ): Promise<ExitCode> {
   const name = operand(operands, 0, "name");
-  const keepMs = flags.durationMs("keep");
-  if (keepMs !== undefined) return await keep(context, operands, flags, keepMs);
+  if (wantsExplain(operands, flags))
+    return await (await import("./explain.ts")).one(context, "lock", name);
+  const holdMs = flags.durationMs("hold");
+  if (holdMs !== undefined) return await holdFor(context, operands, flags, holdMs);
   return await under(context, operands, flags, {
     primitive: "lock",
     acquire: (q, label, options) => q.lock(name, { label }).tryAcquire(options),
@@ -46,12 +49,32 @@ export async function semaphore(
   flags: Flags,
 ): Promise<ExitCode> {
   const name = operand(operands, 0, "name");
-  const permits = flags.integer("permits", 1) ?? 1;
+  if (wantsExplain(operands, flags))
+    return await (await import("./explain.ts")).one(context, "semaphore", name);
+  const permits = flags.integer("permits", 1);
+  if (permits === undefined)
+    throw fail("INVALID", {
+      object: `semaphore ${name}`,
+      what: "needs --permits",
+      remedy: "Give the number of permits, as --permits 4.",
+    });
   const weight = flags.integer("weight", 1);
   return await under(context, operands, flags, {
     primitive: "semaphore",
     acquire: (q, label, options) =>
       q.semaphore(name, { permits, label }).tryAcquire({ ...options, weight }),
+  });
+}
+
+/** Whether the command line is `NAME explain`. After `--`, the word names a program to run. */
+function wantsExplain([, word, ...rest]: readonly string[], flags: Flags): boolean {
+  if (word !== "explain" || flags.on("separator")) return false;
+  if (rest.length === 0 && HOLDING_FLAGS.every((name) => flags.text(name) === undefined))
+    return true;
+  throw fail("INVALID", {
+    object: "explain",
+    what: "takes no values, and no flags for holding",
+    remedy: "Leave them out. To run a program called explain, put -- in front of it.",
   });
 }
 
@@ -89,17 +112,17 @@ async function under(
  * Holds a lock for a fixed time, however short the command runs: another host that comes later in that time does not run it
  * again. The command is stopped when the time is over.
  */
-async function keep(
+async function holdFor(
   context: Context,
   operands: readonly string[],
   flags: Flags,
-  keepMs: number,
+  holdMs: number,
 ): Promise<ExitCode> {
   if ((flags.integer("wait-ms") ?? 0) > 0 || flags.text("ttl-ms") !== undefined)
     throw fail("INVALID", {
-      object: "--keep",
+      object: "--hold",
       what: "cannot be combined with --wait-ms or --ttl-ms",
-      remedy: "With --keep the command does not wait, and the lock is held for exactly that time.",
+      remedy: "With --hold the command does not wait, and the lock is held for exactly that time.",
     });
   const killAfterMs = flags.delayMs("kill-after-ms") ?? KILL_AFTER_MS;
   const [name = "", ...command] = operands;
@@ -107,7 +130,7 @@ async function keep(
     const { interrupt: signal, timeoutMs } = context;
     const sentAt = performance.now();
     const lock = q.lock(name, { label: labelOf(command, flags) });
-    const lease = await lock.lease({ ttlMs: keepMs, signal, timeoutMs });
+    const lease = await lock.lease({ ttlMs: holdMs, signal, timeoutMs });
     if (!lease.ok) return notAcquired(context, lease);
     const { token, expiresAt } = lease;
     if (command.length === 0) {
@@ -119,7 +142,7 @@ async function keep(
     }
     const over = new AbortController();
     // Counted from before the request, so that it is never later than the end of the lease.
-    const leftMs = sentAt + keepMs - performance.now();
+    const leftMs = sentAt + holdMs - performance.now();
     const timer = setTimeout(() => over.abort(outlasted(name)), leftMs);
     try {
       return await runHolding(context, name, { token, signal: over.signal }, command, killAfterMs);
@@ -136,8 +159,8 @@ async function keep(
 function outlasted(name: string): Error {
   return fail("EXPIRED", {
     object: `lock ${name}`,
-    what: "the time of --keep is over and the command was still running",
-    remedy: "Give a longer --keep.",
+    what: "the time of --hold is over and the command was still running",
+    remedy: "Give a longer --hold.",
   });
 }
 

@@ -11,6 +11,7 @@ import type { Context } from "../context.ts";
 import type { ExitCode } from "../exit-codes.ts";
 import { Flags } from "../flags.ts";
 import type { Format } from "../output.ts";
+import { descriptors } from "../../mechanisms/descriptors.ts";
 
 describe("commands of primitives", { timeout: 60_000 }, () => {
   const directory = mkdtempSync(join(tmpdir(), "quorate-"));
@@ -44,7 +45,7 @@ describe("commands of primitives", { timeout: 60_000 }, () => {
     return [await verb(context, operands, new Flags(flags)), printed];
   }
 
-  test("[SCH-24] schedules are listed, paused, backfilled, resumed and removed (a data directory)", async () => {
+  test("[SCH-24] schedules are listed, paused, backfilled, resumed and deleted (a data directory)", async () => {
     await using q = await connect(`file:${directory}`);
     await q.schedule("report", { cron: "0 2 * * *" }).addTo("reports", null);
     await q.counter("no-schedule").add(1);
@@ -58,7 +59,7 @@ describe("commands of primitives", { timeout: 60_000 }, () => {
     await assert.rejects(run("schedule report backfill 2024-03-01T02:00 2024-03-02"), /INVALID/);
     assert.deepEqual(await run(backfill, { yes: true }), [0, "count 2"]);
     assert.deepEqual(await run("schedule report resume"), [0, "done"]);
-    assert.deepEqual(await run("schedule report remove", { yes: true }), [0, "done"]);
+    assert.deepEqual(await run("schedule report delete", { yes: true }), [0, "done"]);
     assert.deepEqual(await run("schedule list"), [0, "there are none"]);
   });
 
@@ -74,6 +75,46 @@ describe("commands of primitives", { timeout: 60_000 }, () => {
     assert.deepEqual(await run("guard report last"), [0, "token 7, holder k"]);
     assert.deepEqual(await run("once pay list", { state: "unknown" }, "json"), [0, '{"found":[]}']);
     assert.equal((await run("once pay resolve key rerun"))[0], 1);
+  });
+
+  test("[CLI-33] KIND NAME explain works for every kind (a data directory)", async () => {
+    await using q = await connect(`file:${directory}`);
+    const create: Readonly<Record<string, (name: string) => Promise<unknown>>> = {
+      lock: (name) => q.lock(name).acquire(),
+      locks: (name) => q.locks([name]).acquire(),
+      rwlock: (name) => q.rwlock(name).acquire(),
+      semaphore: (name) => q.semaphore(name, { permits: 1 }).acquire(),
+      election: (name) => q.election(name).campaign(),
+      guard: (name) => q.guard(name).admit({ token: 1, holder: "ann" }),
+      inventory: (name) => q.inventory(name).stock(1),
+      latch: (name) => q.latch(name, { count: 2 }).countDown(),
+      barrier: (name) => q.barrier(name, { parties: 1 }).arrive(),
+      "double-barrier": (name) => q.doubleBarrier(name, { parties: 1 }).enter(),
+      "waiting-room": (name) => q.waitingRoom(name, { admit: "1/s", inside: 1 }).enter("ann"),
+      dispatch: (name) => q.dispatch(name).cancel("job"),
+      queue: (name) => q.queue(name).add(1),
+      schedule: (name) => q.schedule(name, { delayMs: 3_600_000 }).addTo("later", 1),
+      limit: (name) => q.limit(name, { rate: "1/h", onOutage: "closed" }).allow("ann"),
+      counter: (name) => q.counter(name).add(1),
+      once: (name) => q.once(name, { keepMs: 60_000, onUnknown: "hold" }).run("k", () => 1),
+      outbox: (name) => q.outbox(name).publish(1),
+    };
+    for (const { name: kind } of descriptors) {
+      const line = `${kind} my-${kind} explain`;
+      assert.deepEqual(await run(line), [1, `my-${kind}: there is nothing of that name`]);
+      await create[kind]?.(`my-${kind}`);
+      const [code, printed] = await run(line);
+      assert.equal(code, 0, line);
+      assert.match(printed, new RegExp(` my-${kind}`));
+    }
+  });
+
+  test("[API-20] a full page says how to continue the listing (a data directory)", async () => {
+    await run("inventory hall stock A1,A2");
+    const [, page] = await run("inventory hall units", { state: "free", limit: "1" });
+    const [, cursor] = /--after (\S+)/.exec(page) ?? [];
+    const [, rest] = await run("inventory hall units", { state: "free", after: cursor });
+    assert.deepEqual(rest.match(/A\d/g), ["A2"]);
   });
 
   test("[CLI-32] a dry run shows the object and changes nothing, also with --yes (a data directory)", async () => {

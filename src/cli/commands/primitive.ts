@@ -11,7 +11,7 @@ import { fail } from "../../base/errors.ts";
 import type { Descriptor, Method } from "../../mechanisms/kit/descriptor.ts";
 import type { Schema } from "../../mechanisms/kit/schema.ts";
 import { flag, json } from "../../mechanisms/kit/schema.ts";
-import { asksFirst, flagOf, flagsOf, wordOf } from "../catalogue/primitives.ts";
+import { asksFirst, EXPLAIN, flagOf, flagsOf, wordOf } from "../catalogue/primitives.ts";
 import { callOptions, connected, type Verb } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { clean, shownValue } from "../explained.ts";
@@ -24,7 +24,8 @@ export function verbOf(descriptor: Descriptor): Verb {
   return async (context, [name = "", word = "", ...values], flags) => {
     if (descriptor.lists === true && name === "list" && word === "")
       return await (await import("./explain.ts")).list(context, descriptor.name);
-    const [called, method] = methodOf(descriptor, word);
+    const explainsObject = word === "explain" && values.length === 0;
+    const [called, method] = explainsObject ? [word, EXPLAIN] : methodOf(descriptor, word);
     const object = `${descriptor.name} ${name} ${word}`;
     const { positional = [], needs = [], preview } = method;
     if (values.length !== positional.length) {
@@ -45,6 +46,8 @@ export function verbOf(descriptor: Descriptor): Verb {
     const isDryRun = flags.on("dry-run");
     if (isDryRun && !asksFirst(method))
       throw invalid(object, "takes no --dry-run", "Only methods that ask first have a dry run.");
+    if (explainsObject)
+      return await (await import("./explain.ts")).one(context, descriptor.name, name);
     const asks = asksFirst(method) && !isDryRun && !flags.on("yes");
     if (asks && !process.stdin.isTTY) {
       const what = "cannot be undone, and there is no terminal to ask";
@@ -81,12 +84,13 @@ export function verbOf(descriptor: Descriptor): Verb {
         ...part((each) => !ofHandle(each)),
         ...callOptions(context),
       });
-      return await print(context.terminal, method, result);
+      return await print(context.terminal, method, result, given["limit"]);
     });
   };
 }
 
-function methodOf({ name, methods }: Descriptor, word: string): readonly [string, Method] {
+function methodOf({ name, methods: own }: Descriptor, word: string): readonly [string, Method] {
+  const methods = { ...own, explain: own["explain"] ?? EXPLAIN };
   const found = Object.entries(methods).find(([each]) => wordOf(each) === word);
   if (found !== undefined) return found;
   const known = Object.keys(methods).map(wordOf).join(", ");
@@ -102,8 +106,9 @@ function givenFlags(object: string, descriptor: Descriptor, method: Method, flag
       const value =
         schema.accepts === flag.accepts ? flags.on(word) || undefined : flags.text(word);
       if (value === undefined) continue;
-      if (!taken.has(name)) throw invalid(object, `takes no --${word}`, "Leave it out.");
-      given.push([name, value === true ? value : valueOf(`--${word}`, schema, value)]);
+      const own = taken.get(name);
+      if (own === undefined) throw invalid(object, `takes no --${word}`, "Leave it out.");
+      given.push([name, value === true ? value : valueOf(`--${word}`, own, value)]);
     }
   return Object.fromEntries(given);
 }
@@ -142,7 +147,12 @@ async function confirm(object: string, does: string, signal: AbortSignal): Promi
 
 type Printed = Pick<Method, "result" | "streams">;
 
-async function print(terminal: Terminal, method: Printed, result: unknown): Promise<ExitCode> {
+async function print(
+  terminal: Terminal,
+  method: Printed,
+  result: unknown,
+  limit?: unknown,
+): Promise<ExitCode> {
   if (isIterable(result) && method.streams === true) {
     let isEmpty = true;
     for await (const each of result) {
@@ -158,13 +168,17 @@ async function print(terminal: Terminal, method: Printed, result: unknown): Prom
     if (terminal.format === "json") terminal.json({ found });
     else if (found.length === 0) terminal.note("there are none");
     else {
-      const heading = [...new Set(found.flatMap((each) => Object.keys(each)))];
+      const heading = [...new Set(found.flatMap((each) => Object.keys(each)))].filter(
+        (name) => name !== "cursor",
+      );
       terminal.line(
         await table(
           heading,
           found.map((each) => heading.map((of) => shownValue(each[of]))),
         ),
       );
+      if (found.length === limit)
+        terminal.note(`to continue, give --after ${shownValue(found.at(-1)?.["cursor"])}`);
     }
     return EXIT.ok;
   }
@@ -177,7 +191,7 @@ async function print(terminal: Terminal, method: Printed, result: unknown): Prom
     terminal.json(typeof result === "object" ? result : { result: result ?? isDone });
   else if (isRefused(result)) terminal.note(clean(result.why));
   else if (isNo) terminal.note("there is nothing of that name");
-  else terminal.line(isDone || result === true ? "done" : textOf(method, result));
+  else terminal.line(isDone ? "done" : textOf(method, result));
   return isNo ? EXIT.no : EXIT.ok;
 }
 
@@ -195,10 +209,14 @@ function textOf(method: Printed, result: unknown): string {
   const named = Object.keys(fieldsOf(method.result));
   const facts = Object.entries(result).filter(
     ([name, value]) =>
-      name !== "ok" && value !== undefined && (named.length === 0 || named.includes(name)),
+      name !== "ok" &&
+      (name !== "duplicate" || value === true) &&
+      value !== undefined &&
+      (named.length === 0 || named.includes(name)),
   );
   const [only, ...more] = facts;
   if (only === undefined) return "done";
+  if (more.length === 0 && only[0] === "duplicate") return "already done";
   if (more.length === 0 && ["value", "summary"].includes(only[0])) return shownValue(only[1]);
   return facts.map(([name, value]) => `${name} ${shownValue(value)}`).join(", ");
 }
