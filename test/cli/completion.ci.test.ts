@@ -19,7 +19,7 @@ type Case = readonly [typed: string, offered: readonly string[], line?: string];
 
 const WORDS: readonly Case[] = [
   ["quorate se", ["semaphore", "serve"]],
-  ["quorate el", ["elect"], "quorate elect "],
+  ["quorate exp", ["explain"], "quorate explain "],
   ["quorate xyz", []],
   ["quorate lease g", ["grant"], "quorate lease grant "],
   ["quorate auth ", ["disable", "enable", "role", "status", "user"]],
@@ -42,7 +42,7 @@ const WORDS: readonly Case[] = [
   ["quorate completion z", ["zsh"], "quorate completion zsh "],
   ["quorate alarm clear N", ["NOSPACE"], "quorate alarm clear NOSPACE "],
   ["quorate alarm clear C", ["CLOCK", "CORRUPT"]],
-  ["quorate help lo", ["lock", "log"]],
+  ["quorate help lo", ["lock", "locks", "log"]],
 ];
 
 describe("completion", () => {

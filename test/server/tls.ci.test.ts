@@ -95,7 +95,7 @@ describe("TLS on the client port", { skip: noOpenssl(), timeout: 480_000 }, () =
       te: "trailers",
     });
     call.end(Buffer.alloc(5));
-    const [trailers] = (await Promise.all([once(call.resume(), "trailers")]))[0] as [
+    const [trailers] = (await once(call.resume(), "trailers")) as [
       Record<string, string>,
     ];
     assert.equal(trailers["grpc-status"], "0");

@@ -56,7 +56,7 @@ export function parsePeerUrl(url: string): Address & { readonly isSecure: boolea
     return {
       host: host.replace(/^\[(.*)\]$/, "$1"),
       port: Number(port),
-      isSecure: /s$/.test(scheme),
+      isSecure: scheme.endsWith("s"),
     };
   throw fail("CONFIG", {
     object: `peer url ${url}`,

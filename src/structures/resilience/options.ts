@@ -11,9 +11,9 @@ export interface RetrySettings {
    * The maximum delay before the first retry. Each delay is random between 0 and its maximum (full
    * jitter). Default 100.
    */
-  readonly baseMs: number;
+  readonly minMs: number;
   /**
-   * The maximum delay doubles with each retry, up to this value. Default 5,000, or `baseMs` if that
+   * The maximum delay doubles with each retry, up to this value. Default 5,000, or `minMs` if that
    * is higher.
    */
   readonly maxMs: number;
@@ -198,16 +198,16 @@ function parseHedge(object: string, { hedge, idempotent }: PolicyOptions): numbe
 }
 
 function parseRetry(object: string, { retry = { attempts: 1 } }: PolicyOptions): RetrySettings {
-  requireKnownOptions(object, retry, { attempts: true, baseMs: true, maxMs: true });
-  const baseMs = requireNumber(object, "baseMs", retry.baseMs ?? 100, 1, DELAY_MS_MAX);
+  requireKnownOptions(object, retry, { attempts: true, minMs: true, maxMs: true });
+  const minMs = requireNumber(object, "minMs", retry.minMs ?? 100, 1, DELAY_MS_MAX);
   const maxMs = requireNumber(
     object,
     "maxMs",
-    retry.maxMs ?? Math.max(baseMs, 5_000),
+    retry.maxMs ?? Math.max(minMs, 5_000),
     1,
     DELAY_MS_MAX,
   );
-  return { attempts: requireInteger(object, "attempts", retry.attempts ?? 3, 1), baseMs, maxMs };
+  return { attempts: requireInteger(object, "attempts", retry.attempts ?? 3, 1), minMs, maxMs };
 }
 
 function parseBudget(object: string, { budget = {} }: PolicyOptions): BudgetSettings {
