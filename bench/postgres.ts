@@ -1,7 +1,11 @@
 /** `postgres`: the PostgreSQL backend beside plain SQL and pg-boss, on one server that flushes. The first round is not counted. */
 import pg from "pg";
-import type { LoadGenerator, Load } from "../test/backends/postgres/crowd.ts";
-import { CALLERS, PROCESSES, startLoadGenerator } from "../test/backends/postgres/crowd.ts";
+import type { LoadGenerator, Load } from "../test/backends/postgres/load-generator.ts";
+import {
+  CALLERS,
+  PROCESSES,
+  startLoadGenerator,
+} from "../test/backends/postgres/load-generator.ts";
 import { startPostgres } from "../test/backends/postgres/postgres-process.ts";
 import { until } from "../test/support/until.ts";
 import { median } from "./drivers.ts";

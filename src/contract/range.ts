@@ -10,7 +10,7 @@ import { EMPTY } from "../base/bytes.ts";
 import type { Failure } from "../base/errors.ts";
 import { failure } from "../base/errors.ts";
 import { printable } from "../base/bytes.ts";
-import { sortWork } from "../base/sort-work.ts";
+import { sortWork } from "../base/incremental-sort.ts";
 import type { KeyValue, RangeRequest, RangeResponse } from "./requests.ts";
 import { OPEN_END } from "./requests.ts";
 

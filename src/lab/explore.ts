@@ -11,7 +11,7 @@
  * - I2 `complete` is true only if every state within the bounds was checked.
  */
 import { must } from "../base/assert.ts";
-import { explore as search } from "../base/explorer.ts";
+import { explore as search } from "../base/model-checker.ts";
 import { copy, fingerprint } from "./plain-data.ts";
 import type { Fault, Protocol } from "./protocol.ts";
 import { requireInteger, type Options, type Setup, setUp } from "./setup.ts";

@@ -7,11 +7,11 @@ import { fail } from "../base/errors.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import type { EtcdTls } from "../host/etcd.ts";
+import type { EtcdTls } from "../host/grpc-client.ts";
 import type { Backend } from "./backend.ts";
 
 export type { Backend } from "./backend.ts";
-export type { EtcdTls } from "../host/etcd.ts";
+export type { EtcdTls } from "../host/grpc-client.ts";
 
 export interface EtcdOptions {
   /** `host:port` of each member; the first that answers is used. Default 127.0.0.1:2379. */
@@ -35,7 +35,7 @@ export function etcd(options: EtcdOptions = {}): Backend {
     foreign: true,
     open: async (signal) => {
       const [{ grpcClient }, { openEtcd }] = await Promise.all([
-        import("../host/etcd.ts"),
+        import("../host/grpc-client.ts"),
         import("../backends/etcd/etcd.ts"),
       ]);
       const client = await grpcClient(endpoints, options.tls);

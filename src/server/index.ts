@@ -49,7 +49,7 @@ import { acceptPeer } from "./cluster/peer-sockets.ts";
 import { detectProtocol } from "./net/detect-protocol.ts";
 import { GrpcConnection } from "./http/http2-connection.ts";
 import { HttpRouter } from "./http/router.ts";
-import type { PageSource } from "./http/pages.ts";
+import type { PageSource } from "./http/status-pages.ts";
 import type { Connections } from "./metrics.ts";
 import { ServerMetrics } from "./metrics.ts";
 import { OperatorLog } from "./operator-log.ts";

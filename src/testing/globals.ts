@@ -15,7 +15,7 @@ import timersPromises from "node:timers/promises";
 import { SIMULATED } from "../base/ports/environment.ts";
 import type { MachineIncarnation } from "./simulator/machine.ts";
 import { hexUuid, randomFill } from "./random-bytes.ts";
-import { currentIncarnation } from "./stage.ts";
+import { currentIncarnation } from "./scheduler.ts";
 import { simulatedPromises } from "./timers-promises.ts";
 import { SimTimer } from "./timers.ts";
 

@@ -8,5 +8,5 @@ export type { Scenario } from "./run.ts";
 export { SimulationError } from "./report.ts";
 export type { Faults, Incarnation, Process, ProcessOptions, World } from "./world.ts";
 export type { Effect, Resource, Writer, Written } from "./simulator/resource.ts";
-export type { Ending, Recorder, Invocation } from "./simulator/recorded.ts";
+export type { Ending, Recorder, Invocation } from "./simulator/recorder.ts";
 export type { FaultKind } from "./simulator/plan.ts";

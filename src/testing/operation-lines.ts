@@ -2,7 +2,7 @@
 import { text } from "../base/bytes.ts";
 import { QuorateError } from "../base/errors.ts";
 import type { Request } from "../contract/requests.ts";
-import type { Ending, Recorder, Invocation } from "./simulator/recorded.ts";
+import type { Ending, Recorder, Invocation } from "./simulator/recorder.ts";
 import type { Timeline } from "./simulator/timeline.ts";
 
 /** Frequent requests that are shown only if they fail. */

@@ -10,16 +10,16 @@
  */
 import { fail } from "../base/errors.ts";
 import type { Header } from "./checker/history/history.ts";
-import type { RunHistory } from "./simulator/kept-history.ts";
+import type { RunHistory } from "./simulator/run-history.ts";
 import type { FaultKind, Plan } from "./simulator/plan.ts";
 import { checkConvergence, recover } from "./simulator/recovery.ts";
-import type { Recorder } from "./simulator/recorded.ts";
+import type { Recorder } from "./simulator/recorder.ts";
 import type { Line } from "./simulator/timeline.ts";
 import type { Violation } from "./simulator/violation.ts";
 import { SimWorld } from "./simulator/world.ts";
 import { replaceGlobals } from "./globals.ts";
 import { operationLines } from "./operation-lines.ts";
-import { simulationScheduler } from "./stage.ts";
+import { simulationScheduler } from "./scheduler.ts";
 import { World } from "./world.ts";
 
 /** The test code that sets up and drives one simulation run. */

@@ -8,14 +8,14 @@ import { loadCron } from "../mechanisms/assignment/schedule/times.ts";
 import { explaining } from "../sdk/explaining.ts";
 import type { FaultKind, Plan, PlanSpace } from "./simulator/plan.ts";
 import { FAULT_KINDS, parsePlan, SERVERS_MAX } from "./simulator/plan.ts";
-import type { Recorder } from "./simulator/recorded.ts";
+import type { Recorder } from "./simulator/recorder.ts";
 import type { Violation } from "./simulator/violation.ts";
 import { Trace } from "./simulator/trace.ts";
 import type { SimulationError } from "./report.ts";
 import { createSimulationError } from "./report.ts";
 import type { Outcome, RunOptions, Scenario } from "./run.ts";
 import { runPlan } from "./run.ts";
-import { outsideSimulation } from "./stage.ts";
+import { outsideSimulation } from "./scheduler.ts";
 
 /** Options for `simulate()`. */
 export interface SimulateOptions {

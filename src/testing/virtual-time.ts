@@ -13,7 +13,7 @@ import { SIMULATED } from "../base/ports/environment.ts";
 import type { EventQueue } from "./simulator/event-queue.ts";
 import type { Machine } from "./simulator/machine.ts";
 import type { Runner } from "./simulator/runner.ts";
-import { virtualScheduler } from "./stage.ts";
+import { virtualScheduler } from "./scheduler.ts";
 
 /** The default time limit of `runUntil`: one hour. */
 const WITHIN_MS = 3_600_000;

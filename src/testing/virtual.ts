@@ -18,7 +18,7 @@ import { Quorate } from "../sdk/quorate.ts";
 import { silentMeter } from "../base/ports/meter.ts";
 import { Acceptor } from "../store/service/acceptor.ts";
 import { connectTo, localEvaluator, SESSION_TTL_MS } from "./client.ts";
-import { virtualScheduler } from "./stage.ts";
+import { virtualScheduler } from "./scheduler.ts";
 import { VirtualClock } from "./virtual-time.ts";
 
 /** Options for `virtual()`. */

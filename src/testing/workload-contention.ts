@@ -5,7 +5,7 @@
  */
 import type { Quorate } from "../sdk/quorate.ts";
 import type { Resource, Writer } from "./simulator/resource.ts";
-import { pause } from "./pause.ts";
+import { pause } from "./sleep.ts";
 import type { World } from "./world.ts";
 
 /** One resource per lock. */

@@ -16,7 +16,7 @@ import type { Keyspace } from "../contract/keyspace.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import type { Quorate } from "../sdk/quorate.ts";
 import type { Scope } from "./checker/history/history.ts";
-import { pause } from "./pause.ts";
+import { pause } from "./sleep.ts";
 import type { Incarnation, Process, World } from "./world.ts";
 
 const COUNTERS = 3;

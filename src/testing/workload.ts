@@ -8,8 +8,8 @@
 import { QuorateError } from "../base/errors.ts";
 import type { Header } from "./checker/history/history.ts";
 import type { Resource } from "./simulator/resource.ts";
-import { withRecordedHold } from "./ownership.ts";
-import { pause } from "./pause.ts";
+import { withRecordedHold } from "./record-hold.ts";
+import { pause } from "./sleep.ts";
 import type { Incarnation, Process, World } from "./world.ts";
 import type { Resources } from "./workload-contention.ts";
 import { CONTENTION, createResources, writeRows } from "./workload-contention.ts";

@@ -8,17 +8,17 @@ import { fail, QuorateError } from "../base/errors.ts";
 import { sleep } from "../base/ports/clock.ts";
 import type { Quorate } from "../sdk/quorate.ts";
 import * as faults from "./simulator/faults.ts";
-import type { RunHistory } from "./simulator/kept-history.ts";
+import type { RunHistory } from "./simulator/run-history.ts";
 import type { Machine } from "./simulator/machine.ts";
-import type { Recorder } from "./simulator/recorded.ts";
-import { recordCalls } from "./simulator/recorded.ts";
+import type { Recorder } from "./simulator/recorder.ts";
+import { recordCalls } from "./simulator/recorder.ts";
 import type { Resource } from "./simulator/resource.ts";
 import { replaceServer } from "./simulator/replacement.ts";
 import type { SimServer } from "./simulator/server.ts";
-import type { SimProcess } from "./simulator/supervised.ts";
+import type { SimProcess } from "./simulator/process.ts";
 import type { SimWorld } from "./simulator/world.ts";
 import { connectTo, SESSION_TTL_MS } from "./client.ts";
-import { currentIncarnation } from "./stage.ts";
+import { currentIncarnation } from "./scheduler.ts";
 
 /** The retry interval for a process's initial connection, in ms. */
 const RECONNECT_MS = 250;

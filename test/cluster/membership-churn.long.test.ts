@@ -12,7 +12,7 @@ import { prng } from "../../src/base/prng.ts";
 import { check } from "../../src/testing/checker/check.ts";
 import { readLines } from "../../src/testing/checker/history/lines.ts";
 import { etcdctlMissing } from "../backends/etcd/etcd-process.ts";
-import { Pacer } from "./chaos/pace.ts";
+import { Pacer } from "./chaos/pacer.ts";
 import { connectClients, closeClients, recordWindow } from "./chaos/window.ts";
 import { etcdctl, listMembers } from "./etcdctl.ts";
 import type { Process } from "./processes.ts";

@@ -95,9 +95,7 @@ describe("TLS on the client port", { skip: noOpenssl(), timeout: 480_000 }, () =
       te: "trailers",
     });
     call.end(Buffer.alloc(5));
-    const [trailers] = (await once(call.resume(), "trailers")) as [
-      Record<string, string>,
-    ];
+    const [trailers] = (await once(call.resume(), "trailers")) as [Record<string, string>];
     assert.equal(trailers["grpc-status"], "0");
     await assertRejected(`quorate://127.0.0.1:${port}`, undefined, /^(PROTOCOL|UNAVAILABLE) /);
     const plain = await start({});

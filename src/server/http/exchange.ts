@@ -10,7 +10,7 @@
  */
 import type { IncomingMessage } from "node:http";
 import { Readable, Writable } from "node:stream";
-import { JSON_BYTES_MAX } from "../etcd/gateway.ts";
+import { JSON_BYTES_MAX } from "../etcd/gateway-routes.ts";
 import { CODE } from "../http2/errors.ts";
 import { encodeBlock } from "../http2/hpack-encoder.ts";
 import type { RequestHead } from "../http2/request-head.ts";

@@ -10,7 +10,7 @@
  */
 import { STATUS_CODES } from "node:http";
 import { REQUEST_BYTES_MAX } from "../../contract/validate.ts";
-import { errorBody, errorLine, httpStatus, JSON_BYTES_MAX } from "../etcd/gateway.ts";
+import { errorBody, errorLine, httpStatus, JSON_BYTES_MAX } from "../etcd/gateway-routes.ts";
 import type { Call, Incoming, Outgoing, StreamMethod, UnaryMethod } from "../grpc/method.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
 import { jsonChunks, parseJson, toJson } from "../etcd/json.ts";

@@ -11,15 +11,15 @@
 import type { Server, ServerResponse } from "node:http";
 import { createServer, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
-import { gatewayRoutes, isGateway } from "../etcd/gateway.ts";
+import { gatewayRoutes, isGateway } from "../etcd/gateway-routes.ts";
 import type { Methods, StreamMethod, UnaryMethod } from "../grpc/method.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
 import { etcdError } from "../grpc/etcd-statuses.ts";
 import type { HttpRequest, HttpResponse } from "./exchange.ts";
 import type { JsonCall } from "./gateway.ts";
 import { serveJson } from "./gateway.ts";
-import type { PageSource } from "./pages.ts";
-import { pageAt } from "./pages.ts";
+import type { PageSource } from "./status-pages.ts";
+import { pageAt } from "./status-pages.ts";
 
 /** Timeout for receiving the headers of the next request, including idle time. */
 const IDLE_TIMEOUT_MS = 10_000;

@@ -15,7 +15,7 @@
 import { CODE, ConnectionError, ensure } from "./errors.ts";
 import type { FrameSink } from "./frames.ts";
 import { FLAG, FRAME, FrameReader, u31 } from "./frames.ts";
-import { Guard } from "./guard.ts";
+import { Guard } from "./flood-limits.ts";
 import { HeaderBlocks } from "./header-blocks.ts";
 import type { RequestHead } from "./request-head.ts";
 import { CONNECTION_WINDOW, OUR_SETTINGS, WINDOW_INITIAL } from "./settings.ts";

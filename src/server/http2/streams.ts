@@ -12,7 +12,7 @@
 import { assert } from "../../base/assert.ts";
 import type { ConnectionEvents } from "./connection.ts";
 import { CODE, ConnectionError, ensure } from "./errors.ts";
-import type { Guard } from "./guard.ts";
+import type { Guard } from "./flood-limits.ts";
 import { HeadReader } from "./head-reader.ts";
 import type { Output } from "./output.ts";
 import { Receiver } from "./receiver.ts";

@@ -5,7 +5,7 @@
 import type { Failure } from "../../base/errors.ts";
 import type { Identity } from "../../contract/auth.ts";
 import type { WatchRequest } from "../../contract/keyspace.ts";
-import { openAuthorizedWatch } from "../keyspace/auth/permitted-watch.ts";
+import { openAuthorizedWatch } from "../keyspace/auth/authorized-watch.ts";
 import type { Base } from "../keyspace/base.ts";
 import { WatchHub } from "../keyspace/watch-hub.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";

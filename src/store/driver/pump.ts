@@ -40,7 +40,7 @@ import type { Replica } from "../replica/replica.ts";
 import { SnapshotTransfer } from "./snapshot-transfer.ts";
 import { Compaction } from "./compaction.ts";
 import type { OpenedDirectory } from "./data-directory.ts";
-import { Deadlines } from "./deadlines.ts";
+import { Deadlines } from "./due-timer.ts";
 import { Deliveries } from "./deliveries.ts";
 import type { DriverOptions } from "./driver.ts";
 import type { Driver, MemberState } from "./api.ts";

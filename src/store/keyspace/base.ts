@@ -15,7 +15,7 @@ import { assert } from "../../base/assert.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import { crc32c } from "../../base/crc32c.ts";
-import { sortWork } from "../../base/sort-work.ts";
+import { sortWork } from "../../base/incremental-sort.ts";
 import type {
   AlarmKind,
   HashResponse,

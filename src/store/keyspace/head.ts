@@ -33,7 +33,7 @@ import { evaluateAuthCommand } from "./auth/commands.ts";
 import type { Base } from "./base.ts";
 import type { Effects, MetaChange, Outcome } from "./effects.ts";
 import { HeadCallers } from "./head-callers.ts";
-import { runGuarded, GuardedReads, HeadReads, runProcedure } from "./head-run.ts";
+import { runGuarded, GuardedReads, HeadReads, runProcedure } from "./run-procedure.ts";
 import type { GrantOptions } from "./meta-commands.ts";
 import { compact, grantLease, revokeLease, switchAlarm } from "./meta-commands.ts";
 import { metaBytes, Overlay, TRANSACTION_BYTES } from "./overlay.ts";

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import { test } from "node:test";
 import { isLong } from "../../../test/support/effort.ts";
-import { explore } from "../../base/explorer.ts";
+import { explore } from "../../base/model-checker.ts";
 import type { RaftBug } from "../../../test/support/raft/injected-bugs.ts";
 import { rulesWithBug } from "../../../test/support/raft/injected-bugs.ts";
 import type { Action, Bounds, RaftState } from "../../../test/support/raft/raft-model.ts";

@@ -9,7 +9,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Reply } from "../../contract/requests.ts";
 import { isLong } from "../../../test/support/effort.ts";
-import { explore } from "../../base/explorer.ts";
+import { explore } from "../../base/model-checker.ts";
 import type { Bounds, ReplicaWorld } from "../../../test/support/replica/model.ts";
 import { ReplicaModel } from "../../../test/support/replica/model.ts";
 import type { ReplicaRules } from "./rules.ts";

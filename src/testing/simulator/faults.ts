@@ -12,7 +12,7 @@ import type { ClientFault, Fault, FaultKind, ServerFault } from "./plan.ts";
 import { CLIENT_FAULTS } from "./plan.ts";
 import { replaceServer } from "./replacement.ts";
 import type { SimServer } from "./server.ts";
-import type { SimProcess } from "./supervised.ts";
+import type { SimProcess } from "./process.ts";
 import type { SimWorld } from "./world.ts";
 
 /** Maximum wall clock skew in ms, and maximum deviation of a clock's rate from 1. */

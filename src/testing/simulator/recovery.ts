@@ -10,7 +10,7 @@ import { utf8 } from "../../base/bytes.ts";
 import { SYSTEM } from "../../contract/auth.ts";
 import type { Driver } from "../../store/driver/api.ts";
 import { sleep } from "../../base/ports/clock.ts";
-import { stateSum } from "./state-sum.ts";
+import { stateSum } from "./state-checksum.ts";
 import { SLOW_SERVERS_MS } from "./faults.ts";
 import type { SimServer } from "./server.ts";
 import type { SimWorld } from "./world.ts";

@@ -12,7 +12,7 @@ import type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 import { accepts } from "../../mechanisms/selection/guard/guard.ts";
 import type { EventQueue } from "./event-queue.ts";
 import type { Machine, MachineIncarnation } from "./machine.ts";
-import type { RunHistory } from "./kept-history.ts";
+import type { RunHistory } from "./run-history.ts";
 import type { SimNetwork } from "./network.ts";
 
 /** The hold that authorises a write, as returned by a lock or an election. */

@@ -18,9 +18,9 @@ import { isLong, rounds, SEED } from "../../support/effort.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { postgres } from "../../../src/sdk/postgres.ts";
 import { ReferenceModel } from "../../support/reference-model.ts";
-import { randomCommand } from "../../store/keyspace/keyspace-plan.ts";
+import { randomCommand } from "../../store/keyspace/keyspace-generators.ts";
 import { until } from "../../support/until.ts";
-import { startLoadGenerator } from "./crowd.ts";
+import { startLoadGenerator } from "./load-generator.ts";
 import { onPostgres } from "./fixture.ts";
 
 const CLI = join(import.meta.dirname, "../../../src/cli/main.js");

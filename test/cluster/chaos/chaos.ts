@@ -11,12 +11,12 @@ import type { Process } from "../processes.ts";
 import { statusOf } from "../processes.ts";
 import { until } from "../../support/until.ts";
 import type { Verdict } from "../../../src/testing/checker/verdict.ts";
-import { HistoryChecker } from "./checks.ts";
+import { HistoryChecker } from "./history-checker.ts";
 import type { FaultCounts, Network } from "./faults.ts";
 import { Faults } from "./faults.ts";
 import { isFlat, MemorySampler } from "./memory.ts";
-import { Pacer } from "./pace.ts";
-import { generateLoad } from "./press.ts";
+import { Pacer } from "./pacer.ts";
+import { generateLoad } from "./load.ts";
 import type { ChaosClients, WindowResult } from "./window.ts";
 import { connectClients, closeClients, recordWindow } from "./window.ts";
 

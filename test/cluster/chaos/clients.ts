@@ -8,7 +8,7 @@ import type { Quorate } from "../../../src/sdk/index.ts";
 import type { Scope } from "../../../src/testing/checker/history/history.ts";
 import type { Recording } from "../recording.ts";
 import { randomCall } from "../recording.ts";
-import type { Pacer } from "./pace.ts";
+import type { Pacer } from "./pacer.ts";
 
 const KEYS = 6;
 const LOCKS = 2;

@@ -13,7 +13,7 @@ import { until } from "../../support/until.ts";
 import { Recording } from "../recording.ts";
 import type { Client, IncrementCounts, WindowContext } from "./clients.ts";
 import { runCounter, counterKey, runEditor, runLocker, runWatchers } from "./clients.ts";
-import type { Pacer } from "./pace.ts";
+import type { Pacer } from "./pacer.ts";
 
 /** Timeout for each step that finishes a window after the clients have stopped. */
 const END_MS = 60_000;

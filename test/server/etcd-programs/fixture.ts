@@ -41,7 +41,7 @@ export function openFixture(): Fixture {
   chmodSync(directory, 0o755);
   const watchdog = spawn(
     process.execPath,
-    [fileURLToPath(new URL("keeper.js", import.meta.url)), directory],
+    [fileURLToPath(new URL("watchdog.js", import.meta.url)), directory],
     { cwd: "/", detached: true, stdio: ["pipe", "ignore", "inherit"] },
   );
   const gone = once(watchdog, "exit");

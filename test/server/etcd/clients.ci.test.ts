@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
 import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
-import { runScenario } from "./clients/conversation.ts";
+import { runScenario } from "./clients/scenario.ts";
 import { TwoServers } from "./two-servers.ts";
 
 const run = promisify(execFile);
@@ -20,7 +20,7 @@ const python = ["/usr/bin/python3", "python3"].find(
 const noPython = python === undefined && "the Python package etcd3 is not installed";
 
 const script = fileURLToPath(
-  new URL("../../../../test/server/etcd/clients/conversation.py", import.meta.url),
+  new URL("../../../../test/server/etcd/clients/scenario.py", import.meta.url),
 );
 
 describe("third-party etcd clients", { skip: etcdMissing, timeout: 480_000 }, () => {

@@ -8,7 +8,7 @@ import type { EtcdParts } from "../../../src/server/etcd/context.ts";
 import { lockMethods } from "../../../src/server/etcd/lock.ts";
 import { LOCK } from "../../../src/wire/etcd/concurrency.ts";
 import { GRPC } from "../../../src/server/grpc/status.ts";
-import { SimMachine } from "../../store/rules/simulated.ts";
+import { SimMachine } from "../../store/rules/sim-machine.ts";
 
 /** Wraps `driver` so that `reads` is called just before each read of a lock's queue returns. */
 function withReadHook(driver: Driver, reads: () => void): Driver {

@@ -9,7 +9,7 @@ import { hostEntropy } from "../../../src/host/entropy.ts";
 import type { Passwords } from "../../../src/base/ports/passwords.ts";
 import { Authenticator } from "../../../src/store/service/auth/authenticator.ts";
 import { simpleTokens } from "../../../src/store/service/auth/simple-tokens.ts";
-import { SOME_HASH } from "../keyspace/auth-plan.ts";
+import { SOME_HASH } from "../keyspace/auth-generators.ts";
 import { Replica } from "./replica.ts";
 
 const OTHER_HASH = SOME_HASH.replace("BBBB", "CCCC");

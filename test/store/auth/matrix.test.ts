@@ -9,7 +9,7 @@ import type { Bytes } from "../../../src/base/bytes.ts";
 import type { KeyRange } from "../../../src/contract/auth.ts";
 import type { Reply, Request } from "../../../src/contract/requests.ts";
 import { OPEN_END } from "../../../src/contract/requests.ts";
-import { GRANTS, KEYS, keysOf, isPermitted, RANGES } from "./grid.ts";
+import { GRANTS, KEYS, keysOf, isPermitted, RANGES } from "./matrix-inputs.ts";
 import { Replica } from "./replica.ts";
 import type { KeyPath } from "./key-paths.ts";
 import { BOUNDED, PROCEDURES, KEY_PATHS } from "./key-paths.ts";

@@ -11,7 +11,7 @@ import { openDriver } from "../../../src/store/driver/driver.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
 import { hostClock } from "../../../src/host/clock.ts";
 import { hostEntropy } from "../../../src/host/entropy.ts";
-import { SOME_HASH } from "../keyspace/auth-plan.ts";
+import { SOME_HASH } from "../keyspace/auth-generators.ts";
 
 export class Replica {
   readonly driver: Driver;

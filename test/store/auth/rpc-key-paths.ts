@@ -13,7 +13,7 @@ import type { Method } from "../../../src/wire/etcd/messages.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { HEALTH } from "../../../src/server/grpc/health-messages.ts";
 import { REFLECTION } from "../../../src/server/grpc/reflection-messages.ts";
-import { keysOf } from "./grid.ts";
+import { keysOf } from "./matrix-inputs.ts";
 import { KEY_PATHS } from "./key-paths.ts";
 
 type AnyMethod = Method<object, object>;

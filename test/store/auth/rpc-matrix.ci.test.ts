@@ -33,7 +33,7 @@ import type { ReflectionResponse } from "../../../src/server/grpc/reflection-mes
 import { REFLECTION } from "../../../src/server/grpc/reflection-messages.ts";
 import { GrpcClient } from "../../server/etcd/grpc-client.ts";
 import { keyFields, usedFields } from "./fields.ts";
-import { GRANTS, KEYS, keysOf, isPermitted, RANGES } from "./grid.ts";
+import { GRANTS, KEYS, keysOf, isPermitted, RANGES } from "./matrix-inputs.ts";
 import { EXEMPT_FIELDS, KEYLESS, RPC_KEY_PATHS } from "./rpc-key-paths.ts";
 import type { RpcKeyPath } from "./rpc-key-paths.ts";
 

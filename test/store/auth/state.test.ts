@@ -13,8 +13,8 @@ import { argsText } from "../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
 import type { CallerStamp, Reply, Request, RunRequest } from "../../../src/contract/requests.ts";
-import { SOME_HASH } from "../keyspace/auth-plan.ts";
-import { HeadFixture, proc, put, run } from "../keyspace/head-bench.ts";
+import { SOME_HASH } from "../keyspace/auth-generators.ts";
+import { HeadFixture, proc, put, run } from "../keyspace/head-fixture.ts";
 import { Replica } from "./replica.ts";
 
 const b = (text: string): Bytes => text as Bytes;

@@ -13,7 +13,7 @@ import { jwtTokens } from "../../../src/host/jwt.ts";
 import type { Clock } from "../../../src/base/ports/clock.ts";
 import { parsePasswordHash } from "../../../src/base/ports/passwords.ts";
 import { tokensFor } from "../../../src/server/auth-tokens.ts";
-import { SOME_HASH } from "../keyspace/auth-plan.ts";
+import { SOME_HASH } from "../keyspace/auth-generators.ts";
 import type { AuthOrder } from "../../../src/contract/auth.ts";
 import { FORMATS } from "../../../src/contract/formats.ts";
 import type { StatusResponse } from "../../../src/contract/requests.ts";

@@ -1,5 +1,5 @@
 /** Runs one simulation of crash.test.ts through all of its power cuts. */
-import { World } from "./world.ts";
+import { World } from "./simulation.ts";
 
 const CYCLES = 50;
 

@@ -5,7 +5,7 @@
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { AuthOrder, KeyRange, Permission } from "../../../src/contract/auth.ts";
 import { OPEN_END } from "../../../src/contract/requests.ts";
-import type { AuthRefusal } from "../../../src/store/keyspace/auth/refusals.ts";
+import type { AuthRefusal } from "../../../src/store/keyspace/auth/errors.ts";
 
 interface ModelUser {
   readonly name: string;

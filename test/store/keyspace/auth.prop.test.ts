@@ -15,8 +15,8 @@ import { decodeEntry, encodeEntry } from "../../../src/store/keyspace/entry-code
 import { exportWork } from "../../../src/store/keyspace/snapshot/export.ts";
 import { Importer } from "../../../src/store/keyspace/snapshot/import.ts";
 import { AuthModel } from "./auth-model.ts";
-import { randomAuthCommand, ROLES, USERS } from "./auth-plan.ts";
-import { HeadFixture } from "./head-bench.ts";
+import { randomAuthCommand, ROLES, USERS } from "./auth-generators.ts";
+import { HeadFixture } from "./head-fixture.ts";
 
 const QUERIES: readonly AuthShowRequest[] = [
   { kind: "authShow", of: "state" },

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { b, HeadFixture, put, stamp } from "./head-bench.ts";
+import { b, HeadFixture, put, stamp } from "./head-fixture.ts";
 
 test("[CALLER-KNOWN] a command from an unknown caller fails with an indefinite error, and so does its retry", () => {
   const fixture = new HeadFixture();

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { after } from "../../../src/base/bytes.ts";
 import type { Command } from "../../../src/contract/requests.ts";
 import { finish } from "../../../src/contract/range.ts";
-import { b, HeadFixture, proc, put, run, stamp } from "./head-bench.ts";
+import { b, HeadFixture, proc, put, run, stamp } from "./head-fixture.ts";
 
 test("[HEAD-OVERLAY] an uncommitted write is visible to later commands, but not in the base", () => {
   const fixture = new HeadFixture();

@@ -7,7 +7,7 @@ import { dataOf } from "../../../src/contract/json-data.ts";
 import type { Tx } from "../../../src/contract/procedure.ts";
 import { Suspension } from "../../../src/contract/suspension.ts";
 import { ProcedureTx } from "../../../src/contract/procedure-tx.ts";
-import { b, HeadFixture, proc, put, run } from "./head-bench.ts";
+import { b, HeadFixture, proc, put, run } from "./head-fixture.ts";
 
 test("[PROC-ATOMIC] when a procedure throws, only its own writes are discarded", () => {
   const fixture = new HeadFixture({}, [

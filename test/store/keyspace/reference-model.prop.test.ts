@@ -19,7 +19,7 @@ import { finish } from "../../../src/contract/range.ts";
 import { WatchHub } from "../../../src/store/keyspace/watch-hub.ts";
 import { seeds } from "../../support/effort.ts";
 import { ReferenceModel } from "../../support/reference-model.ts";
-import { randomBounds, randomCommand, randomRange } from "./keyspace-plan.ts";
+import { randomBounds, randomCommand, randomRange } from "./keyspace-generators.ts";
 
 const MIN_TTL_MS = 1_000;
 const SEQUENCES = 6_000;

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
-import { SimMachine } from "./simulated.ts";
+import { SimMachine } from "./sim-machine.ts";
 
 interface Work {
   readonly name: string;

@@ -13,7 +13,7 @@ import type { OwnedLayer } from "../../../src/sdk/layer.ts";
 import { commitmentLayer } from "../../../src/sdk/layer.ts";
 import type { CommitmentLayer } from "../../../src/contract/layer.ts";
 import { sleep } from "../../../src/base/ports/clock.ts";
-import { SimMachine } from "./simulated.ts";
+import { SimMachine } from "./sim-machine.ts";
 
 const REFUSED = fail("UNAVAILABLE", {
   object: "server here:1",

@@ -10,7 +10,7 @@ import { QuorateError } from "../../../src/base/errors.ts";
 import { prng } from "../../../src/base/prng.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import { optimisticKeyspace } from "../../support/optimistic-keyspace.ts";
-import { SimMachine } from "./simulated.ts";
+import { SimMachine } from "./sim-machine.ts";
 
 const DAY_MS = 24 * 3_600_000;
 const contenders = {

@@ -16,7 +16,7 @@ import type { Driver } from "../../../src/store/driver/api.ts";
 import { snapshotIndex, snapshotNames } from "../../../src/store/driver/snapshot-files.ts";
 import { SimDisk } from "../../../src/testing/simulator/sim-disk.ts";
 import { FaultFreeCluster, must, put, range } from "../../support/cluster/fault-free.ts";
-import { count } from "../../support/cluster/client.ts";
+import { count } from "../../support/cluster/write-workload.ts";
 import type { Node } from "../../support/cluster/node.ts";
 import { ELECTION_MS, recordOf } from "../../support/cluster/node.ts";
 import { Incarnation } from "../../support/cluster/scheduler.ts";

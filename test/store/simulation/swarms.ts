@@ -1,5 +1,5 @@
 /** What the swarms of this folder run for a seed. */
-import { DamagedRun } from "../../support/cluster/damaged-run.ts";
+import { DamagedRun } from "../../support/cluster/corruption-run.ts";
 import type { Node } from "../../support/cluster/node.ts";
 import type { RunReport } from "../../support/cluster/run.ts";
 import { runCluster } from "../../support/cluster/run.ts";

@@ -14,7 +14,7 @@ import { utf8 } from "../../../src/base/bytes.ts";
 import type { Reply, Request } from "../../../src/contract/requests.ts";
 import { check } from "../../../src/testing/checker/check.ts";
 import { historyOf } from "../../../src/testing/checker/history/builder.ts";
-import { stateSum } from "../../../src/testing/simulator/state-sum.ts";
+import { stateSum } from "../../../src/testing/simulator/state-checksum.ts";
 import type { Facts } from "./retrying-client.ts";
 import { SCOPE, TTL_MAX_MS } from "./keyspace-client.ts";
 import type { Node } from "./node.ts";

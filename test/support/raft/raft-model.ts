@@ -15,7 +15,7 @@ import type { Durable } from "../../../src/store/raft/core.ts";
 import type { Message } from "../../../src/store/raft/messages.ts";
 import type { Rules } from "../../../src/store/raft/rules.ts";
 import { RULES } from "../../../src/store/raft/rules.ts";
-import type { Model } from "../../../src/base/explorer.ts";
+import type { Model } from "../../../src/base/model-checker.ts";
 import { messageText } from "./message-text.ts";
 import { Safety } from "./safety.ts";
 import { SimMember } from "./sim-member.ts";

@@ -27,7 +27,7 @@ import type { Faults, TargetedFaults } from "./faults.ts";
 import { drawFaults, drawTargetedFaults, NO_TARGETED_FAULTS } from "./faults.ts";
 import { Safety, Violation } from "./safety.ts";
 import { emptyDisk, SimMember } from "./sim-member.ts";
-import { SimWire } from "./sim-wire.ts";
+import { SimWire } from "./sim-network.ts";
 
 /**
  * The number of moments (simulation steps) per tick. This lets messages and flushes happen between

@@ -28,7 +28,7 @@ import { Replica } from "../../../src/store/replica/replica.ts";
 import type { ReplicaRules } from "../../../src/store/replica/rules.ts";
 import { REPLICA_RULES } from "../../../src/store/replica/rules.ts";
 import { runQuery } from "../../../src/store/replica/queries.ts";
-import type { Model } from "../../../src/base/explorer.ts";
+import type { Model } from "../../../src/base/model-checker.ts";
 import { messageText } from "../raft/message-text.ts";
 
 const KEY = utf8("k");

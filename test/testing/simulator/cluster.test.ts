@@ -9,7 +9,7 @@ import type { Quorate } from "../../../src/sdk/index.ts";
 import type { SimulateOptions, Simulated, World } from "../../../src/testing/index.ts";
 import { simulate } from "../../../src/testing/index.ts";
 import type { Outcome } from "../../../src/testing/run.ts";
-import { withRecordedHold } from "../../../src/testing/ownership.ts";
+import { withRecordedHold } from "../../../src/testing/record-hold.ts";
 import { runPlan } from "../../../src/testing/run.ts";
 import { HISTORY_HEADER, workload } from "../../../src/testing/workload.ts";
 import { check } from "../../../src/testing/checker/check.ts";

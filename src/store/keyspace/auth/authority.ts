@@ -36,7 +36,7 @@ import type {
 } from "../../../contract/requests.ts";
 import { OPEN_END } from "../../../contract/requests.ts";
 import { Intervals } from "./intervals.ts";
-import { missingPermission, rootRequired, authStale, unauthenticated } from "./refusals.ts";
+import { missingPermission, rootRequired, authStale, unauthenticated } from "./errors.ts";
 import type { AuthView, User } from "./users.ts";
 
 /** An operation to authorize: a request, a watch or a server-only action. */

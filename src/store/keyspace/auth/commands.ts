@@ -11,8 +11,8 @@ import { ROOT } from "../../../contract/auth.ts";
 import { OPEN_END } from "../../../contract/requests.ts";
 import { parsePasswordHash } from "../../../base/ports/passwords.ts";
 import type { MetaChange } from "../effects.ts";
-import type { AuthRefusal } from "./refusals.ts";
-import { authRefused } from "./refusals.ts";
+import type { AuthRefusal } from "./errors.ts";
+import { authRefused } from "./errors.ts";
 import type { AuthView, Role, User } from "./users.ts";
 import { roleBytes, userBytes } from "./users.ts";
 

@@ -11,7 +11,7 @@ import { fail } from "../../../base/errors.ts";
 import type { Identity } from "../../../contract/auth.ts";
 import { NOBODY } from "../../../contract/auth.ts";
 import type { Driver } from "../../driver/api.ts";
-import { authRefused, unauthenticated } from "../../keyspace/auth/refusals.ts";
+import { authRefused, unauthenticated } from "../../keyspace/auth/errors.ts";
 import type { User } from "../../keyspace/auth/users.ts";
 import type { Passwords } from "../../../base/ports/passwords.ts";
 import type { Tokens } from "../../../base/ports/tokens.ts";

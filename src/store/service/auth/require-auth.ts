@@ -1,7 +1,7 @@
 /** Prevents any caller from disabling authentication. */
 import { wrapDriver } from "../../driver/wrap.ts";
 import type { Driver } from "../../driver/api.ts";
-import { authRefused } from "../../keyspace/auth/refusals.ts";
+import { authRefused } from "../../keyspace/auth/errors.ts";
 
 /** Wraps `driver` so that disabling authentication fails with AUTH_REFUSED (definite). */
 export function requireAuth(driver: Driver): Driver {

@@ -33,8 +33,8 @@ import type { LaneHandler } from "./incoming.ts";
 import { IncomingLane } from "./incoming.ts";
 import { OutgoingLane } from "./outgoing.ts";
 import type { PeerPorts } from "./peer-dial.ts";
-import type { RequestHandler } from "./served-requests.ts";
-import { ServedRequests } from "./served-requests.ts";
+import type { RequestHandler } from "./forwarded-requests.ts";
+import { ServedRequests } from "./forwarded-requests.ts";
 
 export interface PeerLinksOptions extends PeerPorts {
   readonly self: Omit<Self, "identity">;

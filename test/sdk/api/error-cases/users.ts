@@ -5,7 +5,7 @@ import type { AuthOrder, Identity } from "../../../../src/contract/auth.ts";
 import { SYSTEM } from "../../../../src/contract/auth.ts";
 import type { Reply, Request } from "../../../../src/contract/requests.ts";
 import type { Driver } from "../../../../src/store/driver/api.ts";
-import { SOME_HASH } from "../../../store/keyspace/auth-plan.ts";
+import { SOME_HASH } from "../../../store/keyspace/auth-generators.ts";
 import type { Row, Fixture } from "./fixture.ts";
 import { refused, thrown } from "./fixture.ts";
 

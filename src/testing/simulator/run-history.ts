@@ -18,7 +18,7 @@ import { isKeyspaceCall } from "../checker/history/calls.ts";
 import { historyOf } from "../checker/history/builder.ts";
 import type { Header, History, HistoryEvent } from "../checker/history/history.ts";
 import { formatHistory } from "../checker/history/lines.ts";
-import type { Ending, Invocation, Recorder } from "./recorded.ts";
+import type { Ending, Invocation, Recorder } from "./recorder.ts";
 import type { Violation } from "./violation.ts";
 
 /**

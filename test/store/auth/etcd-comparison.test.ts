@@ -10,7 +10,7 @@ import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { GrpcClient } from "../../server/etcd/grpc-client.ts";
 import { outcome, TwoServers } from "../../server/etcd/two-servers.ts";
 import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
-import { GRANTS, RANGES } from "./grid.ts";
+import { GRANTS, RANGES } from "./matrix-inputs.ts";
 
 const ACCESS = ["read", "write", "readwrite"];
 /** Every third grant, because password hashing is slow on both servers. */

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "./prng.ts";
-import { sortWork } from "./sort-work.ts";
+import { sortWork } from "./incremental-sort.ts";
 
 test("[SORT-1] sortWork matches the built-in stable sort and does bounded work per step", () => {
   const random = prng(5);

@@ -14,7 +14,7 @@ import type { Request } from "../../../src/contract/requests.ts";
 import { optimistic } from "../../../src/backends/optimistic/pump.ts";
 import { barrier, lock, locks } from "../../../src/sdk/selection.ts";
 import type { HeldExclusive } from "../../../src/sdk/selection.ts";
-import { SimMachine } from "./simulated.ts";
+import { SimMachine } from "./sim-machine.ts";
 
 /** The delay before the backend applies a late request. This is etcd's default maximum. */
 const LATE_MS = 7_000;

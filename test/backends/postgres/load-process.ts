@@ -4,8 +4,8 @@
  */
 import pg from "pg";
 import { connect } from "../../../src/sdk/index.ts";
-import type { Load, LoadRequest, Tally } from "./crowd.ts";
-import { CALLERS } from "./crowd.ts";
+import type { Load, LoadRequest, Tally } from "./load-generator.ts";
+import { CALLERS } from "./load-generator.ts";
 
 const [url, number] = process.argv.slice(2);
 const q = await connect(url);

@@ -27,7 +27,7 @@ export interface LoadGenerator {
 }
 
 export async function startLoadGenerator(url: string): Promise<LoadGenerator> {
-  const program = join(import.meta.dirname, "crowd-program.js");
+  const program = join(import.meta.dirname, "load-process.js");
   const children = Array.from({ length: PROCESSES }, (_, at) => fork(program, [url, `${at}`]));
   const broadcast = <T>(message?: LoadRequest | "worked"): Promise<T[]> => {
     const replies = children.map(

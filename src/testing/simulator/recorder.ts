@@ -14,7 +14,7 @@ import type { Procedure } from "../../contract/procedure.ts";
 import type { Request, ResponseOf } from "../../contract/requests.ts";
 import { argsText } from "../../contract/json-data.ts";
 import { QuorateError } from "../../base/errors.ts";
-import type { RunHistory } from "./kept-history.ts";
+import type { RunHistory } from "./run-history.ts";
 
 /** One operation of a process. */
 export interface Invocation {
