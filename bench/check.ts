@@ -1,6 +1,8 @@
 /**
- * How fast recorded histories are checked: a keyspace of 200 keys with 16 clients and one watch over all, where one write
- * in a thousand never gets its answer; the same clients on registers, which have no revisions.
+ * Measures how fast recorded histories are checked.
+ *
+ * The keyspace history has 200 keys, 16 clients and one watch on all keys. One write in a thousand
+ * never gets a reply. The register history has the same clients, but no revisions.
  */
 import { utf8 } from "../src/base/bytes.ts";
 import { type Prng, prng } from "../src/base/prng.ts";
@@ -16,11 +18,11 @@ import { settingOf } from "./setting.ts";
 
 const CLIENTS = 16;
 const KEYS = 200;
-/** Revisions in one batch of the watch. */
+/** The number of revisions in one watch batch. */
 const BATCH = 50;
-const UNANSWERED = 1_000;
+const WRITES_PER_LOST_REPLY = 1_000;
 
-/** One client: nothing, a call that has not taken effect, or one that waits for its answer. */
+/** A client is idle, has a call that has not taken effect yet, or is waiting for the reply. */
 interface Client {
   op: number;
   call: Call | undefined;
@@ -28,12 +30,12 @@ interface Client {
 }
 type Effect = (call: Call) => Answer;
 
-/** A history of that many operations, each step by a client that chance picks. */
-function recorded(
+/** Generates a history with `operations` operations. Each step advances a random client. */
+function generateHistory(
   operations: number,
   callOf: (chance: Prng) => Call,
   effect: Effect,
-  told: (builder: HistoryBuilder, at: number) => void,
+  afterStep: (builder: HistoryBuilder, at: number) => void,
 ): History {
   const chance = prng(1);
   const builder = new HistoryBuilder();
@@ -53,14 +55,14 @@ function recorded(
     } else if (client.answer === undefined) {
       client.answer = effect(client.call);
       const writes = client.call.kind === "put" || client.call.kind === "write";
-      if (!writes || !chance.chance(1, UNANSWERED)) continue;
+      if (!writes || !chance.chance(1, WRITES_PER_LOST_REPLY)) continue;
       builder.add({ type: "indefinite", at, op: client.op, code: "TIMEOUT" });
       client.call = client.answer = undefined;
     } else {
       builder.add({ type: "answer", at, op: client.op, answer: client.answer });
       client.call = client.answer = undefined;
     }
-    told(builder, at);
+    afterStep(builder, at);
   }
   return builder.build();
 }
@@ -102,7 +104,7 @@ function keyspaceHistory(operations: number): History {
       ? { kind: "range", key }
       : { kind: "put", key, value: utf8(`v${++value}`) };
   };
-  return recorded(operations, callOf, effect, (builder, at) => {
+  return generateHistory(operations, callOf, effect, (builder, at) => {
     if (!watched)
       builder.add({
         type: "watch",
@@ -135,7 +137,7 @@ function registerHistory(operations: number): History {
       ? { kind: "read", key }
       : { kind: "write", key, value: String(++value) };
   };
-  return recorded(operations, callOf, effect, () => {});
+  return generateHistory(operations, callOf, effect, () => {});
 }
 
 export function checkBench(options: BenchOptions, report: (row: Row) => void): Promise<void> {

@@ -1,6 +1,6 @@
 /**
- * Three members of a cluster on this machine, of etcd or of Quorate: both take the same arguments, so what is compared
- * differs in nothing but the program. Data lies below `.bench` of the working directory.
+ * Runs a local three-member cluster of etcd or Quorate. Both programs get the same arguments, so
+ * only the program differs. The data is stored under `.bench` in the working directory.
  */
 import type { ChildProcess } from "node:child_process";
 import { spawn } from "node:child_process";
@@ -11,7 +11,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { freePorts } from "../test/support/free-ports.ts";
 import { Links } from "../test/cluster/fault-proxy/links.ts";
 import type { BenchServer } from "./servers.ts";
-import { CLI, flushesOf, page, scratchDirectory } from "./servers.ts";
+import { CLI, flushesOf, fetchText, scratchDirectory } from "./servers.ts";
 
 const READY_MS = 60_000;
 const PAGE = 5_000;
@@ -27,7 +27,7 @@ interface Ports {
   readonly name: string;
   readonly client: number;
   readonly peer: number;
-  /** Where the others dial it. */
+  /** The port that the other members connect to. */
   readonly advertised: number;
 }
 
@@ -38,7 +38,7 @@ interface Member {
   child: ChildProcess | undefined;
 }
 
-/** Three members as one server: driven, and measured, at the one that leads. */
+/** Starts three members and returns the leader as the server to load and measure. */
 export async function startCluster(program: ClusterProgram): Promise<BenchServer> {
   const cluster = await ClusterServers.start(program, 3);
   const leader = await cluster.leader();
@@ -77,14 +77,16 @@ export class ClusterServers {
     process.once("exit", this.#killAll);
   }
 
-  /** `isLinked`: members reach each other through links that can be disturbed. */
+  /**
+   * Starts a cluster. With `isProxied`, the members connect to each other through a fault proxy.
+   */
   static async start(
     program: ClusterProgram,
     size: number,
-    isLinked = false,
+    isProxied = false,
   ): Promise<ClusterServers> {
     const directory = scratchDirectory(`${program}-cluster`);
-    const links = isLinked ? new Links() : undefined;
+    const links = isProxied ? new Links() : undefined;
     const ports: Ports[] = [];
     for (let at = 1; at <= size; at++) {
       const [client = 0, peer = 0] = await freePorts(2);
@@ -110,8 +112,8 @@ export class ClusterServers {
     }));
     const cluster = new ClusterServers(program, directory, members, links);
     for (const { name } of members) cluster.launch(name);
-    for (const { name } of members) await cluster.healthy(name);
-    if (links !== undefined && program === "etcd") await cluster.#introduce(links);
+    for (const { name } of members) await cluster.waitUntilHealthy(name);
+    if (links !== undefined && program === "etcd") await cluster.#registerIds(links);
     return cluster;
   }
 
@@ -129,29 +131,30 @@ export class ClusterServers {
     const member = this.#member(name);
     const [command = "", ...before] = COMMANDS[this.#program];
     member.child = spawn(command, [...before, ...member.arguments], {
-      // etcd tells of every election.
+      // etcd logs every election to stderr.
       stdio: ["ignore", "ignore", this.#program === "etcd" ? "ignore" : "inherit"],
     });
   }
 
-  /** Resolves when the member says that it and its cluster can commit. */
-  async healthy(name: string): Promise<void> {
+  /** Resolves when the member's health check reports that the cluster can commit. */
+  async waitUntilHealthy(name: string): Promise<void> {
     const { clientPort, child } = this.#member(name);
     for (const end = Date.now() + READY_MS; Date.now() < end; await pause(20)) {
-      if (child?.exitCode !== null) throw new Error(`${name} ended with ${child?.exitCode}`);
-      const health = await page(clientPort, "/health").catch(() => "");
+      if (child?.exitCode !== null) throw new Error(`${name} exited with code ${child?.exitCode}`);
+      const health = await fetchText(clientPort, "/health").catch(() => "");
       if (health.includes('"true"')) return;
     }
     throw new Error(`${name} of ${this.#program} was not healthy after ${READY_MS} ms`);
   }
 
-  /** The member that leads, by its own account. */
+  /** Returns the name of the member that reports itself as the leader. */
   async leader(): Promise<string> {
     for (const end = Date.now() + READY_MS; Date.now() < end; await pause(20)) {
-      // One that was paused or alone may take a while to learn that it leads no longer: the latest term counts.
+      // A paused or partitioned leader may not know yet that it was replaced, so pick the highest
+      // term.
       let found: { readonly name: string; readonly term: number } | undefined;
       for (const { name, clientPort } of this.#members) {
-        const status = await post<StatusAnswer>(clientPort, "maintenance/status", {}).catch(
+        const status = await post<StatusReply>(clientPort, "maintenance/status", {}).catch(
           () => undefined,
         );
         const term = Number(status?.raftTerm ?? 0);
@@ -160,18 +163,18 @@ export class ClusterServers {
       }
       if (found !== undefined) return found.name;
     }
-    throw new Error(`nobody leads the cluster of ${this.#program}`);
+    throw new Error(`the ${this.#program} cluster has no leader`);
   }
 
-  /** The keys that begin with `prefix`, by a linearizable read; then it deletes them. */
+  /** Deletes the keys that begin with `prefix` and returns them. The read is linearizable. */
   async takeKeys(prefix: string): Promise<ReadonlySet<string>> {
     const end = btoa(
       `${prefix.slice(0, -1)}${String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1)}`,
     );
     const found = new Set<string>();
-    // Page by page: a transaction changes at most 10,000 keys.
+    // Delete page by page, because a transaction may change at most 10,000 keys.
     for (let more = true; more;) {
-      const page = await this.#ask<RangeAnswer>("kv/range", {
+      const page = await this.#request<RangeReply>("kv/range", {
         ...{ key: btoa(prefix), range_end: end, limit: PAGE, keys_only: true },
       });
       const keys = (page.kvs ?? []).map(({ key }) => atob(key));
@@ -179,7 +182,7 @@ export class ClusterServers {
       more = page.more === true;
       const last = keys.at(-1);
       if (last === undefined) break;
-      await this.#ask("kv/deleterange", { key: btoa(prefix), range_end: btoa(`${last}\0`) });
+      await this.#request("kv/deleterange", { key: btoa(prefix), range_end: btoa(`${last}\0`) });
     }
     return found;
   }
@@ -190,10 +193,10 @@ export class ClusterServers {
     if (signal === "SIGKILL" && child?.signalCode === null) await once(child, "close");
   }
 
-  /** Parts `name` from all other members, or ends that. */
-  async part(name: string, isParted: boolean): Promise<void> {
-    if (this.#links === undefined) throw new Error("the members are not linked");
-    await this.#links.ruleAllLinks(name, { kind: isParted ? "hold" : "pass" });
+  /** Partitions `name` from all other members, or heals the partition. */
+  async setPartitioned(name: string, isPartitioned: boolean): Promise<void> {
+    if (this.#links === undefined) throw new Error("the cluster was started without a fault proxy");
+    await this.#links.ruleAllLinks(name, { kind: isPartitioned ? "hold" : "pass" });
   }
 
   async remove(): Promise<void> {
@@ -206,50 +209,50 @@ export class ClusterServers {
     rmSync(this.directory, { recursive: true, force: true });
   }
 
-  /** Members of etcd call each other by their ids. */
-  async #introduce(links: Links): Promise<void> {
+  /** Registers each member's id with the proxy, because etcd members identify each other by id. */
+  async #registerIds(links: Links): Promise<void> {
     for (const { name, clientPort } of this.#members) {
-      const { header } = await post<StatusAnswer>(clientPort, "maintenance/status", {});
+      const { header } = await post<StatusReply>(clientPort, "maintenance/status", {});
       await links.rename(BigInt(header.member_id).toString(16), name);
     }
   }
 
   #member(name: string): Member {
     const found = this.#members.find((each) => each.name === name);
-    if (found === undefined) throw new Error(`no member is called ${name}`);
+    if (found === undefined) throw new Error(`unknown member: ${name}`);
     return found;
   }
 
-  /** Asks the members in turn until one answers. */
-  async #ask<T>(path: string, body: object): Promise<T> {
+  /** Sends the request to each member in turn until one replies. */
+  async #request<T>(path: string, body: object): Promise<T> {
     for (const end = Date.now() + READY_MS; Date.now() < end; await pause(20)) {
       for (const { clientPort } of this.#members) {
-        const answer = await post<T>(clientPort, path, body).catch(() => undefined);
-        if (answer !== undefined) return answer;
+        const reply = await post<T>(clientPort, path, body).catch(() => undefined);
+        if (reply !== undefined) return reply;
       }
     }
-    throw new Error(`${this.#program}: ${path} had no answer`);
+    throw new Error(`${this.#program}: no member replied to ${path}`);
   }
 }
 
-interface StatusAnswer {
+interface StatusReply {
   readonly header: { readonly member_id: string };
   readonly leader?: string;
   readonly raftTerm?: string;
 }
 
-interface RangeAnswer {
+interface RangeReply {
   readonly kvs?: readonly { readonly key: string }[];
   readonly more?: boolean;
 }
 
-/** A call of the JSON gateway, which both programs have. */
+/** Calls the JSON gateway, which both etcd and Quorate provide. */
 async function post<T>(port: number, path: string, body: object): Promise<T> {
-  const answer = await fetch(`http://127.0.0.1:${port}/v3/${path}`, {
+  const reply = await fetch(`http://127.0.0.1:${port}/v3/${path}`, {
     method: "POST",
     body: JSON.stringify(body),
     signal: AbortSignal.timeout(2_000),
   });
-  if (!answer.ok) throw new Error(await answer.text());
-  return (await answer.json()) as T;
+  if (!reply.ok) throw new Error(await reply.text());
+  return (await reply.json()) as T;
 }

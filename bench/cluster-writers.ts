@@ -1,20 +1,23 @@
-/** Who writes to a cluster while its members are killed: through the SDK, or through etcd's interface. */
+/**
+ * The clients that write to a cluster during the failover benchmark, through the SDK or the etcd
+ * API.
+ */
 import { Client, credentials } from "@grpc/grpc-js";
 import type { Bytes } from "../src/base/bytes.ts";
 import { connect } from "../src/sdk/index.ts";
 import { putCall } from "./etcd-messages.ts";
 import { VALUE } from "./workload.ts";
 
-/** How long a call through etcd's interface waits before it goes to the next endpoint. */
+/** The timeout of an etcd API call. After an error, the writer switches to the next endpoint. */
 const DEADLINE_MS = 250;
 
 export interface Writer {
-  /** Rejects if it is not known to have happened. */
+  /** Rejects unless the write was acknowledged. */
   put(key: string): Promise<void>;
   close(): Promise<void>;
 }
 
-/** The SDK with its defaults. */
+/** Returns a writer that uses the SDK with its default settings. */
 export async function sdkWriter(ports: readonly number[]): Promise<Writer> {
   const hosts = ports.map((port) => `127.0.0.1:${port}`).join(",");
   const q = await connect(`quorate://${hosts}`, { service: "failover" });
@@ -42,13 +45,13 @@ export function etcdWriter(ports: readonly number[]): Writer {
           turn++;
           failed(error);
         };
-        client.makeUnaryRequest(path, same, same, body.subarray(5), { deadline }, ended);
+        client.makeUnaryRequest(path, identity, identity, body.subarray(5), { deadline }, ended);
       });
     },
     close: async () => clients.forEach((client) => client.close()),
   };
 }
 
-function same(bytes: Buffer): Buffer {
+function identity(bytes: Buffer): Buffer {
   return bytes;
 }

@@ -1,6 +1,7 @@
 /**
- * Compares Quorate with etcd under one load: A, B, A, B …, medians. Both servers stay up for all rounds, idle while
- * the other one is measured, and keep their data on the same file system.
+ * Compares Quorate with a peer under the same load. The two sides alternate, and the medians are
+ * reported. Each server stays up but idle while the other is measured. Both keep their data on the
+ * same file system.
  */
 import type { LoadResult, LoadShape } from "./drivers.ts";
 import { median } from "./drivers.ts";
@@ -28,12 +29,13 @@ async function measure(contestant: Contestant, shape: LoadShape): Promise<Measur
     flushes: (await server.flushes()) - before.flushes,
     serverCpuMs: cpuMs(server.pid) - before.server,
     driverCpuMs: childrenCpuMs() - before.driver,
-    // The warm-up flushes and burns as well, and its operations are not counted by every driver.
+    // Flushes and CPU time include the warm-up. Not every driver counts warm-up operations, so
+    // estimate them.
     operations: load.perSecond * (shape.seconds + shape.warmUpS),
   };
 }
 
-function side(rounds: readonly Measured[]): Side {
+function summarize(rounds: readonly Measured[]): Side {
   const of = (what: (round: Measured) => number): number => median(rounds.map(what));
   return {
     rounds: rounds.map((round) => round.load.perSecond),
@@ -45,7 +47,7 @@ function side(rounds: readonly Measured[]): Side {
   };
 }
 
-/** What a comparison is called in the results. */
+/** The labels of a comparison in the results. */
 export interface Labels {
   readonly bench: string;
   readonly driver: string;
@@ -65,8 +67,8 @@ export async function compare(
     rounds.push({ ours: await measure(ours, shape), peer: await measure(peer, shape) });
   }
   const [oursDetail, peerDetail] = [
-    side(rounds.map((each) => each.ours)),
-    side(rounds.map((each) => each.peer)),
+    summarize(rounds.map((each) => each.ours)),
+    summarize(rounds.map((each) => each.peer)),
   ];
   const [oursMedian, peerMedian] = [median(oursDetail.rounds), median(peerDetail.rounds)];
   const { bench, driver, peerName, setting, note } = labels;

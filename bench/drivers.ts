@@ -1,7 +1,9 @@
 /**
- * The drivers of a load: each runs in a process of its own and answers with what it measured. All are closed loops
- * with a fixed number of requests in flight over one connection, which is also etcd's best (measured: 8, 16 and 64
- * connections with as many requests in flight give it 4 to 30 % less).
+ * The load drivers. Each runs in its own process and prints its measurements.
+ *
+ * All drivers are closed loops with a fixed number of requests in flight over one connection. That
+ * is also etcd's best case: with the same requests spread over 8, 16 or 64 connections, etcd was 4
+ * to 30% slower.
  */
 import { spawn } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -10,25 +12,25 @@ import type { PreparedCall } from "./etcd-messages.ts";
 import type { BenchServer } from "./servers.ts";
 import { BENCH_DIRECTORY } from "./servers.ts";
 
-/** What one run of a driver measured. */
+/** The measurements from one run of a driver. */
 export interface LoadResult {
   readonly operations: number;
   readonly perSecond: number;
-  /** Latency, ms; NaN where the driver does not keep it. */
+  /** The median latency, or NaN if the driver does not record latencies. */
   readonly p50Ms: number;
   readonly p99Ms: number;
-  /** How long it took, where the work has an end of its own. */
+  /** The duration, if the workload runs to completion rather than for a fixed time. */
   readonly tookMs?: number | undefined;
 }
 
-/** How long a driver runs. */
+/** The concurrency and duration of a run. */
 export interface LoadShape {
   readonly inFlight: number;
   readonly warmUpS: number;
   readonly seconds: number;
 }
 
-/** Runs a client of this folder (`clients/NAME.ts`), which prints its result as JSON. */
+/** Runs `clients/<client>.ts` and parses the JSON result that it prints. */
 export async function runClient(
   client: string,
   server: BenchServer,
@@ -37,7 +39,7 @@ export async function runClient(
 ): Promise<LoadResult> {
   const path = join(import.meta.dirname, "clients", `${client}.js`);
   const job = JSON.stringify({ host: server.host, port: server.port, work, ...shape });
-  const out = await output(process.execPath, [path, job]);
+  const out = await runProgram(process.execPath, [path, job]);
   return JSON.parse(out) as LoadResult;
 }
 
@@ -51,13 +53,14 @@ export async function runH2load(
   const log = join(BENCH_DIRECTORY, `h2load-${process.pid}.log`);
   writeFileSync(body, call.body);
   const timed = shape.inFlight === 1;
-  const out = await output("h2load", [
+  const out = await runProgram("h2load", [
     ...["-c", "1", "-m", String(shape.inFlight)],
-    // Above 64 the default windows of h2load would be the limit, not the server.
+    // With more than 64 requests in flight, h2load's default flow-control windows would be the
+    // bottleneck.
     ...["-w", "24", "-W", "24"],
     ...["-D", String(shape.seconds), `--warm-up-time=${shape.warmUpS}`, "-d", body],
     ...["-H", "content-type: application/grpc", "-H", "te: trailers"],
-    // The log costs h2load time, so only the latency of single requests is taken from it.
+    // Logging slows h2load down, so latencies are recorded only with one request in flight.
     ...(timed ? [`--log-file=${log}`] : []),
     `http://${server.host}:${server.port}${call.path}`,
   ]);
@@ -65,7 +68,7 @@ export async function runH2load(
   const succeeded = Number(/status codes: (\d+) 2xx/.exec(out)?.[1]);
   const failed = Number(/(\d+) failed/.exec(out)?.[1]);
   if (!(perSecond > 0) || failed > 0) throw new Error(`h2load measured nothing usable:\n${out}`);
-  const latencies = timed ? latenciesOf(log) : [];
+  const latencies = timed ? readLatencies(log) : [];
   rmSync(body, { force: true });
   return {
     operations: succeeded,
@@ -75,8 +78,11 @@ export async function runH2load(
   };
 }
 
-/** h2load's log: start of the request, status, duration; both times in µs. */
-function latenciesOf(log: string): number[] {
+/**
+ * Returns the sorted latencies in ms and deletes h2load's log. The log's columns are start time
+ * (µs), status and duration (µs).
+ */
+function readLatencies(log: string): number[] {
   const lines = readFileSync(log, "utf8").trimEnd().split("\n");
   rmSync(log, { force: true });
   return lines.map((line) => Number(line.split("\t")[2]) / 1_000).sort((a, b) => a - b);
@@ -93,18 +99,18 @@ export function median(values: readonly number[]): number {
   return ((ascending[middle - 1] ?? Number.NaN) + (ascending[middle] ?? Number.NaN)) / 2;
 }
 
-/** Runs a program to its end and gives what it printed; throws with its complaint if it fails. */
-export function output(program: string, args: readonly string[]): Promise<string> {
+/** Runs a program and returns its stdout. If the program fails, rejects with its error output. */
+export function runProgram(program: string, args: readonly string[]): Promise<string> {
   return new Promise((done, failed) => {
     const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"] });
     let out = "";
-    let complaint = "";
+    let stderr = "";
     child.stdout.on("data", (part: Buffer) => (out += part.toString()));
-    child.stderr.on("data", (part: Buffer) => (complaint += part.toString()));
+    child.stderr.on("data", (part: Buffer) => (stderr += part.toString()));
     child.once("error", failed);
     child.once("close", (code) => {
       if (code === 0) done(out);
-      else failed(new Error(`${program} ended with exit code ${code}: ${complaint || out}`));
+      else failed(new Error(`${program} exited with code ${code}: ${stderr || out}`));
     });
   });
 }

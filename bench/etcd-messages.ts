@@ -1,6 +1,6 @@
 /**
- * The few etcd requests that benchmarks send, as prepared gRPC bodies: a prepared body costs the driver nothing, so
- * what is measured is the server.
+ * The etcd requests that the benchmarks send, as prepared gRPC bodies. The driver spends no time on
+ * encoding, so the benchmark measures the server.
  */
 type Field = Buffer;
 
@@ -24,50 +24,59 @@ function integerField(field: number, value: bigint): Field {
   return Buffer.concat([varint(BigInt(field << 3)), varint(value)]);
 }
 
-/** A message with gRPC's five-byte prefix: not compressed, and its length. */
-function framed(...fields: readonly Field[]): Buffer {
+/**
+ * Joins the fields and adds gRPC's five-byte prefix, which holds the compression flag (0) and the
+ * length.
+ */
+function frameMessage(...fields: readonly Field[]): Buffer {
   const message = Buffer.concat(fields);
   const prefix = Buffer.alloc(5);
   prefix.writeUInt32BE(message.length, 1);
   return Buffer.concat([prefix, message]);
 }
 
-/** A method's path and a body for it. */
+/** The path of a gRPC method and an encoded request. */
 export interface PreparedCall {
   readonly path: string;
   readonly body: Buffer;
 }
 
 export function putCall(key: string, value: string): PreparedCall {
-  return { path: "/etcdserverpb.KV/Put", body: framed(bytesField(1, key), bytesField(2, value)) };
+  return {
+    path: "/etcdserverpb.KV/Put",
+    body: frameMessage(bytesField(1, key), bytesField(2, value)),
+  };
 }
 
-/** A linearizable read of one key. */
+/** Prepares a linearizable read of one key. */
 export function getCall(key: string): PreparedCall {
-  return { path: "/etcdserverpb.KV/Range", body: framed(bytesField(1, key)) };
+  return { path: "/etcdserverpb.KV/Range", body: frameMessage(bytesField(1, key)) };
 }
 
-/** Creates one watch of a key on a stream of `/etcdserverpb.Watch/Watch`. */
+/** Encodes the request that creates a watch of `key` on a `/etcdserverpb.Watch/Watch` stream. */
 export function watchCreate(key: string): Buffer {
   const create = bytesField(1, key);
-  return framed(bytesField(1, create.toString("latin1")));
+  return frameMessage(bytesField(1, create.toString("latin1")));
 }
 
 export function leaseGrantCall(id: bigint, ttlS: number): PreparedCall {
   return {
     path: "/etcdserverpb.Lease/LeaseGrant",
-    body: framed(integerField(1, BigInt(ttlS)), integerField(2, id)),
+    body: frameMessage(integerField(1, BigInt(ttlS)), integerField(2, id)),
   };
 }
 
 export function lockCall(name: string, lease: bigint): PreparedCall {
-  return { path: "/v3lockpb.Lock/Lock", body: framed(bytesField(1, name), integerField(2, lease)) };
+  return {
+    path: "/v3lockpb.Lock/Lock",
+    body: frameMessage(bytesField(1, name), integerField(2, lease)),
+  };
 }
 
-/** Releases what `lockCall` with the same arguments acquired. */
+/** Prepares the call that releases the lock acquired by `lockCall(name, lease)`. */
 export function unlockCall(name: string, lease: bigint): PreparedCall {
   return {
     path: "/v3lockpb.Lock/Unlock",
-    body: framed(bytesField(1, `${name}/${lease.toString(16)}`)),
+    body: frameMessage(bytesField(1, `${name}/${lease.toString(16)}`)),
   };
 }

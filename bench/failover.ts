@@ -1,15 +1,19 @@
 /**
- * `npm run failover`: takes the leader of three members under load away, again and again, ours and etcd's in turn, and says how
- * long no write succeeded and whether an acknowledged one was lost. It is killed, or stopped, or reaches neither of the others,
- * nor they it, while clients reach it.
+ * `npm run failover` repeatedly fails the leader of a three-member cluster under load, alternating
+ * between Quorate and etcd. It reports how long writes were unavailable and whether any
+ * acknowledged write was lost.
  *
- * A write counts as the next success if it began after that. Every write has a key of its own; after each time all
- * that were acknowledged are looked for. Ours is driven by the SDK with its defaults; etcd's by grpc-js with a deadline of
- * 250 ms a call and the next endpoint after a failure, which finds a new leader sooner than waiting does.
+ * The leader is killed, paused, or partitioned from the other members. Clients can still reach a
+ * partitioned leader. The outage ends when a write that began after the fault succeeds. Every write
+ * uses a new key, and all acknowledged keys are checked after each fault.
+ *
+ * Quorate's client is the SDK with its default settings. etcd's client is grpc-js with a deadline
+ * of 250 ms per call. It switches endpoints after an error, which finds the new leader sooner than
+ * waiting would.
  */
 import { writeFileSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
-import { commandLine, refuse, wholeNumber } from "../tools/script.ts";
+import { parseCommandLine, exitWithError, parsePositiveInteger } from "../tools/script.ts";
 import type { ClusterProgram } from "./cluster-servers.ts";
 import { ClusterServers } from "./cluster-servers.ts";
 import { etcdWriter, sdkWriter } from "./cluster-writers.ts";
@@ -23,8 +27,11 @@ const FAULTS = ["kill", "stop", "partition"] as const;
 const PROGRAMS = ["quorate", "etcd"] as const;
 type FaultKind = (typeof FAULTS)[number];
 const SETTLE_MS = 1_000;
-/** Times after which a cluster is made anew: what a member reads back when it is started grows with what was written. */
-const TIMES_MAX = 20;
+/**
+ * The cluster is replaced after this many faults, because a member's restart time grows with the
+ * data written.
+ */
+const FAULTS_PER_CLUSTER = 20;
 const LIMIT_MS = 60_000;
 
 interface Figures {
@@ -39,7 +46,7 @@ interface Success {
   readonly ended: number;
 }
 
-/** Writers in closed loops; each write has a key of its own. */
+/** Runs writers in closed loops. Each write uses a new key. */
 class Load {
   readonly #writer: Writer;
   readonly #loops: Promise<void>[];
@@ -66,7 +73,7 @@ class Load {
         () => false,
       );
       this.#inFlight--;
-      // A refusal that comes at once must not keep this process from everything else.
+      // Pause so that immediate errors do not starve the event loop.
       if (!succeeded) await pause(1);
       else {
         this.#acknowledged.add(key);
@@ -75,7 +82,9 @@ class Load {
     }
   }
 
-  /** When the first write that began after `since` succeeded. */
+  /**
+   * Waits until a write that began after `since` succeeds, and returns the time of that success.
+   */
   async successAfter(since: number): Promise<number> {
     while (this.#last.began <= since) {
       if (performance.now() - since > LIMIT_MS)
@@ -85,17 +94,17 @@ class Load {
     return this.#last.ended;
   }
 
-  /** Stops writing while `look` is given what was acknowledged since the last look. */
-  async still<T>(look: (acknowledged: ReadonlySet<string>) => Promise<T>): Promise<T> {
-    let goOn = (): void => {};
-    this.#paused = new Promise((resolve) => (goOn = resolve));
+  /** Pauses the writers and calls `inspect` with the keys acknowledged since the previous pause. */
+  async whilePaused<T>(inspect: (acknowledged: ReadonlySet<string>) => Promise<T>): Promise<T> {
+    let resume = (): void => {};
+    this.#paused = new Promise((resolve) => (resume = resolve));
     while (this.#inFlight > 0) await pause(1);
     try {
-      return await look(this.#acknowledged);
+      return await inspect(this.#acknowledged);
     } finally {
       this.#acknowledged = new Set();
       this.#paused = undefined;
-      goOn();
+      resume();
     }
   }
 
@@ -106,12 +115,15 @@ class Load {
   }
 }
 
-interface Loaded {
+interface ClusterUnderLoad {
   readonly cluster: ClusterServers;
   readonly load: Load;
 }
 
-async function loaded(program: ClusterProgram, fault: FaultKind): Promise<Loaded> {
+async function startUnderLoad(
+  program: ClusterProgram,
+  fault: FaultKind,
+): Promise<ClusterUnderLoad> {
   const cluster = await ClusterServers.start(program, 3, fault === "partition");
   const ports = cluster.endpoints.map(({ port }) => port);
   const writer = program === "etcd" ? etcdWriter(ports) : await sdkWriter(ports);
@@ -120,13 +132,17 @@ async function loaded(program: ClusterProgram, fault: FaultKind): Promise<Loaded
 
 class Run {
   readonly program: ClusterProgram;
-  readonly took: number[] = [];
+  readonly outagesMs: number[] = [];
   lost = 0;
   readonly #fault: FaultKind;
   #cluster: ClusterServers;
   #load: Load;
 
-  private constructor(program: ClusterProgram, fault: FaultKind, { cluster, load }: Loaded) {
+  private constructor(
+    program: ClusterProgram,
+    fault: FaultKind,
+    { cluster, load }: ClusterUnderLoad,
+  ) {
     this.program = program;
     this.#fault = fault;
     this.#cluster = cluster;
@@ -134,45 +150,45 @@ class Run {
   }
 
   static async start(program: ClusterProgram, fault: FaultKind): Promise<Run> {
-    return new Run(program, fault, await loaded(program, fault));
+    return new Run(program, fault, await startUnderLoad(program, fault));
   }
 
-  /** Goes on with another cluster. */
-  async renew(): Promise<void> {
+  /** Replaces the cluster with a new one. */
+  async replaceCluster(): Promise<void> {
     await this.end();
-    const { cluster, load } = await loaded(this.program, this.#fault);
+    const { cluster, load } = await startUnderLoad(this.program, this.#fault);
     this.#cluster = cluster;
     this.#load = load;
   }
 
-  async lose(): Promise<void> {
+  async measureFailover(): Promise<void> {
     const leader = await this.#cluster.leader();
     const at = performance.now();
-    await this.#take(leader);
+    await this.#injectFault(leader);
     const tookMs = (await this.#load.successAfter(at)) - at;
-    this.took.push(tookMs);
-    await this.#giveBack(leader);
-    this.lost += await this.#load.still((acknowledged) => this.#missing(acknowledged));
-    await this.#cluster.healthy(leader);
+    this.outagesMs.push(tookMs);
+    await this.#healFault(leader);
+    this.lost += await this.#load.whilePaused((acknowledged) => this.#countLost(acknowledged));
+    await this.#cluster.waitUntilHealthy(leader);
     await pause(SETTLE_MS);
     console.log(
-      `${this.program} ${this.took.length}: ${this.#fault} of ${leader}, ${tookMs.toFixed(0)} ms`,
+      `${this.program} ${this.outagesMs.length}: ${this.#fault} of ${leader}, ${tookMs.toFixed(0)} ms`,
     );
   }
 
-  async #take(leader: string): Promise<void> {
-    if (this.#fault === "partition") await this.#cluster.part(leader, true);
+  async #injectFault(leader: string): Promise<void> {
+    if (this.#fault === "partition") await this.#cluster.setPartitioned(leader, true);
     else await this.#cluster.signal(leader, this.#fault === "kill" ? "SIGKILL" : "SIGSTOP");
   }
 
-  async #giveBack(leader: string): Promise<void> {
-    if (this.#fault === "partition") await this.#cluster.part(leader, false);
+  async #healFault(leader: string): Promise<void> {
+    if (this.#fault === "partition") await this.#cluster.setPartitioned(leader, false);
     else if (this.#fault === "stop") await this.#cluster.signal(leader, "SIGCONT");
     else this.#cluster.launch(leader);
   }
 
-  /** How many of the acknowledged writes are not there; then it removes them all. */
-  async #missing(acknowledged: ReadonlySet<string>): Promise<number> {
+  /** Returns the number of acknowledged writes that are missing, and deletes all written keys. */
+  async #countLost(acknowledged: ReadonlySet<string>): Promise<number> {
     const found = await this.#cluster.takeKeys(PREFIX);
     const lost = [...acknowledged].filter((key) => !found.has(key));
     for (const key of lost) console.error(`${this.program} lost ${key}`);
@@ -180,12 +196,12 @@ class Run {
   }
 
   figures(): Figures {
-    const ascending = this.took.toSorted((a, b) => a - b);
-    const whole = (ms: number): number => Math.round(ms);
+    const ascending = this.outagesMs.toSorted((a, b) => a - b);
+    const round = (ms: number): number => Math.round(ms);
     return {
-      medianMs: whole(median(ascending)),
-      p95Ms: whole(quantile(ascending, 0.95)),
-      maxMs: whole(ascending.at(-1) ?? Number.NaN),
+      medianMs: round(median(ascending)),
+      p95Ms: round(quantile(ascending, 0.95)),
+      maxMs: round(ascending.at(-1) ?? Number.NaN),
       lost: this.lost,
     };
   }
@@ -198,32 +214,35 @@ class Run {
 
 const USAGE = `npm run failover -- [options]
 
-  --kills N       how often the leader is taken away, default 100
+  --kills N       number of leader failures, default 100
   --fault FAULT   ${FAULTS.join(", ")}; default kill
-  --only NAME     ${PROGRAMS.join(" or ")} alone
+  --only NAME     run only ${PROGRAMS.join(" or ")}
   --json FILE     writes {"ours":{"medianMs","p95Ms","maxMs","lost"},"etcd":{…}}`;
 
 async function main(): Promise<void> {
-  const { values } = commandLine(USAGE, {
+  const { values } = parseCommandLine(USAGE, {
     kills: { type: "string", default: "100" },
     fault: { type: "string", default: "kill" },
     only: { type: "string" },
     json: { type: "string" },
   });
-  const kills = wholeNumber("kills", values.kills);
+  const kills = parsePositiveInteger("kills", values.kills);
   const fault = FAULTS.find((each) => each === values.fault);
   const programs = PROGRAMS.filter((each) => each === (values.only ?? each));
-  if (fault === undefined) return refuse(`--fault takes ${FAULTS.join(", ")}, not ${values.fault}`);
+  if (fault === undefined)
+    return exitWithError(`--fault takes ${FAULTS.join(", ")}, not ${values.fault}`);
   if (programs.length === 0)
-    refuse(`--only takes ${PROGRAMS.join(" or ")}, not ${values.only ?? ""}`);
+    exitWithError(`--only takes ${PROGRAMS.join(" or ")}, not ${values.only ?? ""}`);
   if (programs.includes("etcd")) requirePrograms(["etcd"]);
   const runs: Run[] = [];
   try {
     for (const program of programs) runs.push(await Run.start(program, fault));
-    // In turn, so that both meet the same machine; whoever waits is under its load all the same.
+    // Alternate so that both clusters see the same machine conditions. The waiting cluster stays
+    // under load.
     for (let count = 0; count < kills; count++) {
-      if (count > 0 && count % TIMES_MAX === 0) for (const run of runs) await run.renew();
-      for (const run of runs) await run.lose();
+      if (count > 0 && count % FAULTS_PER_CLUSTER === 0)
+        for (const run of runs) await run.replaceCluster();
+      for (const run of runs) await run.measureFailover();
     }
     const result = Object.fromEntries(
       runs.map((run) => [run.program === "quorate" ? "ours" : "etcd", run.figures()]),

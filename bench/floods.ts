@@ -1,12 +1,14 @@
 /**
- * What floods cost an honest client: its put latency at a steady rate, quiet and flooded in turns, and the server's memory.
- * Server, honest client and flood are processes of their own, so that nobody is slowed by a neighbour's JavaScript.
+ * Measures how floods affect the server's memory and the put latency of a well-behaved client.
+ * Quiet and flooded phases alternate. The server, the client and the flood run in separate
+ * processes, so they share no event loop.
  *
- * A figure is the median over the rounds. The first rounds, in which the server is still being compiled, do not count; one in which
- * this machine's host took cores away is done again.
+ * Each figure is the median over the rounds. The first rounds warm up the server's JIT compiler and
+ * do not count. A round is repeated if the hypervisor stole CPU time during it.
  *
- * Floods come from other machines; here they would take cores from server and honest client, so these two go first where the
- * system allows that (as root), the flood runs when no other process would (`chrt`), and else the figure is an upper bound.
+ * Real floods come from other machines, but here the flood competes for the same cores. The server
+ * and the client therefore get a high priority (which needs root), and the flood gets idle priority
+ * (`chrt`). Without these priorities, the figures are upper bounds.
  */
 import type { ChildProcess, ForkOptions } from "node:child_process";
 import { execFileSync, fork, spawnSync } from "node:child_process";
@@ -15,28 +17,30 @@ import { availableParallelism, constants, setPriority } from "node:os";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import type { FloodJob, FloodKind, FloodState } from "./clients/flood.ts";
-import type { SteadyJob, SteadyOrder, SteadyResult } from "./clients/steady.ts";
+import type { SteadyJob, SteadyCommand, SteadyResult } from "./clients/steady.ts";
 import { median } from "./drivers.ts";
 import { progress } from "./figures.ts";
 import type { LongestTask, ProbeRequest } from "./loop-probe.ts";
 import type { BenchOptions } from "./options.ts";
-import { endOfPhase } from "./probed.ts";
+import { endPhase } from "./probed.ts";
 import { cpuMs, residentBytes, stolenMs } from "./process-usage.ts";
 import type { FloodFigures, Row } from "./rows.ts";
 import type { BenchServer } from "./servers.ts";
 import { scratchDirectory, startQuorate } from "./servers.ts";
 import { settingOf } from "./setting.ts";
 
-/** A flooded p99 of this many quiet ones is wanted at most. */
+/** The target for the flooded p99, as a multiple of the quiet p99. */
 const RATIO_MAX = 2;
-/** How long the server has to come to rest after a flood. */
+/** The time that the server gets to settle after a flood. */
 const REST_MS = 1_000;
-/** Rounds before the first that counts. */
 const WARM_UP_ROUNDS = 2;
-/** What the host may take of the cores in a round that counts; 1% of a round is as much as what a p99 says. */
+/** The maximum share of CPU steal time in a valid round. More than 1% could determine the p99. */
 const STOLEN_MAX = 0.01;
-/** For each round so many are done again at most: where the host is never calm, they count as they are. */
-const AGAIN_MAX = 3;
+/**
+ * The average number of retries allowed per round. When they are used up, disturbed rounds count
+ * too.
+ */
+const RETRIES_MAX = 3;
 
 type LatencyFigures = Omit<FloodFigures, "longestTaskMs">;
 
@@ -44,26 +48,29 @@ interface Flood {
   readonly name: string;
   readonly kind: FloodKind;
   readonly tls?: true;
-  /** Goes on in the quiet phase too. */
-  readonly beside?: FloodKind;
-  /** What is measured: the time until the flood stands, or a time while it does. */
+  /** A background load that also runs in the quiet phase. */
+  readonly background?: FloodKind;
+  /**
+   * Whether to measure while the flood builds up (`opening`) or once it is established
+   * (`standing`).
+   */
   readonly phase: "opening" | "standing";
 }
 
 const FLOODS: readonly Flood[] = [
-  { name: "1,000 half-open handshakes begin", kind: "handshakes", tls: true, phase: "opening" },
+  { name: "starting 1,000 half-open handshakes", kind: "handshakes", tls: true, phase: "opening" },
   { name: "1,000 half-open handshakes", kind: "handshakes", tls: true, phase: "standing" },
   { name: "resets on 4 connections", kind: "resets", phase: "standing" },
-  { name: "10 watchers that do not read", kind: "unread", beside: "writes", phase: "standing" },
+  { name: "10 watchers that do not read", kind: "unread", background: "writes", phase: "standing" },
   {
     name: "10 gRPC watchers that do not read",
     kind: "unread-grpc",
-    beside: "writes",
+    background: "writes",
     phase: "standing",
   },
-  { name: "100,000 watches open", kind: "watches", phase: "opening" },
+  { name: "opening 100,000 watches", kind: "watches", phase: "opening" },
   { name: "100,000 watches", kind: "watches", phase: "standing" },
-  { name: "100,000 watches open on one stream", kind: "watches-grpc", phase: "opening" },
+  { name: "opening 100,000 watches on one stream", kind: "watches-grpc", phase: "opening" },
   { name: "100,000 watches on one stream", kind: "watches-grpc", phase: "standing" },
 ];
 
@@ -75,7 +82,7 @@ export async function floodsBench(
   for (const flood of wanted) {
     progress(flood.name);
     const measured = await measure(flood, options);
-    const task = await longestTask(flood, options);
+    const task = await measureLongestTask(flood, options);
     const figures: FloodFigures = { ...measured.figures, longestTaskMs: task.longestMs };
     report({
       bench: "floods",
@@ -89,46 +96,46 @@ export async function floodsBench(
       ratio: null,
       setting: settingOf(options, { keys: 100 }),
       flood: figures,
-      note: `${measured.note}; longest task by the wall clock ${task.wallMs.toFixed(1)} ms, over 10 ms ${task.overTen}`,
+      note: `${measured.note}; longest task by the wall clock ${task.wallMs.toFixed(1)} ms, ${task.overTen} tasks over 10 ms`,
     });
   }
 }
 
-/** One measurement, with the server's share of a core meanwhile, and the host's of all. */
+/** One measurement, with the server's CPU usage in cores and the machine's share of steal time. */
 interface Phase extends SteadyResult {
   readonly serverCores: number;
   readonly stolen: number;
 }
 
-type Child = (name: string, job: FloodJob | SteadyJob) => ChildProcess;
+type StartChild = (name: string, job: FloodJob | SteadyJob) => ChildProcess;
 
-/** A server for `flood`, with what it is asked for, and ended with whoever was started beside it. */
-async function staged<T>(
+/** Starts a server for `flood` and runs `act`. Then stops the server and all child processes. */
+async function withServer<T>(
   flood: Flood,
   probed: boolean,
-  act: (server: BenchServer, child: Child, ca: string | undefined) => Promise<T>,
+  act: (server: BenchServer, child: StartChild, ca: string | undefined) => Promise<T>,
 ): Promise<T> {
-  const certificate = flood.tls === true ? selfSigned() : undefined;
+  const certificate = flood.tls === true ? createSelfSignedCertificate() : undefined;
   const server = await startQuorate({
-    // What is written for watchers would otherwise be all that the memory shows.
+    // Keep the history short. Otherwise the background writes would dominate the memory figures.
     serveArguments: ["--history-keep", "2s", ...(certificate?.serveArguments ?? [])],
     tls: flood.tls,
     probed,
   });
   const children: ChildProcess[] = [];
-  const child: Child = (name, job) => {
+  const child: StartChild = (name, job) => {
     const path = join(import.meta.dirname, "clients", `${name}.js`);
     const started = fork(path, [JSON.stringify(job)], {
       stdio: ["ignore", "ignore", "inherit", "ipc"],
-      ...(name === "flood" ? LAST : {}),
+      ...(name === "flood" ? IDLE_PRIORITY : {}),
     });
     children.push(started);
     return started;
   };
   try {
     const { host, port } = server;
-    if (flood.beside !== undefined)
-      await heard(child("flood", { kind: flood.beside, host, port }), "established");
+    if (flood.background !== undefined)
+      await waitForMessage(child("flood", { kind: flood.background, host, port }), "established");
     return await act(server, child, certificate?.path);
   } finally {
     for (const each of children) each.kill("SIGKILL");
@@ -137,28 +144,34 @@ async function staged<T>(
   }
 }
 
-/** Begins `flood`; `during` runs in the phase of it that is measured. Resolves with its process, which goes on. */
-async function flooding<T>(
+/**
+ * Starts a flood and runs `during` in the phase to be measured. Returns the result and the flood's
+ * process, which is still running.
+ */
+async function runFlood<T>(
   { kind, phase }: Flood,
   { host, port }: BenchServer,
-  child: Child,
+  child: StartChild,
   { seconds }: BenchOptions,
-  during: (stay: () => Promise<unknown>) => Promise<T>,
+  during: (waitForEnd: () => Promise<unknown>) => Promise<T>,
 ): Promise<readonly [T, ChildProcess]> {
   const source = child("flood", { kind, host, port });
-  const stands = heard(source, "established");
-  await heard(source, "begun");
-  if (phase === "standing") await stands;
-  return [await during(() => (phase === "opening" ? stands : pause(seconds * 1_000))), source];
+  const established = waitForMessage(source, "established");
+  await waitForMessage(source, "begun");
+  if (phase === "standing") await established;
+  return [await during(() => (phase === "opening" ? established : pause(seconds * 1_000))), source];
 }
 
-/** The longest task of the server: what a flood does to others by the server's doing alone, whatever else the machine does. */
-async function longestTask(flood: Flood, options: BenchOptions): Promise<LongestTask> {
-  return await staged(flood, true, async (server, child) => {
-    const [found] = await flooding(flood, server, child, options, async (stay) => {
+/**
+ * Measures the server's longest event-loop task during a flood. Unlike latency, this does not
+ * depend on other load on the machine.
+ */
+async function measureLongestTask(flood: Flood, options: BenchOptions): Promise<LongestTask> {
+  return await withServer(flood, true, async (server, child) => {
+    const [found] = await runFlood(flood, server, child, options, async (waitForEnd) => {
       server.child.send("begin" satisfies ProbeRequest);
-      await stay();
-      return await endOfPhase(server);
+      await waitForEnd();
+      return await endPhase(server);
     });
     return found;
   });
@@ -168,12 +181,12 @@ async function measure(
   flood: Flood,
   options: BenchOptions,
 ): Promise<{ readonly figures: LatencyFigures; readonly note: string }> {
-  return await staged(flood, false, async (server, child, ca) => {
+  return await withServer(flood, false, async (server, child, ca) => {
     const { host, port, pid } = server;
     const scheme = flood.tls === true ? "quorates" : "quorate";
-    const honest = child("steady", { url: `${scheme}://${host}:${port}`, ca });
-    await heard(honest, "ready");
-    const first = [pid, honest.pid ?? 0].every(goesFirst);
+    const client = child("steady", { url: `${scheme}://${host}:${port}`, ca });
+    await waitForMessage(client, "ready");
+    const isPrioritized = [pid, client.pid ?? 0].every(raisePriority);
     await pause(REST_MS);
     const quiet: Phase[] = [];
     const flooded: Phase[] = [];
@@ -181,37 +194,40 @@ async function measure(
     let rssBefore = Number.NaN;
     let disturbed = 0;
     for (let round = 0; quiet.length < options.rounds; round++) {
-      const calm = await during(server, honest, () => pause(options.seconds * 1_000));
+      const baseline = await measureLatency(server, client, () => pause(options.seconds * 1_000));
       if (round === 0) rssBefore = residentBytes(pid);
-      const [found, source] = await flooding(flood, server, child, options, (stay) =>
-        during(server, honest, stay),
+      const [found, source] = await runFlood(flood, server, child, options, (waitForEnd) =>
+        measureLatency(server, client, waitForEnd),
       );
       resident.push(residentBytes(pid));
-      await ended(source);
+      await killAndWait(source);
       await pause(REST_MS);
       if (round < WARM_UP_ROUNDS) continue;
-      const isCalm = Math.max(calm.stolen, found.stolen) <= STOLEN_MAX;
-      if (!isCalm && disturbed++ < AGAIN_MAX * options.rounds) continue;
-      quiet.push(calm);
+      const isUndisturbed = Math.max(baseline.stolen, found.stolen) <= STOLEN_MAX;
+      if (!isUndisturbed && disturbed++ < RETRIES_MAX * options.rounds) continue;
+      quiet.push(baseline);
       flooded.push(found);
     }
-    const { figures, note } = summary(quiet, flooded, rssBefore, resident);
+    const { figures, note } = summarize(quiet, flooded, rssBefore, resident);
     const how = [
-      first ? "server and honest client go first" : "server and honest client do not go first",
-      "execPath" in LAST ? "the flood last" : "the flood not last",
+      isPrioritized ? "server and client at high priority" : "server and client at normal priority",
+      "execPath" in IDLE_PRIORITY ? "flood at idle priority" : "flood at normal priority",
     ].join(", ");
-    return { figures, note: `${note}; ${disturbed} rounds in which the host took cores; ${how}` };
+    return { figures, note: `${note}; ${disturbed} rounds disturbed by CPU steal; ${how}` };
   });
 }
 
-/** How a process is started that runs when no other would. */
-const LAST: ForkOptions =
+/** Fork options that run a process at idle priority, if `chrt` is available. */
+const IDLE_PRIORITY: ForkOptions =
   spawnSync("chrt", ["--idle", "0", "true"]).status === 0
     ? { execPath: "chrt", execArgv: ["--idle", "0", process.execPath] }
     : {};
 
-/** Whether process `pid` now goes before others, with the threads that collect for it and write. */
-function goesFirst(pid: number): boolean {
+/**
+ * Raises the priority of all threads of `pid`, including GC and I/O threads. Returns false if that
+ * fails.
+ */
+function raisePriority(pid: number): boolean {
   try {
     for (const thread of readdirSync(`/proc/${pid}/task`))
       setPriority(Number(thread), constants.priority.PRIORITY_HIGH);
@@ -221,7 +237,7 @@ function goesFirst(pid: number): boolean {
   }
 }
 
-function summary(
+function summarize(
   quiet: readonly Phase[],
   flooded: readonly Phase[],
   rssBefore: number,
@@ -253,39 +269,41 @@ function summary(
   return { figures, note };
 }
 
-/** The latencies of the puts that are begun while `stay` lasts. */
-async function during(
+/** Measures the latency of the puts that start before `waitForEnd` resolves. */
+async function measureLatency(
   server: BenchServer,
-  honest: ChildProcess,
-  stay: () => Promise<unknown>,
+  client: ChildProcess,
+  waitForEnd: () => Promise<unknown>,
 ): Promise<Phase> {
   const began = performance.now();
   const cpu = cpuMs(server.pid);
   const taken = stolenMs();
-  honest.send("begin" satisfies SteadyOrder);
-  await stay();
+  client.send("begin" satisfies SteadyCommand);
+  await waitForEnd();
   const tookMs = performance.now() - began;
   const serverCores = (cpuMs(server.pid) - cpu) / tookMs;
   const stolen = (stolenMs() - taken) / (tookMs * availableParallelism());
-  const answer = new Promise<SteadyResult>((resolve) => honest.once("message", resolve));
-  honest.send("end" satisfies SteadyOrder);
-  return { ...(await answer), serverCores, stolen };
+  const reply = new Promise<SteadyResult>((resolve) => client.once("message", resolve));
+  client.send("end" satisfies SteadyCommand);
+  return { ...(await reply), serverCores, stolen };
 }
 
-/** Resolves when `child` says `word`; rejects if it ends instead. */
-function heard(child: ChildProcess, word: FloodState | "ready"): Promise<void> {
+/** Resolves when `child` sends `expected`. Rejects if the child exits first. */
+function waitForMessage(child: ChildProcess, expected: FloodState | "ready"): Promise<void> {
   return new Promise((resolve, reject) => {
-    const listen = (said: unknown): void => {
-      if (said !== word) return;
+    const listen = (message: unknown): void => {
+      if (message !== expected) return;
       child.off("message", listen);
       resolve();
     };
     child.on("message", listen);
-    child.once("exit", (code) => reject(new Error(`a client ended with ${code} before ${word}`)));
+    child.once("exit", (code) =>
+      reject(new Error(`a client exited with code ${code} before sending "${expected}"`)),
+    );
   });
 }
 
-async function ended(child: ChildProcess): Promise<void> {
+async function killAndWait(child: ChildProcess): Promise<void> {
   const gone = new Promise((resolve) => child.once("exit", resolve));
   child.kill("SIGKILL");
   await gone;
@@ -297,8 +315,7 @@ interface Certificate {
   remove(): void;
 }
 
-/** A certificate that is its own authority. */
-function selfSigned(): Certificate {
+function createSelfSignedCertificate(): Certificate {
   const directory = scratchDirectory("certificate");
   const [path, key] = [join(directory, "server.pem"), join(directory, "server.key")];
   const how = ["-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"];

@@ -1,16 +1,19 @@
 /**
- * The peer of the benchmark `inventory`: holds and confirmations in PostgreSQL, in two styles. Most applications send the statements of
- * a transaction one by one. A stored function is faster, because it holds no lock across a round trip.
- * It has the limit per customer, the deadline with its index, and the idempotency key. No hold expires during the benchmark.
+ * The peer of the `inventory` benchmark: holds and confirmations in PostgreSQL, in two styles. Most
+ * applications send the statements of a transaction one by one. A stored function is faster,
+ * because it holds no lock across a round trip.
+ *
+ * Both styles implement the limit per customer, the indexed deadline and the idempotency key. No
+ * hold expires during the benchmark.
  */
 import pg from "pg";
 
 export type Wanted = readonly string[] | number;
 
 export interface Shop {
-  /** Begins a new concert. */
+  /** Starts the sale of a new concert. */
   open(stock: Wanted): Promise<void>;
-  /** Holds and confirms. False if it was refused. */
+  /** Places a hold and confirms it. Returns false if either step is refused. */
   buy(customer: string, wanted: Wanted): Promise<boolean>;
   sold(): Promise<number>;
   close(): Promise<void>;
@@ -48,7 +51,7 @@ begin
   return made;
 end $$`;
 
-/** All are prepared. */
+/** These all run as prepared statements. */
 const STATEMENTS = {
   hold: "select hold($1, $2, $3, $4)",
   customer:
@@ -68,7 +71,7 @@ const STATEMENTS = {
 const RAISED = "P0001";
 
 export const STYLES: Readonly<Record<string, Hold>> = {
-  "a transaction of the application": holdByStatements,
+  "an application transaction": holdByStatements,
   "a stored function": holdByFunction,
 };
 
@@ -79,11 +82,11 @@ interface Order {
   readonly named: boolean;
 }
 
-/** Returns the id of the hold, or nothing if it is refused. */
+/** Returns the id of the hold, or `undefined` if the hold is refused. */
 type Hold = (pool: pg.Pool, order: Order) => Promise<unknown>;
 
 export function sqlShop(connectionString: string, connections: number, hold: Hold): Shop {
-  // Otherwise PostgreSQL plans the statements with arrays anew for each call.
+  // Without these options, PostgreSQL replans statements with array parameters on every call.
   const options = "-c plan_cache_mode=force_generic_plan -c enable_seqscan=off -c jit=off";
   const pool = new pg.Pool({ connectionString, max: connections, idleTimeoutMillis: 0, options });
   // The server may stop while connections are still closing.
@@ -105,10 +108,10 @@ export function sqlShop(connectionString: string, connections: number, hold: Hol
       const id = await hold(pool, { customer, quantity, chosen, named });
       return (
         id !== undefined &&
-        (await column(pool, "confirm", id, `payment of ${customer}`)).length === 1
+        (await queryColumn(pool, "confirm", id, `payment of ${customer}`)).length === 1
       );
     },
-    sold: async () => Number((await column(pool, "sold"))[0]),
+    sold: async () => Number((await queryColumn(pool, "sold"))[0]),
     close: () => pool.end(),
   };
 }
@@ -118,7 +121,7 @@ async function holdByFunction(
   { customer, quantity, chosen, named }: Order,
 ): Promise<unknown> {
   try {
-    return (await column(pool, "hold", customer, quantity, chosen, named))[0];
+    return (await queryColumn(pool, "hold", customer, quantity, chosen, named))[0];
   } catch (error) {
     if (error instanceof pg.DatabaseError && error.code === RAISED) return undefined;
     throw error;
@@ -133,14 +136,14 @@ async function holdByStatements(
   const tx = await pool.connect();
   try {
     await tx.query("begin");
-    const [has] = await column(tx, "customer", customer, quantity);
+    const [has] = await queryColumn(tx, "customer", customer, quantity);
     const units = named
-      ? await column(tx, chosen === null ? "best" : "chosen", id, chosen ?? quantity)
+      ? await queryColumn(tx, chosen === null ? "best" : "chosen", id, chosen ?? quantity)
       : [];
-    await column(tx, "record", id, customer, units, quantity);
+    await queryColumn(tx, "record", id, customer, units, quantity);
     const isTaken = named
       ? units.length === quantity
-      : (await column(tx, "count", quantity)).length === 1;
+      : (await queryColumn(tx, "count", quantity)).length === 1;
     const ok = isTaken && Number(has) <= PER_CUSTOMER;
     await tx.query(ok ? "commit" : "rollback");
     return ok ? id : undefined;
@@ -149,7 +152,7 @@ async function holdByStatements(
   }
 }
 
-async function column(
+async function queryColumn(
   on: pg.Pool | pg.PoolClient,
   name: keyof typeof STATEMENTS,
   ...values: unknown[]

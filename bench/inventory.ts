@@ -1,10 +1,11 @@
 /**
- * `inventory`: 64 buyers sell out one concert, beside the same logic in PostgreSQL. A sale is a hold of two seats and its
- * confirmation. Both sides flush before they reply. The sides take turns; the first round warms them up and is not counted.
+ * The `inventory` benchmark: 64 buyers sell out one concert, on Quorate and with the same logic in
+ * PostgreSQL. A sale holds two seats and confirms the hold. Both sides flush before they reply. The
+ * sides alternate, and the first round is an uncounted warm-up.
  */
 import { connect, define } from "../src/sdk/index.ts";
 import { postgresMissing, startPostgres } from "../test/backends/postgres/postgres-process.ts";
-import { refuse } from "../tools/script.ts";
+import { exitWithError } from "../tools/script.ts";
 import { median } from "./drivers.ts";
 import { progress } from "./figures.ts";
 import type { Shop, Wanted } from "./inventory-sql.ts";
@@ -15,16 +16,16 @@ import { startQuorate } from "./servers.ts";
 import { settingOf } from "./setting.ts";
 
 const BUYERS = 64;
-/** A round has this many sales for each of `--seconds`. */
+/** The number of sales in a round is this value times `--seconds`. */
 const SALES_PER_SECOND = 400;
-/** PostgreSQL is measured with each of these pools, and its best counts. */
+/** PostgreSQL is measured with each of these pool sizes, and the best result counts. */
 const CONNECTIONS = [8, 32];
 
 export async function inventoryBench(
   options: BenchOptions,
   report: (row: Row) => void,
 ): Promise<void> {
-  if (postgresMissing !== false) refuse(`${postgresMissing}: apt-get install postgresql`);
+  if (postgresMissing !== false) exitWithError(`${postgresMissing}: apt-get install postgresql`);
   const sales = options.seconds * SALES_PER_SECOND;
   const seats = Array.from({ length: 2 * sales }, (_, at) => `S${String(at).padStart(6, "0")}`);
   const loads = [
@@ -71,7 +72,7 @@ export async function inventoryBench(
   }
 }
 
-/** Returns sales per second. Throws unless the shop's books show these sales. */
+/** Returns sales per second. Throws if the shop's own count of sold seats disagrees. */
 async function sellOut(
   shop: Shop,
   sales: number,
@@ -87,7 +88,7 @@ async function sellOut(
   const perSecond = (sold * 1_000) / (performance.now() - started);
   // With SKIP LOCKED the last buyers can each lock one seat, and all be refused.
   if (sold < sales - BUYERS || (await shop.sold()) !== 2 * sold)
-    throw new Error(`${sold} of ${sales} sales succeeded, or the books differ`);
+    throw new Error(`too few sales succeeded (${sold} of ${sales}), or the shop's count differs`);
   return perSecond;
 }
 

@@ -1,20 +1,23 @@
-/** The long work of a server with a large keyspace, phase by phase, each with the puts of another client meanwhile. */
+/**
+ * Measures long-running operations on a large keyspace, one phase at a time, while another client
+ * sends puts.
+ */
 import { readdirSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
 import { runClient } from "./drivers.ts";
 import type { ReportFigure } from "./figures.ts";
-import { progress, taskFigure } from "./figures.ts";
+import { progress, reportLongestTask } from "./figures.ts";
 import type { BenchOptions } from "./options.ts";
 import type { Phase } from "./probed.ts";
-import { memoryOf, phase } from "./probed.ts";
+import { memoryOf, measurePhase } from "./probed.ts";
 import { residentBytes } from "./process-usage.ts";
 import type { BenchServer } from "./servers.ts";
 
-/** Keys of the lease that is revoked. */
+/** The number of keys attached to the lease that is revoked. */
 const LEASED = 100_000;
 const SHAPE = { inFlight: 1, warmUpS: 0, seconds: 1 };
 
-export async function longWork(
+export async function measureLongOperations(
   server: BenchServer,
   options: BenchOptions,
   figure: ReportFigure,
@@ -30,16 +33,16 @@ export async function longWork(
   const run = async (what: string, work: () => Promise<number>): Promise<void> => {
     progress(what);
     operations = 0;
-    const found = await phase(server, work);
+    const found = await measurePhase(server, work);
     const number = operations > 1 ? ` for ${operations} keys or changes` : "";
-    taskFigure(figure, what, found, `${number}${othersNote(found)}`);
+    reportLongestTask(figure, what, found, `${number}${othersNote(found)}`);
   };
   const memory = async (when: string, limit?: number): Promise<void> => {
     const { heapBytes, externalBytes } = await memoryOf(server);
-    // The system gets pages back a little later.
+    // Freed pages return to the operating system after a short delay.
     await pause(1_000);
     const mebibytes = (residentBytes(server.pid) / 2 ** 20).toFixed(0);
-    const note = `heap and buffers after a collection; resident ${mebibytes} MiB`;
+    const note = `heap and buffers after garbage collection; resident ${mebibytes} MiB`;
     figure(`heap per key ${when}`, "bytes", (heapBytes + externalBytes) / all, { limit, note });
   };
   await run("rewriting every key", () => client(`fill:${all}`));
@@ -47,18 +50,23 @@ export async function longWork(
   await run("counting", () => client("count"));
   await run("reading a past revision in pages", () => client("pages"));
   await run("letting a watch catch up", () => client("watch"));
-  await run("snapshotting under load", () => snapshotted(server, () => client(`fill:${all}`)));
+  await run("snapshotting under load", () =>
+    writeUntilSnapshot(server, () => client(`fill:${all}`)),
+  );
   await run("compacting", () => client("compact"));
   await memory("after compaction", 1_024);
   await run("attaching keys to a lease", () => client(`attach:${leased}`));
   await run("revoking that lease", () => client("revoke"));
   await run("deleting a prefix", () => client(`delete:${all}`));
-  await run("compacting what was deleted", () => client("compact"));
-  await memory("after deleting all");
+  await run("compacting the deleted keys", () => client("compact"));
+  await memory("after deleting all keys");
 }
 
-/** Writes until a snapshot has come: its name changes. */
-async function snapshotted(server: BenchServer, write: () => Promise<number>): Promise<number> {
+/** Writes until a new snapshot file appears. Returns the time spent writing, in ms. */
+async function writeUntilSnapshot(
+  server: BenchServer,
+  write: () => Promise<number>,
+): Promise<number> {
   const names = (): string =>
     readdirSync(server.directory)
       .filter((name) => name.endsWith(".snap"))

@@ -1,16 +1,20 @@
 /**
- * A large keyspace, end to end through server processes on disk: what becomes of throughput, how long opening takes
- * after kill -9 and after a clean stop, what a key costs in memory, and the longest task of the event loop while the
- * server opens, hashes, reads, lets a watch catch up, writes a snapshot, compacts, ends a lease, deletes and closes.
+ * Benchmarks a large keyspace end to end, with server processes that write to disk.
+ *
+ * It measures:
+ * - throughput
+ * - the time to open the data after kill -9 and after a clean stop
+ * - memory per key
+ * - the longest event-loop task during startup, shutdown and each phase in `keys-phases.ts`
  */
 import { readdirSync, rmSync } from "node:fs";
 import { median, runClient } from "./drivers.ts";
 import type { ReportFigure } from "./figures.ts";
-import { progress, taskFigure } from "./figures.ts";
-import { longWork } from "./keys-phases.ts";
+import { progress, reportLongestTask } from "./figures.ts";
+import { measureLongOperations } from "./keys-phases.ts";
 import { SMALL_VALUE } from "./large-keyspace.ts";
 import type { BenchOptions } from "./options.ts";
-import { endOfPhase, memoryOf, stopPhase } from "./probed.ts";
+import { endPhase, memoryOf, measureShutdown } from "./probed.ts";
 import { cpuMs, mainThreadMs, residentBytes } from "./process-usage.ts";
 import type { Row } from "./rows.ts";
 import type { BenchServer } from "./servers.ts";
@@ -19,10 +23,15 @@ import { settingOf } from "./setting.ts";
 
 const FEW = 10_000;
 const IN_FLIGHT = 256;
-/** Segments of a log that is about to be covered by a snapshot: the most that a start has to replay. */
+/**
+ * The number of log segments just before a snapshot. This is the most that a restart must replay.
+ */
 const SEGMENTS_BEFORE_SNAPSHOT = 15;
-/** Seconds of puts until it must be there: a slow machine goes on with a shorter log, and the row says so. */
-const FILLINGS_MAX = 90;
+/**
+ * The maximum time spent filling the log. A slow machine continues with a shorter log, and the
+ * result row shows its length.
+ */
+const FILL_SECONDS_MAX = 90;
 export async function keysBench(options: BenchOptions, report: (row: Row) => void): Promise<void> {
   const directory = scratchDirectory("keys");
   const setting = settingOf(options, { keys: options.keys, valueBytes: SMALL_VALUE.length });
@@ -33,32 +42,35 @@ export async function keysBench(options: BenchOptions, report: (row: Row) => voi
       ...own,
     });
   try {
-    await throughput(directory, options, figure);
-    await openings(directory, options, figure);
+    await measureThroughput(directory, options, figure);
+    await measureStartups(directory, options, figure);
     const server = await startQuorate({ directory, probed: true });
-    await longWork(server, options, figure);
-    taskFigure(figure, "closing an emptied server", await stopPhase(server));
+    await measureLongOperations(server, options, figure);
+    reportLongestTask(figure, "closing an emptied server", await measureShutdown(server));
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
 }
 
-/** One round of puts, or the medians of many. */
-interface Spread {
+/** The result of one round of puts, or the medians of several rounds. */
+interface PutResult {
   readonly perSecond: number;
-  /** Of the server, for one put. */
+  /** The server's CPU time per put. */
   readonly cpuUs: number;
 }
 
-function mediansOf(rounds: readonly Spread[]): Spread {
+function mediansOf(rounds: readonly PutResult[]): PutResult {
   return {
     perSecond: median(rounds.map((each) => each.perSecond)),
     cpuUs: median(rounds.map((each) => each.cpuUs)),
   };
 }
 
-/** Puts per second on few keys and on all, two servers in turn. Leaves all with a log just short of a snapshot. */
-async function throughput(
+/**
+ * Compares puts per second on a small and a large keyspace, alternating between two servers. Leaves
+ * the large keyspace in `directory`, with a log that is almost due for a snapshot.
+ */
+async function measureThroughput(
   directory: string,
   options: BenchOptions,
   figure: ReportFigure,
@@ -66,7 +78,7 @@ async function throughput(
   const few = await startQuorate();
   const many = await startQuorate({ directory });
   const shape = { inFlight: IN_FLIGHT, warmUpS: 1, seconds: options.seconds };
-  const spread = async (server: BenchServer, keys: number, seconds: number): Promise<Spread> => {
+  const spread = async (server: BenchServer, keys: number, seconds: number): Promise<PutResult> => {
     const before = cpuMs(server.pid);
     const load = { ...shape, warmUpS: 0, seconds };
     const { operations, perSecond } = await runClient("keys", server, `spread:${keys}`, load);
@@ -74,11 +86,11 @@ async function throughput(
   };
   try {
     progress(`writing ${FEW} keys to one server, ${options.keys} to another`);
-    // As many writes to both: neither server is warmer than the other.
+    // Both servers get the same number of writes, so that they are equally warmed up.
     await runClient("keys", few, `fill:${options.keys}:${FEW}`, shape);
     const filled = await runClient("keys", many, `fill:${options.keys}`, shape);
     figure("writing the keys, 64 in a transaction", "keys/s", filled.perSecond);
-    const found: { readonly few: Spread[]; readonly many: Spread[] } = { few: [], many: [] };
+    const found: { readonly few: PutResult[]; readonly many: PutResult[] } = { few: [], many: [] };
     for (let round = 0; round <= options.rounds; round++) {
       progress(`puts, round ${round} of ${options.rounds}${round === 0 ? " (not counted)" : ""}`);
       const a = await spread(few, FEW, options.seconds);
@@ -92,10 +104,10 @@ async function throughput(
     const peer = { peer: a.perSecond, peerName: `${FEW} keys`, ratio: b.perSecond / a.perSecond };
     figure("puts", "puts/s", b.perSecond, { ...peer, limit: a.perSecond * 0.6, note });
     progress("filling the log until just before a snapshot");
-    // Overwritten in transactions, the keys would be in fewer entries than clients make of them.
+    // Use single puts, as clients do. Transactions would fill the log with fewer, larger entries.
     for (
       let more = 0;
-      more < FILLINGS_MAX && segments(directory) < SEGMENTS_BEFORE_SNAPSHOT;
+      more < FILL_SECONDS_MAX && countSegments(directory) < SEGMENTS_BEFORE_SNAPSHOT;
       more++
     )
       await spread(many, options.keys, 1);
@@ -105,45 +117,50 @@ async function throughput(
   }
 }
 
-function segments(directory: string): number {
+function countSegments(directory: string): number {
   return readdirSync(directory).filter((name) => name.endsWith(".seg")).length;
 }
 
-/** Opens after kill -9, twice, and after a clean stop, twice: for the time without the probe, for the task with it. */
-async function openings(
+/**
+ * Measures startup after kill -9 and after a clean stop. Each case runs twice: without the probe to
+ * measure the time, and with the probe to find the longest task.
+ */
+async function measureStartups(
   directory: string,
   options: BenchOptions,
   figure: ReportFigure,
 ): Promise<void> {
-  const logged = segments(directory);
+  const logged = countSegments(directory);
   progress("opening after kill -9");
-  const killed = await opened(directory);
-  const note = `${logged} log segments of 16 MiB; ${openedNote(killed.server)}`;
+  const killed = await timeStartup(directory);
+  const note = `${logged} log segments of 16 MiB; ${startupNote(killed.server)}`;
   figure("open after kill -9", "ms", killed.ms, { limit: 6_000, note });
   await killed.server.stop("SIGKILL");
-  const again = await opened(directory, true);
-  taskFigure(figure, "opening after kill -9", {
-    ...(await endOfPhase(again.server)),
+  const again = await timeStartup(directory, true);
+  reportLongestTask(figure, "opening after kill -9", {
+    ...(await endPhase(again.server)),
     tookMs: again.ms,
   });
   const { heapBytes, externalBytes } = await memoryOf(again.server);
   figure("heap per key, with history", "bytes", (heapBytes + externalBytes) / options.keys);
-  taskFigure(figure, "snapshotting (clean stop)", await stopPhase(again.server));
+  reportLongestTask(figure, "snapshotting (clean stop)", await measureShutdown(again.server));
   progress("opening after a clean stop");
-  const clean = await opened(directory);
-  const own = { limit: 3_000, note: openedNote(clean.server) };
+  const clean = await timeStartup(directory);
+  const own = { limit: 3_000, note: startupNote(clean.server) };
   figure("open after a clean stop", "ms", clean.ms, own);
   await clean.server.stop();
-  const last = await opened(directory, true);
-  taskFigure(figure, "opening after a clean stop", {
-    ...(await endOfPhase(last.server)),
+  const last = await timeStartup(directory, true);
+  reportLongestTask(figure, "opening after a clean stop", {
+    ...(await endPhase(last.server)),
     tookMs: last.ms,
   });
   await last.server.stop();
 }
 
-/** Starts a server on the data and waits until it is ready: Node's own start is part of the time. */
-async function opened(
+/**
+ * Starts a server on `directory` and measures the time until it is ready, including Node's startup.
+ */
+async function timeStartup(
   directory: string,
   probed = false,
 ): Promise<{ readonly server: BenchServer; readonly ms: number }> {
@@ -152,8 +169,8 @@ async function opened(
   return { server, ms: performance.now() - started };
 }
 
-function openedNote({ pid }: BenchServer): string {
+function startupNote({ pid }: BenchServer): string {
   const mebibytes = (residentBytes(pid) / 2 ** 20).toFixed(0);
-  const ran = `the main thread ran ${mainThreadMs(pid).toFixed(0)} ms of it`;
+  const ran = `CPU of the main thread ${mainThreadMs(pid).toFixed(0)} ms`;
   return `${ran}, all threads ${cpuMs(pid).toFixed(0)} ms; then resident ${mebibytes} MiB`;
 }

@@ -1,9 +1,9 @@
-/** The keys of the large keyspace: short names in order, small values. */
+/** The data of the large keyspace: short, sequential keys with small values. */
 import type { Bytes } from "../src/base/bytes.ts";
 
 export const SMALL_VALUE: Bytes = "v".repeat(64) as Bytes;
 
-/** What every key begins with, and the end of their range. */
+/** All keys are in the range from `PREFIX` to `END`. */
 export const PREFIX: Bytes = "keys/" as Bytes;
 export const END: Bytes = "keys0" as Bytes;
 

@@ -1,7 +1,12 @@
 /**
- * The benchmarks that put load on a server: `put` (durable), `get` (linearizable), `lock` (acquire and release), through
- * the SDK on our side; `etcd-put`, `etcd-range` and `etcd-lock`, through etcd's interface by the same driver on both;
- * `watch-fanout`, one change to many watchers; `cluster-put` and `cluster-etcd-put`, the puts on three members each.
+ * The benchmarks that put load on a server.
+ *
+ * - `put` (durable), `get` (linearizable) and `lock` (acquire and release) call Quorate through the
+ *   SDK.
+ * - `etcd-put`, `etcd-range` and `etcd-lock` call both servers through the etcd API, with the same
+ *   driver.
+ * - `watch-fanout` delivers each change to many watchers.
+ * - `cluster-put` and `cluster-etcd-put` send puts to three-member clusters.
  */
 import { startCluster } from "./cluster-servers.ts";
 import type { Contestant, Labels } from "./compare.ts";
@@ -19,7 +24,7 @@ import { KEY, VALUE } from "./workload.ts";
 
 export type LoadBench = "put" | "get" | "lock" | "fanout";
 
-/** How the peer is driven, best driver first. */
+/** The peer's drivers for each benchmark, fastest first. */
 const DRIVERS: Readonly<Record<LoadBench, readonly string[]>> = {
   put: ["h2load", "grpc-js"],
   get: ["h2load", "grpc-js"],
@@ -28,9 +33,9 @@ const DRIVERS: Readonly<Record<LoadBench, readonly string[]>> = {
 };
 
 const NOTES: Readonly<Record<string, string>> = {
-  "grpc-js": "client-bound: the peer's driver is the limit, not the peer",
+  "grpc-js": "client-bound: the driver is the bottleneck, not the server",
   http2:
-    "h2load sends one body only, so the driver is Node's HTTP/2 client with prepared bodies, which can be the limit",
+    "h2load can send only one body, so the driver is Node's HTTP/2 client, which may be the bottleneck",
 };
 
 function peerOf(bench: LoadBench, driver: string, server: BenchServer): Contestant {
@@ -47,82 +52,82 @@ function peerOf(bench: LoadBench, driver: string, server: BenchServer): Contesta
   };
 }
 
-/** Where both sides run. */
-interface Ground {
+/** Starts each side as a single server or as a cluster. */
+interface Topology {
   readonly prefix: string;
   readonly ours: () => Promise<BenchServer>;
   readonly peer: () => Promise<BenchServer>;
   readonly note?: string | undefined;
 }
 
-const ONE: Ground = { prefix: "", ours: startQuorate, peer: startEtcd };
+const SINGLE_SERVER: Topology = { prefix: "", ours: startQuorate, peer: startEtcd };
 
-/** Three members of each on one machine, driven at the leader. */
-export const CLUSTER: Ground = {
+/** Each side has three members on this machine. The load goes to the leader. */
+export const CLUSTER: Topology = {
   prefix: "cluster-",
   ours: () => startCluster("quorate"),
   peer: () => startCluster("etcd"),
   note: "three members of each side on this machine; flushes and server CPU are the leader's",
 };
 
-/** Through the SDK on our side. */
+/** Runs a benchmark that calls Quorate through the SDK. */
 export async function loadBench(
   bench: LoadBench,
   options: BenchOptions,
   report: (row: Row) => void,
-  ground: Ground = ONE,
+  topology: Topology = SINGLE_SERVER,
 ): Promise<void> {
-  await against(options, report, bench, ground, (driver) => ({
+  await compareWithEtcd(options, report, bench, topology, (driver) => ({
     name: bench === "fanout" ? "watch-fanout" : bench,
     driver: `native-vs-${driver}`,
     ours: (server) => ({ server, run: (shape) => runClient("native", server, bench, shape) }),
   }));
 }
 
-/** Through etcd's interface, by the same driver on both sides. */
-export async function faceBench(
+/** Runs a benchmark that calls both sides through the etcd API, with the same driver. */
+export async function etcdApiBench(
   bench: LoadBench,
   options: BenchOptions,
   report: (row: Row) => void,
-  ground: Ground = ONE,
+  topology: Topology = SINGLE_SERVER,
 ): Promise<void> {
-  await against(options, report, bench, ground, (driver) => ({
+  await compareWithEtcd(options, report, bench, topology, (driver) => ({
     name: bench === "fanout" ? "watch-fanout" : `etcd-${bench === "get" ? "range" : bench}`,
     driver,
     ours: (server) => peerOf(bench, driver, server),
   }));
 }
 
-/** How our side takes part against one driver of the peer. */
-interface Ours {
+/** Quorate's side of a comparison with one of the peer's drivers. */
+interface QuorateSide {
   readonly name: string;
   readonly driver: string;
   readonly ours: (server: BenchServer) => Contestant;
 }
 
-async function against(
+async function compareWithEtcd(
   options: BenchOptions,
   report: (row: Row) => void,
   bench: LoadBench,
-  ground: Ground,
-  part: (driver: string) => Ours,
+  topology: Topology,
+  sideFor: (driver: string) => QuorateSide,
 ): Promise<void> {
   const drivers = DRIVERS[bench].filter(
     (driver) => options.driver === undefined || driver === options.driver,
   );
   requirePrograms(drivers.includes("h2load") ? ["etcd", "h2load"] : ["etcd"]);
   const version = etcdVersion();
-  const ours = await ground.ours();
-  const peer = await ground.peer();
+  const ours = await topology.ours();
+  const peer = await topology.peer();
   try {
     for (const driver of drivers) {
-      const { name, driver: label, ours: contestant } = part(driver);
+      const { name, driver: label, ours: contestant } = sideFor(driver);
       const labels: Labels = {
-        bench: `${ground.prefix}${name}`,
+        bench: `${topology.prefix}${name}`,
         driver: label,
         peerName: `etcd ${version}`,
         setting: settingOf(options, { keys: bench === "lock" ? 0 : 1 }),
-        note: ground.note ?? NOTES[driver],
+        note: topology.note ?? NOTES[driver],
       };
       for (const inFlight of options.inFlight) {
         const shape = { inFlight, warmUpS: 1, seconds: options.seconds };

@@ -1,28 +1,32 @@
 /**
- * Loaded into a server under test (`node --expose-gc --import`): measures the longest task of its event loop, as the
- * longest time between two turns, and its memory after a collection.
+ * A probe that is loaded into a server under test with `node --expose-gc --import`. It measures the
+ * longest task (the longest gap between two event-loop turns) and the memory in use after garbage
+ * collection (GC).
  *
- * A task counts without garbage collection and without waiting for a core (Linux's schedstat: other programs share the
- * machine). Collections are seen by a sampling profiler, because their incremental steps are reported nowhere else. What
- * a task took is the less of two: the time that its thread ran, by the share of its samples that are not collection;
- * and the wall clock's time less what the samples say was collection, or less the waiting, whichever is more.
- * It watches whenever it is told to; what it was watching when the process ends goes to the file that PROBE_FILE names.
+ * A task's duration excludes GC and time spent waiting for a core. The waiting time comes from
+ * Linux's schedstat. GC time comes from a sampling profiler, because nothing else reports
+ * incremental GC steps. The duration is the smaller of two estimates:
+ * - the thread's CPU time, multiplied by the share of samples outside GC
+ * - the wall-clock time, minus the larger of GC time and waiting time
+ *
+ * The parent process starts and ends each measurement. If the process exits during a measurement,
+ * the result is written to the file named by PROBE_FILE.
  */
 import { openSync, readSync, writeFileSync } from "node:fs";
 import type { Profiler } from "node:inspector";
 import { Session } from "node:inspector";
 
-/** What the parent process sends. */
+/** A message from the parent process. */
 export type ProbeRequest = "begin" | "end" | "memory";
 
-/** The longest task of a phase, ms. */
+/** The longest event-loop task of a phase. */
 export interface LongestTask {
-  /** Less collections and waiting for a core. */
+  /** Excludes garbage collection and time spent waiting for a core. */
   readonly longestMs: number;
   readonly wallMs: number;
-  /** Tasks longer than 10 ms, measured as `longestMs`. */
+  /** The number of tasks longer than 10 ms, measured in the same way as `longestMs`. */
   readonly overTen: number;
-  /** Share of the thread's samples that are collection. */
+  /** The share of profiler samples that were taken during garbage collection. */
   readonly collecting: number;
 }
 
@@ -37,38 +41,38 @@ interface Gap {
   readonly end: number;
   readonly thread: ThreadTime;
 }
-/** The main thread since its start, ms; what is not known bounds nothing. */
+/** The main thread's times in ms. Without schedstat, `ran` is Infinity and `waited` is 0. */
 interface ThreadTime {
   readonly ran: number;
-  /** Could have run and had no core. */
+  /** The time that the thread was runnable but had no core. */
   readonly waited: number;
 }
-/** What the profiler saw, by the clock of `performance.now()`. */
+/** A profiler sample. `at` uses the clock of `performance.now()`. */
 interface Sample {
   readonly at: number;
   readonly ms: number;
   readonly collection: boolean;
 }
 
-/** Between two turns of an idle loop. */
+/** The interval between two turns of an idle event loop. */
 const TURN_MS = 1;
-/** Turns shorter than this are not kept. */
+/** Shorter gaps between turns are not recorded. */
 const GAP_MS = 3;
 const SAMPLE_US = 1_000;
 
 let gaps: Gap[] = [];
-let watching = false;
+let isMeasuring = false;
 let last = 0;
 let lastThread: ThreadTime = { ran: 0, waited: 0 };
 let timer: NodeJS.Timeout | undefined;
-const schedstat = opened("/proc/self/schedstat");
+const schedstat = tryOpen("/proc/self/schedstat");
 const stat = Buffer.alloc(96);
 const session = new Session();
 session.connect();
 session.post("Profiler.enable");
 session.post("Profiler.setSamplingInterval", { interval: SAMPLE_US });
 
-function opened(path: string): number | undefined {
+function tryOpen(path: string): number | undefined {
   try {
     return openSync(path, "r");
   } catch {
@@ -83,7 +87,7 @@ function threadTime(): ThreadTime {
   return { ran: Number(ran) / 1e6, waited: Number(waited) / 1e6 };
 }
 
-function turn(): void {
+function recordTurn(): void {
   const now = performance.now();
   const thread = threadTime();
   const { ran, waited } = lastThread;
@@ -97,16 +101,19 @@ function turn(): void {
 }
 
 function begin(): void {
-  if (watching) stopProfile();
+  if (isMeasuring) stopProfile();
   session.post("Profiler.start");
   gaps = [];
-  watching = true;
+  isMeasuring = true;
   last = performance.now();
   lastThread = threadTime();
-  timer ??= setInterval(turn, TURN_MS).unref();
+  timer ??= setInterval(recordTurn, TURN_MS).unref();
 }
 
-/** Answered before `post` returns: the session is of this thread. */
+/**
+ * Stops the profiler and returns its samples. The callback runs synchronously, because the
+ * inspector session is on this thread.
+ */
 function stopProfile(): readonly Sample[] {
   let found: Profiler.Profile | undefined;
   session.post("Profiler.stop", (_error, { profile }) => {
@@ -127,8 +134,8 @@ function stopProfile(): readonly Sample[] {
 }
 
 function end(): LongestTask {
-  watching = false;
-  turn();
+  isMeasuring = false;
+  recordTurn();
   clearInterval(timer);
   timer = undefined;
   const samples = stopProfile();
@@ -160,7 +167,7 @@ function longest(lengths: readonly number[]): number {
   return lengths.reduce((most, each) => Math.max(most, each), 0);
 }
 
-function memory(): ProbeMemory {
+function measureMemory(): ProbeMemory {
   globalThis.gc?.();
   const { heapUsed, external } = process.memoryUsage();
   return { heapBytes: heapUsed, externalBytes: external };
@@ -168,10 +175,10 @@ function memory(): ProbeMemory {
 
 process.on("message", (request: ProbeRequest) => {
   if (request === "begin") begin();
-  else process.send?.(request === "memory" ? memory() : end());
+  else process.send?.(request === "memory" ? measureMemory() : end());
 });
 process.channel?.unref();
 process.once("exit", () => {
   const file = process.env["PROBE_FILE"];
-  if (watching && file !== undefined) writeFileSync(file, JSON.stringify(end()));
+  if (isMeasuring && file !== undefined) writeFileSync(file, JSON.stringify(end()));
 });

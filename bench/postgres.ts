@@ -1,4 +1,7 @@
-/** `postgres`: the PostgreSQL backend beside plain SQL and pg-boss, on one server that flushes. The first round is not counted. */
+/**
+ * The `postgres` benchmark compares the PostgreSQL backend with plain SQL and pg-boss, on one
+ * durable server. The first round is not counted.
+ */
 import pg from "pg";
 import type { LoadGenerator, Load } from "../test/backends/postgres/load-generator.ts";
 import {
@@ -28,12 +31,12 @@ export async function postgresBench(
 ): Promise<void> {
   const runs = (driver: string): boolean => (given.driver ?? driver) === driver;
   if (runs("pg-boss")) requirePgBoss("postgres");
-  // It has many sides, so each gets a quarter of the time.
+  // This benchmark has many workloads, so each gets a quarter of the time.
   const options = { ...given, seconds: given.seconds / 4 };
   const server = await startPostgres({ durable: true });
   const { url } = server;
   try {
-    if (runs("sql")) await besideSql(url, options, report);
+    if (runs("sql")) await compareWithSql(url, options, report);
     const ours = { name: "quorate", product: "quorate", url } as const;
     const peer = { name: "pg-boss", product: "pg-boss", url } as const;
     if (runs("pg-boss")) await compareQueues("postgres", ours, [peer], options, report);
@@ -43,7 +46,7 @@ export async function postgresBench(
   if (runs("tx")) await transactionsBench(options, report);
 }
 
-async function besideSql(
+async function compareWithSql(
   url: string,
   options: BenchOptions,
   report: (row: Row) => void,
@@ -53,13 +56,13 @@ async function besideSql(
   await pool.query(`create table plain (id integer primary key, n bigint not null default 0);
     insert into plain select generate_series(0, ${inFlight})`);
   await pool.end();
-  const crowd = await startLoadGenerator(url);
+  const generator = await startLoadGenerator(url);
   const setting = settingOf(options, { flushesFrom: "not counted" });
   for (const [what, unit, load, peerName] of ROWS) {
     const [own, other]: [number[], number[]] = [[], []];
     for (let round = 0; round <= options.rounds; round++) {
-      own.push(await perSecond(crowd, load, options));
-      if (peerName !== undefined) other.push(await perSecond(crowd, peerName, options));
+      own.push(await measureRate(generator, load, options));
+      if (peerName !== undefined) other.push(await measureRate(generator, peerName, options));
     }
     const ours = median(own.slice(1));
     const peer = peerName === undefined ? null : median(other.slice(1));
@@ -77,24 +80,24 @@ async function besideSql(
       setting,
     });
   }
-  crowd.end();
+  generator.end();
 }
 
-async function perSecond(
-  crowd: LoadGenerator,
+async function measureRate(
+  generator: LoadGenerator,
   load: Load,
   { seconds }: BenchOptions,
 ): Promise<number> {
-  const before = await crowd.worked();
+  const before = await generator.worked();
   const started = performance.now();
-  const tallies = await crowd.run({ load, ms: seconds * 1_000 });
+  const tallies = await generator.run({ load, ms: seconds * 1_000 });
   const [error] = tallies.flatMap(({ errors }) => errors);
   if (error !== undefined) throw new Error(`${load}: ${error}`);
   const total = tallies.reduce((sum, { operations }) => sum + operations, 0);
   if (load === "queue")
     await until(
-      async () => (await crowd.worked()) >= before + total,
-      () => "jobs are left",
+      async () => (await generator.worked()) >= before + total,
+      () => "some jobs are not completed",
     );
   return (total * 1_000) / (performance.now() - started);
 }

@@ -1,4 +1,7 @@
-/** A server that is watched from inside: phases of its work, and what other clients see of them meanwhile. */
+/**
+ * Measures phases of work on a server that has `loop-probe.ts` loaded, and the latency that other
+ * clients see meanwhile.
+ */
 import { once } from "node:events";
 import { readFileSync, rmSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
@@ -9,7 +12,7 @@ import type { LongestTask, ProbeMemory, ProbeRequest } from "./loop-probe.ts";
 import type { BenchServer } from "./servers.ts";
 import { probeFile } from "./servers.ts";
 
-/** Between two puts of the client that goes on with its own work. */
+/** The pause between two puts of the background client. */
 const PUT_EVERY_MS = 2;
 
 /** One phase: the longest task, how long the work took, and the latency of another client's puts during it. */
@@ -18,24 +21,30 @@ export interface Phase extends LongestTask {
   readonly others: { readonly p50Ms: number; readonly p99Ms: number; readonly maxMs: number };
 }
 
-async function ask(server: BenchServer, request: ProbeRequest): Promise<unknown> {
-  const answer = once(server.child, "message");
+async function callProbe(server: BenchServer, request: ProbeRequest): Promise<unknown> {
+  const reply = once(server.child, "message");
   server.child.send(request);
-  return (await answer)[0];
+  return (await reply)[0];
 }
 
-/** What has been measured since the server's start or since the last phase began. */
-export async function endOfPhase(server: BenchServer): Promise<LongestTask> {
-  return (await ask(server, "end")) as LongestTask;
+/** Ends the probe's current measurement and returns the result. */
+export async function endPhase(server: BenchServer): Promise<LongestTask> {
+  return (await callProbe(server, "end")) as LongestTask;
 }
 
-/** Memory after a full collection. */
+/** Returns the server's memory usage after a full garbage collection. */
 export async function memoryOf(server: BenchServer): Promise<ProbeMemory> {
-  return (await ask(server, "memory")) as ProbeMemory;
+  return (await callProbe(server, "memory")) as ProbeMemory;
 }
 
-/** Runs `work` while another client puts one key over and over; `work` returns how long it took. */
-export async function phase(server: BenchServer, work: () => Promise<number>): Promise<Phase> {
+/**
+ * Runs `work` while another client repeatedly writes one key. `work` returns its own duration in
+ * ms.
+ */
+export async function measurePhase(
+  server: BenchServer,
+  work: () => Promise<number>,
+): Promise<Phase> {
   const q = await connect(`quorate://${server.host}:${server.port}`, { service: "bench" });
   const key = "another/client" as Bytes;
   const latencies: number[] = [];
@@ -45,25 +54,27 @@ export async function phase(server: BenchServer, work: () => Promise<number>): P
     await q.commitment.keyspace.call({ kind: "put", key, value: key });
     return performance.now() - started;
   };
-  // The first calls are slower by what the client has to prepare.
+  // Warm up the client, whose first calls are slower.
   for (let at = 0; at < 50; at++) await put();
   server.child.send("begin" satisfies ProbeRequest);
-  const going = (async (): Promise<void> => {
+  const backgroundPuts = (async (): Promise<void> => {
     for (; working; await pause(PUT_EVERY_MS)) latencies.push(await put());
   })();
   const tookMs = await work().finally(() => {
     working = false;
   });
-  await going;
-  const found = await endOfPhase(server);
+  await backgroundPuts;
+  const found = await endPhase(server);
   await q.close();
   latencies.sort((a, b) => a - b);
   const at = (share: number): number => quantile(latencies, share);
   return { ...found, tookMs, others: { p50Ms: at(0.5), p99Ms: at(0.99), maxMs: at(1) } };
 }
 
-/** Ends the server with SIGTERM: its end is a phase too. */
-export async function stopPhase(server: BenchServer): Promise<LongestTask & { tookMs: number }> {
+/** Stops the server with SIGTERM and measures the shutdown. */
+export async function measureShutdown(
+  server: BenchServer,
+): Promise<LongestTask & { tookMs: number }> {
   server.child.send("begin" satisfies ProbeRequest);
   const started = performance.now();
   await server.stop();

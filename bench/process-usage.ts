@@ -1,6 +1,6 @@
 /**
- * What processes used, from /proc: CPU of a server while it serves, CPU of drivers after they ended, resident memory.
- * Linux only; elsewhere every figure is NaN and is printed as such.
+ * Reads the CPU time and resident memory of processes from /proc. This works only on Linux.
+ * Elsewhere, CPU times are NaN.
  */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -18,13 +18,13 @@ function stat(pid: number | "self"): readonly string[] {
   }
 }
 
-/** CPU that process `pid` has used with all its threads, ms. */
+/** Returns the CPU time used by all threads of process `pid`. */
 export function cpuMs(pid: number): number {
   const fields = stat(pid);
   return (Number(fields[11]) + Number(fields[12])) * TICK_MS;
 }
 
-/** How long the main thread of `pid` has run, ms: on a machine with a core to spare it would have taken no longer. */
+/** Returns the CPU time of the main thread of `pid`. It excludes time spent waiting for a core. */
 export function mainThreadMs(pid: number): number {
   try {
     return Number(readFileSync(`/proc/${pid}/schedstat`, "utf8").split(" ")[0]) / 1e6;
@@ -33,7 +33,7 @@ export function mainThreadMs(pid: number): number {
   }
 }
 
-/** What the host has taken from all cores of this machine since it began, ms; 0 where that is not told. */
+/** Returns the CPU steal time of all cores since boot, or 0 if it is not available. */
 export function stolenMs(): number {
   try {
     const [all = ""] = readFileSync("/proc/stat", "utf8").split("\n");
@@ -43,19 +43,20 @@ export function stolenMs(): number {
   }
 }
 
-/** CPU of the ended and awaited children of this process, ms: servers still running are not in it. */
+/**
+ * Returns the CPU time of the child processes that have exited. Running servers are not included.
+ */
 export function childrenCpuMs(): number {
   const fields = stat("self");
   return (Number(fields[13]) + Number(fields[14])) * TICK_MS;
 }
 
-/** Resident memory of `pid`, bytes. */
 export function residentBytes(pid: number): number {
   const found = /^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"));
   return Number(found?.[1] ?? Number.NaN) * 1024;
 }
 
-/** The type of the file system that holds `path`, for example `ext4`. */
+/** Returns the type of the file system that holds `path`, for example `ext4`. */
 export function fileSystemOf(path: string): string {
   try {
     return execFileSync("findmnt", ["-no", "FSTYPE", "-T", path], { encoding: "utf8" }).trim();

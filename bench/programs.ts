@@ -1,8 +1,8 @@
-/** The programs besides Node that a benchmark runs. */
+/** The external programs that the benchmarks need. */
 import { spawnSync } from "node:child_process";
-import { refuse } from "../tools/script.ts";
+import { exitWithError } from "../tools/script.ts";
 
-/** Each with the package of Debian and Ubuntu that contains it. */
+/** Maps each program to its Debian and Ubuntu package. */
 const PACKAGES = {
   etcd: "etcd-server",
   h2load: "nghttp2-client",
@@ -10,10 +10,15 @@ const PACKAGES = {
   strace: "strace",
 } as const;
 
-/** Ends this process with what to install if a program is missing. Call it before anything is started. */
+/**
+ * Exits with installation instructions if a program is missing. Call this before starting any
+ * server.
+ */
 export function requirePrograms(programs: readonly (keyof typeof PACKAGES)[]): void {
   const missing = programs.filter((each) => spawnSync(each, ["--version"]).error !== undefined);
   if (missing.length === 0) return;
   const packages = missing.map((each) => PACKAGES[each]).join(" ");
-  refuse(`this benchmark needs ${missing.join(" and ")}. To install: apt-get install ${packages}`);
+  exitWithError(
+    `this benchmark needs ${missing.join(" and ")}. To install: apt-get install ${packages}`,
+  );
 }

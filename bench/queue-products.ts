@@ -15,10 +15,10 @@ export interface Product {
 
 export const QUEUE_NAME = "bench";
 export const CLAIM_MS = 2_000;
-/** BullMQ recommends 100 to 300 for handlers that wait. */
+/** BullMQ recommends 100 to 300 for I/O-bound handlers. */
 export const CONCURRENCY = 200;
 
-/** Each loads its library on demand: pg-boss does not load on Node 20. */
+/** The libraries are imported on demand, because pg-boss does not load on Node 20. */
 export const PRODUCTS: Readonly<Record<ProductName, (url: string) => Promise<Product>>> = {
   quorate: async (url) => {
     const { connect, define } = await import("../src/sdk/index.ts");

@@ -1,13 +1,13 @@
 /**
- * `queue`: jobs that one process adds and another one completes, beside BullMQ on Redis and pg-boss on PostgreSQL.
- *
- * The sides take turns in each round. The first round warms them up and is not counted.
+ * The `queue` benchmark compares Quorate with BullMQ on Redis and pg-boss on PostgreSQL. One
+ * process adds jobs and another completes them. The sides alternate, and the first round is an
+ * uncounted warm-up.
  */
 import { fork } from "node:child_process";
 import { join } from "node:path";
 import { connect } from "../src/sdk/index.ts";
 import { postgresMissing, startPostgres } from "../test/backends/postgres/postgres-process.ts";
-import { refuse } from "../tools/script.ts";
+import { exitWithError } from "../tools/script.ts";
 import type { Command } from "./clients/queue.ts";
 import { median } from "./drivers.ts";
 import { progress } from "./figures.ts";
@@ -27,7 +27,7 @@ export interface QueueSide {
   readonly url: string;
 }
 
-/** A round has this many jobs for each of `--seconds`. */
+/** The number of jobs in a round is this value times `--seconds`. */
 const JOBS_PER_SECOND = 5_000;
 const WAITING_JOBS = 200_000;
 const SINGLY = { kind: "add", callers: 64, atOnce: 1 } as const;
@@ -62,14 +62,16 @@ export async function queueBench(options: BenchOptions, report: (row: Row) => vo
   }
 }
 
-/** Ends this process with the remedy if pg-boss cannot run here. */
+/** Exits with instructions if pg-boss cannot run on this machine. */
 export function requirePgBoss(bench: string): void {
-  if (postgresMissing !== false) refuse(`${postgresMissing}: apt-get install postgresql`);
+  if (postgresMissing !== false) exitWithError(`${postgresMissing}: apt-get install postgresql`);
   if (Number.parseInt(process.versions.node, 10) < 22)
-    refuse(`pg-boss needs Node 22. Run: npx -y -p node@24 npm run bench -- ${bench}`);
+    exitWithError(`pg-boss needs Node 22. Run: npx -y -p node@24 npm run bench -- ${bench}`);
 }
 
-/** Reports throughput, and how soon an idle worker starts a job: one row for each peer. */
+/**
+ * Reports the throughput and the delay until an idle worker starts a job, with one row per peer.
+ */
 export async function compareQueues(
   bench: string,
   ours: QueueSide,
@@ -80,7 +82,7 @@ export async function compareQueues(
   const pairs: Pair[] = [];
   for (const side of [ours, ...peers])
     pairs.push({ producer: await startClient(side), worker: await startClient(side) });
-  for (const { worker } of pairs) await worker.ask({ kind: "work" });
+  for (const { worker } of pairs) await worker.request({ kind: "work" });
   const jobs = options.seconds * JOBS_PER_SECOND;
   const loads = [
     ["added by 64 callers and completed", "jobs/s", { ...SINGLY, jobs }],
@@ -124,31 +126,31 @@ async function measure(
   load: Command & { readonly kind: "add" },
 ): Promise<{ readonly "jobs/s": number; readonly ms: number }> {
   const started = performance.now();
-  await producer.ask(load);
-  const ms = await worker.ask({ kind: "await", jobs: load.jobs });
+  await producer.request(load);
+  const ms = await worker.request({ kind: "await", jobs: load.jobs });
   return { "jobs/s": (load.jobs * 1_000) / (performance.now() - started), ms };
 }
 
 async function takeOverMs(side: QueueSide): Promise<number> {
   const [victim, successor] = [await startClient(side), await startClient(side)];
-  await successor.ask({ ...IN_BULK, jobs: CONCURRENCY });
-  await victim.ask({ kind: "work", hangs: true });
-  await victim.ask({ kind: "await", jobs: CONCURRENCY });
-  await successor.ask({ kind: "work" });
+  await successor.request({ ...IN_BULK, jobs: CONCURRENCY });
+  await victim.request({ kind: "work", hangs: true });
+  await victim.request({ kind: "await", jobs: CONCURRENCY });
+  await successor.request({ kind: "work" });
   victim.kill();
   const killedAt = performance.now();
-  await successor.ask({ kind: "await", jobs: CONCURRENCY });
+  await successor.request({ kind: "await", jobs: CONCURRENCY });
   successor.kill();
   return performance.now() - killedAt;
 }
 
-/** What a waiting job takes of the server's quota, and of its memory. */
+/** Measures how much of the server's quota and memory one waiting job uses. */
 async function bytesPerJob(): Promise<{ readonly quota: number; readonly memory: number }> {
   const server = await startQuorate({ probed: true });
   const url = `quorate://127.0.0.1:${server.port}`;
   const producer = await startClient({ name: "quorate", product: "quorate", url });
   const before = await memoryOf(server);
-  await producer.ask({ ...IN_BULK, jobs: WAITING_JOBS });
+  await producer.request({ ...IN_BULK, jobs: WAITING_JOBS });
   const after = await memoryOf(server);
   const q = await connect(url);
   const { bytes } = await q.commitment.keyspace.call({ kind: "status" });
@@ -160,19 +162,19 @@ async function bytesPerJob(): Promise<{ readonly quota: number; readonly memory:
 }
 
 interface Client {
-  ask(command: Command): Promise<number>;
+  request(command: Command): Promise<number>;
   kill(): void;
 }
 
 async function startClient({ name, product, url }: QueueSide): Promise<Client> {
   const child = fork(join(import.meta.dirname, "clients", "queue.js"), [product, url]);
   child.once("exit", (code) => {
-    if (!child.killed) refuse(`a client of ${name} ended with exit code ${code}`);
+    if (!child.killed) exitWithError(`a client of ${name} exited with code ${code}`);
   });
   const reply = (): Promise<number> => new Promise((resolve) => child.once("message", resolve));
   await reply();
   return {
-    ask: (command) => {
+    request: (command) => {
       child.send(command);
       return reply();
     },

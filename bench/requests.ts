@@ -1,4 +1,7 @@
-/** `limit`, `once` and `waiting-room`: what a service asks for each of its requests, beside Redis. */
+/**
+ * Compares `limit`, `once` and `waiting-room` with Redis. A service calls these primitives on every
+ * request.
+ */
 import { compare } from "./compare.ts";
 import { runClient } from "./drivers.ts";
 import type { BenchOptions } from "./options.ts";
@@ -24,9 +27,9 @@ export async function requestsBench(
   const labels = {
     ...{ bench, driver: "sdk", peerName: PEERS[bench] },
     setting: settingOf(options, {
-      flushesFrom: "Quorate's log writes (O_DSYNC); Redis counts none",
+      flushesFrom: "Quorate's log writes (O_DSYNC); Redis has no flush counter",
     }),
-    note: "Redis with appendfsync always: both answer after the flush",
+    note: "Redis with appendfsync always: both servers flush before they reply",
   };
   try {
     for (const inFlight of options.inFlight) {

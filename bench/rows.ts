@@ -1,7 +1,7 @@
-/** The form of a result, and how it is printed. */
+/** The types of benchmark results, and functions that print them. */
 import type { LoadResult } from "./drivers.ts";
 
-/** One side of a comparison, medians over the rounds. */
+/** One side of a comparison. The figures are medians over the rounds. */
 export interface Side {
   /** Every round's operations per second, in order. */
   readonly rounds: readonly number[];
@@ -12,7 +12,10 @@ export interface Side {
   readonly driverCpuUsPerOperation: number;
 }
 
-/** A line of the result file. `ours` and `peer` are in `unit`; a `ratio` above 1 is in our favour. */
+/**
+ * A row of the result file. `ours` and `peer` are in `unit`. A `ratio` above 1 means that Quorate
+ * did better.
+ */
 export interface Row {
   readonly bench: string;
   readonly inFlight: number;
@@ -30,21 +33,24 @@ export interface Row {
   readonly flood?: FloodFigures | undefined;
 }
 
-/** What a flood costs an honest client, ms, and the server's memory before and at most after it, bytes. */
+/**
+ * The client's latency (ms) and the server's resident memory (bytes), with and without a flood.
+ * `rssAfter` is the maximum over all rounds.
+ */
 export interface FloodFigures {
   readonly quietP50: number;
   readonly quietP99: number;
   readonly floodedP50: number;
   readonly floodedP99: number;
-  /** Of the two p99. */
+  /** The flooded p99 divided by the quiet p99. */
   readonly ratio: number;
   readonly rssBefore: number;
   readonly rssAfter: number;
-  /** Of the server's event loop, less collections and waiting for a core. */
+  /** The server's longest event-loop task, excluding garbage collection and waiting for a core. */
   readonly longestTaskMs: number;
 }
 
-/** Under what it was measured. */
+/** The conditions of a measurement. */
 export interface Setting {
   readonly valueBytes: number;
   readonly keys: number;
@@ -53,7 +59,7 @@ export interface Setting {
   readonly cores: number;
   readonly rounds: number;
   readonly secondsPerRound: number;
-  /** Where the flush counts come from. */
+  /** The source of the flush counts. */
   readonly flushesFrom: string;
 }
 
@@ -62,11 +68,14 @@ export interface Measured {
   readonly flushes: number;
   readonly serverCpuMs: number;
   readonly driverCpuMs: number;
-  /** Operations, those of the warm-up with them: what flushes and CPU are divided by. */
+  /**
+   * The number of operations, including the warm-up. Flushes and CPU time are divided by this
+   * number.
+   */
   readonly operations: number;
 }
 
-const number = (value: number): string =>
+const formatNumber = (value: number): string =>
   Number.isNaN(value)
     ? "–"
     : value >= 1_000
@@ -77,10 +86,10 @@ export function printRow(row: Row): void {
   const against =
     row.peer === null
       ? ""
-      : `, ${row.peerName} ${number(row.peer)}: ${number(row.ratio ?? Number.NaN)}×`;
-  const limit = row.limit === undefined ? "" : ` (limit ${number(row.limit)})`;
+      : `, ${row.peerName} ${formatNumber(row.peer)}: ${formatNumber(row.ratio ?? Number.NaN)}×`;
+  const limit = row.limit === undefined ? "" : ` (limit ${formatNumber(row.limit)})`;
   console.log(
-    `${row.bench} @${row.inFlight} ${row.driver}: ${number(row.ours)} ${row.unit}${limit}${against}`,
+    `${row.bench} @${row.inFlight} ${row.driver}: ${formatNumber(row.ours)} ${row.unit}${limit}${against}`,
   );
   printSide("quorate", row.oursDetail);
   printSide(row.peerName, row.peerDetail);
@@ -92,16 +101,16 @@ function printFlood(flood: FloodFigures): void {
   const { quietP50, quietP99, floodedP50, floodedP99, rssBefore, rssAfter } = flood;
   const mib = (bytes: number): string => `${Math.round(bytes / 2 ** 20)} MiB`;
   console.log(
-    `    quiet p50 ${number(quietP50)} ms, p99 ${number(quietP99)} ms; flooded p50 ${number(floodedP50)} ms, p99 ${number(floodedP99)} ms; resident ${mib(rssBefore)}, ${mib(rssAfter)}; longest task ${number(flood.longestTaskMs)} ms`,
+    `    quiet p50 ${formatNumber(quietP50)} ms, p99 ${formatNumber(quietP99)} ms; flooded p50 ${formatNumber(floodedP50)} ms, p99 ${formatNumber(floodedP99)} ms; resident ${mib(rssBefore)}, ${mib(rssAfter)}; longest task ${formatNumber(flood.longestTaskMs)} ms`,
   );
 }
 
 function printSide(name: string, side: Side | undefined): void {
   if (side === undefined) return;
-  const cpu = `${number(side.serverCpuUsPerOperation)} µs server, ${number(side.driverCpuUsPerOperation)} µs driver`;
-  const latency = `p50 ${number(side.p50Ms)} ms, p99 ${number(side.p99Ms)} ms`;
+  const cpu = `${formatNumber(side.serverCpuUsPerOperation)} µs server, ${formatNumber(side.driverCpuUsPerOperation)} µs driver`;
+  const latency = `p50 ${formatNumber(side.p50Ms)} ms, p99 ${formatNumber(side.p99Ms)} ms`;
   console.log(
-    `    ${name}: ${number(side.flushesPerOperation)} flushes, CPU ${cpu} per operation; ${latency}`,
+    `    ${name}: ${formatNumber(side.flushesPerOperation)} flushes, CPU ${cpu} per operation; ${latency}`,
   );
-  console.log(`    ${name}: rounds ${side.rounds.map(number).join(" ")}`);
+  console.log(`    ${name}: rounds ${side.rounds.map(formatNumber).join(" ")}`);
 }

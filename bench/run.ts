@@ -1,15 +1,15 @@
 /**
- * `npm run bench`: runs the benchmarks that are named, prints each row as it comes, writes all to `--json FILE`.
- * Needs a machine that does nothing else.
+ * `npm run bench` runs the named benchmarks and prints each result row. With `--json FILE`, it also
+ * writes the rows to a file. Run it on an idle machine.
  */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { checkBench } from "./check.ts";
 import { floodsBench } from "./floods.ts";
 import { inventoryBench } from "./inventory.ts";
 import { keysBench } from "./keys.ts";
-import { CLUSTER, faceBench, loadBench } from "./load.ts";
+import { CLUSTER, etcdApiBench, loadBench } from "./load.ts";
 import type { BenchOptions } from "./options.ts";
-import { refuse } from "../tools/script.ts";
+import { exitWithError } from "../tools/script.ts";
 import { readOptions } from "./options.ts";
 import { postgresBench } from "./postgres.ts";
 import { queueBench } from "./queue.ts";
@@ -33,18 +33,18 @@ const BENCHES: Readonly<Record<string, Bench>> = {
   once: (options, report) => requestsBench("once", options, report),
   queue: queueBench,
   postgres: postgresBench,
-  "etcd-put": (options, report) => faceBench("put", options, report),
-  "etcd-range": (options, report) => faceBench("get", options, report),
-  "etcd-lock": (options, report) => faceBench("lock", options, report),
+  "etcd-put": (options, report) => etcdApiBench("put", options, report),
+  "etcd-range": (options, report) => etcdApiBench("get", options, report),
+  "etcd-lock": (options, report) => etcdApiBench("lock", options, report),
   "watch-fanout": async (options, report) => {
     const once = { ...options, inFlight: [1] };
     await loadBench("fanout", once, report);
-    await faceBench("fanout", once, report);
+    await etcdApiBench("fanout", once, report);
   },
   "cluster-put": (options, report) =>
     loadBench("put", { ...options, driver: "h2load" }, report, CLUSTER),
   "cluster-etcd-put": (options, report) =>
-    faceBench("put", { ...options, driver: "h2load" }, report, CLUSTER),
+    etcdApiBench("put", { ...options, driver: "h2load" }, report, CLUSTER),
   startup: startupBench,
   inventory: inventoryBench,
   keys: keysBench,
@@ -59,8 +59,8 @@ async function main(): Promise<void> {
   const options = readOptions();
   const unknown = options.names.filter((name) => BENCHES[name] === undefined);
   if (unknown.length > 0)
-    refuse(
-      `no benchmark is called ${unknown.join(", ")}; there are ${Object.keys(BENCHES).join(", ")}`,
+    exitWithError(
+      `unknown benchmark: ${unknown.join(", ")}. Choose from: ${Object.keys(BENCHES).join(", ")}`,
     );
   mkdirSync(BENCH_DIRECTORY, { recursive: true });
   const rows: Row[] = [];
@@ -68,7 +68,7 @@ async function main(): Promise<void> {
     await BENCHES[name]?.(options, (row) => {
       rows.push(row);
       printRow(row);
-      // After each row: what was measured survives an interruption.
+      // Write after each row, so that an interruption loses no results.
       if (options.json !== undefined)
         writeFileSync(options.json, `${JSON.stringify({ rows }, undefined, 2)}\n`);
     });

@@ -1,7 +1,7 @@
 /**
- * Starts and stops the two servers that are compared, each in a process of its own with its data below `.bench` of the
- * working directory, so that both write to the same file system. Flushes are read from each server's own metrics;
- * `syscalls.ts` checks those figures with strace.
+ * Starts and stops the servers under test. Each runs in its own process. All keep their data under
+ * `.bench` in the working directory, so they use the same file system. Flush counts come from each
+ * server's metrics, and `syscalls.ts` verifies them with strace.
  */
 import type { ChildProcess } from "node:child_process";
 import { spawn, spawnSync } from "node:child_process";
@@ -26,15 +26,15 @@ export interface BenchServer {
   readonly port: number;
   readonly directory: string;
   readonly child: ChildProcess;
-  /** Flushes to the disk since the start. */
+  /** Returns the number of disk flushes since the server started. */
   flushes(): Promise<number>;
-  /** Ends it with `signal`, SIGTERM by default; keeps the data. Resolves when the process is gone. */
+  /** Sends `signal` (default SIGTERM) and waits for the process to exit. Keeps the data. */
   stop(signal?: NodeJS.Signals): Promise<void>;
-  /** Ends it and removes its data. */
+  /** Kills the server and removes its data. */
   remove(): Promise<void>;
 }
 
-/** Where a probed server leaves what it measured of its end. */
+/** Returns the path where the probe writes its last measurement when the server exits. */
 export function probeFile(directory: string): string {
   return `${directory}-probe.json`;
 }
@@ -44,10 +44,10 @@ export function scratchDirectory(name: string): string {
   return mkdtempSync(join(BENCH_DIRECTORY, `${name}-`));
 }
 
-/** The version of etcd that is installed, or undefined. */
+/** Returns the installed version of etcd, or `undefined` if etcd is missing. */
 export function etcdVersion(): string | undefined {
-  const asked = spawnSync("etcd", ["--version"], { encoding: "utf8" });
-  return asked.error === undefined ? /etcd Version: (\S+)/.exec(asked.stdout)?.[1] : undefined;
+  const result = spawnSync("etcd", ["--version"], { encoding: "utf8" });
+  return result.error === undefined ? /etcd Version: (\S+)/.exec(result.stdout)?.[1] : undefined;
 }
 
 export async function startEtcd(): Promise<BenchServer> {
@@ -66,12 +66,12 @@ export async function startEtcd(): Promise<BenchServer> {
     ].flat(),
     { stdio: "ignore" },
   );
-  const server = running("etcd", child, client, directory);
-  await answers(child, async () => (await page(client, "/health")).includes('"true"'));
+  const server = wrapProcess("etcd", child, client, directory);
+  await waitUntilReady(child, async () => (await fetchText(client, "/health")).includes('"true"'));
   return server;
 }
 
-/** By default Redis flushes before it answers, as the other servers do. */
+/** Starts Redis. By default it flushes before it replies, as the other servers do. */
 export async function startRedis(
   appendfsync: "always" | "everysec" = "always",
 ): Promise<BenchServer> {
@@ -85,21 +85,21 @@ export async function startRedis(
     ].flat(),
     { stdio: "ignore" },
   );
-  const server = running("redis", child, port, directory);
-  await answers(child, () => accepts(port));
+  const server = wrapProcess("redis", child, port, directory);
+  await waitUntilReady(child, () => isListening(port));
   return server;
 }
 
 /** Options of a Quorate server under test. */
 export interface QuorateServerOptions {
-  /** Data of an earlier server; default a fresh directory. */
+  /** An existing data directory. The default is a new directory. */
   readonly directory?: string | undefined;
   /** Arguments for Node itself, for example `--cpu-prof`. */
   readonly nodeArguments?: readonly string[] | undefined;
   readonly serveArguments?: readonly string[] | undefined;
-  /** It was told to speak TLS: whether it is ready cannot be asked in the clear. */
+  /** Set this if `serveArguments` enable TLS. Readiness then cannot be checked over plain HTTP. */
   readonly tls?: boolean | undefined;
-  /** Loads `loop-probe.ts` into it, which answers over a channel to this process. */
+  /** Loads `loop-probe.ts` into the server and opens an IPC channel to the probe. */
   readonly probed?: boolean | undefined;
 }
 
@@ -120,24 +120,25 @@ export async function startQuorate(options: QuorateServerOptions = {}): Promise<
       env: { ...process.env, PROBE_FILE: probeFile(directory) },
     },
   );
-  const server = running("quorate", child, port, directory);
-  // What it does until it listens is starting Node and loading the program: its tasks begin with the data.
+  const server = wrapProcess("quorate", child, port, directory);
+  // Start measuring once the server listens. This excludes Node's startup but includes loading the
+  // data.
   if (probed) {
-    await answers(child, () => accepts(port));
+    await waitUntilReady(child, () => isListening(port));
     child.send("begin" satisfies ProbeRequest);
   }
-  await answers(child, async () =>
-    options.tls === true ? accepts(port) : (await page(port, "/readyz")) === "ok\n",
+  await waitUntilReady(child, async () =>
+    options.tls === true ? isListening(port) : (await fetchText(port, "/readyz")) === "ok\n",
   );
   return server;
 }
 
-/** A benchmark that is told to end ends its servers with it. */
-const interrupted = (): void => process.exit(143);
+/** Exits on SIGTERM, so that the exit handlers kill the servers. */
+const exitOnSignal = (): void => process.exit(143);
 
 type Program = "etcd" | "quorate" | "redis";
 
-/** Which of a server's counters are flushes. Redis has none. */
+/** The metrics that count each server's flushes. Redis has none. */
 const FLUSH_COUNTERS: Readonly<Record<Program, readonly string[]>> = {
   redis: [],
   etcd: [
@@ -149,21 +150,26 @@ const FLUSH_COUNTERS: Readonly<Record<Program, readonly string[]>> = {
 
 export async function flushesOf(program: Program, port: number): Promise<number> {
   if (program === "redis") return Number.NaN;
-  const metrics = await page(port, "/metrics");
-  return FLUSH_COUNTERS[program].reduce((sum, counter) => sum + metric(metrics, counter), 0);
+  const metrics = await fetchText(port, "/metrics");
+  return FLUSH_COUNTERS[program].reduce((sum, counter) => sum + parseMetric(metrics, counter), 0);
 }
 
-function running(name: Program, child: ChildProcess, port: number, directory: string): BenchServer {
+function wrapProcess(
+  name: Program,
+  child: ChildProcess,
+  port: number,
+  directory: string,
+): BenchServer {
   const gone = new Promise<void>((done) => child.once("close", () => done()));
   const stop = async (signal: NodeJS.Signals = "SIGTERM"): Promise<void> => {
     child.kill(signal);
     await gone;
   };
-  // A benchmark that is interrupted leaves no server behind.
+  // Kill the server on exit, even if the benchmark is interrupted.
   const end = (): void => void child.kill("SIGKILL");
   process.once("exit", end);
-  process.once("SIGTERM", interrupted);
-  void gone.then(() => process.off("exit", end).off("SIGTERM", interrupted));
+  process.once("SIGTERM", exitOnSignal);
+  void gone.then(() => process.off("exit", end).off("SIGTERM", exitOnSignal));
   return {
     name,
     pid: child.pid ?? 0,
@@ -180,26 +186,26 @@ function running(name: Program, child: ChildProcess, port: number, directory: st
   };
 }
 
-/** The value of the counter or gauge `name` in Prometheus's text form. */
-export function metric(metrics: string, name: string): number {
+/** Returns the value of the counter or gauge `name` from metrics in the Prometheus text format. */
+export function parseMetric(metrics: string, name: string): number {
   return Number(new RegExp(`^${name} (\\S+)$`, "m").exec(metrics)?.[1] ?? Number.NaN);
 }
 
-export async function page(port: number, path: string): Promise<string> {
-  const answer = await fetch(`http://127.0.0.1:${port}${path}`);
-  return await answer.text();
+export async function fetchText(port: number, path: string): Promise<string> {
+  const response = await fetch(`http://127.0.0.1:${port}${path}`);
+  return await response.text();
 }
 
-async function answers(child: ChildProcess, ready: () => Promise<boolean>): Promise<void> {
+async function waitUntilReady(child: ChildProcess, ready: () => Promise<boolean>): Promise<void> {
   for (const end = Date.now() + START_MS; Date.now() < end; await pause(5)) {
     if (child.exitCode !== null)
-      throw new Error(`the server ended with exit code ${child.exitCode} at its start`);
+      throw new Error(`the server exited with code ${child.exitCode} during startup`);
     if (await ready().catch(() => false)) return;
   }
   throw new Error(`the server was not ready after ${START_MS} ms`);
 }
 
-function accepts(port: number): Promise<boolean> {
+function isListening(port: number): Promise<boolean> {
   return new Promise((done) => {
     const socket = connect(port, "127.0.0.1");
     socket.once("connect", () => done(true));

@@ -1,4 +1,4 @@
-/** Under what a benchmark was measured, for its rows. */
+/** Describes the conditions of a measurement for the result rows. */
 import { availableParallelism } from "node:os";
 import type { BenchOptions } from "./options.ts";
 import { fileSystemOf } from "./process-usage.ts";

@@ -1,17 +1,18 @@
 /**
- * What a program pays before it can coordinate: `import "quorate"` over bare Node, `connect("memory:")`, and the first
- * lock on `file:` in an empty directory. Every figure is a median over fresh processes, bare Node in turn with ours.
+ * Measures three startup costs: the time that `import "quorate"` adds to bare Node,
+ * `connect("memory:")`, and the first lock on `file:` in an empty directory. Each figure is the
+ * median over fresh processes. Runs with and without the import alternate.
  */
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { median, output } from "./drivers.ts";
+import { median, runProgram } from "./drivers.ts";
 import type { BenchOptions } from "./options.ts";
 import type { Row } from "./rows.ts";
 import { scratchDirectory } from "./servers.ts";
 import { settingOf } from "./setting.ts";
 
-/** What `import "quorate"` resolves to in the package. */
+/** The entry point of the bundled package. */
 const ENTRY: string = import.meta.resolve("quorate");
 const PROCESSES_PER_ROUND = 4;
 
@@ -47,13 +48,13 @@ export async function startupBench(
     for (let run = 0; run < options.rounds * PROCESSES_PER_ROUND; run++) {
       for (const program of ["bare", "import"] as const) {
         const started = performance.now();
-        await output(process.execPath, [pathOf(program)]);
+        await runProgram(process.execPath, [pathOf(program)]);
         took[program].push(performance.now() - started);
       }
-      took.memory.push(Number(await output(process.execPath, [pathOf("memory")])));
+      took.memory.push(Number(await runProgram(process.execPath, [pathOf("memory")])));
       const data = join(directory, `data-${run}`);
       took.file.push(
-        Number(await output(process.execPath, [pathOf("file"), pathToFileURL(data).href])),
+        Number(await runProgram(process.execPath, [pathOf("file"), pathToFileURL(data).href])),
       );
     }
   } finally {
@@ -62,7 +63,7 @@ export async function startupBench(
   const setting = settingOf(options, { keys: 0, valueBytes: 0 });
   const runs = options.rounds * PROCESSES_PER_ROUND;
   const least = (values: readonly number[], less = 0): string =>
-    `the least of ${runs} processes ${(Math.min(...values) - less).toFixed(1)} ms: what a busy machine does not add`;
+    `fastest of ${runs} processes (least affected by other load): ${(Math.min(...values) - less).toFixed(1)} ms`;
   const row = (driver: string, ours: number, limit: number, note: string): void =>
     report({
       ...{

@@ -1,4 +1,7 @@
-/** What `npm run bench -- structures` compares. Peers load on demand. */
+/**
+ * The pairs of implementations that `npm run bench -- structures` compares. Peers are imported on
+ * demand.
+ */
 import { countMinSketch, ddSketch, hyperLogLog, topK } from "../src/sdk/aggregation.ts";
 import type { Placement } from "../src/sdk/assignment.ts";
 import {
@@ -22,7 +25,7 @@ export type Operation = (key: string, index: number) => unknown;
 interface Pair {
   readonly name: string;
   readonly peerName: string;
-  /** Our operation, then that of the peer if there is one. */
+  /** Returns Quorate's operation, followed by the peer's if there is a peer. */
   create(): Promise<Operation[]>;
 }
 
@@ -35,8 +38,8 @@ const pair = (name: string, peerName: string, create: Pair["create"]): Pair => (
   create,
 });
 const bloomFilters = async () => (await import("bloom-filters")).default;
-/** Reads a character, so that joining the parts of a string is measured too. */
-const reading =
+/** Reads a character of the result, so that the cost of flattening the string is measured too. */
+const withFlattening =
   (next: () => string): Operation =>
   () =>
     next().charCodeAt(20);
@@ -133,9 +136,11 @@ export const PAIRS: readonly Pair[] = [
     ];
   }),
   pair("ulid", "ulid (monotonic)", async () =>
-    [ulid, (await import("ulid")).monotonicFactory()].map(reading),
+    [ulid, (await import("ulid")).monotonicFactory()].map(withFlattening),
   ),
-  pair("uuidv7", "uuidv7", async () => [uuidv7, (await import("uuidv7")).uuidv7].map(reading)),
+  pair("uuidv7", "uuidv7", async () =>
+    [uuidv7, (await import("uuidv7")).uuidv7].map(withFlattening),
+  ),
   pair("snowflake", "", async () => {
     // One machine id is limited to 4,096 ids per ms.
     const generators = [0, 1, 2, 3].map((machineId) => snowflake({ machineId }));
@@ -143,7 +148,7 @@ export const PAIRS: readonly Pair[] = [
   }),
   pair("hybridClock, tick", "", async () => {
     const clock = hybridClock();
-    return [reading(() => clock.tick())];
+    return [withFlattening(() => clock.tick())];
   }),
   policies("signal used", async ({ signal }) => signal.aborted),
   policies("signal unused", async () => false),

@@ -1,9 +1,10 @@
 /**
- * The structures and `policy()` beside the npm packages that people use, with the same keys and the same accuracy.
- * Each pair runs in a process of its own, so that the compiler has seen no other.
+ * Compares the structures and `policy()` with popular npm packages, using the same keys and the
+ * same accuracy. Each pair runs in its own process, so that other pairs do not affect the JIT
+ * compiler.
  */
 import { join } from "node:path";
-import { median, output } from "./drivers.ts";
+import { median, runProgram } from "./drivers.ts";
 import type { BenchOptions } from "./options.ts";
 import type { Row } from "./rows.ts";
 import { settingOf } from "./setting.ts";
@@ -15,7 +16,7 @@ export async function structuresBench(
   options: BenchOptions,
   report: (row: Row) => void,
 ): Promise<void> {
-  // All pairs share the seconds of a round.
+  // The duration of a round is divided among the pairs.
   const roundMs = (options.seconds * 1_000) / PAIRS.length;
   const setting = settingOf(options, {
     keys: KEYS,
@@ -25,7 +26,7 @@ export async function structuresBench(
   });
   for (const [index, { name, peerName }] of PAIRS.entries()) {
     if (!name.startsWith(options.driver ?? "")) continue;
-    const printed = await output(
+    const printed = await runProgram(
       process.execPath,
       [PROGRAM, index, options.rounds, roundMs].map(String),
     );

@@ -1,6 +1,7 @@
 /**
- * Counts the flushing system calls of both servers under `put` with strace, which slows them down: the counts check
- * the servers' own metrics, the throughput of these runs means nothing.
+ * Uses strace to count both servers' flush system calls under a `put` load. The counts verify the
+ * servers' own metrics. strace slows the servers down, so the throughput of these runs is
+ * meaningless.
  */
 import { spawn } from "node:child_process";
 import type { LoadResult, LoadShape } from "./drivers.ts";
@@ -14,23 +15,26 @@ import { startEtcd, startQuorate } from "./servers.ts";
 import { settingOf } from "./setting.ts";
 import { KEY, VALUE } from "./workload.ts";
 
-/** Calls that flush. Quorate's log is open with O_DSYNC, so that each of its `pwrite`s is one; etcd calls fdatasync. */
+/**
+ * The system calls that flush. Quorate opens its log with O_DSYNC, so every `pwrite` is a flush.
+ * etcd calls fdatasync.
+ */
 const CALLS: readonly string[] = ["pwrite64", "fdatasync", "fsync"];
 const FLUSHING: Readonly<Record<string, readonly string[]>> = {
   quorate: CALLS,
   etcd: ["fdatasync", "fsync"],
 };
 
-interface Counted {
+interface FlushCounts {
   readonly byCall: Readonly<Record<string, number>>;
   readonly perOperation: number;
 }
 
-async function count(
+async function countFlushes(
   server: BenchServer,
   shape: LoadShape,
   run: () => Promise<LoadResult>,
-): Promise<Counted> {
+): Promise<FlushCounts> {
   const tracer = spawn("strace", [
     "-f",
     "-c",
@@ -76,8 +80,10 @@ export async function syscallsBench(
   try {
     for (const inFlight of options.inFlight) {
       const shape = { inFlight, warmUpS: 1, seconds: options.seconds };
-      const us = await count(ours, shape, () => runClient("native", ours, "put", shape));
-      const them = await count(peer, shape, () => runH2load(peer, putCall(KEY, VALUE), shape));
+      const us = await countFlushes(ours, shape, () => runClient("native", ours, "put", shape));
+      const them = await countFlushes(peer, shape, () =>
+        runH2load(peer, putCall(KEY, VALUE), shape),
+      );
       report({
         bench: "syscalls",
         inFlight,

@@ -1,4 +1,7 @@
-/** Users' transactions on PostgreSQL: what adding a job costs them, and what an open one costs everybody else. */
+/**
+ * Benchmarks application transactions on PostgreSQL. It measures the cost of adding a job in a
+ * transaction, and the effect of an open transaction on other callers.
+ */
 import pg from "pg";
 import { connect, type Quorate } from "../src/sdk/index.ts";
 import { startPostgres } from "../test/backends/postgres/postgres-process.ts";
@@ -31,8 +34,10 @@ export async function transactionsBench(
   const labels = { bench: "postgres", setting: settingOf(options, { flushesFrom: "not counted" }) };
   try {
     await using q = await connect(server.url);
-    for (const figure of await besideOpenTransaction(q, pool)) report({ ...labels, ...figure });
-    for (const figure of await addingJobs(q, pool, options)) report({ ...labels, ...figure });
+    for (const figure of await measureWithOpenTransaction(q, pool))
+      report({ ...labels, ...figure });
+    for (const figure of await measureAddingJobs(q, pool, options))
+      report({ ...labels, ...figure });
   } finally {
     await pool.end();
     await server.stop();
@@ -54,8 +59,11 @@ async function inTransaction<T>(
   }
 }
 
-/** Each transaction inserts an order and adds a job: with `{ tx }`, or as a row of a plain table. */
-async function addingJobs(
+/**
+ * Measures transactions that insert an order and add a job, either with `{ tx }` or as a row in a
+ * plain table.
+ */
+async function measureAddingJobs(
   q: Quorate,
   pool: pg.Pool,
   { rounds, seconds }: BenchOptions,
@@ -105,8 +113,11 @@ async function addingJobs(
   ];
 }
 
-/** Each caller takes and releases a lock of its own, while a transaction has used a queue, an inbox and a guard. */
-async function besideOpenTransaction(q: Quorate, pool: pg.Pool): Promise<Figure[]> {
+/**
+ * Measures uncontended locks with and without an open transaction that has used a queue, an inbox
+ * and a guard.
+ */
+async function measureWithOpenTransaction(q: Quorate, pool: pg.Pool): Promise<Figure[]> {
   const measure = (warmUpS: number): ReturnType<typeof measureLoop> =>
     measureLoop({ inFlight: CALLERS, warmUpS, seconds: OPEN_S }, (caller) =>
       q.lock(["own", caller]).run(() => {}),

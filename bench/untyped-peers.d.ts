@@ -1,4 +1,4 @@
-/** What the benchmarks use of packages that have no types. */
+/** Minimal declarations for the packages that ship without types. */
 declare module "bloomfilter" {
   export class BloomFilter {
     static withTargetError(capacity: number, rate: number): BloomFilter;

@@ -1,10 +1,11 @@
 /**
- * What simulation costs a test: the start of a virtual Quorate, a virtual hour with a session and a lock held, and the
- * events of the simulated workload in a second. Processes of their own, so that none has been warmed up by another.
+ * Measures the cost of simulation in a test: the startup of `virtual()`, one virtual hour with a
+ * session and a held lock, and simulated events per second. Each round runs in new processes, so no
+ * round warms up another.
  */
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { median, output } from "./drivers.ts";
+import { median, runProgram } from "./drivers.ts";
 import type { BenchOptions } from "./options.ts";
 import type { Row } from "./rows.ts";
 import { scratchDirectory } from "./servers.ts";
@@ -15,8 +16,9 @@ const COMMAND = join(import.meta.dirname, "..", "src", "cli", "main.js");
 const SEEDS = 60;
 
 /**
- * Prints ms: the start of a first test, of the second, the hour by the wall clock and by its CPU time. The first test
- * ends before the second begins, as in a runner: what a world does once it has started is part of its own test.
+ * Prints four times in ms: the startup of the first and second tests, and the wall-clock and CPU
+ * time of a virtual hour. As in a test runner, the first test ends before the second begins, so its
+ * work is not charged to the second.
  */
 const PROGRAM = `import { virtual } from ${JSON.stringify(ENTRY)};
 const took = async (act) => {
@@ -49,11 +51,11 @@ export async function virtualBench(
   const speeds: number[] = [];
   try {
     for (let round = 0; round < options.rounds; round++) {
-      runs.push(JSON.parse(await output(process.execPath, [file])) as number[]);
-      const told = await output(process.execPath, [
+      runs.push(JSON.parse(await runProgram(process.execPath, [file])) as number[]);
+      const stdout = await runProgram(process.execPath, [
         ...[COMMAND, "sim", "--seeds", String(SEEDS), "--output", "json"],
       ]);
-      speeds.push((JSON.parse(told) as { readonly eventsPerSecond: number }).eventsPerSecond);
+      speeds.push((JSON.parse(stdout) as { readonly eventsPerSecond: number }).eventsPerSecond);
     }
   } finally {
     rmSync(directory, { recursive: true, force: true });
@@ -63,11 +65,11 @@ export async function virtualBench(
     report({
       ...{ bench: "virtual", inFlight: 1, driver, unit, ours: median([...values]), limit },
       ...{ peer: null, peerName: "", ratio: null, setting },
-      note: `least ${Math.min(...values).toFixed(1)}, most ${Math.max(...values).toFixed(1)} of ${values.length}`,
+      note: `min ${Math.min(...values).toFixed(1)}, max ${Math.max(...values).toFixed(1)} in ${values.length} rounds`,
     });
   const column = (at: number): number[] => runs.map((each) => each[at] ?? 0);
-  row("the first test of a process starts", "ms", column(0));
-  row("the next one starts", "ms", column(1), 5);
+  row("startup of the first test in a process", "ms", column(0));
+  row("startup of the second test", "ms", column(1), 5);
   row("a virtual hour", "ms", column(2), 1_000);
   row("a virtual hour, CPU", "ms", column(3));
   row(`events of the workload, ${SEEDS} seeds`, "1/s", speeds);

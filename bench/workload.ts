@@ -1,27 +1,30 @@
-/** What both sides are asked to do: the same key and value, so that neither moves more bytes than the other. */
+/**
+ * The workload's constants. Both sides use the same key and value, so they transfer the same amount
+ * of data.
+ */
 export const KEY = "bench/key";
 export const VALUE_BYTES = 128;
 export const VALUE: string = "x".repeat(VALUE_BYTES);
 
-/** Watchers of one key, and the connections that they are spread over. */
+/** The watchers all watch one key, and are spread over `WATCH_CONNECTIONS` connections. */
 export const WATCHERS = 1_000;
 export const WATCH_CONNECTIONS = 10;
 
-/** The name of the lock of one worker: workers do not wait for each other. */
+/** Returns a different lock name for each worker, so that workers do not contend. */
 export function lockName(worker: number): string {
   return `bench/lock/${worker}`;
 }
 
-/** The users whose calls are limited. */
+/** The number of rate-limited users. */
 const USERS = 10_000;
-/** More than any of them asks for: each call is admitted, and so written. */
+/** No user reaches this limit, so every call is admitted and causes a write. */
 export const CALLS_PER_MINUTE = 1_000_000;
 
 export function someUser(): string {
   return `user-${Math.floor(Math.random() * USERS)}`;
 }
 
-/** The visitors of a waiting room. */
+/** The number of visitors in the waiting room. */
 const VISITORS = 20_000;
 let visits = 0;
 
@@ -29,7 +32,7 @@ export function nextVisitor(): string {
   return `visitor-${visits++ % VISITORS}`;
 }
 
-/** What is kept of a request that was done once. */
+/** The result that is stored for each idempotency key. */
 export const RESULT: { readonly status: number; readonly id: string } = {
   status: 201,
   id: "0123456789",

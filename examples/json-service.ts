@@ -1,4 +1,4 @@
-/** A service of the outside world of an example: JSON over HTTP, on a free port. */
+/** A JSON-over-HTTP server on a free port. The examples use it to simulate external services. */
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -9,8 +9,8 @@ export interface JsonService {
   readonly close: () => Promise<void>;
 }
 
-/** Responds with what `handle` returns. A request that breaks off is not handled. */
-export async function jsonService(
+/** Starts a server that responds with the result of `handle`. Incomplete requests are ignored. */
+export async function startJsonService(
   handle: (path: string, body: unknown) => unknown,
 ): Promise<JsonService> {
   const server = createServer((request, response) => {

@@ -1,8 +1,9 @@
 /**
- * Runs an example under kills and checks its invariant.
+ * Runs an example while killing its processes, and checks its invariant.
  *
- * The processes of the example are killed with SIGKILL and started again, and so are the servers of `--backend cluster`. The
- * outside world (customers, a card processor) lives in this process, is never killed, and keeps the records that are checked.
+ * The example's processes are killed with SIGKILL and restarted, as are the servers of
+ * `--backend cluster`. The outside world, such as customers or a card processor, is simulated in
+ * this process. It is never killed, and the invariant is checked against its records.
  */
 import type { ChildProcess } from "node:child_process";
 import { spawn } from "node:child_process";
@@ -15,43 +16,49 @@ import pg from "pg";
 import { freePorts } from "../test/support/free-ports.ts";
 import { postgresMissing, startPostgres } from "../test/backends/postgres/postgres-process.ts";
 import { PostgresProxy } from "../test/backends/postgres/proxy.ts";
-import { commandLine, refuse, wholeNumber } from "../tools/script.ts";
+import { parseCommandLine, exitWithError, parsePositiveInteger } from "../tools/script.ts";
 
-/** What an example says of itself: the default export of `examples/NAME/index.ts`. */
+/** The definition of an example. It is the default export of `examples/NAME/index.ts`. */
 export interface Example {
-  /** What must hold, in one sentence. */
+  /** The invariant, in one sentence. */
   readonly invariant: string;
-  /** How many processes run `examples/NAME/process.ts`. Each finds its number in PROCESS and a port of its own in PORT. */
+  /**
+   * The number of processes that run `examples/NAME/process.ts`. Each gets its number and port in
+   * the environment variables PROCESS and PORT.
+   */
   readonly processes: number;
-  /** Starts the outside world. */
+  /** Starts simulating the outside world. */
   begin(context: Context): Promise<Outside>;
 }
 
 export interface Context {
-  /** The ports of the processes, in their order. A process that was killed comes back at the same port. */
+  /** The port of each process. A restarted process keeps its port. */
   readonly ports: readonly number[];
 }
 
-/** The outside world of one run. */
+/** The simulated users and external services of one run. */
 export interface Outside {
   /** Environment variables for the processes. */
   readonly environment: Readonly<Record<string, string>>;
-  /** Makes load until `stop` aborts, then finishes what it has begun. */
+  /** Generates load until `stop` aborts, then finishes the operations in progress. */
   load(stop: AbortSignal): Promise<void>;
-  /** How many operations were finished. */
+  /** Returns the number of completed operations. */
   operations(): number;
-  /** What is wrong in the records of the outside world, one line each. Called during the run, and at the end with `isOver`. */
+  /**
+   * Returns one line for each violation of the invariant. The runner calls this during the run, and
+   * at the end with `isOver` set.
+   */
   violations(isOver: boolean): readonly string[];
   end(): Promise<void>;
 }
 
-/** How long the programs may take until their first operation, ms. */
+/** The timeout for the first operation, including the startup of all processes. */
 const START_MS = 60_000;
-/** Of the commits of `--backend postgres`. */
+/** The share of commits during which `--backend postgres` cuts the connection. */
 const CUT_SHARE = 0.01;
 const SHOW_EVERY_MS = 5_000;
 
-/** Each has a folder here. */
+/** The names of the examples, which are the subfolders with an `index.js`. */
 const EXAMPLES = readdirSync(import.meta.dirname)
   .filter((name) => existsSync(join(import.meta.dirname, name, "index.js")))
   .toSorted();
@@ -60,14 +67,14 @@ const USAGE = `npm run example -- NAME [options]
 
 Runs an example while its processes are killed, and checks its invariant. Examples: ${EXAMPLES.join(", ")}
 
-  --backend URL       where its state lives; "cluster" starts three servers, which are killed as well.
-                      "postgres" starts a PostgreSQL, crashes it, and cuts connections during commits.
-                      With postgres://… the run has a schema of its own, which is dropped at the end.
+  --backend URL       where the state is stored. "cluster" starts three servers, which are killed as well.
+                      "postgres" starts PostgreSQL, crashes it, and cuts connections during commits.
+                      With postgres://… the run uses a temporary schema.
                       Default: a temporary directory
-  --seconds N         how long customers and others make load, default 30
+  --seconds N         duration of the load, default 30
   --kill-every-ms N   time between two kills, default 2000
-  --finish-seconds N  how long everything may take to finish after the last kill, default 10
-  --unsafe            without the protection that the example shows: ends at the first violation
+  --finish-seconds N  time allowed to finish after the last kill, default 10
+  --unsafe            turns off the example's protection and stops at the first violation
   --json FILE         writes the result, which is also the last line of the output
 
 Exit code: 0 if the invariant held, 1 if not, 2 if the example could not run`;
@@ -82,7 +89,7 @@ interface Settings {
   readonly json: string | undefined;
 }
 
-function settings(): Settings {
+function parseSettings(): Settings {
   const options = {
     backend: { type: "string" },
     seconds: { type: "string", default: "30" },
@@ -91,25 +98,28 @@ function settings(): Settings {
     unsafe: { type: "boolean", default: false },
     json: { type: "string" },
   } as const;
-  const { positionals, values } = commandLine(USAGE, options, true);
+  const { positionals, values } = parseCommandLine(USAGE, options, true);
   const [name, ...more] = positionals;
-  if (name === undefined) refuse(USAGE);
+  if (name === undefined) exitWithError(USAGE);
   const known = `The examples are: ${EXAMPLES.join(", ")}`;
-  if (!EXAMPLES.includes(name)) refuse(`There is no example ${name}. ${known}`);
-  if (more.length > 0) refuse(`One example at a time, not also ${more.join(", ")}`);
+  if (!EXAMPLES.includes(name)) exitWithError(`There is no example ${name}. ${known}`);
+  if (more.length > 0)
+    exitWithError(`Run one example at a time. Unexpected arguments: ${more.join(", ")}`);
   const { backend, unsafe, json } = values;
   if (json !== undefined && !existsSync(dirname(resolve(json))))
-    refuse(`--json ${json}: there is no such directory`);
+    exitWithError(`--json ${json}: there is no such directory`);
   if (backend?.startsWith("memory:") === true)
-    refuse("--backend memory: gives each process a store of its own");
-  const seconds = wholeNumber("seconds", values.seconds);
-  const killEveryMs = wholeNumber("kill-every-ms", values["kill-every-ms"]);
-  const finishSeconds = wholeNumber("finish-seconds", values["finish-seconds"]);
+    exitWithError(
+      "--backend memory: cannot be used, because the processes would not share their state",
+    );
+  const seconds = parsePositiveInteger("seconds", values.seconds);
+  const killEveryMs = parsePositiveInteger("kill-every-ms", values["kill-every-ms"]);
+  const finishSeconds = parsePositiveInteger("finish-seconds", values["finish-seconds"]);
   return { name, backend, seconds, killEveryMs, finishSeconds, unsafe, json };
 }
 
 async function main(): Promise<number> {
-  const given = settings();
+  const given = parseSettings();
   const { default: example } = (await import(`./${given.name}/index.js`)) as { default: Example };
   const directory = mkdtempSync(join(tmpdir(), `quorate-${given.name}-`));
   process.once("exit", () => rmSync(directory, { recursive: true, force: true }));
@@ -118,7 +128,7 @@ async function main(): Promise<number> {
   const programs = await start(given, ports, outside, directory);
   console.log(`${given.name}: ${example.invariant}${given.unsafe ? " (without protection)" : ""}`);
   const started = Date.now();
-  const { kills, found } = await disturb(given, outside, programs);
+  const { kills, found } = await runWithKills(given, outside, programs);
   const seconds = (Date.now() - started) / 1_000;
   for (const each of programs) await each.end();
   await outside.end();
@@ -142,7 +152,7 @@ async function start(
   ports: readonly number[],
   outside: Outside,
   directory: string,
-): Promise<readonly Part[]> {
+): Promise<readonly Resource[]> {
   const { url, servers } = await startBackend(backend, directory);
   const processes = ports.map((port, at) => {
     const own = { QUORATE_URL: url, PORT: String(port), PROCESS: String(at + 1) };
@@ -152,11 +162,11 @@ async function start(
   return [...processes, ...servers];
 }
 
-/** Kills programs while the outside world makes load, then waits until everything has finished. */
-async function disturb(
+/** Kills programs while the load runs, then waits for the load to finish. */
+async function runWithKills(
   { seconds, killEveryMs, finishSeconds, unsafe }: Settings,
   outside: Outside,
-  programs: readonly Part[],
+  programs: readonly Resource[],
 ): Promise<{ readonly kills: number; readonly found: readonly string[] }> {
   const stop = new AbortController();
   const load = outside.load(stop.signal);
@@ -165,14 +175,19 @@ async function disturb(
     await sleep(50);
   }
   const started = Date.now();
-  const wrong = (): number => outside.violations(false).length;
+  const countViolations = (): number => outside.violations(false).length;
   let [kills, shown, killedMs, before] = [0, 0, 0, 0];
-  for (let ms = 0; ms < seconds * 1_000 && !(unsafe && wrong() > 0); ms = Date.now() - started) {
+  for (
+    let ms = 0;
+    ms < seconds * 1_000 && !(unsafe && countViolations() > 0);
+    ms = Date.now() - started
+  ) {
     await sleep(100);
-    // On a slow machine the next kill waits until the programs have recovered from the last one.
+    // Kill only if there has been progress since the last kill, so that a slow machine can recover.
     if (ms - killedMs >= killEveryMs && outside.operations() > before) {
       [killedMs, before] = [ms, outside.operations()];
-      // Servers come last. Every fourth kill hits the last program, so that short runs lose a server too.
+      // Servers are at the end of the list. Every fourth kill picks the last entry, so that even a
+      // short run kills a server.
       const victims = programs.filter((each) => each.restart !== undefined);
       await victims
         .at(kills % 4 === 1 ? -1 : Math.floor(Math.random() * victims.length))
@@ -182,42 +197,42 @@ async function disturb(
     if (ms < (shown + 1) * SHOW_EVERY_MS) continue;
     shown++;
     const after = `${Math.round(ms / 1_000)} s`;
-    const faults = `${kills} kills, ${wrong()} violations`;
+    const faults = `${kills} kills, ${countViolations()} violations`;
     console.log(`${after}: ${outside.operations()} operations, ${faults}`);
   }
   stop.abort();
-  // The unsafe run has shown what it should with the first violation.
+  // An unsafe run only needs to show one violation, so do not wait for the load.
   if (unsafe) return { kills, found: outside.violations(false) };
   const finished = await Promise.race([load.then(() => true), sleep(finishSeconds * 1_000, false)]);
   const late = finished ? [] : [`not finished ${finishSeconds} s after the last kill`];
   return { kills, found: [...outside.violations(finished), ...late] };
 }
 
-/** What a run has started. */
-interface Part {
-  /** Kills it and starts it again. */
+/** A process or resource that must be cleaned up at the end of the run. */
+interface Resource {
+  /** Kills and restarts the process. */
   readonly restart?: () => Promise<void>;
   end(): Promise<void>;
 }
 
 interface Backend {
   readonly url: string;
-  readonly servers: readonly Part[];
+  readonly servers: readonly Resource[];
 }
 
 async function startBackend(backend: string | undefined, directory: string): Promise<Backend> {
   if (backend === undefined) return { url: `file:${join(directory, "data")}`, servers: [] };
-  if (backend === "postgres") return await ownPostgres();
-  if (/^postgres(ql)?:/.test(backend)) return ownSchema(backend);
+  if (backend === "postgres") return await startTemporaryPostgres();
+  if (/^postgres(ql)?:/.test(backend)) return useTemporarySchema(backend);
   if (backend !== "cluster") return { url: backend, servers: [] };
-  const servers = await clusterOf(3, directory);
-  // A process cannot connect while no server listens.
-  for (const { address } of servers) while (!(await responds(address))) await sleep(50);
+  const servers = await startCluster(3, directory);
+  // Wait for the servers to listen. Otherwise the example's processes would fail to connect.
+  for (const { address } of servers) while (!(await isListening(address))) await sleep(50);
   return { url: `quorate://${servers.map(({ address }) => address).join()}`, servers };
 }
 
-async function ownPostgres(): Promise<Backend> {
-  if (postgresMissing !== false) refuse(`${postgresMissing}: apt-get install postgresql`);
+async function startTemporaryPostgres(): Promise<Backend> {
+  if (postgresMissing !== false) exitWithError(`${postgresMissing}: apt-get install postgresql`);
   const server = await startPostgres();
   const proxy = await PostgresProxy.start(server.url);
   proxy.cutCommits(CUT_SHARE);
@@ -231,8 +246,11 @@ async function ownPostgres(): Promise<Backend> {
   return { url: proxy.url, servers: [{ restart, end }] };
 }
 
-/** What an earlier run has left would count as violations, and what else is in the database is none of this run's business. */
-function ownSchema(connectionString: string): Backend {
+/**
+ * Uses a temporary schema. Data from an earlier run would cause false violations, and other data in
+ * the database must stay untouched.
+ */
+function useTemporarySchema(connectionString: string): Backend {
   const schema = `quorate_example_${Date.now()}_${process.pid}`;
   const url = new URL(connectionString);
   url.searchParams.set("quorate_schema", schema);
@@ -244,9 +262,9 @@ function ownSchema(connectionString: string): Backend {
   return { url: url.href, servers: [{ end }] };
 }
 
-/** A program that is killed and started again. */
+/** A child process that can be killed and restarted. */
 class Program {
-  /** Of a server: where it listens. */
+  /** The listen address if the program is a server, otherwise empty. */
   readonly address: string;
   #child: ChildProcess;
   readonly #start: () => ChildProcess;
@@ -259,14 +277,14 @@ class Program {
     this.address = address;
     const env = { ...process.env, ...environment };
     this.#start = () => {
-      // Servers log what kills do to them: that is shown only if one ends by itself.
+      // Kills make the servers log errors, so show a server's log only if it exits unexpectedly.
       const errors = address === "" ? "inherit" : "pipe";
       const child = spawn(process.execPath, command, { env, stdio: ["ignore", "ignore", errors] });
       let log = "";
       child.stderr?.on("data", (part: Buffer) => (log = `${log}${part.toString()}`.slice(-2_000)));
       child.once("exit", (code, signal) => {
         if (signal === "SIGKILL") return;
-        refuse(`${log}${command[0]} ended by itself (${signal ?? `exit code ${code}`})`);
+        exitWithError(`${log}${command[0]} exited unexpectedly (${signal ?? `exit code ${code}`})`);
       });
       return child;
     };
@@ -288,15 +306,15 @@ class Program {
   }
 }
 
-function responds(address: string): Promise<boolean> {
+function isListening(address: string): Promise<boolean> {
   return fetch(`http://${address}/version`).then(
     () => true,
     () => false,
   );
 }
 
-/** Servers of one cluster on this machine. */
-async function clusterOf(size: number, directory: string): Promise<readonly Program[]> {
+/** Starts a local cluster of `size` servers. */
+async function startCluster(size: number, directory: string): Promise<readonly Program[]> {
   const cli = join(import.meta.dirname, "../package/cli/main.js");
   const members = Array.from({ length: size }, (_, at) => `m${at + 1}`);
   const ports = await freePorts(2 * size);
@@ -310,7 +328,7 @@ async function clusterOf(size: number, directory: string): Promise<readonly Prog
   });
 }
 
-// Interrupted, it leaves no process and no directory behind.
+// Exit on a signal, so that the exit handlers remove the processes and the directory.
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(130));
-// What the outside world has begun may still wait for an answer.
+// Exit explicitly, because pending requests could keep the process alive.
 process.exit(await main());

@@ -1,4 +1,4 @@
-/** Compiles the benchmarks. First installs the libraries they compare with, if these are missing. */
+/** Compiles the benchmarks, after installing their dependencies if necessary. */
 import { execSync, spawnSync } from "node:child_process";
 import { rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +13,7 @@ if (!isInstalled) {
 }
 execSync("npx tsc -b bench", { cwd: root, stdio: "inherit" });
 
-// Node resolves imports from the compiled files, which are not below `bench`.
+// The compiled files are outside `bench`, so Node needs this link to find their dependencies.
 const link = join(root, "dist", "bench", "node_modules");
 rmSync(link, { force: true });
 symlinkSync(join(bench, "node_modules"), link, "junction");

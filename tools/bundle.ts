@@ -1,13 +1,16 @@
 /**
- * Bundles what the package ships into `dist/package`: one ES module per subpath, what they share in chunks, backends in
- * chunks of their own that load when a URL names them. The same files as CommonJS are in `cjs`. Node loads a small file
- * in about 0.3 ms, so the unbundled sources would make the first lock several times slower.
+ * Bundles the package into `dist/package`, with one ES module per subpath and shared code in
+ * chunks. Each backend has its own chunk, which loads when a URL selects that backend. `cjs` holds
+ * the same files as CommonJS.
+ *
+ * Node loads a small file in about 0.3 ms, so unbundled sources would make the first lock several
+ * times slower.
  *
  * Invariants:
- * - I1 The library imports nothing but `node:` modules and the optional peer.
+ * - I1 The library imports only `node:` modules and the optional peer dependencies.
  * - I2 The package contains the libraries that it uses, with their licences.
- * - I3 Names are kept, so that a stack trace can be read.
- * - I4 The CommonJS build never calls `import()`: jest refuses it there.
+ * - I3 Names are not minified, so stack traces stay readable.
+ * - I4 The CommonJS build never calls `import()`, because jest rejects it.
  */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { isBuiltin } from "node:module";
@@ -20,7 +23,7 @@ const root = join(import.meta.dirname, "..", "..");
 const compiled = join(root, "dist", "src");
 const target = join(root, "dist", "package");
 const PEERS = ["@grpc/grpc-js", "pg"];
-/** Compiled modules by subpath of the package; `index` is the package itself. */
+/** Maps each subpath of the package to its compiled module. `index` is the main entry point. */
 const entryPoints = {
   index: join(compiled, "sdk", "index.js"),
   selection: join(compiled, "sdk", "selection.js"),
@@ -34,7 +37,10 @@ const entryPoints = {
   server: join(compiled, "server", "index.js"),
   testing: join(compiled, "testing", "index.js"),
 };
-/** Apart from the others: what they share would split the files that `index` loads into many small ones. */
+/**
+ * These are bundled separately. Sharing code with them would split the chunks of `index` into many
+ * small files.
+ */
 const separateEntryPoints = {
   lab: join(compiled, "lab", "index.js"),
   fetch: join(compiled, "sdk", "http", "fetch.js"),
@@ -52,7 +58,7 @@ const common = {
   target: "node20",
   external: PEERS,
   metafile: true,
-  // An import that only names a module counts: see `oneCore`.
+  // Keep side-effect imports, which `sharedCorePlugin` relies on.
   ignoreAnnotations: true,
   logLevel: "warning",
 } satisfies BuildOptions;
@@ -63,10 +69,11 @@ const REQUIRE = [
 ].join("\n");
 
 /**
- * Keeps what `index` loads in few files. The bundler makes a chunk for each set of entry points that share a module. So each
- * subpath that is used with a connection, and each module that loads on demand, is made to import all of `index`.
+ * Keeps the code of `index` in a few files. esbuild creates a chunk for each set of entry points
+ * that share a module. To avoid that split, this plugin adds an import of `index` to each lazily
+ * loaded module and to each subpath that needs a connection.
  */
-function oneCore({ inputs, outputs }: Metafile): Plugin {
+function sharedCorePlugin({ inputs, outputs }: Metafile): Plugin {
   const core = new Set([relative(root, entryPoints.index).replaceAll(sep, "/")]);
   for (const module of core)
     for (const { kind, path } of inputs[module]?.imports ?? [])
@@ -86,21 +93,21 @@ function oneCore({ inputs, outputs }: Metafile): Plugin {
   };
 }
 
-/** Imports of the built files that leave the bundle. */
-function foreignImports(metafile: Metafile): readonly string[] {
+/** Returns the bundle's external imports, except Node's modules and the peer dependencies. */
+function externalImports(metafile: Metafile): readonly string[] {
   const imports = Object.values(metafile.outputs).flatMap((output) => output.imports);
-  const foreign = imports.filter((each) => each.external === true && !isBuiltin(each.path));
-  return [...new Set(foreign.map((each) => each.path))].filter((path) => !PEERS.includes(path));
+  const external = imports.filter((each) => each.external === true && !isBuiltin(each.path));
+  return [...new Set(external.map((each) => each.path))].filter((path) => !PEERS.includes(path));
 }
 
-/** The packages whose files went into the bundle. */
+/** Returns the names of the packages that the bundle contains. */
 function bundledPackages(metafile: Metafile): readonly string[] {
   const ofPackage = /(?:^|\/)node_modules\/((?:@[^/]+\/)?[^/]+)\//;
   const names = Object.keys(metafile.inputs).map((path) => ofPackage.exec(path)?.[1]);
   return [...new Set(names.filter((name) => name !== undefined))].sort();
 }
 
-function licences(packages: readonly string[]): string {
+function formatLicences(packages: readonly string[]): string {
   return packages
     .map((name) => {
       const folder = join(root, "node_modules", name);
@@ -110,23 +117,26 @@ function licences(packages: readonly string[]): string {
         readonly version: string;
         readonly license: string;
       };
-      return `${name} ${version} (${license})\n\n${licenceText(folder)}`;
+      return `${name} ${version} (${license})\n\n${readLicence(folder)}`;
     })
     .join(`\n${"-".repeat(80)}\n\n`);
 }
 
-function licenceText(folder: string): string {
+function readLicence(folder: string): string {
   for (const file of ["LICENSE", "LICENSE.md", "LICENSE-MIT.txt", "license"]) {
     try {
       return readFileSync(join(folder, file), "utf8");
     } catch {
-      // The next name.
+      // Try the next name.
     }
   }
   throw new Error(`${folder} has no licence file under a known name`);
 }
 
-/** Translates the bundles of the library, file by file: they share the same chunks as the ES modules do. */
+/**
+ * Converts the library's bundles to CommonJS file by file, so that both formats have the same
+ * chunks.
+ */
 async function writeCommonJs(files: readonly string[]): Promise<void> {
   const folder = join(target, "cjs");
   await build({
@@ -147,7 +157,7 @@ async function main(): Promise<void> {
   rmSync(target, { recursive: true, force: true });
   const output = { outdir: target, chunkNames: "chunks/[name]-[hash]" };
   const draft = await build({ ...common, ...output, entryPoints, write: false });
-  const plugins = [oneCore(draft.metafile)];
+  const plugins = [sharedCorePlugin(draft.metafile)];
   const library = await build({ ...common, ...output, entryPoints, plugins });
   const separate = await build({ ...common, ...output, entryPoints: separateEntryPoints });
   const written = [library, separate].flatMap((built) => Object.keys(built.metafile.outputs));
@@ -162,19 +172,19 @@ async function main(): Promise<void> {
     entryPoints: { main: join(compiled, "cli", "main.js") },
     outdir: join(target, "cli"),
     chunkNames: "chunks/[name]-[hash]",
-    // What it carries is partly CommonJS and asks for Node's own modules with require.
+    // Some bundled libraries are CommonJS and load Node's modules with `require`.
     banner: { js: REQUIRE },
   });
-  const foreign = [library, separate, commandLine].flatMap((built) =>
-    foreignImports(built.metafile),
+  const external = [library, separate, commandLine].flatMap((built) =>
+    externalImports(built.metafile),
   );
-  if (foreign.length > 0)
-    throw new Error(`the package would need ${foreign.join(", ")} at run time`);
+  if (external.length > 0)
+    throw new Error(`the package would need ${external.join(", ")} at run time`);
   for (const [folder, { metafile }] of [
     [target, library] as const,
     [join(target, "cli"), commandLine] as const,
   ])
-    writeFileSync(join(folder, "LICENSES.txt"), licences(bundledPackages(metafile)));
+    writeFileSync(join(folder, "LICENSES.txt"), formatLicences(bundledPackages(metafile)));
   console.log("bundled into dist/package");
 }
 

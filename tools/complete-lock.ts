@@ -1,9 +1,9 @@
 /**
- * Completes `package-lock.json` with optional packages for other platforms.
+ * Adds the optional packages for other platforms to `package-lock.json`.
  *
- * `npm install` leaves out optional packages that the registry at hand does not carry, and a later `npm ci` refuses the
- * lock for lacking them. This adds an entry for each that is missing, limited to a platform that is not this one, so that
- * `npm ci` accepts the lock and installs nothing more.
+ * `npm install` omits optional packages that the configured registry lacks, and `npm ci` then
+ * rejects the lock file. This script adds the missing entries. Each is restricted to its own
+ * platform, so `npm ci` accepts the lock file and installs nothing extra.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -21,7 +21,7 @@ const path = join(import.meta.dirname, "..", "..", "package-lock.json");
 const lock = JSON.parse(readFileSync(path, "utf8")) as Lock;
 let added = 0;
 
-/** Where a name says that its platform is. */
+/** Infers the operating system and CPU from a package name. */
 function platformOf(name: string): {
   readonly os: readonly string[];
   readonly cpu: readonly string[];

@@ -1,11 +1,11 @@
 /**
- * Bundles the types of what the package ships into `dist/package/types`, from the compiler's declarations.
+ * Bundles the compiler's type declarations into `dist/package/types`.
  *
  * Invariants:
- * - I1 There is one copy, which ES modules and CommonJS both use. With two, a `Quorate` of one would not be assignable
- *   to a `Quorate` of the other. It is declared as CommonJS, because that can be imported from both.
- * - I2 They compile without Node's types and without the compiler's `dom` library: what they need of either is in
- *   `types/published.d.ts`.
+ * - I1 ES modules and CommonJS share one copy of the types. Two copies would declare incompatible
+ *   `Quorate` types. The copy is CommonJS, which both formats can import.
+ * - I2 The types compile without Node's types and without the `dom` library. `types/published.d.ts`
+ *   declares the globals that they need.
  */
 import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,19 +13,19 @@ import { rolldown } from "rolldown";
 import { dts } from "rolldown-plugin-dts";
 
 const GLOBALS = "globals.d.ts";
-/** The specifier of a relative import, with the name of a source file. */
+/** Matches a relative import specifier that ends in `.ts`. */
 const RELATIVE = /(?<=\bfrom ")(\.[^"]+)\.ts(?=")/g;
 
 export interface Declarations {
-  /** The repository. */
+  /** The root of the repository. */
   readonly root: string;
-  /** The folder of the bundles. */
+  /** The folder that contains the bundles. */
   readonly target: string;
-  /** Compiled modules by the name of their bundle. */
+  /** Maps each bundle's name to its compiled module. */
   readonly entryPoints: Readonly<Record<string, string>>;
 }
 
-/** Writes `types/NAME.d.ts` for CommonJS, and `NAME.d.ts`, which exports the same, for ES modules. */
+/** Writes `types/NAME.d.ts` for CommonJS, and re-exports it from `NAME.d.ts` for ES modules. */
 export async function writeDeclarations({
   root,
   target,

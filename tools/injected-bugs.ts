@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { searchForBug } from "../test/support/injected-bugs/search.ts";
 import { SEEDS } from "../test/support/injected-bugs/seeds.ts";
 import { INJECTED_BUGS } from "../test/support/injected-bugs/table.ts";
-import { commandLine, refuse, wholeNumber } from "./script.ts";
+import { parseCommandLine, exitWithError, parsePositiveInteger } from "./script.ts";
 
 const SEEDS_FILE = "test/support/injected-bugs/seeds.ts";
 const USAGE = `npm run injected-bugs -- [options]
@@ -24,16 +24,16 @@ function record(seeds: Readonly<Record<string, number>>): void {
   writeFileSync(path, readFileSync(path, "utf8").replace(/\{[^}]*\}/, `{\n${lines.join("")}}`));
 }
 
-const { values } = commandLine(USAGE, {
+const { values } = parseCommandLine(USAGE, {
   only: { type: "string" },
   seeds: { type: "string", default: "20000" },
 });
-const seedsMax = wholeNumber("seeds", values.seeds);
+const seedsMax = parsePositiveInteger("seeds", values.seeds);
 const ids = INJECTED_BUGS.map(({ id }) => id);
 const bugs = (values.only?.split(",") ?? ids).map(
   (id) =>
     INJECTED_BUGS.find((bug) => bug.id === id) ??
-    refuse(`there is no injected bug ${id}; choose from ${ids.join()}`),
+    exitWithError(`there is no injected bug ${id}; choose from ${ids.join()}`),
 );
 
 const seeds = { ...SEEDS };

@@ -3,14 +3,16 @@
  * 1 if a test failed or none ran.
  *
  * Tiers:
- * - `short` needs no service. It has every file without a tier in its name.
- * - `ci` adds to `short`: `*.ci.test.ts`, and the conformance suites on etcd and PostgreSQL.
- * - `long` has all files, including `*.long.test.ts`, on all backends, with larger time budgets.
+ * - `short` runs every file without a tier in its name. It needs no external service.
+ * - `ci` complements `short`. It runs `*.ci.test.ts`, and the conformance suites on etcd and
+ *   PostgreSQL.
+ * - `long` runs all files, including `*.long.test.ts`, on all backends and with larger time
+ *   budgets.
  */
 import { spawn } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { join, relative } from "node:path";
-import { commandLine, refuse, wholeNumber } from "./script.ts";
+import { parseCommandLine, exitWithError, parsePositiveInteger } from "./script.ts";
 
 const TIERS = ["short", "ci", "long"] as const;
 
@@ -23,7 +25,7 @@ const USAGE = `npm test -- [options]
   --at-once N    number of files that run in parallel; default 3
   --rewrite      regenerate the recorded files that tests compare with`;
 
-const { values } = commandLine(USAGE, {
+const { values } = parseCommandLine(USAGE, {
   match: { type: "string", default: "" },
   except: { type: "string", default: "" },
   tier: { type: "string" },
@@ -34,9 +36,9 @@ const { values } = commandLine(USAGE, {
 
 const tier =
   TIERS.find((each) => each === (values.tier ?? "short")) ??
-  refuse(`--tier must be one of ${TIERS.join(", ")}`);
+  exitWithError(`--tier must be one of ${TIERS.join(", ")}`);
 const isAnyTier = values.tier === undefined && values.match !== "";
-const effort = wholeNumber("effort", values.effort ?? (tier === "long" ? "10" : "1"));
+const effort = parsePositiveInteger("effort", values.effort ?? (tier === "long" ? "10" : "1"));
 const root = join(import.meta.dirname, "..", "..");
 
 /** Lists the sources, because `dist` may still hold a test that was moved or deleted. */
@@ -57,30 +59,39 @@ interface Result extends Totals {
 }
 
 const RESULT = /^(\s*)(not )?ok \d+ - /;
-/** Of one that was running when its parent's time was over, the time that it took is told. */
-const NEVER_BEGUN = /^\s*duration_ms: 0$[^]*^\s*failureType: 'cancelledByParent'$/m;
+/**
+ * Matches a test that was cancelled before it started. A test cancelled while running has a nonzero
+ * duration.
+ */
+const NEVER_STARTED = /^\s*duration_ms: 0$[^]*^\s*failureType: 'cancelledByParent'$/m;
 
-/** What a TAP report says of the tests that failed, or all of it if it names none (the process died). */
-function failures(report: string): { readonly names: string[]; readonly text: string } {
+/**
+ * Extracts the failed tests from a TAP report. If there are none, as after a crash, `text` is the
+ * whole report.
+ */
+function parseFailures(report: string): { readonly names: string[]; readonly text: string } {
   const names: string[] = [];
-  const beside: string[] = [];
-  const told: string[][] = [];
+  const diagnostics: string[] = [];
+  const failedTests: string[][] = [];
   let test: string[] | undefined;
   for (const line of report.split("\n")) {
     const result = RESULT.exec(line);
     if (result !== null || /^\s*# Subtest: /.test(line)) test = undefined;
     if (result?.[2] !== undefined) {
       names.push(line.replace(RESULT, "").trim());
-      told.push((test = []));
+      failedTests.push((test = []));
     }
     if (test !== undefined) test.push(line);
-    else if (/^# (?!Subtest: )/.test(line)) beside.push(line);
+    else if (/^# (?!Subtest: )/.test(line)) diagnostics.push(line);
   }
-  const begun = told.filter((lines) => !NEVER_BEGUN.test(lines.join("\n")));
-  return { names, text: names.length === 0 ? report : [...begun.flat(), ...beside].join("\n") };
+  const started = failedTests.filter((lines) => !NEVER_STARTED.test(lines.join("\n")));
+  return {
+    names,
+    text: names.length === 0 ? report : [...started.flat(), ...diagnostics].join("\n"),
+  };
 }
 
-/** Runs one file; its report is printed when it ends, and only then, so that two do not mix. */
+/** Runs one file. Prints its report only at the end, so that parallel reports do not interleave. */
 function runFile(path: string): Promise<Result> {
   return new Promise((resolve) => {
     const env = {
@@ -114,7 +125,7 @@ function runFile(path: string): Promise<Result> {
       );
       for (const line of report.split("\n"))
         if (/# SKIP/.test(line)) console.log(`     ${line.trim()}`);
-      const { names, text } = failures(report);
+      const { names, text } = parseFailures(report);
       if (totals.failed > 0) console.log(text);
       resolve({ ...totals, failures: names.map((name) => `${relative(root, path)}: ${name}`) });
     });
@@ -129,7 +140,7 @@ function isInTier(path: string): boolean {
 }
 
 async function main(): Promise<void> {
-  const atOnce = wholeNumber("at-once", values["at-once"]);
+  const atOnce = parsePositiveInteger("at-once", values["at-once"]);
   const excepted = values.except.split(",").filter((text) => text !== "");
   const files = ["src", "test"]
     .flatMap(testFiles)

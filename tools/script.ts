@@ -1,6 +1,6 @@
 /**
- * The command line of a script of this repository: `--help` prints how it is used; what cannot be understood is refused in one
- * line, with the exit code 2, before anything is begun.
+ * Command-line parsing for this repository's scripts. `--help` prints the usage. An invalid
+ * argument prints an error and exits with code 2 before any work starts.
  */
 import type { ParseArgsConfig } from "node:util";
 import { parseArgs } from "node:util";
@@ -10,8 +10,8 @@ type Parsed<O extends Options, P extends boolean> = ReturnType<
   typeof parseArgs<{ readonly options: O; readonly allowPositionals: P }>
 >;
 
-/** What was given, as `parseArgs` has it; does not return if that was `--help`, or nothing that `options` name. */
-export function commandLine<const O extends Options, const P extends boolean = false>(
+/** Returns the result of `parseArgs`. Exits on `--help` or an invalid argument. */
+export function parseCommandLine<const O extends Options, const P extends boolean = false>(
   usage: string,
   options: O,
   allowPositionals?: P,
@@ -23,17 +23,17 @@ export function commandLine<const O extends Options, const P extends boolean = f
   try {
     return parseArgs({ options, allowPositionals: allowPositionals ?? false }) as Parsed<O, P>;
   } catch (error) {
-    return refuse(`${error instanceof Error ? error.message : String(error)}\n\n${usage}`);
+    return exitWithError(`${error instanceof Error ? error.message : String(error)}\n\n${usage}`);
   }
 }
 
-/** A number of things, from one. */
-export function wholeNumber(flag: string, given: string): number {
+/** Parses the value of `--flag`. Exits unless it is a positive integer. */
+export function parsePositiveInteger(flag: string, given: string): number {
   if (/^[1-9]\d{0,9}$/.test(given)) return Number(given);
-  return refuse(`--${flag} takes whole numbers from 1, not ${given}`);
+  return exitWithError(`--${flag} must be a positive integer, not ${given}`);
 }
 
-export function refuse(what: string): never {
-  console.error(what);
+export function exitWithError(message: string): never {
+  console.error(message);
   process.exit(2);
 }

@@ -1,9 +1,9 @@
 /**
- * A closed loop: a fixed number of workers, each of which starts its next operation when its last one ended. Latencies
- * are kept of every operation up to a bound, evenly spread beyond it.
+ * A closed-loop load generator. Each of a fixed number of workers starts its next operation when
+ * the previous one ends. The latencies of the last `SAMPLES_MAX` operations are kept.
  */
 
-/** What the parent process asks for, as JSON in the first argument. */
+/** The parent process passes the job as JSON in the first argument. */
 export interface Job {
   readonly host: string;
   readonly port: number;
@@ -13,29 +13,29 @@ export interface Job {
   readonly seconds: number;
 }
 
-export function jobOfArguments(): Job {
+export function parseJob(): Job {
   return JSON.parse(process.argv[2] ?? "") as Job;
 }
 
 const SAMPLES_MAX = 1 << 20;
 
 /**
- * Runs `operation(worker)` with `job.inFlight` workers and prints the result as JSON. `counted`: what one counts for in
- * the rate.
+ * Runs `operation(worker)` with `job.inFlight` workers and prints the result as JSON. Each call
+ * counts as `weight` operations.
  */
 export async function closedLoop(
   job: Job,
   operation: (worker: number) => Promise<unknown>,
-  counted = 1,
+  weight = 1,
 ): Promise<void> {
-  console.log(JSON.stringify(await measureLoop(job, operation, counted)));
+  console.log(JSON.stringify(await measureLoop(job, operation, weight)));
 }
 
-/** The same, for a caller in this process. */
+/** Like `closedLoop`, but returns the result instead of printing it. */
 export async function measureLoop(
   job: Pick<Job, "inFlight" | "warmUpS" | "seconds">,
   operation: (worker: number) => Promise<unknown>,
-  counted = 1,
+  weight = 1,
 ): Promise<Record<"operations" | "perSecond" | "p50Ms" | "p99Ms", number>> {
   let measuring = false;
   let stopped = false;
@@ -62,8 +62,8 @@ export async function measureLoop(
   const kept = latencies.subarray(0, Math.min(operations, SAMPLES_MAX)).sort();
   const at = (q: number): number => kept[Math.floor(kept.length * q)] ?? Number.NaN;
   return {
-    operations: operations * counted,
-    perSecond: (operations * counted) / elapsedS,
+    operations: operations * weight,
+    perSecond: (operations * weight) / elapsedS,
     p50Ms: at(0.5),
     p99Ms: at(0.99),
   };

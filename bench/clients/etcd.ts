@@ -1,6 +1,6 @@
 /**
- * Load on an etcd server with prepared bodies over one HTTP/2 connection of Node. It exists for what h2load cannot do:
- * two different calls in turn (lock, then unlock).
+ * Generates load on an etcd server by sending prepared bodies over one connection of Node's HTTP/2
+ * client. Unlike h2load, it can alternate between two calls, such as lock and unlock.
  */
 import type { ClientHttp2Session, ClientHttp2Stream } from "node:http2";
 import { connect, constants } from "node:http2";
@@ -14,22 +14,22 @@ import {
   watchCreate,
 } from "../etcd-messages.ts";
 import { KEY, lockName, VALUE, WATCH_CONNECTIONS, WATCHERS } from "../workload.ts";
-import { closedLoop, jobOfArguments } from "./closed-loop.ts";
+import { closedLoop, parseJob } from "./closed-loop.ts";
 
-/** Watchers of the key on connections of their own. */
+/** The watchers of the key. They do not share the writer's connection. */
 interface Watchers {
-  /** Resolves when each of them has been told once more. */
+  /** Resolves when every watcher has received one more message. */
   all(): Promise<void>;
   close(): void;
 }
 
 async function openWatchers(): Promise<Watchers> {
-  let told = 0;
-  let due: () => void = () => {};
+  let received = 0;
+  let onAllReceived: () => void = () => {};
   const all = (): Promise<void> =>
     new Promise((done) => {
-      told = 0;
-      due = done;
+      received = 0;
+      onAllReceived = done;
     });
   const created = all();
   const sessions = Array.from({ length: WATCH_CONNECTIONS }, () => {
@@ -41,8 +41,8 @@ async function openWatchers(): Promise<Watchers> {
       te: "trailers",
     });
     countMessages(stream, () => {
-      told++;
-      if (told === WATCHERS) due();
+      received++;
+      if (received === WATCHERS) onAllReceived();
     });
     for (let at = 0; at < WATCHERS / WATCH_CONNECTIONS; at++) stream.write(watchCreate(KEY));
     return own;
@@ -51,7 +51,7 @@ async function openWatchers(): Promise<Watchers> {
   return { all, close: () => sessions.forEach((own) => own.destroy()) };
 }
 
-/** Calls `each` for every gRPC message that arrives; its content is not looked at. */
+/** Calls `each` for every gRPC message that arrives, without decoding the message. */
 function countMessages(stream: ClientHttp2Stream, each: () => void): void {
   let rest: Buffer = Buffer.alloc(0);
   stream.on("data", (chunk: Buffer) => {
@@ -65,10 +65,10 @@ function countMessages(stream: ClientHttp2Stream, each: () => void): void {
   });
 }
 
-const job = jobOfArguments();
+const job = parseJob();
 const session = connect(`http://${job.host}:${job.port}`);
 
-/** Sends one call; rejects unless gRPC says OK. */
+/** Sends one call. Rejects unless the gRPC status is OK. */
 function send(to: ClientHttp2Session, call: PreparedCall): Promise<void> {
   return new Promise((done, failed) => {
     const stream = to.request({
@@ -109,9 +109,9 @@ switch (job.work) {
     await closedLoop(
       job,
       async () => {
-        const heard = watchers.all();
+        const delivered = watchers.all();
         await send(session, call);
-        await heard;
+        await delivered;
       },
       WATCHERS,
     );
@@ -134,6 +134,6 @@ switch (job.work) {
     break;
   }
   default:
-    throw new Error(`no work is called ${job.work}`);
+    throw new Error(`unknown workload: ${job.work}`);
 }
 session.close();

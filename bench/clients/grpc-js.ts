@@ -1,21 +1,21 @@
 /**
- * Load on an etcd server through @grpc/grpc-js, the client that Node programs use. The client is the limit here, not
- * the server: its rows say so.
+ * Generates load on an etcd server through @grpc/grpc-js, the client that Node programs use. This
+ * client is the bottleneck, and the result rows note that.
  */
 import { Client, credentials } from "@grpc/grpc-js";
 import type { PreparedCall } from "../etcd-messages.ts";
 import { getCall, leaseGrantCall, lockCall, putCall, unlockCall } from "../etcd-messages.ts";
 import { KEY, lockName, VALUE } from "../workload.ts";
-import { closedLoop, jobOfArguments } from "./closed-loop.ts";
+import { closedLoop, parseJob } from "./closed-loop.ts";
 
-const job = jobOfArguments();
+const job = parseJob();
 const client = new Client(`${job.host}:${job.port}`, credentials.createInsecure());
-const same = (bytes: Buffer): Buffer => bytes;
+const identity = (bytes: Buffer): Buffer => bytes;
 
 function send(call: PreparedCall): Promise<void> {
   return new Promise((done, failed) => {
-    // The prefix of five bytes is grpc-js's own to write.
-    client.makeUnaryRequest(call.path, same, same, call.body.subarray(5), (error) =>
+    // grpc-js adds the five-byte message prefix itself.
+    client.makeUnaryRequest(call.path, identity, identity, call.body.subarray(5), (error) =>
       error === null ? done() : failed(error),
     );
   });
@@ -43,6 +43,6 @@ switch (job.work) {
     break;
   }
   default:
-    throw new Error(`no work is called ${job.work}`);
+    throw new Error(`unknown workload: ${job.work}`);
 }
 client.close();

@@ -1,8 +1,14 @@
 /**
- * Work on a large keyspace, one kind per run; what follows the colon is a count of keys. Load: `fill` writes the
- * keys once (`fill:N:M` writes M keys over and over, N times in all), `spread` puts to them in a scattered order. Long work: `hash`, `count`, `pages` (all keys at a past
- * revision), `watch` (all changes since the oldest revision that can be watched), `compact`, `attach` and `revoke` (a lease with so many
- * keys), `delete` (all keys, in pages).
+ * Runs one workload on a large keyspace. A number after a colon is a count of keys.
+ *
+ * Workloads:
+ * - `fill:N` writes N keys once. `fill:N:M` makes N writes that cycle through M keys.
+ * - `spread:N` writes the keys in a scattered order.
+ * - `hash`, `count` and `compact` hash, count and compact the keyspace.
+ * - `pages` reads all keys at a past revision.
+ * - `watch` watches all changes since the last compaction.
+ * - `attach:N` attaches the keys to a lease, and `revoke` revokes that lease.
+ * - `delete:N` deletes the keys page by page.
  */
 import type { Bytes } from "../../src/base/bytes.ts";
 import { after } from "../../src/base/bytes.ts";
@@ -10,21 +16,24 @@ import type { Keyspace } from "../../src/contract/keyspace.ts";
 import type { KeyValue, RangeResponse } from "../../src/contract/requests.ts";
 import { connect } from "../../src/sdk/index.ts";
 import { END, keyOf, PREFIX, SMALL_VALUE } from "../large-keyspace.ts";
-import { closedLoop, jobOfArguments } from "./closed-loop.ts";
+import { closedLoop, parseJob } from "./closed-loop.ts";
 
-/** Keys of one transaction of the filling. */
+/** The number of keys that `fill` writes per transaction. */
 const FILL_PAGE = 64;
-/** Transactions of the filling in flight. */
+/** The number of transactions that `fill` keeps in flight. */
 const FILLERS = 16;
-/** Keys of one range, and of one deletion: what a transaction may change at most. */
+/** The number of keys per range read or deletion. A transaction may not change more than this. */
 const PAGE = 10_000;
-/** Odd and far from any power of two: visits every key before it repeats where the count is a power of ten. */
+/**
+ * The stride is odd and far from any power of two. If the key count is a power of ten, it visits
+ * every key before repeating.
+ */
 const STRIDE = 617_441;
 const LEASE = 0x6b657973n;
-/** The longest work takes seconds. */
-const PATIENT = { timeoutMs: 120_000 };
+/** The slowest operations take seconds. */
+const LONG_TIMEOUT = { timeoutMs: 120_000 };
 
-const job = jobOfArguments();
+const job = parseJob();
 const [work = "", count = "", distinct = count] = job.work.split(":");
 const keys = Number(count);
 
@@ -48,8 +57,8 @@ async function fill(keyspace: Keyspace, of: (number: number) => Put): Promise<nu
   return keys;
 }
 
-/** Every key at the revision before the newest, in pages. */
-async function pages(keyspace: Keyspace): Promise<number> {
+/** Reads every key at the previous revision, page by page. Returns the number of keys. */
+async function readPages(keyspace: Keyspace): Promise<number> {
   const { revision } = await keyspace.call({ kind: "status" });
   let seen = 0;
   for (let key: Bytes | undefined = PREFIX; key !== undefined;) {
@@ -66,7 +75,8 @@ async function pages(keyspace: Keyspace): Promise<number> {
 async function watchAll(keyspace: Keyspace): Promise<number> {
   const { compactRevision } = await keyspace.call({ kind: "status" });
   const startRevision = compactRevision + 1;
-  // The last change to wait for: other clients' keys are not in the range.
+  // This put marks the end. The newest revision may be another client's write outside the watched
+  // range.
   const { revision } = await keyspace.call(put(0));
   let seen = 0;
   for await (const batch of keyspace.watch({ key: PREFIX, end: END, startRevision })) {
@@ -92,26 +102,26 @@ async function deleteAll(keyspace: Keyspace): Promise<number> {
 
 async function compact(keyspace: Keyspace): Promise<number> {
   const { revision } = await keyspace.call({ kind: "status" });
-  await keyspace.call({ kind: "compact", revision, physical: true }, PATIENT);
+  await keyspace.call({ kind: "compact", revision, physical: true }, LONG_TIMEOUT);
   return 1;
 }
 
-const WORKS: Readonly<Record<string, (keyspace: Keyspace) => Promise<number>>> = {
+const WORKLOADS: Readonly<Record<string, (keyspace: Keyspace) => Promise<number>>> = {
   fill: (keyspace) => fill(keyspace, (number) => put(number % Number(distinct))),
   hash: async (keyspace) => {
-    await keyspace.call({ kind: "hash" }, PATIENT);
+    await keyspace.call({ kind: "hash" }, LONG_TIMEOUT);
     return 1;
   },
   count: async (keyspace) => {
     const request = { kind: "range", key: PREFIX, end: END, countOnly: true } as const;
-    return (await keyspace.call(request, PATIENT)).count;
+    return (await keyspace.call(request, LONG_TIMEOUT)).count;
   },
-  pages,
+  pages: readPages,
   watch: watchAll,
   compact,
   attach,
   revoke: async (keyspace) => {
-    await keyspace.call({ kind: "leaseRevoke", id: LEASE }, PATIENT);
+    await keyspace.call({ kind: "leaseRevoke", id: LEASE }, LONG_TIMEOUT);
     return keys;
   },
   delete: deleteAll,
@@ -119,7 +129,7 @@ const WORKS: Readonly<Record<string, (keyspace: Keyspace) => Promise<number>>> =
 
 const q = await connect(`quorate://${job.host}:${job.port}`, { service: "bench" });
 const { keyspace } = q.commitment;
-// A watch that waits does not keep a process alive.
+// A waiting watch does not keep the process alive.
 const alive = setInterval(() => {}, 1_000);
 if (work === "spread") {
   let at = 0;
@@ -129,7 +139,7 @@ if (work === "spread") {
   });
 } else {
   const started = performance.now();
-  const operations = (await WORKS[work]?.(keyspace)) ?? 0;
+  const operations = (await WORKLOADS[work]?.(keyspace)) ?? 0;
   const tookMs = performance.now() - started;
   const perSecond = operations / (tookMs / 1_000);
   console.log(JSON.stringify({ operations, perSecond, p50Ms: null, p99Ms: null, tookMs }));

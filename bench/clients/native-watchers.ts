@@ -1,6 +1,6 @@
 /**
- * Many watchers of one key over the native protocol, without the SDK: as for etcd's side, messages are counted and not
- * looked at, because in reality each watcher would be a process of its own.
+ * Opens many watchers of one key over the native protocol, without the SDK. As in the etcd client,
+ * messages are counted but not decoded, because real watchers would each run in their own process.
  */
 import type { Socket } from "node:net";
 import { connect } from "node:net";
@@ -18,51 +18,57 @@ import { KEY, WATCH_CONNECTIONS, WATCHERS } from "../workload.ts";
 import type { Job } from "./closed-loop.ts";
 
 const PER_CONNECTION = WATCHERS / WATCH_CONNECTIONS;
-/** Rounds after which batches are acknowledged, well before the server would stop sending. */
+/** Batches are acknowledged after this many rounds, well before the server would stop sending. */
 const ACKNOWLEDGED_EVERY = WATCH_WINDOW / 2;
 
 export interface Watchers {
-  /** Resolves when each of them has been told once more. */
+  /** Resolves when every watcher has received one more message. */
   all(): Promise<void>;
   close(): void;
 }
 
 export async function openWatchers({ host, port }: Job): Promise<Watchers> {
-  let told = 0;
+  let received = 0;
   let rounds = 0;
-  let due: () => void = () => {};
+  let onAllReceived: () => void = () => {};
   const sockets: Socket[] = [];
   const all = (): Promise<void> =>
     new Promise((done) => {
-      told = 0;
-      due = done;
+      received = 0;
+      onAllReceived = done;
     });
-  // A hello for each connection, then one message for each watch that it stands.
-  const greeted = all();
-  told = -WATCH_CONNECTIONS;
+  // The server sends one hello per connection, then one confirmation per watch.
+  const opened = all();
+  received = -WATCH_CONNECTIONS;
   for (let at = 0; at < WATCH_CONNECTIONS; at++) {
     const socket = connect(port, host);
     sockets.push(socket);
     countFrames(socket, () => {
-      if (++told === WATCHERS) due();
+      if (++received === WATCHERS) onAllReceived();
     });
     socket.write(toArray(MAGIC));
-    socket.write(messages((id) => ({ kind: "watchOpen", id, request: { key: KEY as Bytes } })));
+    socket.write(
+      encodePerWatch((id) => ({ kind: "watchOpen", id, request: { key: KEY as Bytes } })),
+    );
   }
-  await greeted;
-  const taken = messages((id) => ({ kind: "watchTaken", id, batches: ACKNOWLEDGED_EVERY }));
+  await opened;
+  const acknowledgements = encodePerWatch((id) => ({
+    kind: "watchTaken",
+    id,
+    batches: ACKNOWLEDGED_EVERY,
+  }));
   return {
     all: () => {
       if (rounds++ % ACKNOWLEDGED_EVERY === ACKNOWLEDGED_EVERY - 1)
-        for (const socket of sockets) socket.write(taken);
+        for (const socket of sockets) socket.write(acknowledgements);
       return all();
     },
     close: () => sockets.forEach((socket) => socket.destroy()),
   };
 }
 
-/** One message for each watch of a connection. */
-function messages(of: (id: number) => ClientMessage): Uint8Array {
+/** Encodes one message for each watch of a connection. */
+function encodePerWatch(of: (id: number) => ClientMessage): Uint8Array {
   const writer = new FrameWriter<ClientMessage>(clientCodec, REQUEST_FRAME_BYTES_MAX);
   for (let id = 1; id <= PER_CONNECTION; id++) writer.add(of(id));
   return writer.take();

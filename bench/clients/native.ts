@@ -1,4 +1,4 @@
-/** Load on a Quorate server through the SDK, as a user's program would put it. */
+/** Generates load on a Quorate server through the SDK, as an application would. */
 import { randomUUID } from "node:crypto";
 import type { Bytes } from "../../src/base/bytes.ts";
 import { connect } from "../../src/sdk/index.ts";
@@ -13,10 +13,10 @@ import {
   VALUE,
   WATCHERS,
 } from "../workload.ts";
-import { closedLoop, jobOfArguments } from "./closed-loop.ts";
+import { closedLoop, parseJob } from "./closed-loop.ts";
 import { openWatchers } from "./native-watchers.ts";
 
-const job = jobOfArguments();
+const job = parseJob();
 const url = `quorate://${job.host}:${job.port}`;
 const q = await connect(url, {
   service: "bench",
@@ -39,9 +39,9 @@ switch (job.work) {
     await closedLoop(
       job,
       async () => {
-        const heard = watchers.all();
+        const delivered = watchers.all();
         await keyspace.call({ kind: "put", key, value });
-        await heard;
+        await delivered;
       },
       WATCHERS,
     );
@@ -72,6 +72,6 @@ switch (job.work) {
     break;
   }
   default:
-    throw new Error(`no work is called ${job.work}`);
+    throw new Error(`unknown workload: ${job.work}`);
 }
 await q.close();

@@ -1,4 +1,7 @@
-/** A producer or worker of the queue benchmark. It carries out one command of its parent at a time, and replies with a number. */
+/**
+ * A producer or worker of the queue benchmark. It executes one command from its parent at a time
+ * and replies with a number.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import { median } from "../drivers.ts";
 import type { Payload, ProductName } from "../queue-products.ts";
@@ -6,7 +9,7 @@ import { PRODUCTS } from "../queue-products.ts";
 import { VALUE } from "../workload.ts";
 
 export type Command =
-  /** `callers` add `atOnce` jobs with each call, and wait `pauseMs` after it. */
+  /** Each caller adds `atOnce` jobs per call and waits `pauseMs` between calls. */
   | {
       readonly kind: "add";
       readonly jobs: number;
@@ -16,7 +19,10 @@ export type Command =
     }
   /** Starts the worker. With `hangs`, its handlers never return. */
   | { readonly kind: "work"; readonly hangs?: boolean }
-  /** Waits until this many more jobs have started. Replies with the median time from `add` to the start, ms. */
+  /**
+   * Waits until `jobs` more jobs have started. Replies with the median delay from `add` to the
+   * start, in ms.
+   */
   | { readonly kind: "await"; readonly jobs: number };
 
 const [name, url = ""] = process.argv.slice(2);
@@ -25,7 +31,7 @@ const nowMs = (): number => Number(process.hrtime.bigint()) / 1e6;
 const payload = (): Payload => ({ addedAt: nowMs(), text: VALUE });
 const delaysMs: number[] = [];
 
-async function carryOut(command: Command): Promise<number> {
+async function execute(command: Command): Promise<number> {
   switch (command.kind) {
     case "add": {
       const { callers, atOnce, pauseMs } = command;
@@ -55,7 +61,7 @@ async function carryOut(command: Command): Promise<number> {
 }
 
 process.on("message", (command: Command) => {
-  void carryOut(command).then((reply) => process.send?.(reply));
+  void execute(command).then((reply) => process.send?.(reply));
 });
 process.once("disconnect", () => process.exit());
 process.send?.(0);

@@ -1,11 +1,14 @@
-/** Load on Redis: `rate-limiter-flexible`, and a line and an idempotency key as most programs write them by hand. */
+/**
+ * Generates load on Redis. The rate limit uses `rate-limiter-flexible`. The waiting room and the
+ * idempotency key are written by hand, as in most applications.
+ */
 import { randomUUID } from "node:crypto";
 import { Redis } from "ioredis";
 import { RateLimiterRedis } from "rate-limiter-flexible";
 import { CALLS_PER_MINUTE, KEEP_MS, nextVisitor, RESULT, someUser } from "../workload.ts";
-import { closedLoop, jobOfArguments } from "./closed-loop.ts";
+import { closedLoop, parseJob } from "./closed-loop.ts";
 
-const job = jobOfArguments();
+const job = parseJob();
 const redis = new Redis(job.port, job.host);
 
 if (job.work === "limit") {

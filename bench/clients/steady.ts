@@ -1,19 +1,19 @@
 /**
- * The honest client of `bench -- floods`: puts at a steady rate, whether or not earlier ones have been answered. Its
- * parent says over the channel when to begin and when to end a measurement.
+ * The well-behaved client of `bench -- floods`. It sends puts at a steady rate without waiting for
+ * replies. The parent process starts and ends each measurement over the IPC channel.
  */
 import type { Bytes } from "../../src/base/bytes.ts";
 import { connect } from "../../src/sdk/index.ts";
 import { VALUE } from "../workload.ts";
 
-/** What the parent gives as JSON in the first argument. */
+/** The parent process passes the job as JSON in the first argument. */
 export interface SteadyJob {
   readonly url: string;
-  /** The authority of the server's certificate, if it has one. */
+  /** The CA certificate, if the server uses TLS. */
   readonly ca?: string | undefined;
 }
-export type SteadyOrder = "begin" | "end";
-/** What is answered to `end`. */
+export type SteadyCommand = "begin" | "end";
+/** The reply to the `end` command. */
 export interface SteadyResult {
   readonly puts: number;
   readonly failed: number;
@@ -44,7 +44,7 @@ function put(into: number[] | undefined): void {
 }
 
 setInterval(() => {
-  // A timer that comes late makes up for it, as a program does that has its own callers.
+  // Catch up if the timer fires late. A real service's callers would not slow down either.
   for (; due <= performance.now(); due += PERIOD_MS) put(latencies);
 }, PERIOD_MS);
 
@@ -58,8 +58,8 @@ async function end(): Promise<SteadyResult> {
   return { puts: measured.length, failed, p50Ms: at(0.5), p99Ms: at(0.99) };
 }
 
-process.on("message", (order: SteadyOrder) => {
-  if (order === "begin") {
+process.on("message", (command: SteadyCommand) => {
+  if (command === "begin") {
     latencies = [];
     waiting = [];
     failed = 0;

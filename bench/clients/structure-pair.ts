@@ -1,11 +1,14 @@
-/** Measures both sides of one pair in turn, and prints the ns per operation of each round. Arguments: pair, rounds, ms per round. */
+/**
+ * Measures the two sides of one pair alternately, and prints the ns per operation for each round.
+ * The arguments are the pair's index, the number of rounds and the ms per round.
+ */
 import { must } from "../../src/base/assert.ts";
 import type { Operation } from "../structure-pairs.ts";
 import { KEYS, PAIRS } from "../structure-pairs.ts";
 
 const BATCH = 200;
 const [index = 0, rounds = 1, roundMs = 100] = process.argv.slice(2).map(Number);
-// Parsed, so that they are flat strings like those of a request.
+// The JSON round trip flattens the strings, so that they resemble keys parsed from a request.
 const keys = JSON.parse(
   JSON.stringify(Array.from({ length: KEYS }, (_, at) => `tenant-${at % 97}/user-${at}`)),
 ) as string[];
@@ -22,7 +25,7 @@ async function measure(operation: Operation): Promise<number> {
   return ((performance.now() - began) * 1e6) / done;
 }
 
-const operations = await must(PAIRS[index], "the runner counts the pairs").create();
+const operations = await must(PAIRS[index], "the runner passes a valid pair index").create();
 const sides = operations.map((operation) => ({ operation, times: [] as number[] }));
 for (const { operation } of sides) await measure(operation);
 for (let round = 0; round < rounds; round++)

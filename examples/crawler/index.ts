@@ -1,32 +1,38 @@
-/** The outside world of the example: sites that grow while they are crawled, an archive, and the check of their logs. */
+/**
+ * The crawler's environment: sites that grow while they are crawled, and an archive. The invariant
+ * is checked against their logs.
+ */
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { jsonService } from "../json-service.ts";
+import { startJsonService } from "../json-service.ts";
 import type { Example, Outside } from "../runner.ts";
 import { CRAWL_DELAY_MS, domainOf, SEEDS } from "./sites.ts";
 
 class Web {
   /** The seeds, and every page that a response has linked to. */
   readonly pages = [...SEEDS];
-  readonly complaints: string[] = [];
+  readonly violations: string[] = [];
   isGrowing = true;
   readonly #links = new Map<string, readonly string[]>();
-  /** When each domain had its last two requests. */
+  /** The times of the last two requests to each domain. */
   readonly #requests = new Map<string, readonly number[]>();
 
-  /** The links of a page; the same at each request. */
+  /** Records a request and returns the page's links. A page always has the same links. */
   get(page: string): readonly string[] {
     const domain = domainOf(page);
     const now = performance.now();
     const [last = -Infinity, beforeLast = -Infinity] = this.#requests.get(domain) ?? [];
-    if (now - beforeLast < CRAWL_DELAY_MS) this.complaints.push(`${domain} was crawled too fast`);
+    if (now - beforeLast < CRAWL_DELAY_MS) this.violations.push(`${domain} was crawled too fast`);
     this.#requests.set(domain, [now, last]);
     const links = this.#links.get(page) ?? this.#newLinks(domain);
     this.#links.set(page, links);
     return links;
   }
 
-  /** Two known pages of any site, and a new one of this site. */
+  /**
+   * Returns links to two known pages on any site. While the sites grow, adds a link to a new page
+   * on `domain`.
+   */
   #newLinks(domain: string): readonly string[] {
     const known = (): string => this.pages[Math.floor(Math.random() * this.pages.length)] ?? "";
     const links = [known(), known()];
@@ -44,15 +50,15 @@ const crawler: Example = {
     const web = new Web();
     /** The archive keeps one copy of a page for each visit. */
     const copies = new Map<string, Set<string>>();
-    const sites = await jsonService((path) => web.get(path.slice(1)));
-    const archive = await jsonService((_, body) => {
+    const sites = await startJsonService((path) => web.get(path.slice(1)));
+    const archive = await startJsonService((_, body) => {
       const { page, visit } = body as { readonly page: string; readonly visit: string };
       copies.set(page, (copies.get(page) ?? new Set<string>()).add(visit));
     });
     const missing = (): readonly string[] => web.pages.filter((page) => !copies.has(page));
     return {
       environment: { WEB: sites.url, ARCHIVE: archive.url },
-      // A lost page keeps this from finishing, which the runner reports as a violation.
+      // If a page is lost, this never finishes, and the runner reports a violation.
       load: async (stop) => {
         await once(stop, "abort");
         web.isGrowing = false;
@@ -60,7 +66,7 @@ const crawler: Example = {
       },
       operations: () => copies.size,
       violations: () => [
-        ...web.complaints,
+        ...web.violations,
         ...[...copies]
           .filter(([, { size }]) => size > 1)
           .map(([page]) => `${page} was stored twice`),

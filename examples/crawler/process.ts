@@ -1,4 +1,4 @@
-/** A process of a crawler. Started again after each kill. */
+/** One crawler process. The runner restarts it after each kill. */
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, define } from "quorate";
@@ -8,7 +8,7 @@ import { CRAWL_DELAY_MS, domainOf, SEEDS } from "./sites.ts";
 const { WEB = "", ARCHIVE = "", UNSAFE } = process.env;
 const isProtected = UNSAFE === undefined;
 const Pages = define.queue<{ readonly page: string; readonly visit: string }>("pages", {
-  // One job of a key runs at a time, in all processes together.
+  // Only one job per key runs at a time, across all processes.
   key: isProtected ? ({ page }) => domainOf(page) : undefined,
   claimMs: 2_000,
   retry: { attempts: 20, minMs: 100, maxMs: 500 },
@@ -16,7 +16,7 @@ const Pages = define.queue<{ readonly page: string; readonly visit: string }>("p
 
 const q = await connect();
 const pages = q.queue(Pages);
-// Far too small, so that a short run has many false positives.
+// The filter is deliberately too small, so that even a short run has many false positives.
 const seen = bloomFilter({ capacity: 100, falsePositiveRate: 0.1 });
 
 async function isStored(page: string): Promise<boolean> {
@@ -24,7 +24,7 @@ async function isStored(page: string): Promise<boolean> {
 }
 
 async function discover(page: string): Promise<void> {
-  // The filter never decides against a page: only the exact check does.
+  // The filter has false positives, so skip a page only if the exact check agrees.
   if (seen.has(page) && (await isStored(page))) return;
   seen.add(page);
   await pages.add({ page, visit: randomUUID() }, { id: page });
@@ -33,14 +33,14 @@ async function discover(page: string): Promise<void> {
 await Promise.all(SEEDS.map(discover));
 await pages.work(
   async ({ payload: { page, visit }, signal }) => {
-    // A page that was new to one process may have been stored by another.
+    // Another process may have stored this page already.
     if (await isStored(page)) return;
     await sleep(CRAWL_DELAY_MS, undefined, { signal });
     const response = await fetch(`${WEB}/${page}`, { signal });
     const links = (await response.json()) as readonly string[];
     await Promise.all(links.map(discover));
     await fetch(ARCHIVE, { method: "POST", body: JSON.stringify({ page, visit }), signal });
-    // The mark comes last: a process that dies before it loses neither the page nor its links.
+    // Mark the page as stored last, so that a crash loses neither the page nor its links.
     await q.kv.put(`stored/${page}`, visit);
   },
   { concurrency: 20 },

@@ -1,4 +1,4 @@
-/** The sites, and what they ask of a crawler. */
+/** The sites to crawl, and the delay that they require. */
 
 export const SEEDS: readonly string[] = Array.from(
   { length: 40 },
@@ -6,8 +6,8 @@ export const SEEDS: readonly string[] = Array.from(
 );
 
 /**
- * The time between two requests to one site. The last request of a killed worker may arrive late, so a site
- * complains only about three requests within this time.
+ * The minimum time between two requests to one site. A killed worker's last request may arrive
+ * late, so only three requests within this time count as a violation.
  */
 export const CRAWL_DELAY_MS = 200;
 

@@ -1,15 +1,18 @@
 /**
- * What the service has promised to the card processor.
+ * The limits that the service has agreed with the card processor.
  *
- * In any span of `t` seconds a customer is charged at most `BURST + RATE_PER_SECOND * (t + LATE_S)` times.
+ * In any span of `t` seconds, a customer is charged at most
+ * `BURST + RATE_PER_SECOND * (t + LATE_S)` times.
  */
 
 export const RATE_PER_SECOND = 5;
 export const BURST = 5;
-/** The processor refuses a request that is older, and the service gives it up. */
+/** After this time, the processor refuses a request and the service stops waiting for it. */
 export const CHARGE_WITHIN_MS = 1_000;
 /**
- * How much later than its admission a charge may be made: 1 s until the answer of the limit counts as an outage, 1 s until the
- * processor refuses it, and 1 s by which the clock of the backend may catch up after a server was killed.
+ * The maximum delay between passing the rate limit and being charged. It has three parts:
+ * - 1 s before a slow rate limit call counts as an outage
+ * - 1 s before the processor refuses the request
+ * - 1 s that the backend's clock may jump forward after a server was killed
  */
 export const LATE_S = 3;

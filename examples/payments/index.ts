@@ -1,4 +1,7 @@
-/** The outside world of the example: customers who ask again, and the check of what was charged against what they were told. */
+/**
+ * Simulates customers who retry their payments, and checks the processor's charges against the
+ * customers' receipts.
+ */
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Context, Example, Outside } from "../runner.ts";
@@ -7,45 +10,50 @@ import type { Charge } from "./processor.ts";
 import { Processor } from "./processor.ts";
 
 const CUSTOMERS = 10;
-/** Orders that a customer pays at the same time: without the limit that is faster than agreed. */
+/**
+ * The number of orders that a customer pays concurrently. Without the rate limit, this exceeds the
+ * agreed rate.
+ */
 const ORDERS_AT_ONCE = 2;
-/** A customer without an answer asks again, perhaps another process. */
-const PATIENCE_MS = 2_500;
+/** After this timeout a customer retries, possibly on another process. */
+const TIMEOUT_MS = 2_500;
 const RETRY_MS = 500;
 
-/** What a customer ordered, and the receipt. */
+/** The amount of an order, and its receipt. */
 interface Paid {
   readonly cents: number;
   readonly receipt: Charge;
 }
 
-/** Pays one order after the other. Repeats each payment until there is a receipt. */
+/** Pays for one order after another. Retries each payment until it gets a receipt. */
 async function buy(
   customer: string,
   { ports }: Context,
   paid: Map<string, Paid>,
   stop: AbortSignal,
 ): Promise<void> {
-  const ask = async (order: string, cents: number): Promise<Charge | undefined> => {
+  const sendPayment = async (order: string, cents: number): Promise<Charge | undefined> => {
     const port = ports[Math.floor(Math.random() * ports.length)];
-    const answer = await fetch(`http://127.0.0.1:${port}/payments`, {
+    const response = await fetch(`http://127.0.0.1:${port}/payments`, {
       method: "POST",
       headers: { "content-type": "application/json", "idempotency-key": order, customer },
       body: JSON.stringify({ order, cents }),
-      signal: AbortSignal.timeout(PATIENCE_MS),
+      signal: AbortSignal.timeout(TIMEOUT_MS),
     });
-    if (answer.status === 201) return (await answer.json()) as Charge;
-    await answer.body?.cancel();
+    if (response.status === 201) return (await response.json()) as Charge;
+    await response.body?.cancel();
     return undefined;
   };
   while (!stop.aborted) {
     const order = randomUUID();
     const cents = 100 + Math.floor(Math.random() * 9_900);
     for (;;) {
-      // One in ten clicks twice.
-      const clicks = Array.from({ length: Math.random() < 0.1 ? 2 : 1 }, () => ask(order, cents));
-      const answers = await Promise.all(clicks.map((each) => each.catch(() => undefined)));
-      const receipt = answers.find((each) => each !== undefined);
+      // One customer in ten clicks twice.
+      const clicks = Array.from({ length: Math.random() < 0.1 ? 2 : 1 }, () =>
+        sendPayment(order, cents),
+      );
+      const receipts = await Promise.all(clicks.map((each) => each.catch(() => undefined)));
+      const receipt = receipts.find((each) => each !== undefined);
       if (receipt !== undefined) {
         paid.set(order, { cents, receipt });
         break;
@@ -55,8 +63,8 @@ async function buy(
   }
 }
 
-/** Orders that were charged twice, wrongly, or without a receipt. */
-function wrongCharges(
+/** Reports orders that were charged twice, with the wrong amount, or without a receipt. */
+function findWrongCharges(
   ledger: readonly Charge[],
   paid: ReadonlyMap<string, Paid>,
   isOver: boolean,
@@ -70,21 +78,23 @@ function wrongCharges(
       found.push(`order ${charge.order} was charged, but its customer has no receipt`);
   }
   for (const [order, { cents, receipt }] of paid) {
-    const made = charged.get(order)?.cents ?? 0;
-    if (made !== cents || receipt.order !== order || receipt.cents !== cents)
-      found.push(`order ${order} of ${cents} cents: charged ${made}, receipt ${receipt.cents}`);
+    const chargedCents = charged.get(order)?.cents ?? 0;
+    if (chargedCents !== cents || receipt.order !== order || receipt.cents !== cents)
+      found.push(
+        `order ${order} of ${cents} cents: charged ${chargedCents}, receipt ${receipt.cents}`,
+      );
   }
   return found;
 }
 
-/** Customers who were charged more often than agreed (see agreement.ts): a bucket that overflows. */
-function tooFast(ledger: readonly Charge[]): readonly string[] {
+/** Uses a leaky bucket to find customers who were charged faster than agreement.ts allows. */
+function findRateViolations(ledger: readonly Charge[]): readonly string[] {
   const found: string[] = [];
   const buckets = new Map<string, { level: number; atMs: number }>();
   for (const { customer, atMs } of ledger) {
     const before = buckets.get(customer) ?? { level: 0, atMs };
-    const flown = ((atMs - before.atMs) / 1_000) * RATE_PER_SECOND;
-    const level = Math.max(0, before.level - flown) + 1;
+    const leaked = ((atMs - before.atMs) / 1_000) * RATE_PER_SECOND;
+    const level = Math.max(0, before.level - leaked) + 1;
     buckets.set(customer, { level, atMs });
     if (level > BURST + RATE_PER_SECOND * LATE_S) found.push(`${customer} was charged too fast`);
   }
@@ -92,7 +102,7 @@ function tooFast(ledger: readonly Charge[]): readonly string[] {
 }
 
 const payments: Example = {
-  invariant: "each order is charged exactly once, and no customer faster than agreed",
+  invariant: "each order is charged exactly once, and no customer is charged faster than agreed",
   processes: 3,
   async begin(context): Promise<Outside> {
     const processor = new Processor();
@@ -106,8 +116,8 @@ const payments: Example = {
       },
       operations: () => paid.size,
       violations: (isOver) => [
-        ...wrongCharges(processor.ledger, paid, isOver),
-        ...tooFast(processor.ledger),
+        ...findWrongCharges(processor.ledger, paid, isOver),
+        ...findRateViolations(processor.ledger),
       ],
       end: async () => processor.close(),
     };

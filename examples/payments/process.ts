@@ -1,4 +1,7 @@
-/** A service that charges cards: each order once, however often the customer asks. Started again after each kill. */
+/**
+ * A payment service that charges each order once, however often the customer retries. The runner
+ * restarts it after each kill.
+ */
 import { randomUUID } from "node:crypto";
 import type { Response } from "express";
 import express from "express";
@@ -16,9 +19,9 @@ const charges = q.limit("charges", {
   onOutage: "closed",
 });
 
-// In an application the customer comes from the session, not from a header that anybody can set.
+// A real application takes the customer from the session, because anybody can set a header.
 const customer = (request: express.Request): string | undefined => request.get("customer");
-// The limit stands behind the key: a repetition that gets the stored response takes nothing of it.
+// The rate limit runs second, so a retry that gets the stored response does not count against it.
 const protection = [
   idempotent(payments, { scope: customer }),
   rateLimit(charges, { key: customer }),
@@ -30,7 +33,7 @@ if (UNSAFE === undefined) app.use("/payments", ...protection);
 app.post("/payments", async (request, response: Response<unknown, { once?: OnceAttempt }>) => {
   const { order, cents } = request.body as { readonly order: string; readonly cents: number };
   const { effectKey = randomUUID() } = response.locals.once ?? {};
-  const answer = await fetch(PROCESSOR, {
+  const reply = await fetch(PROCESSOR, {
     method: "POST",
     headers: { "idempotency-key": effectKey },
     body: JSON.stringify({
@@ -41,10 +44,11 @@ app.post("/payments", async (request, response: Response<unknown, { once?: OnceA
     }),
     signal: AbortSignal.timeout(CHARGE_WITHIN_MS),
   }).catch(() => undefined);
-  // 502: the card may have been charged. The next attempt has the same effectKey, so the processor knows the charge.
-  // 503: nothing was charged, because the processor got the request too late.
-  if (answer === undefined) response.sendStatus(502);
-  else if (!answer.ok) response.sendStatus(503);
-  else response.status(201).json(await answer.json());
+  // 502 means that the card may have been charged. The retry has the same effectKey, so the
+  // processor will not charge again. 503 means that the request arrived too late and nothing was
+  // charged.
+  if (reply === undefined) response.sendStatus(502);
+  else if (!reply.ok) response.sendStatus(503);
+  else response.status(201).json(await reply.json());
 });
 app.listen(Number(PORT), "127.0.0.1");

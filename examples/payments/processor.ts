@@ -1,4 +1,7 @@
-/** A card processor as real ones are: it knows the keys of its charges, and sometimes does not answer in time. */
+/**
+ * A simulated card processor. Like a real one, it supports idempotency keys and sometimes fails to
+ * respond.
+ */
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import type { IncomingMessage, ServerResponse } from "node:http";
@@ -14,16 +17,18 @@ export interface Charge {
   readonly atMs: number;
 }
 
-/** The part of requests that gets no answer: half of them after the card was charged. */
-const SILENT = 0.04;
+/**
+ * The share of requests that get no response. In half of these cases, the card is still charged.
+ */
+const NO_RESPONSE_SHARE = 0.04;
 
 export class Processor {
-  /** Every charge, in order of time. */
+  /** All charges, oldest first. */
   readonly ledger: Charge[] = [];
   readonly #byKey = new Map<string, Charge>();
   readonly #server = createServer((request, response) => {
-    // A request that breaks off has charged nothing.
-    this.#answer(request, response).catch(() => {});
+    // An incomplete request charges nothing, so its error is ignored.
+    this.#handle(request, response).catch(() => {});
   });
 
   async listen(): Promise<string> {
@@ -32,20 +37,20 @@ export class Processor {
     return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
     let body = "";
     for await (const each of request) body += String(each);
-    const { until, ...asked } = JSON.parse(body) as Charge & { readonly until: number };
-    const luck = Math.random();
-    if (luck < SILENT / 2) return;
+    const { until, ...details } = JSON.parse(body) as Charge & { readonly until: number };
+    const roll = Math.random();
+    if (roll < NO_RESPONSE_SHARE / 2) return;
     const key = String(request.headers["idempotency-key"]);
-    const charge = this.#byKey.get(key) ?? { ...asked, id: randomUUID(), atMs: Date.now() };
+    const charge = this.#byKey.get(key) ?? { ...details, id: randomUUID(), atMs: Date.now() };
     if (!this.#byKey.has(key)) {
       if (charge.atMs > until) return void response.writeHead(410).end();
       this.#byKey.set(key, charge);
       this.ledger.push(charge);
     }
-    if (luck < SILENT) return;
+    if (roll < NO_RESPONSE_SHARE) return;
     await sleep(Math.random() * 20);
     response.setHeader("content-type", "application/json").end(JSON.stringify(charge));
   }

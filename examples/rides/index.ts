@@ -1,4 +1,4 @@
-/** The outside world of the example: a city with riders and drivers, and the check of who picked up whom. */
+/** Simulates a city with riders and drivers, and checks that each ride gets exactly one driver. */
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Offer, OfferResult, TakerResult } from "quorate/selection";
@@ -9,10 +9,10 @@ const RIDERS = 20;
 const CANDIDATES = 5;
 /** The time to drive from one side of the city to the other. */
 const CROSSING_MS = 200;
-/** A distracted driver accepts after this time, when the offer is over. */
+/** A distracted driver responds after this delay, when the offer has already expired. */
 const DISTRACTED_MS = 1_550;
-/** An app without a response asks again, perhaps another process. */
-const PATIENCE_MS = 2_500;
+/** After this timeout an app retries, possibly on another process. */
+const TIMEOUT_MS = 2_500;
 const RETRY_MS = 100;
 
 type Point = readonly [x: number, y: number];
@@ -20,19 +20,19 @@ type Point = readonly [x: number, y: number];
 interface Driver {
   readonly name: string;
   at: Point;
-  /** The rides whose riders were promised this driver and have not arrived yet. */
+  /** The unfinished rides that were promised this driver. */
   readonly expected: Set<string>;
 }
 
 interface Ride {
   readonly from: Point;
   readonly to: Point;
-  /** The drivers that set off for it. */
+  /** The drivers who came for this ride. */
   readonly drivers: Set<string>;
   hasArrived: boolean;
 }
 
-const somewhere = (): Point => [Math.random(), Math.random()];
+const randomPoint = (): Point => [Math.random(), Math.random()];
 const distance = (a: Point, b: Point): number => Math.hypot(a[0] - b[0], a[1] - b[1]);
 const chance = (share: number): boolean => Math.random() < share;
 
@@ -41,7 +41,7 @@ class City implements Outside {
   readonly #ports: readonly number[];
   readonly #drivers: readonly Driver[] = Array.from({ length: DRIVERS }, (_, i) => ({
     name: `driver-${i + 1}-${randomUUID().slice(0, 4)}`,
-    at: somewhere(),
+    at: randomPoint(),
     expected: new Set<string>(),
   }));
   readonly #rides = new Map<string, Ride>();
@@ -58,7 +58,7 @@ class City implements Outside {
       while (!stop.aborted) await this.#travel(this.#drivers);
     };
     await Promise.all(Array.from({ length: RIDERS }, rider));
-    // One last ride for each driver: this never ends if a driver was left busy without a ride.
+    // Book one last ride with each driver. This hangs if a driver is stuck as busy without a ride.
     await Promise.all(this.#drivers.map((driver) => this.#travel([driver])));
   }
 
@@ -72,17 +72,17 @@ class City implements Outside {
 
   async end(): Promise<void> {}
 
-  /** A rider asks until one of `drivers` accepts, and then waits to arrive. */
+  /** Simulates one ride. The rider retries until one of `drivers` accepts, then waits to arrive. */
   async #travel(drivers: readonly Driver[]): Promise<void> {
     const id = randomUUID();
     const ride: Ride = {
-      from: somewhere(),
-      to: somewhere(),
+      from: randomPoint(),
+      to: randomPoint(),
       drivers: new Set(),
       hasArrived: false,
     };
     this.#rides.set(id, ride);
-    const ask = async (): Promise<Driver> => {
+    const requestRide = async (): Promise<Driver> => {
       for (; ; await sleep(RETRY_MS)) {
         const nearest = drivers
           .toSorted((a, b) => distance(a.at, ride.from) - distance(b.at, ride.from))
@@ -94,7 +94,9 @@ class City implements Outside {
       }
     };
     // Some riders tap twice.
-    const promised = await Promise.all(chance(0.3) ? [ask(), sleep(5).then(ask)] : [ask()]);
+    const promised = await Promise.all(
+      chance(0.3) ? [requestRide(), sleep(5).then(requestRide)] : [requestRide()],
+    );
     for (const { name, expected } of promised)
       if (!ride.hasArrived && expected.add(id).size > 1)
         this.#violations.push(`${name} was promised to two riders at once`);
@@ -104,17 +106,17 @@ class City implements Outside {
     this.#arrivals++;
   }
 
-  /** The app of one driver. It runs until the example ends. */
+  /** Simulates one driver's app until the example ends. */
   async #work(driver: Driver): Promise<void> {
     const path = `drivers/${driver.name}`;
     for (;;) {
       const offer = await this.#post<Pick<Offer, "job" | "accepted">>(`${path}/next`, {});
       if (!offer.accepted) {
         if (chance(0.02)) await sleep(DISTRACTED_MS);
-        const verb = chance(0.1) ? "decline" : "accept";
-        const { ok } = await this.#post<TakerResult>(`${path}/${verb}`, offer);
+        const action = chance(0.1) ? "decline" : "accept";
+        const { ok } = await this.#post<TakerResult>(`${path}/${action}`, offer);
         // Some apps crash before they have shown the result.
-        if (!ok || verb === "decline" || chance(0.05)) continue;
+        if (!ok || action === "decline" || chance(0.05)) continue;
       }
       await this.#drive(driver, offer.job);
       await this.#post(`${path}/complete`, offer);
@@ -123,7 +125,7 @@ class City implements Outside {
 
   async #drive(driver: Driver, id: string): Promise<void> {
     const ride = this.#rides.get(id);
-    if (ride === undefined) throw new Error(`nobody asked for ride ${id}`);
+    if (ride === undefined) throw new Error(`ride ${id} was never requested`);
     if (ride.drivers.size > 0)
       this.#violations.push(`${[...ride.drivers, driver.name].join(" and ")} came for ride ${id}`);
     ride.drivers.add(driver.name);
@@ -135,7 +137,7 @@ class City implements Outside {
     driver.expected.delete(id);
   }
 
-  /** Sends a request to any process, and repeats it until one responds. */
+  /** Sends a request to a random process, and retries until it succeeds. */
   async #post<T>(path: string, body: object): Promise<T> {
     for (; ; await sleep(RETRY_MS)) {
       const port = this.#ports[Math.floor(Math.random() * this.#ports.length)];
@@ -144,12 +146,12 @@ class City implements Outside {
           method: "POST",
           headers: { "content-type": "application/json" },
           body: JSON.stringify(body),
-          signal: AbortSignal.timeout(PATIENCE_MS),
+          signal: AbortSignal.timeout(TIMEOUT_MS),
         });
         if (response.ok) return (await response.json()) as T;
         await response.body?.cancel();
       } catch {
-        // The process was killed, or had nothing to say in time.
+        // The process was killed, or the request timed out.
       }
     }
   }

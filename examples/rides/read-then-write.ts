@@ -1,9 +1,12 @@
-/** What `--unsafe` runs: dispatch by hand. It makes the right checks, but another request can get between a check and its write. */
+/**
+ * The hand-written dispatch that `--unsafe` uses. It makes the right checks, but another request
+ * can run between a check and the write that follows.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Kv } from "quorate";
 import type { DispatchHandle, Offer } from "quorate/selection";
 
-/** The part of a dispatch that the service uses. */
+/** The part of the dispatch API that the service uses. */
 export interface Rides extends Pick<DispatchHandle, "offer" | "accept" | "decline" | "complete"> {
   offersFor(
     driver: string,

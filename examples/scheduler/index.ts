@@ -1,6 +1,6 @@
-/** The outside world of the example: the service that the jobs call, and the check of its log. */
+/** Simulates the service that the scheduled jobs call, and checks its log. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { jsonService } from "../json-service.ts";
+import { startJsonService } from "../json-service.ts";
 import type { Example, Outside } from "../runner.ts";
 import { TASKS } from "./tasks.ts";
 
@@ -15,20 +15,23 @@ const secondNow = (): number => Math.ceil(Date.now() / 1_000);
 class Log {
   /** The attempts that have arrived, by task and planned time. */
   readonly attempts = new Map<string, Set<number>>();
-  readonly wrong: string[] = [];
+  readonly violations: string[] = [];
 
   add({ task, plannedAt, attempt }: Run): void {
     const run = `${task} at ${plannedAt}`;
     const second = Date.parse(plannedAt) / 1_000;
     if (TASKS.find(({ name }) => name === task)?.runsAt(second) !== true)
-      this.wrong.push(`${run} was not planned`);
-    if (second > secondNow()) this.wrong.push(`${run} ran early`);
+      this.violations.push(`${run} was not planned`);
+    if (second > secondNow()) this.violations.push(`${run} ran early`);
     const attempts = this.attempts.get(run) ?? new Set();
-    if (attempts.has(attempt)) this.wrong.push(`${run} has two jobs`);
+    if (attempts.has(attempt)) this.violations.push(`${run} has two jobs`);
     this.attempts.set(run, attempts.add(attempt));
   }
 
-  /** The planned times from second `from` to second `to` that have not arrived. */
+  /**
+   * Reports the planned runs that have not arrived. `from` and `to` are inclusive Unix times in
+   * seconds.
+   */
   missing(from: number, to: number): readonly string[] {
     const found: string[] = [];
     for (let second = from; second <= to; second++) {
@@ -46,9 +49,9 @@ const scheduler: Example = {
   processes: 3,
   async begin(): Promise<Outside> {
     const log = new Log();
-    // Runs are expected from when all schedules were stored until the load ends.
+    // Runs are expected from the moment that all schedules are stored until the load ends.
     let [from, to] = [Infinity, 0];
-    const receiver = await jsonService((path, body) => {
+    const receiver = await startJsonService((path, body) => {
       if (path === "/stored") from = Math.min(from, secondNow() + 1);
       else log.add(body as Run);
     });
@@ -60,7 +63,7 @@ const scheduler: Example = {
         while (log.missing(from, to).length > 0) await sleep(100);
       },
       operations: () => log.attempts.size,
-      violations: () => [...log.wrong, ...log.missing(from, to)],
+      violations: () => [...log.violations, ...log.missing(from, to)],
       end: receiver.close,
     };
   },

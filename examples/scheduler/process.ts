@@ -1,4 +1,4 @@
-/** A process of a service with recurring tasks. Started again after each kill. */
+/** One process of a service with recurring tasks. The runner restarts it after each kill. */
 import { connect, define } from "quorate";
 import { TASKS } from "./tasks.ts";
 
@@ -19,7 +19,8 @@ const worker = q.queue(Runs).work(
 
 await Promise.all(
   TASKS.map(({ name, cron }) => {
-    // The shared name is the protection. With names of its own, each process fires each task, as local timers would.
+    // Sharing the schedule's name prevents duplicates. With per-process names, every process fires
+    // every task, as local timers would.
     const schedule = UNSAFE === undefined ? name : [PROCESS, name];
     return q
       .schedule(schedule, { cron, misfire: "all" })

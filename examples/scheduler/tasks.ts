@@ -1,9 +1,9 @@
-/** The recurring tasks: every tenth runs each second, the others once a minute. */
+/** The recurring tasks. One in ten runs every second, and the others run once a minute. */
 
 export interface Task {
   readonly name: string;
   readonly cron: string;
-  /** The same rule without a cron parser, for the check. */
+  /** The same schedule as `cron`, so that the check needs no cron parser. */
   readonly runsAt: (second: number) => boolean;
 }
 

@@ -1,4 +1,7 @@
-/** The crowd: 20,000 people wait in line, pick the best seats that look free, and pay in time, late or never. */
+/**
+ * Simulates a crowd of 20,000 people. They wait in line, pick the best seats that look free, and
+ * pay on time, late or never.
+ */
 import { once } from "node:events";
 import type { AddressInfo } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -7,16 +10,21 @@ import { Outside } from "./outside.ts";
 import { distanceOf, SEATS } from "./venue.ts";
 
 const PEOPLE = 20_000;
-/** At each door one person asks every 100 ms, or less often if the shop is slow. */
-const DOORS = 100;
+/**
+ * The number of concurrent loops that send people to the waiting room. Each sends at most one
+ * request per 100 ms.
+ */
+const ARRIVAL_LOOPS = 100;
 const BEST_FIRST = SEATS.toSorted((a, b) => distanceOf(a) - distanceOf(b));
 
 class Crowd {
   readonly #outside: Outside;
   readonly #stop: AbortSignal;
-  /** Seats that somebody is known to have. People who choose at the same time still choose the same ones. */
+  /**
+   * The seats that are known to be taken. People who choose at the same moment can still collide.
+   */
   readonly #taken = new Set<string>();
-  readonly #askingAgain: string[] = [];
+  readonly #retrying: string[] = [];
   readonly #visits: Promise<void>[] = [];
 
   constructor(outside: Outside, stop: AbortSignal) {
@@ -27,24 +35,24 @@ class Crowd {
   /** Returns how many people came. */
   async run(): Promise<number> {
     let people = 0;
-    const door = async (): Promise<void> => {
+    const arrivalLoop = async (): Promise<void> => {
       while (!this.#stop.aborted) {
         const customer =
-          this.#askingAgain.shift() ?? (people < PEOPLE ? `person ${++people}` : undefined);
+          this.#retrying.shift() ?? (people < PEOPLE ? `person ${++people}` : undefined);
         await (customer === undefined
           ? sleep(100)
-          : Promise.all([sleep(100), this.#knock(customer)]));
+          : Promise.all([sleep(100), this.#tryToEnter(customer)]));
       }
     };
-    await Promise.all(Array.from({ length: DOORS }, door));
+    await Promise.all(Array.from({ length: ARRIVAL_LOOPS }, arrivalLoop));
     await Promise.all(this.#visits);
     return people;
   }
 
-  async #knock(customer: string): Promise<void> {
+  async #tryToEnter(customer: string): Promise<void> {
     const { ok, retryAfterMs = 0 } = await this.#outside.post("/enter", { customer });
-    // People ask half as often as they may, so that a laptop can play all of them.
-    if (ok !== true) setTimeout(() => this.#askingAgain.push(customer), 2 * retryAfterMs);
+    // Poll half as often as allowed, so that a laptop can simulate the whole crowd.
+    if (ok !== true) setTimeout(() => this.#retrying.push(customer), 2 * retryAfterMs);
     else this.#visits.push(this.#visit(customer));
   }
 
@@ -54,7 +62,10 @@ class Crowd {
     void this.#outside.post("/leave", { customer });
   }
 
-  /** Up to three neighbours: half of the people want the very best. In a full hall they try their luck anyway. */
+  /**
+   * Picks up to three adjacent seats. Half of the people want the best free seat. If no seat looks
+   * free, they try A1.
+   */
   #choose(): readonly string[] {
     const free = BEST_FIRST.filter((seat) => !this.#taken.has(seat));
     const at = Math.random() < 0.5 ? 0 : Math.floor(Math.random() ** 3 * free.length * 0.7);
@@ -66,7 +77,7 @@ class Crowd {
     return [first, ...neighbours.filter((seat) => !this.#taken.has(seat))];
   }
 
-  /** False if somebody else was faster. */
+  /** Tries to buy seats. Returns false if the hold is refused. */
   async #buy(customer: string): Promise<boolean> {
     const outside = this.#outside;
     const seats = this.#choose();
@@ -74,19 +85,19 @@ class Crowd {
     for (const seat of seats)
       if (hold.ok === true || outside.tickets.has(seat)) this.#taken.add(seat);
     if (hold.ok !== true) return false;
-    const luck = Math.random();
+    const roll = Math.random();
     if (this.#stop.aborted) {
       await outside.pay(hold.id);
-    } else if (luck < 0.7) {
+    } else if (roll < 0.7) {
       await sleep(Math.random() * 1_200);
       await outside.pay(hold.id);
-    } else if (luck < 0.8) {
-      // The card is declined, and two parts of the provider say so.
+    } else if (roll < 0.8) {
+      // The card is declined, and the payment provider reports that twice.
       await Promise.all([1, 2].map(() => outside.post("/payment-failed", { hold: hold.id })));
-    } else if (luck < 0.9) {
+    } else if (roll < 0.9) {
       await outside.checkExpiry(hold, seats);
     } else {
-      // The payment arrives around the deadline, or when others have the seats.
+      // The payment arrives around the deadline, possibly after others have taken the seats.
       await sleep(Math.max(0, Date.parse(hold.expiresAt) - Date.now() - 50));
       for (const seat of seats) this.#taken.delete(seat);
       await sleep(Math.random() ** 2 * 1_000);
@@ -100,7 +111,7 @@ class Crowd {
 
 const ticketing: Example = {
   invariant:
-    "no seat is sold twice or lost, each payment has its seats or its refund, and expired holds are on sale within 1 s",
+    "no seat is sold twice or lost, each payment gets tickets or a refund, and seats of expired holds are back on sale within 1 s",
   processes: 3,
   async begin({ ports }) {
     const outside = new Outside(ports);
@@ -112,7 +123,7 @@ const ticketing: Example = {
       environment: { OUTSIDE: url, PASS: outside.pass },
       load: async (stop) => {
         const people = await new Crowd(outside, stop).run();
-        await outside.checkBooks();
+        await outside.audit();
         const refunds = [...outside.payments.values()].filter((each) => each === "refund").length;
         console.log(
           `${people} people came, ${outside.tickets.size} seats were sold, ${refunds} late payments were refunded`,

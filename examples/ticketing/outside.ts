@@ -1,4 +1,7 @@
-/** Everything around the shop: a load balancer, the payment provider, and the customers' mailboxes. It keeps the books. */
+/**
+ * Simulates the shop's environment: a load balancer, the payment provider and the customers'
+ * mailboxes. It records tickets and payments for the checks.
+ */
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { request } from "node:http";
@@ -9,7 +12,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import express from "express";
 import { SEATS } from "./venue.ts";
 
-/** What the shop says: a hold, a refusal, or a place in line. */
+/** A reply from the shop: a hold, a refusal, or a place in line. */
 export interface Reply {
   readonly ok?: boolean;
   readonly id: string;
@@ -24,18 +27,21 @@ const PAGE = join(import.meta.dirname, "../../../examples/ticketing/seat-map.htm
 export class Outside {
   readonly pass = crypto.randomUUID();
   readonly violations = new Set<string>();
-  /** Holds, refusals and payments that the shop has answered. */
+  /** The number of hold and payment requests that the shop has replied to. */
   operations = 0;
-  /** For each seat, the payment that has its ticket. */
+  /** Maps each sold seat to the payment that bought it. */
   readonly tickets = new Map<string, string>();
   readonly payments = new Map<string, "open" | "tickets" | "refund">();
-  /** For each seat, the requests that asked for it. */
+  /** The hold requests for each seat. */
   readonly #requests = new Map(
-    SEATS.map((seat) => [seat, [] as { customer: string; answeredAt: number }[]]),
+    SEATS.map((seat) => [seat, [] as { customer: string; repliedAt: number }[]]),
   );
-  /** A person may still hold these when the run ends. */
+  /** The seats requested from the browser. They may still be held when the run ends. */
   readonly #atBoxOffice = new Set<string>();
-  /** Until when each process counts as down. Attempts to connect would slow its restart. */
+  /**
+   * Maps a port to the time until which it is skipped. Connection attempts would slow the process's
+   * restart.
+   */
   readonly #downUntil = new Map<number, number>();
   readonly #ports: readonly number[];
 
@@ -43,7 +49,7 @@ export class Outside {
     this.#ports = ports;
   }
 
-  /** Repeats a request, at any process, until there is a reply. */
+  /** Sends a request to a random process, and retries until it gets a reply. */
   async post(path: string, body: object): Promise<Reply> {
     for (let tries = 0; ; await sleep(Math.min(300, 3 ** tries++))) {
       try {
@@ -57,15 +63,15 @@ export class Outside {
   }
 
   async hold(customer: string, seats: readonly string[], pass?: string): Promise<Reply> {
-    const asked = { customer, answeredAt: Infinity };
-    for (const seat of seats) this.#requests.get(seat)?.push(asked);
+    const attempt = { customer, repliedAt: Infinity };
+    for (const seat of seats) this.#requests.get(seat)?.push(attempt);
     const reply = await this.post("/hold", { customer, seats, pass });
-    asked.answeredAt = Date.now();
+    attempt.repliedAt = Date.now();
     this.operations++;
     return reply;
   }
 
-  /** Takes the money and tells the shop. One payment in five is reported twice. */
+  /** Takes a payment and reports it to the shop. One payment in five is reported twice. */
   async pay(hold: string): Promise<Reply> {
     const payment = `payment ${this.payments.size + 1}`;
     this.payments.set(payment, "open");
@@ -75,7 +81,10 @@ export class Outside {
     return reply;
   }
 
-  /** Asks for the seats of an unpaid hold 1 s after its deadline. Only a customer who came in between may be in the way. */
+  /**
+   * Checks that the seats of an unpaid hold are free 1 s after its deadline, unless another
+   * customer has requested them since.
+   */
   async checkExpiry({ id, expiresAt }: Reply, seats: readonly string[]): Promise<void> {
     const [deadline, customer] = [Date.parse(expiresAt), `inspector of ${id}`];
     await sleep(Math.max(0, deadline + 1_000 - Date.now()));
@@ -85,13 +94,15 @@ export class Outside {
       if (
         !this.#requests
           .get(seat)
-          ?.some((each) => each.customer !== customer && each.answeredAt >= deadline)
+          ?.some((each) => each.customer !== customer && each.repliedAt >= deadline)
       )
         this.violations.add(`${seat} was not on sale 1 s after its hold expired`);
   }
 
-  /** At the end, asks for every seat: exactly those with a ticket must be taken. */
-  async checkBooks(): Promise<void> {
+  /**
+   * Requests every seat at the end of the run. A seat must be taken if and only if it has a ticket.
+   */
+  async audit(): Promise<void> {
     for (const [payment, outcome] of this.payments)
       if (outcome === "open") this.violations.add(`${payment} has neither tickets nor a refund`);
     const left = [...SEATS];
@@ -113,7 +124,7 @@ export class Outside {
     await Promise.all(Array.from({ length: 16 }, inspect));
   }
 
-  /** What the shop and the browser call. */
+  /** Returns the HTTP routes that the shop and the browser call. */
   routes(): express.Express {
     type Body = { customer: string; payment: string; hold: string; seats: string[] };
     const app = express().use(express.json({ type: () => true }));

@@ -1,4 +1,4 @@
-/** The ticket shop. It keeps nothing of its own, and is started again after each kill. */
+/** The stateless ticket shop. The runner restarts it after each kill. */
 import express from "express";
 import { connect, define, QuorateError } from "quorate";
 import { waitInLine } from "quorate/express";
@@ -7,21 +7,25 @@ import { SEATS } from "./venue.ts";
 
 const { PORT, OUTSIDE, PASS, UNSAFE } = process.env;
 const q = await connect();
-// The simulated crowd lives fast: it has 2 s to pay. A real shop would give 10 minutes.
+// Simulated customers get 2 s to pay. A real shop would allow 10 minutes.
 const concert = q.inventory(define.inventory("concert", { holdMs: 2_000, perCustomer: 4 }));
 const room = q.waitingRoom("concert", { admit: "60/s", inside: 500, stayMs: 20_000 });
 const seats = UNSAFE === undefined ? concert : readThenWrite(q, 2_000);
-// The same stock under another policy: more time, and no limit.
+// The box office sells the same stock, with longer holds and no limit per customer.
 const boxOffice =
   UNSAFE === undefined ? q.inventory(define.inventory("concert", { holdMs: 60_000 })) : seats;
-// `stock` can be repeated. Looking first only makes a restart faster.
-const patient = { timeoutMs: 60_000 };
-if ((await concert.explain(patient)).total < SEATS.length) await concert.stock(SEATS, patient);
+// `stock` is idempotent. The check before it only makes restarts faster.
+const longTimeout = { timeoutMs: 60_000 };
+if ((await concert.explain(longTimeout)).total < SEATS.length)
+  await concert.stock(SEATS, longTimeout);
 
 interface Body {
-  /** In an application the customer comes from the session, and the provider signs its calls. */
+  /**
+   * A real application takes the customer from the session, and the payment provider signs its
+   * calls.
+   */
   readonly customer: string;
-  /** The box office has a pass: it does not wait in line. */
+  /** The secret that lets the box office skip the waiting room. */
   readonly pass?: string;
   readonly seats: readonly string[];
   readonly hold: string;
@@ -71,7 +75,8 @@ app.get("/live", async (_request, response) => {
     stream("room", room.watch({ signal })),
   ]);
 });
-// An error is not a refusal. With status 503 the caller asks again, which is safe for every call above.
+// An error is not a refusal. Status 503 makes the caller retry, which is safe for every route
+// above.
 app.use(((error, _request, response, next) => {
   if (!QuorateError.is(error) || error.code === "BUG" || response.headersSent) next(error);
   else response.sendStatus(503);

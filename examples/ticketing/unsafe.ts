@@ -1,7 +1,13 @@
-/** What `--unsafe` uses instead of the inventory: the same checks, but it reads in one step and writes in the next. */
+/**
+ * The hand-written inventory that `--unsafe` uses. It makes the same checks, but reads and writes
+ * in separate steps.
+ */
 import type { Quorate } from "quorate";
 
-/** Stores for each seat until when it is taken. The id of a hold is its deadline and its seats. */
+/**
+ * Each seat's key stores the time until which the seat is taken. A hold's id consists of its
+ * deadline and its seats.
+ */
 export function readThenWrite({ kv }: Quorate, holdMs: number) {
   const write = (units: readonly string[], until: number): Promise<unknown> =>
     Promise.all(units.map((unit) => kv.put(`seats/${unit}`, String(until))));

@@ -1,4 +1,4 @@
-/** What the shop and its customers both know. */
+/** The seating plan, shared by the shop and its customers. */
 const ROWS = "ABCDEFGHJKLMNOPQRSTUVWXYZ".split("");
 const SEATS_PER_ROW = 80;
 
@@ -7,7 +7,7 @@ export const SEATS = ROWS.flatMap((row) =>
   Array.from({ length: SEATS_PER_ROW }, (_, at) => `${row}${at + 1}`),
 );
 
-/** How far a seat is from the middle of the stage. */
+/** Returns the distance from a seat to the middle of the stage. */
 export function distanceOf(seat: string): number {
   return Math.hypot(2 * ROWS.indexOf(seat.charAt(0)), Number(seat.slice(1)) - SEATS_PER_ROW / 2);
 }

@@ -1,9 +1,11 @@
 /**
- * Completion scripts, made from the catalogue: verbs, their flags, and what stands behind those; nothing needs the
- * program to run.
+ * Generates shell completion scripts from the catalogue. The scripts complete commands, flags and
+ * flag values without running `quorate`.
  *
- * Invariants: I1 a verb or flag added to the catalogue is completed without anything else being written. I2 the value of a
- * flag is never taken for a verb. I3 both shells walk the line in the same way; zsh shows what each thing is for.
+ * Invariants:
+ * - I1 A command or flag added to the catalogue is completed automatically.
+ * - I2 A flag's value is never mistaken for a command.
+ * - I3 Both shells parse the line in the same way. zsh also shows descriptions.
  */
 import { ALARM_KINDS } from "../contract/requests.ts";
 import type { CommandSpec, FlagSpec } from "./catalogue/catalogue.ts";
@@ -12,93 +14,93 @@ import { GLOBAL_FLAGS } from "./global-flags.ts";
 
 export type ShellName = "bash" | "zsh";
 
-/** The script for `shell`. */
+/** Returns the completion script for `shell`. */
 export function completionScript(shell: ShellName, commands: readonly CommandSpec[]): string {
-  const places = placesOf(commands);
-  return shell === "bash" ? bash(places) : zsh(places);
+  const scopes = buildScopes(commands);
+  return shell === "bash" ? bash(scopes) : zsh(scopes);
 }
 
-/** A word that may come next, and what it is for. */
-type Offer = readonly [word: string, meaning: string];
+/** A completion candidate and its description. */
+type Candidate = readonly [word: string, meaning: string];
 
-/** What may come after the words that lead to a verb, or to a group of verbs. */
-interface Place {
+/** The words, flags and operands that can follow a command or command group. */
+interface Scope {
   readonly words: Map<string, string>;
   readonly flags: Map<string, Flag>;
-  /** What its operands are: files, or a command after `--`. */
+  /** The operand syntax. Determines whether to complete file names, or a program after `--`. */
   operands: string;
 }
 interface Flag {
   readonly meaning: string;
-  /** What stands behind it; none for a switch. */
+  /** The placeholder for the flag's value. Undefined for a boolean flag. */
   readonly value: string | undefined;
 }
-type Places = ReadonlyMap<string, Place>;
+type Scopes = ReadonlyMap<string, Scope>;
 
-/** Values of flags that are a choice. */
+/** The flags that have a fixed set of values. */
 const FLAG_CHOICES: Readonly<Record<string, string>> = { "--output|-o": "table json" };
-/** Operands that are a choice, by verb. */
+/** The commands whose operand has a fixed set of values. */
 const OPERAND_CHOICES: Readonly<Record<string, readonly string[]>> = {
   completion: ["bash", "zsh"],
   "alarm clear": ALARM_KINDS,
 };
 
-const HELP: FlagSpec = { usage: "-h, --help", meaning: "what it takes, with examples" };
+const HELP: FlagSpec = { usage: "-h, --help", meaning: "show usage and examples" };
 
-function placesOf(commands: readonly CommandSpec[]): Places {
-  const places = new Map<string, Place>();
-  const at = (path: string): Place => {
-    const known = places.get(path);
+function buildScopes(commands: readonly CommandSpec[]): Scopes {
+  const scopes = new Map<string, Scope>();
+  const at = (path: string): Scope => {
+    const known = scopes.get(path);
     if (known !== undefined) return known;
-    const place: Place = { words: new Map(), flags: new Map(), operands: "" };
-    for (const flag of [...GLOBAL_FLAGS, HELP]) addFlag(place, flag);
-    places.set(path, place);
-    return place;
+    const scope: Scope = { words: new Map(), flags: new Map(), operands: "" };
+    for (const flag of [...GLOBAL_FLAGS, HELP]) addFlag(scope, flag);
+    scopes.set(path, scope);
+    return scope;
   };
   for (const { path, summary, flags, operands } of commands) {
     const words = path.split(" ");
     for (const [depth, word] of words.entries()) {
       const group = depth < words.length - 1;
-      const above = at(words.slice(0, depth).join(" "));
-      if (!group || !above.words.has(word))
-        above.words.set(word, group ? (GROUPS[word] ?? word) : summary);
+      const parent = at(words.slice(0, depth).join(" "));
+      if (!group || !parent.words.has(word))
+        parent.words.set(word, group ? (GROUPS[word] ?? word) : summary);
     }
-    const place = at(path);
-    place.operands = operands;
-    for (const flag of flags) addFlag(place, flag);
+    const scope = at(path);
+    scope.operands = operands;
+    for (const flag of flags) addFlag(scope, flag);
   }
-  const help = places.get("help");
-  for (const [word, meaning] of places.get("")?.words ?? []) help?.words.set(word, meaning);
-  return places;
+  const help = scopes.get("help");
+  for (const [word, meaning] of scopes.get("")?.words ?? []) help?.words.set(word, meaning);
+  return scopes;
 }
 
-function addFlag({ flags }: Place, { usage, meaning }: FlagSpec): void {
+function addFlag({ flags }: Scope, { usage, meaning }: FlagSpec): void {
   const value = /<([^>]+)>/.exec(usage)?.[1]?.toLowerCase();
   for (const [name] of usage.matchAll(/(?<=^|, )--?[a-z][a-z0-9-]*/g))
     flags.set(name, { meaning, value });
 }
 
-/** The flags of any verb behind which `value` stands. */
-function flagsWith(places: Places, value: (text: string) => boolean): readonly string[] {
+/** Returns the flags, across all commands, whose placeholder satisfies `value`. */
+function flagsWith(scopes: Scopes, value: (text: string) => boolean): readonly string[] {
   const found = new Set<string>();
-  for (const { flags } of places.values())
+  for (const { flags } of scopes.values())
     for (const [name, flag] of flags)
       if (flag.value !== undefined && value(flag.value)) found.add(name);
   return [...found].sort();
 }
 
-/** Names of files stand behind it. */
+/** Reports whether a placeholder stands for a file or directory. */
 const isFile = (value: string): boolean => /^(file|dir)$/.test(value);
 
-/** The one operand of a verb: `<file>`, `[file]`. */
-const operandOf = ({ operands }: Place): string => operands.replaceAll(/[<>[\]]/g, "");
-const runsCommand = ({ operands }: Place): boolean => operands.includes("[command...]");
+/** Returns the operand name without brackets: `file` for `<file>` or `[file]`. */
+const operandOf = ({ operands }: Scope): string => operands.replaceAll(/[<>[\]]/g, "");
+const runsCommand = ({ operands }: Scope): boolean => operands.includes("[command...]");
 
-function bash(places: Places): string {
+function bash(scopes: Scopes): string {
   const pattern = (names: readonly string[]): string => names.join("|");
-  const cases = [...places].map(([path, place]) => {
-    const words = [...place.words.keys(), ...(OPERAND_CHOICES[path] ?? [])];
-    const flags = [...place.flags.keys()].filter((name) => name.startsWith("--"));
+  const cases = [...scopes].map(([path, scope]) => {
+    const words = [...scope.words.keys(), ...(OPERAND_CHOICES[path] ?? [])];
+    const flags = [...scope.flags.keys()].filter((name) => name.startsWith("--"));
     return `    "${path}") words="${words.sort().join(" ")}" flags="${flags.sort().join(" ")}" ;;`;
   });
   const choices = Object.entries(FLAG_CHOICES).map(
@@ -106,7 +108,7 @@ function bash(places: Places): string {
   );
   return `# eval "$(quorate completion bash)"
 _quorate() {
-  # The shell's own words end at a colon, which urls have.
+  # Split the line here, because bash would also split URLs at colons.
   local line="\${COMP_LINE:0:COMP_POINT}" current="" verb="" value="" word words="" flags=""
   local -a given
   read -ra given <<<"$line"
@@ -117,10 +119,10 @@ _quorate() {
   for word in "\${given[@]:1}"; do
     if [ -n "$value" ]; then value=""; continue; fi
     case "$word" in
-      ${pattern(flagsWith(places, () => true))}) value="$word" ;;
+      ${pattern(flagsWith(scopes, () => true))}) value="$word" ;;
       -*) ;;
       *) case "\${verb:+$verb }$word" in
-        ${pathPattern(places)}) verb="\${verb:+$verb }$word" ;;
+        ${pathPattern(scopes)}) verb="\${verb:+$verb }$word" ;;
       esac ;;
     esac
   done
@@ -137,32 +139,32 @@ ${choices.join("\n")}
 complete -o default -F _quorate quorate`;
 }
 
-/** All words that lead to a verb or a group, as a pattern of either shell. */
-function pathPattern(places: Places): string {
-  return [...places.keys()]
+/** Returns a bash or zsh `case` pattern that matches every command and command group. */
+function pathPattern(scopes: Scopes): string {
+  return [...scopes.keys()]
     .filter((path) => path !== "")
     .map((path) => (path.includes(" ") ? `"${path}"` : path))
     .join("|");
 }
 
-function zsh(places: Places): string {
+function zsh(scopes: Scopes): string {
   const pattern = (names: readonly string[]): string => `(${names.join("|")})`;
-  const listed = (offers: readonly Offer[]): string =>
-    offers.map(([word, meaning]) => quoted(`${word}:${meaning}`)).join(" ");
-  const cases = [...places].map(([path, place]) => {
-    const words = [...place.words];
+  const formatList = (candidates: readonly Candidate[]): string =>
+    candidates.map(([word, meaning]) => quote(`${word}:${meaning}`)).join(" ");
+  const cases = [...scopes].map(([path, scope]) => {
+    const words = [...scope.words];
     const choices = OPERAND_CHOICES[path] ?? [];
-    const flags = [...place.flags].map(([name, { meaning }]): Offer => [name, meaning]);
-    const operands = isFile(operandOf(place)) ? " operands=files" : "";
-    const all = [...words, ...choices.map((word): Offer => [word, operandOf(place)])];
-    return `    (${quoted(path)}) offers=(${listed(all)}) flags=(${listed(flags)})${operands} ;;`;
+    const flags = [...scope.flags].map(([name, { meaning }]): Candidate => [name, meaning]);
+    const operands = isFile(operandOf(scope)) ? " operands=files" : "";
+    const all = [...words, ...choices.map((word): Candidate => [word, operandOf(scope)])];
+    return `    (${quote(path)}) offers=(${formatList(all)}) flags=(${formatList(flags)})${operands} ;;`;
   });
   const choices = Object.entries(FLAG_CHOICES).map(
     ([names, words]) => `      (${names}) compadd -- ${words} ;;`,
   );
-  const running = [...places].filter(([, place]) => runsCommand(place)).map(([path]) => path);
+  const running = [...scopes].filter(([, scope]) => runsCommand(scope)).map(([path]) => path);
   return `#compdef quorate
-# eval "$(quorate completion zsh)", or this as the file _quorate in a directory of $fpath.
+# eval "$(quorate completion zsh)", or save this script as _quorate in a directory on $fpath.
 _quorate() {
   local verb='' value='' word operands=''
   local -i at
@@ -174,10 +176,10 @@ _quorate() {
       (--) if [[ $verb == ${pattern(running)} ]]; then
           shift $at words; ((CURRENT -= at)); _normal; return
         fi ;;
-      ${pattern(flagsWith(places, () => true))} value=$word ;;
+      ${pattern(flagsWith(scopes, () => true))} value=$word ;;
       (-*) ;;
       (*) case "\${verb:+$verb }$word" in
-        (${pathPattern(places)}) verb="\${verb:+$verb }$word" ;;
+        (${pathPattern(scopes)}) verb="\${verb:+$verb }$word" ;;
       esac ;;
     esac
   done
@@ -188,13 +190,13 @@ ${cases.join("\n")}
   if [[ -n $value ]]; then
     case $value in
 ${choices.join("\n")}
-      ${pattern(flagsWith(places, isFile))} _files ;;
+      ${pattern(flagsWith(scopes, isFile))} _files ;;
       (*) _message "value of $value" ;;
     esac
   elif [[ $PREFIX == -* ]]; then
     _describe -o flag flags
   elif (( $#offers )); then
-    _describe -t verbs verb offers
+    _describe -t verbs command offers
   elif [[ $operands == files ]]; then
     _files
   else
@@ -204,13 +206,13 @@ ${choices.join("\n")}
 if [[ $funcstack[1] == _quorate ]]; then
   _quorate "$@"
 else
-  # Only where nothing has begun to complete yet, and without asking about directories of others.
+  # Run compinit only if it has not run yet. -i skips insecure directories without a prompt.
   (( $+functions[compdef] )) || { autoload -Uz compinit && compinit -i }
   compdef _quorate quorate
 fi`;
 }
 
-/** As one word of zsh. */
-function quoted(text: string): string {
+/** Quotes `text` as a single zsh word. */
+function quote(text: string): string {
   return `'${text.replaceAll("'", "'\\''")}'`;
 }

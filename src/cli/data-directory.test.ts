@@ -1,4 +1,4 @@
-/** The verbs that look after a data directory, on directories that a driver wrote. */
+/** Tests the log and snapshot commands on data directories written by a real driver. */
 import assert from "node:assert/strict";
 import {
   cpSync,
@@ -46,7 +46,7 @@ async function open(directory: string): Promise<Driver> {
   });
 }
 
-async function ask<R extends Request>(driver: Driver, request: R): Promise<ResponseOf[R["kind"]]> {
+async function call<R extends Request>(driver: Driver, request: R): Promise<ResponseOf[R["kind"]]> {
   return await new Promise((resolve, reject) => {
     driver.submit(request, undefined, (reply) => {
       if (reply.ok) resolve(reply.response as ResponseOf[R["kind"]]);
@@ -55,12 +55,12 @@ async function ask<R extends Request>(driver: Driver, request: R): Promise<Respo
   });
 }
 
-/** What a directory would be if its process were killed now: all of it but the socket. */
-function copyOfOpen(source: string, target: string): void {
+/** Copies an open data directory without its socket, to simulate a crash. */
+function copyOpenDirectory(source: string, target: string): void {
   cpSync(source, target, { recursive: true, filter: (path) => !lstatSync(path).isSocket() });
 }
 
-describe("looking after a data directory", () => {
+describe("data directory maintenance", () => {
   let root = "";
   const at = (name: string): string => join(root, name);
   beforeEach(() => {
@@ -68,23 +68,23 @@ describe("looking after a data directory", () => {
   });
   afterEach(() => rmSync(root, { recursive: true }));
 
-  async function written(name: string): Promise<void> {
+  async function populate(name: string): Promise<void> {
     const driver = await open(at(name));
     for (let n = 0; n < 5; n++) {
-      await ask(driver, { kind: "put", key: utf8(`k${n}`), value: utf8("v") });
+      await call(driver, { kind: "put", key: utf8(`k${n}`), value: utf8("v") });
     }
-    // As a kill -9 leaves it: the log holds what no snapshot has.
-    copyOfOpen(at(name), at("killed"));
+    // Simulate kill -9: the copy has log entries that are not in any snapshot.
+    copyOpenDirectory(at(name), at("killed"));
     await driver.close();
   }
 
-  async function inspected(name: string): Promise<{ code: number; document: LogDocument }> {
+  async function inspectLog(name: string): Promise<{ code: number; document: LogDocument }> {
     let document: LogDocument | undefined;
     const silent = (): void => {};
     const terminal: Terminal = {
       format: "json",
       line: silent,
-      json: (said) => void (document = said as LogDocument),
+      json: (printed) => void (document = printed as LogDocument),
       raw: silent,
       note: silent,
       failure: silent,
@@ -95,29 +95,31 @@ describe("looking after a data directory", () => {
     return { code, document: document ?? assert.fail("nothing was printed") };
   }
 
-  function spoil(name: string, change: (bytes: Buffer) => void): string {
+  function corruptSegment(name: string, change: (bytes: Buffer) => void): string {
     const segment = readdirSync(at(name)).find((each) => each.endsWith(".seg"));
-    const path = join(at(name), segment ?? assert.fail("there is a segment"));
+    const path = join(at(name), segment ?? assert.fail("no segment was found"));
     const bytes = readFileSync(path);
     change(bytes);
     writeFileSync(path, bytes);
     return path;
   }
 
-  test("[CLI-12] log inspect counts the batches of a killed server's log (no server)", async () => {
-    await written("data");
-    const { code, document } = await inspected("killed");
+  test("[CLI-12] log inspect counts the batches in a killed server's log", async () => {
+    await populate("data");
+    const { code, document } = await inspectLog("killed");
     assert.equal(code, 0);
     assert.equal(document.damaged, false);
     assert.equal(document.segments[0]?.state, "sound");
     assert.ok((document.segments[0]?.batches ?? 0) >= 5);
   });
 
-  test("[CLI-12] log inspect names the place of damage and changes nothing (no server)", async () => {
-    await written("data");
-    const path = spoil("killed", (bytes) => bytes.writeUInt8(bytes.readUInt8(700) ^ 0x10, 700));
+  test("[CLI-12] log inspect reports the offset of corruption and changes nothing", async () => {
+    await populate("data");
+    const path = corruptSegment("killed", (bytes) =>
+      bytes.writeUInt8(bytes.readUInt8(700) ^ 0x10, 700),
+    );
     const before = readdirSync(at("killed")).map((name) => readFileSync(join(at("killed"), name)));
-    const { code, document } = await inspected("killed");
+    const { code, document } = await inspectLog("killed");
     assert.equal(code, 1);
     const found = document.segments[0]?.at;
     assert.deepEqual([found?.byte, document.segments[0]?.state], [512, "damaged"]);
@@ -127,46 +129,46 @@ describe("looking after a data directory", () => {
     assert.ok(path.endsWith(".seg"));
   });
 
-  test("[CLI-12] log inspect tells a torn end from damage (no server)", async () => {
+  test("[CLI-12] log inspect does not report a torn last batch as corruption", async () => {
     const driver = await open(at("data"));
-    await ask(driver, { kind: "put", key: utf8("long"), value: utf8("v".repeat(2000)) });
-    copyOfOpen(at("data"), at("killed"));
+    await call(driver, { kind: "put", key: utf8("long"), value: utf8("v".repeat(2000)) });
+    copyOpenDirectory(at("data"), at("killed"));
     await driver.close();
-    spoil("killed", (bytes) => {
+    corruptSegment("killed", (bytes) => {
       let last = bytes.length - 512;
       while (bytes.subarray(last, last + 512).every((byte) => byte === 0)) last -= 512;
       bytes.fill(0, last, last + 512);
     });
-    const { code, document } = await inspected("killed");
+    const { code, document } = await inspectLog("killed");
     assert.equal(code, 0);
     assert.equal(document.segments[0]?.state, "torn");
   });
 
-  test("[CLI-12] a restored directory has every key, and its revision is 2^40 higher (no server)", async () => {
-    await written("data");
+  test("[CLI-12] a restored directory has every key, and its revision is 2^40 higher", async () => {
+    await populate("data");
     const saved = await saveSnapshot(at("killed"), at("all.snap"));
     assert.deepEqual([saved.keys, saved.revision], [5, 6]);
     assert.deepEqual(await inspectSnapshot(at("all.snap")), saved);
-    const facts = await restoreSnapshot(at("all.snap"), at("new"));
-    assert.equal(facts.revision, saved.revision + RESTORE_STEP);
+    const info = await restoreSnapshot(at("all.snap"), at("new"));
+    assert.equal(info.revision, saved.revision + RESTORE_STEP);
     const driver = await open(at("new"));
     try {
-      const range = await ask(driver, { kind: "range", key: utf8("k"), end: utf8("l") });
+      const range = await call(driver, { kind: "range", key: utf8("k"), end: utf8("l") });
       assert.deepEqual(
         range.kvs.map((kv) => kv.key),
         ["k0", "k1", "k2", "k3", "k4"],
       );
-      const put = await ask(driver, { kind: "put", key: utf8("k9"), value: utf8("v") });
+      const put = await call(driver, { kind: "put", key: utf8("k9"), value: utf8("v") });
       assert.equal(put.revision, saved.revision + RESTORE_STEP + 1);
-      const past = ask(driver, { kind: "range", key: utf8("k0"), revision: saved.revision });
+      const past = call(driver, { kind: "range", key: utf8("k0"), revision: saved.revision });
       await assert.rejects(past, (error: unknown) => QuorateError.is(error, "COMPACTED"));
     } finally {
       await driver.close();
     }
   });
 
-  test("[SEL-6] tokens of a restored store are above those before, and begin at the present time (no server)", async () => {
-    await written("data");
+  test("[SEL-6] tokens after a restore are higher than earlier tokens and start at the current time", async () => {
+    await populate("data");
     const before = await open(at("data"));
     const last = before.status();
     await before.close();
@@ -177,11 +179,11 @@ describe("looking after a data directory", () => {
     await restored.close();
     const token = now.tokenBase + now.revision;
     assert.ok(token > last.tokenBase + last.revision);
-    assert.ok(token <= Date.now() * 1_000, "a store that is made later begins above it");
+    assert.ok(token <= Date.now() * 1_000, "the token must not be ahead of the clock");
   });
 
-  test("[CLI-12] a restored store is another cluster (no server)", async () => {
-    await written("data");
+  test("[CLI-12] a restored store has a new cluster id", async () => {
+    await populate("data");
     await saveSnapshot(at("data"), at("all.snap"));
     await restoreSnapshot(at("all.snap"), at("new"));
     const identity = (name: string): { clusterId: string } =>
@@ -189,12 +191,12 @@ describe("looking after a data directory", () => {
     assert.notEqual(identity("new").clusterId, identity("data").clusterId);
   });
 
-  test("[CLI-12] a flipped byte anywhere in a snapshot is DAMAGED, and nothing is made of it (no server)", async () => {
-    await written("data");
+  test("[CLI-12] restore fails with DAMAGED and creates no directory if any snapshot byte is corrupt", async () => {
+    await populate("data");
     await saveSnapshot(at("data"), at("all.snap"));
-    const whole = readFileSync(at("all.snap"));
-    for (let byte = 0; byte < whole.length; byte++) {
-      const flipped = Buffer.from(whole);
+    const intact = readFileSync(at("all.snap"));
+    for (let byte = 0; byte < intact.length; byte++) {
+      const flipped = Buffer.from(intact);
       flipped.writeUInt8(flipped.readUInt8(byte) ^ 0x08, byte);
       writeFileSync(at("bad.snap"), flipped);
       await assert.rejects(
@@ -206,8 +208,8 @@ describe("looking after a data directory", () => {
     assert.ok(!readdirSync(root).includes("new"));
   });
 
-  test("[CLI-12] nothing that exists is overwritten, and a directory in use is refused (no server)", async () => {
-    await written("data");
+  test("[CLI-12] snapshot commands never overwrite files, and refuse a directory that is in use", async () => {
+    await populate("data");
     await saveSnapshot(at("data"), at("all.snap"));
     await assert.rejects(saveSnapshot(at("data"), at("all.snap")), /INVALID .*exists already/);
     await assert.rejects(restoreSnapshot(at("all.snap"), at("data")), /INVALID .*is not empty/);

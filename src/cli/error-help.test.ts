@@ -1,4 +1,4 @@
-/** The table of error codes: whole, written down, and mapped to exit codes. */
+/** Tests that every error code has help text, documentation and an exit code. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -8,7 +8,7 @@ import { exitCodeOf } from "./exit-codes.ts";
 
 const CODES = Object.keys(ERROR_CODES) as ErrorCode[];
 
-test("[CLI-5] every code has a cause, an effect and a remedy (no server)", () => {
+test("[CLI-5] every code has a cause, an effect and a remedy", () => {
   assert.deepEqual(Object.keys(ERROR_HELP).sort(), [...CODES].sort());
   for (const code of CODES) {
     const { cause, effect, remedy } = ERROR_HELP[code];
@@ -20,7 +20,7 @@ test("[CLI-5] every code has a cause, an effect and a remedy (no server)", () =>
   }
 });
 
-test("[CLI-5] docs/reference/errors.md is the table (no server)", () => {
+test("[CLI-5] docs/reference/errors.md matches the table in the code", () => {
   const written = readFileSync(
     new URL("../../../docs/reference/errors.md", import.meta.url),
     "utf8",
@@ -28,7 +28,7 @@ test("[CLI-5] docs/reference/errors.md is the table (no server)", () => {
   assert.equal(written, errorReference());
 });
 
-test("[CLI-6] the exit code tells usage, loss, definite and indefinite apart (no server)", () => {
+test("[CLI-6] exit codes distinguish usage errors, lost locks, and definite and indefinite errors", () => {
   const about = { object: "x", what: "y", remedy: "z" };
   const expected = (code: ErrorCode): number => {
     if (code === "CONFIG" || code === "INVALID") return 2;

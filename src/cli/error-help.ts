@@ -1,26 +1,26 @@
 /**
- * What each error code means and what to do about it: `quorate help CODE` and `docs/reference/errors.md`
- * read this table.
+ * The cause, effect and remedy of each error code. `quorate help CODE` and
+ * `docs/reference/errors.md` are generated from this table.
  *
- * Invariants: I1 every code of `base/errors.ts` has exactly one row (the type says so). I2 outcome
- * and retry are not repeated here: they are `ERROR_CODES`.
+ * Invariants:
+ * - I1 Every code in `base/errors.ts` has exactly one row. The type enforces this.
+ * - I2 The outcome and retry policy come from `ERROR_CODES` and are not repeated here.
  */
 import { ERROR_CODES, type ErrorCode } from "../base/errors.ts";
 
-/** The person's side of a code. */
+/** The help text for an error code. */
 export interface ErrorHelp {
-  /** When it comes. */
+  /** Why the error occurs. */
   readonly cause: string;
-  /** What is certain about the operation. */
+  /** Whether the operation took effect. */
   readonly effect: string;
-  /** What to do. */
+  /** How to fix the problem. */
   readonly remedy: string;
 }
 
-const NONE = "Nothing was changed.";
-const OPEN = "The operation may have happened.";
+const NO_EFFECT = "Nothing was changed.";
+const UNKNOWN_EFFECT = "The operation may have happened.";
 
-/** One row per code. */
 export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   ABORTED: {
     cause: "The caller's signal was aborted while the call waited.",
@@ -30,25 +30,25 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   TIMEOUT: {
     cause: "The backend did not respond within timeoutMs.",
-    effect: `${OPEN} If the request was never sent, the outcome is definite.`,
+    effect: `${UNKNOWN_EFFECT} If the request was never sent, the outcome is definite.`,
     remedy:
       "Check that the server runs and is not overloaded (quorate status, quorate doctor), or raise --timeout-ms.",
   },
   UNAVAILABLE: {
     cause:
       "The backend cannot be reached, or the connection broke during the call. Or the circuit breaker of a policy is open.",
-    effect: `${OPEN} If the request was never sent, the outcome is definite.`,
+    effect: `${UNKNOWN_EFFECT} If the request was never sent, the outcome is definite.`,
     remedy:
       "Check the URL, and check that the server runs (quorate status). Then try again with backoff.",
   },
   CLOSED: {
     cause: "The connection, handle or watch was closed earlier in this program.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Keep the connection open while you use it. The message names what was closed.",
   },
   INVALID: {
     cause: "An argument is invalid, such as an empty key, a negative limit or an unknown option.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Correct the argument that the message names.",
   },
   CONFIG: {
@@ -58,30 +58,30 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   GUARANTEE: {
     cause: "The backend guarantees less than the primitive needs or the program asked for.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Use a backend with this guarantee, or accept the weaker one explicitly.",
   },
   BACKEND_MISSING: {
     cause: "The URL needs a client package that is not installed.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Install the package with the command in the message.",
   },
   LOST: {
     cause:
       "The session was not renewed in time, because the network failed, the process was paused, or its event loop was blocked.",
     effect:
-      "You no longer hold it, and another client may. Guarded writes with the old token are refused.",
+      "You no longer hold the lock, permit or leadership, and another client may hold it. Guarded writes with the old token are refused.",
     remedy:
       "Stop the work when held.signal aborts. Move CPU-heavy work off the event loop, or raise sessionTtlMs.",
   },
   EXPIRED: {
     cause: "The lease expired at the backend.",
-    effect: "You no longer hold it.",
+    effect: "You no longer hold the lease.",
     remedy: "Acquire it again. If this happens under load, raise the TTL.",
   },
   CANCELLED: {
     cause: "This process or another one cancelled the work.",
-    effect: "The work was asked to stop. What it had done before is not undone.",
+    effect: "The work was asked to stop. Its earlier effects are not undone.",
     remedy: "None. The cancellation was intended.",
   },
   REVOKED: {
@@ -91,14 +91,14 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   SHUTDOWN: {
     cause: "The server or this process is shutting down and accepts no new requests.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Try again with backoff, at another server or when this one is back.",
   },
   DEADLOCK: {
     cause:
-      "A deadlock: the clients before this one in the queue wait for something that this client holds (option within).",
+      "A deadlock: clients ahead in the queue are waiting for a lock that this client holds (see the within option).",
     effect:
-      "Nothing was acquired, and this client left the queue. It still holds what it held before.",
+      "Nothing was acquired, and this client left the queue. It keeps the locks that it already held.",
     remedy:
       "Release everything and try again after a random delay, or acquire all locks at once with q.locks.",
   },
@@ -109,42 +109,42 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   TX_ELSEWHERE: {
     cause: "The transaction given as tx is not in the database where Quorate keeps its state.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Roll the transaction back. Connect Quorate to the same PostgreSQL database.",
   },
   CONTENTION: {
     cause: "Other clients changed the same keys each time the transaction was tried.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy:
       "Retry with backoff, use fewer keys, or use a Quorate server, which runs transactions at the leader.",
   },
   OVERLOADED: {
     cause:
       "There are too many requests in progress, or too many bytes in the queue. Or the bulkhead of a policy is full.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy:
       "Retry with backoff, or send fewer requests at a time. quorate doctor shows whether the disk is slow.",
   },
   NOT_LEADER: {
     cause:
       "This member is not the leader, or stopped being the leader before it handled the request.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Try again. The client finds the leader.",
   },
   LEADER_CHANGED: {
     cause: "The leader changed after the request was written and before it was committed.",
-    effect: OPEN,
+    effect: UNKNOWN_EFFECT,
     remedy:
       "Check the current state before you repeat the operation. The SDK repeats requests safely by itself.",
   },
   CALLER_UNKNOWN: {
     cause: "The client was disconnected for so long that the server forgot its earlier requests.",
-    effect: OPEN,
+    effect: UNKNOWN_EFFECT,
     remedy: "Check the current state before you repeat the operation.",
   },
   PROCEDURE_UNKNOWN: {
     cause: "The server is older than the client and does not know this operation.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Upgrade the server.",
   },
   QUOTA: {
@@ -156,72 +156,72 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   COMPACTED: {
     cause: "The requested revision is older than the history that is kept.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy:
       "Read the current state, then watch from the next revision. To keep more history, raise --history-keep.",
   },
   FUTURE_REVISION: {
     cause: "The requested revision is higher than the current one.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy:
       "Read without a revision. If the revision did exist, the store was replaced by an older copy.",
   },
   TOO_LARGE: {
     cause: "A request, key or value is larger than the limit that the message names.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Split it, or store the data elsewhere and keep only a reference here.",
   },
   TOO_MANY_OPERATIONS: {
     cause: "A transaction has too many operations.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Split it into several transactions.",
   },
   DUPLICATE_KEY: {
     cause: "One transaction writes the same key twice.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Write each key once per transaction.",
   },
   KEY_NOT_FOUND: {
     cause: "A write that keeps the current value or lease found no such key.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Create the key first, or give value and lease.",
   },
   LEASE_NOT_FOUND: {
     cause: "The lease does not exist. It expired, was revoked, or was never created.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Create a new lease (quorate lease grant).",
   },
   LEASE_EXISTS: {
     cause: "There is already a lease with this id.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Leave out the id. The server then chooses one.",
   },
   LEASE_TTL: {
     cause: "The TTL of the lease is too short or too long.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Give a TTL above zero and below the limit in the message.",
   },
   UNAUTHENTICATED: {
     cause: "Authentication is enabled, and the client gave no user, or a wrong password or token.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy:
       "Give --user NAME:PASSWORD or set QUORATE_USER. In programs, pass credentials to connect().",
   },
   PERMISSION_DENIED: {
     cause: "The roles of the user do not allow it to read or write all keys of the request.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy:
       "Ask an administrator to add the permission to a role of the user (quorate auth role grant).",
   },
   AUTH_STALE: {
     cause: "Users or roles changed while the request was being handled.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Try again. A client with a signed token must authenticate again first.",
   },
   AUTH_REFUSED: {
     cause:
       "The change of users or roles is not possible: a name exists already or does not exist, or there would be no root.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy:
       "Check quorate auth user list and quorate auth role list, and correct the name in the message.",
   },
@@ -233,12 +233,12 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   LAYOUT: {
     cause: "A newer version or another program wrote a record that this version cannot read.",
-    effect: NONE,
+    effect: NO_EFFECT,
     remedy: "Upgrade this program, or find out which program writes under this prefix.",
   },
   PROTOCOL: {
     cause: "The other side does not speak the protocol of Quorate.",
-    effect: OPEN,
+    effect: UNKNOWN_EFFECT,
     remedy: "Check that the URL is that of a Quorate server with a compatible version.",
   },
   DATA_DIR_IN_USE: {
@@ -257,30 +257,30 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   DISK: {
     cause: "A write or a flush to the data directory failed, or the disk is full.",
-    effect: `The server stopped before acknowledging. ${OPEN}`,
+    effect: `The server stopped before acknowledging. ${UNKNOWN_EFFECT}`,
     remedy: "Free space or replace the disk, run quorate doctor, and start again.",
   },
   ADDRESS_IN_USE: {
     cause: "Another process listens on the address.",
     effect: "Nothing was started.",
     remedy:
-      "Stop that process, or give another --listen; quorate doctor says who it is where it can tell.",
+      "Stop that process, or give another --listen. quorate doctor shows whether the process is a Quorate server.",
   },
   BUG: {
     cause: "Quorate found a bug in itself and stopped, to protect the data.",
-    effect: OPEN,
+    effect: UNKNOWN_EFFECT,
     remedy: "Keep the log and a copy of the data directory, report the bug, and restart.",
   },
 };
 
-/** The text of `quorate help CODE`. */
+/** Returns the output of `quorate help CODE`. */
 export function errorHelp(code: ErrorCode): string {
   const { outcome, retry } = ERROR_CODES[code];
   const { cause, effect, remedy } = ERROR_HELP[code];
   const again = {
     never: "not without a change",
     now: "at once",
-    backoff: "later, waiting longer each time",
+    backoff: "with backoff",
   }[retry];
   return [
     `${code} (usually ${outcome})`,
@@ -292,7 +292,7 @@ export function errorHelp(code: ErrorCode): string {
   ].join("\n");
 }
 
-/** The text of `docs/reference/errors.md`. */
+/** Returns the content of `docs/reference/errors.md`. */
 export function errorReference(): string {
   const codes = Object.keys(ERROR_HELP) as ErrorCode[];
   const sections = codes.map((code) => {

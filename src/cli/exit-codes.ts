@@ -1,13 +1,16 @@
 /**
- * The exit codes of the CLI: what a shell script can tell apart without reading text.
+ * The exit codes of the CLI. They let scripts distinguish outcomes without parsing output.
  *
- * Invariants: I1 an answer that is "no" is 1, never an error. I2 4 is the only code after which an
- * operation may have happened. I3 the numbers never change their meaning.
- * Leaves out: `lock NAME -- COMMAND`, which passes on the command's own code.
+ * Invariants:
+ * - I1 A negative result, such as "not found", exits with 1 and is not an error.
+ * - I2 Only code 4 reports an error after which the operation may have happened.
+ * - I3 The meaning of a code never changes.
+ *
+ * `lock NAME -- COMMAND` is an exception: it returns the exit code of COMMAND.
  */
 import type { Failure } from "../base/errors.ts";
 
-/** What each code means; `docs/reference/cli.md` and the help print this table. */
+/** The exit codes by name. `docs/reference/cli.md` and the help list them. */
 export const EXIT = {
   ok: 0,
   no: 1,
@@ -24,7 +27,7 @@ export type ExitCode = number;
 /** One line per code, for the help. */
 export const EXIT_MEANING: Readonly<Record<keyof typeof EXIT, string>> = {
   ok: "done",
-  no: "no: not found, held by another client, no leader, not valid",
+  no: "negative result: not found, held by another client, no leader, not valid",
   usage: "wrong arguments or configuration; nothing was done",
   definite: "failed without any effect",
   indefinite: "failed, but may have taken effect: check before you repeat it",
@@ -35,7 +38,7 @@ export const EXIT_MEANING: Readonly<Record<keyof typeof EXIT, string>> = {
 
 const LOSSES: ReadonlySet<string> = new Set(["LOST", "EXPIRED"]);
 
-/** The exit code of a failure. */
+/** Returns the exit code for an error. */
 export function exitCodeOf(failure: Failure): ExitCode {
   if (failure.code === "CONFIG" || failure.code === "INVALID") return EXIT.usage;
   if (LOSSES.has(failure.code)) return EXIT.lost;

@@ -1,68 +1,78 @@
-/** What `quorate explain` prints, for each primitive, from a store in memory. */
+/** Tests the output of `quorate explain` for each primitive, on an in-memory store. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { descriptors } from "../mechanisms/descriptors.ts";
 import { explainAll } from "../mechanisms/explain-all.ts";
 import { PRIMITIVES } from "../mechanisms/explain.ts";
 import { connect, type Quorate } from "../sdk/index.ts";
-import { filled, HELD_HEADING, heldRows, partyRows, sentenceOf, span } from "./explained.ts";
+import {
+  dropEmptyColumns,
+  HELD_HEADING,
+  heldRows,
+  partyRows,
+  summarize,
+  formatDuration,
+} from "./explained.ts";
 
 const SERVICE = "billing";
 
 describe("explain", { timeout: 60_000 }, () => {
   let q: Quorate;
-  const over = new AbortController();
+  const stop = new AbortController();
   const waiting: Promise<unknown>[] = [];
   const wait = (call: Promise<unknown>): void => void waiting.push(call.catch(() => {}));
-  const { signal } = over;
+  const { signal } = stop;
   before(async () => (q = await connect("memory:", { service: SERVICE })));
   after(async () => {
-    over.abort();
+    stop.abort();
     await Promise.all(waiting);
     await q.close();
   });
 
-  /** The sentence about one object, as soon as it matches. */
-  async function said(kind: (typeof PRIMITIVES)[number], pattern: RegExp): Promise<void> {
+  /** Waits until the object's summary matches `pattern`. */
+  async function waitForSummary(kind: (typeof PRIMITIVES)[number], pattern: RegExp): Promise<void> {
     for (;;) {
       const [found] = await q.explain("a/b", { primitive: kind });
-      const sentence = found === undefined ? "" : sentenceOf(found);
+      const sentence = found === undefined ? "" : summarize(found);
       if (pattern.test(sentence)) return;
-      // Who waits may not have joined yet; anything else is wrong.
+      // A waiter may not have joined yet. Any other mismatch fails the test.
       assert.match(sentence, /^$|waiting|\d of \d|held|led/);
       await new Promise((resolve) => setImmediate(resolve));
     }
   }
 
-  test("[CLI-16] each primitive is told in a sentence (a store in memory)", async () => {
+  test("[CLI-16] each primitive has a one-line summary", async () => {
     const who = `${SERVICE}@\\S+ \\(pid \\d+\\)`;
     await q.lock("a/b").acquire();
     wait(q.lock("a/b").acquire({ signal }));
-    await said("lock", new RegExp(`^lock a/b is held by ${who} for 0 s; 1 waiting$`));
+    await waitForSummary("lock", new RegExp(`^lock a/b is held by ${who} for 0 s; 1 waiting$`));
     await q.rwlock("a/b").acquire({ mode: "read" });
     await q.rwlock("a/b").acquire({ mode: "read" });
-    await said("rwlock", new RegExp(`^rwlock a/b is held by ${who} and 1 other for 0 s$`));
+    await waitForSummary(
+      "rwlock",
+      new RegExp(`^rwlock a/b is held by ${who} and 1 other for 0 s$`),
+    );
     await q.semaphore("a/b", { permits: 4 }).acquire({ weight: 3 });
-    await said("semaphore", /^semaphore a\/b is held by .* for 0 s \(3 of 4 permits\)$/);
+    await waitForSummary("semaphore", /^semaphore a\/b is held by .* for 0 s \(3 of 4 permits\)$/);
     await q.election("a/b").campaign({ value: "v" });
-    await said("election", new RegExp(`^election a/b is led by ${who} for 0 s$`));
+    await waitForSummary("election", new RegExp(`^election a/b is led by ${who} for 0 s$`));
     await q.latch("a/b", { count: 3 }).countDown();
-    await said("latch", /^latch a\/b is closed: 2 of 3 are missing$/);
+    await waitForSummary("latch", /^latch a\/b is closed: 2 of 3 are missing$/);
     wait(q.barrier("a/b", { parties: 2 }).arrive({ signal }));
-    await said("barrier", /^barrier a\/b: 1 of 2 have arrived$/);
+    await waitForSummary("barrier", /^barrier a\/b: 1 of 2 have arrived$/);
     await q.doubleBarrier("a/b", { parties: 1 }).enter();
-    await said("double-barrier", /^double-barrier a\/b: 0 of 1 have arrived; 1 inside$/);
+    await waitForSummary("double-barrier", /^double-barrier a\/b: 0 of 1 have arrived; 1 inside$/);
     await q.guard("a/b").admit({ token: 7, holder: "k" });
-    await said("guard", /^guard a\/b accepted token 7 of k last$/);
+    await waitForSummary("guard", /^guard a\/b accepted token 7 of k last$/);
     await q.counter("a/b").add(5);
-    await said("counter", /^counter a\/b: value 5$/);
+    await waitForSummary("counter", /^counter a\/b: value 5$/);
     await q.limit("a/b", { rate: "9/h", onOutage: "open" }).allow(["tenant", "ann"]);
-    await said("limit", /^limit a\/b: keys 1$/);
+    await waitForSummary("limit", /^limit a\/b: keys 1$/);
     await q.once("a/b", { keepMs: 60_000, onUnknown: "hold" }).run("k", () => 1);
-    await said("once", /^once a\/b: keys 1$/);
+    await waitForSummary("once", /^once a\/b: keys 1$/);
   });
 
-  test("[CLI-16] without a name everything is found, in every namespace, what is held longest first (a store in memory)", async () => {
+  test("[CLI-16] without a name, explain lists the objects of all namespaces, longest held first", async () => {
     await q.lock("job").lease({ ttlMs: 3_600_000 });
     await q.namespace("acme/eu").namespace("b").lock("100%").acquire();
     await q.namespace("acme/eu").namespace("b").counter("hits").add(2);
@@ -93,7 +103,7 @@ describe("explain", { timeout: 60_000 }, () => {
       "|rides|dispatch|||offered 1, taken 0",
       "|sale|waiting-room|||1 of 1 inside, admits 9/s; 0 waiting",
     ]);
-    const some = all.find(({ name }) => name === "job") ?? assert.fail("the lease is found");
+    const some = all.find(({ name }) => name === "job") ?? assert.fail("the lease was not found");
     const ages = [5_000, 100_000, 1_000].map((sinceMs) => {
       assert.ok(some.primitive === "lock");
       return { ...some, holders: some.holders.map((party) => ({ ...party, sinceMs })) };
@@ -102,12 +112,12 @@ describe("explain", { timeout: 60_000 }, () => {
       heldRows(ages, 0).map((row) => row[4]),
       ["100 s", "5 s", "1 s"],
     );
-    assert.ok(!filled(HELD_HEADING, heldRows(ages, 0)).heading.includes("namespace"));
+    assert.ok(!dropEmptyColumns(HELD_HEADING, heldRows(ages, 0)).heading.includes("namespace"));
   });
 
-  test("[CLI-16] every primitive can be explained; names hold no control characters (the descriptors)", async () => {
+  test("[CLI-16] explain supports every primitive and escapes control characters", async () => {
     for (const { name } of descriptors)
-      // `q.locks` holds the lock of each name.
+      // `q.locks` holds one ordinary lock per name, so it has no kind of its own.
       assert.ok(name === "locks" || PRIMITIVES.some((each) => each === name), name);
     await q.election("red").campaign({ value: "\u001b[2J" });
     const [found] = await q.explain("red");
@@ -116,7 +126,7 @@ describe("explain", { timeout: 60_000 }, () => {
   });
 });
 
-test("[CLI-16] durations are short (a table)", () => {
-  const spans = [0, 41_000, 119_000, 300_000, 10_800_000, 432_000_000].map(span);
+test("[CLI-16] durations are rounded to seconds, minutes, hours or days", () => {
+  const spans = [0, 41_000, 119_000, 300_000, 10_800_000, 432_000_000].map(formatDuration);
   assert.deepEqual(spans, ["0 s", "41 s", "119 s", "5 min", "3 h", "5 d"]);
 });

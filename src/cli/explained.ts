@@ -1,23 +1,26 @@
-/** What `quorate explain` says of one object: a sentence, and a row for each holder and waiter. */
+/**
+ * Formats the output of `quorate explain`: a summary of each object, and a row for each holder and
+ * waiter.
+ */
 import { utf8 } from "../base/bytes.ts";
 import type { Explained } from "../mechanisms/explain.ts";
-import { shown } from "./output.ts";
+import { escapeBytes } from "./output.ts";
 
-/** A holder or waiter, of any primitive. */
+/** A holder or waiter of any primitive. */
 interface Party {
   readonly who: string;
   readonly sinceMs?: number | undefined;
-  /** When a hold with a deadline ends, by the backend's clock. */
+  /** The deadline of a timed hold, on the backend's clock. */
   readonly expiresAt?: Date | undefined;
   readonly token?: number | undefined;
   readonly mode?: string | undefined;
   readonly weight?: number | undefined;
   readonly value?: string | undefined;
-  /** Of a waiter: what it waits for. */
+  /** The reason that a waiter is waiting. */
   readonly why?: string | undefined;
 }
 
-/** Who has an object, and who waits for it. Latches, counters and the like have neither. */
+/** Returns an object's holders and waiters. Objects such as latches and counters have neither. */
 export function partiesOf(explained: Explained): {
   readonly holders: readonly Party[];
   readonly waiters: readonly Party[];
@@ -31,9 +34,11 @@ export function partiesOf(explained: Explained): {
   }
 }
 
-/** One line: `lock orders/42 is held by billing@pod-7 (pid 12) for 41 s; 2 waiting`. */
-export function sentenceOf(explained: Explained): string {
-  const object = clean(explained.object);
+/**
+ * Returns a summary such as `lock orders/42 is held by billing@pod-7 (pid 12) for 41 s; 2 waiting`.
+ */
+export function summarize(explained: Explained): string {
+  const object = escapeText(explained.object);
   switch (explained.primitive) {
     case "latch": {
       const { count, of } = explained;
@@ -43,13 +48,13 @@ export function sentenceOf(explained: Explained): string {
     }
     case "waiting-room": {
       const { admitted, capacity, waiting, admit, etaMs } = explained;
-      const wait = waiting === 0 ? "" : `, the last for about ${span(etaMs)} more`;
-      return `${object}: ${admitted} of ${capacity} inside, admits ${clean(admit)}; ${waiting} waiting${wait}`;
+      const wait = waiting === 0 ? "" : `, the last for about ${formatDuration(etaMs)} more`;
+      return `${object}: ${admitted} of ${capacity} inside, admits ${escapeText(admit)}; ${waiting} waiting${wait}`;
     }
     case "schedule":
-      return `${object}: ${clean(scheduleFacts(explained))}`;
+      return `${object}: ${escapeText(formatSchedule(explained))}`;
     case "guard":
-      return `${object} accepted token ${explained.token} of ${clean(explained.holder ?? "nobody")} last`;
+      return `${object} accepted token ${explained.token} of ${escapeText(explained.holder ?? "nobody")} last`;
     case "barrier":
     case "double-barrier": {
       const { arrived, parties, inside } = explained;
@@ -57,7 +62,7 @@ export function sentenceOf(explained: Explained): string {
       return `${object}: ${arrived.length} of ${parties} have arrived${within}`;
     }
     default: {
-      if (!("holders" in explained)) return `${object}: ${factsOf(explained)}`;
+      if (!("holders" in explained)) return `${object}: ${formatState(explained)}`;
       const { holders, waiters, permits } = explained;
       const waiting = waiters.length === 0 ? "" : `; ${waiters.length} waiting`;
       const [first] = holders;
@@ -65,18 +70,21 @@ export function sentenceOf(explained: Explained): string {
       const others = holders.length - 1;
       const more = others === 0 ? "" : ` and ${others} ${others === 1 ? "other" : "others"}`;
       const verb = explained.primitive === "election" ? "led" : "held";
-      const since = first.sinceMs === undefined ? "" : ` for ${span(first.sinceMs)}`;
+      const since = first.sinceMs === undefined ? "" : ` for ${formatDuration(first.sinceMs)}`;
       const taken = holders.reduce((sum, { weight = 1 }) => sum + weight, 0);
       const of = permits === undefined ? "" : ` (${taken} of ${permits} permits)`;
-      return `${object} is ${verb} by ${clean(first.who)}${more}${since}${of}${waiting}`;
+      return `${object} is ${verb} by ${escapeText(first.who)}${more}${since}${of}${waiting}`;
     }
   }
 }
 
-/** `cron 0 2 * * * (UTC); adds to queue reports; next 2026-03-02T02:00:00.000Z`. */
-function scheduleFacts(schedule: Explained & { readonly primitive: "schedule" }): string {
+/**
+ * Formats a schedule, such as `cron 0 2 * * * (UTC); adds to queue reports; next
+ * 2026-03-02T02:00:00.000Z`.
+ */
+function formatSchedule(schedule: Explained & { readonly primitive: "schedule" }): string {
   const { times, queue, paused, next, running, last, added, skipped, backfill } = schedule;
-  const at = shownValue;
+  const at = formatValue;
   const facts = [
     times && "cron" in times && `cron ${times.cron} (${times.timeZone})`,
     times && "everyMs" in times && `every ${times.everyMs} ms`,
@@ -92,26 +100,26 @@ function scheduleFacts(schedule: Explained & { readonly primitive: "schedule" })
   return facts.filter(Boolean).join("; ");
 }
 
-const NAMING: ReadonlySet<string> = new Set(["primitive", "namespace", "name", "object"]);
+const NAME_FIELDS: ReadonlySet<string> = new Set(["primitive", "namespace", "name", "object"]);
 
-/** What is stored of an object that nobody holds: `value 5`. */
-function factsOf(explained: Explained): string {
+/** Formats the state of an object that has no holders, such as `value 5`. */
+function formatState(explained: Explained): string {
   const known = Object.entries(explained).filter(
-    ([fact, value]) => value !== undefined && !NAMING.has(fact),
+    ([fact, value]) => value !== undefined && !NAME_FIELDS.has(fact),
   );
-  return known.map(([fact, value]) => `${fact} ${shownValue(value)}`).join(", ");
+  return known.map(([fact, value]) => `${fact} ${formatValue(value)}`).join(", ");
 }
 
-/** `now`: the backend's time, ms since 1970. */
+/** Returns a row for each holder and waiter. `now` is the backend's time in ms since 1970. */
 export function partyRows(explained: Explained, now: number): readonly (readonly string[])[] {
   const { holders, waiters } = partiesOf(explained);
   const row = (role: string, party: Party): readonly string[] => [
     role,
-    clean(party.who),
-    spanOr(party.sinceMs),
-    leftOf(party, now),
+    escapeText(party.who),
+    formatOptionalDuration(party.sinceMs),
+    formatTimeLeft(party, now),
     String(party.token ?? ""),
-    [party.mode, party.value, party.why].flatMap((each) => clean(each ?? "") || []).join("; "),
+    [party.mode, party.value, party.why].flatMap((each) => escapeText(each ?? "") || []).join("; "),
   ];
   return [
     ...holders.map((party) => row("holder", party)),
@@ -121,26 +129,26 @@ export function partyRows(explained: Explained, now: number): readonly (readonly
 
 export const PARTY_HEADING: readonly string[] = ["", "who", "for", "time left", "token", "details"];
 
-/** Every holder of all these objects, the one that has held longest first. */
+/** Returns a row for each holder of these objects, longest held first. */
 export function heldRows(
   all: readonly (Explained & { readonly namespace: string })[],
   now: number,
 ): readonly (readonly string[])[] {
   const rows = all.flatMap((explained) => {
     const { holders, waiters } = partiesOf(explained);
-    const needsNobody = !("holders" in explained || "inside" in explained);
-    const state = needsNobody ? sentenceOf(explained).slice(explained.object.length) : "";
-    const isShown = needsNobody || waiters.length > 0;
-    const nobody: readonly Party[] = isShown ? [{ who: needsNobody ? "" : "nobody" }] : [];
+    const isStateOnly = !("holders" in explained || "inside" in explained);
+    const state = isStateOnly ? summarize(explained).slice(explained.object.length) : "";
+    const isShown = isStateOnly || waiters.length > 0;
+    const nobody: readonly Party[] = isShown ? [{ who: isStateOnly ? "" : "nobody" }] : [];
     return (holders.length === 0 ? nobody : holders).map((party) => ({
       sinceMs: party.sinceMs ?? -1,
       cells: [
-        clean(explained.namespace),
-        clean(explained.name),
+        escapeText(explained.namespace),
+        escapeText(explained.name),
         explained.primitive,
-        clean(party.who),
-        spanOr(party.sinceMs),
-        leftOf(party, now),
+        escapeText(party.who),
+        formatOptionalDuration(party.sinceMs),
+        formatTimeLeft(party, now),
         String(waiters.length || ""),
         state.replace(/^:? /, ""),
       ],
@@ -160,8 +168,8 @@ export const HELD_HEADING: readonly string[] = [
   "state",
 ];
 
-/** Without the columns in which no row has anything. */
-export function filled(
+/** Removes the columns that are empty in every row. */
+export function dropEmptyColumns(
   heading: readonly string[],
   rows: readonly (readonly string[])[],
 ): { readonly heading: readonly string[]; readonly rows: readonly (readonly string[])[] } {
@@ -170,29 +178,29 @@ export function filled(
   return { heading: pick(heading), rows: rows.map(pick) };
 }
 
-/** A duration for people: `41 s`, `12 min`, `3 h`, `5 d`. */
-export function span(ms: number): string {
+/** Formats a duration as `41 s`, `12 min`, `3 h` or `5 d`. */
+export function formatDuration(ms: number): string {
   const s = Math.max(0, Math.round(ms / 1_000));
   if (s < 120) return `${s} s`;
   if (s < 7_200) return `${Math.round(s / 60)} min`;
   return s < 172_800 ? `${Math.round(s / 3_600)} h` : `${Math.round(s / 86_400)} d`;
 }
 
-function spanOr(ms: number | undefined): string {
-  return ms === undefined ? "" : span(ms);
+function formatOptionalDuration(ms: number | undefined): string {
+  return ms === undefined ? "" : formatDuration(ms);
 }
 
-function leftOf({ expiresAt }: Party, now: number): string {
-  return expiresAt === undefined ? "" : span(expiresAt.getTime() - now);
+function formatTimeLeft({ expiresAt }: Party, now: number): string {
+  return expiresAt === undefined ? "" : formatDuration(expiresAt.getTime() - now);
 }
 
-/** A value of a result: text as it stands, instants in ISO 8601, anything else as JSON. */
-export function shownValue(value: unknown): string {
+/** Formats a string as plain text, a date as ISO 8601, and any other value as JSON. */
+export function formatValue(value: unknown): string {
   if (value instanceof Date) return value.toISOString();
-  return clean(typeof value === "string" ? value : (JSON.stringify(value) ?? ""));
+  return escapeText(typeof value === "string" ? value : (JSON.stringify(value) ?? ""));
 }
 
-/** Names come from other programs: no control characters reach the terminal. */
-export function clean(text: string): string {
-  return shown(utf8(text));
+/** Escapes control characters, because names from other programs are untrusted input. */
+export function escapeText(text: string): string {
+  return escapeBytes(utf8(text));
 }

@@ -1,16 +1,17 @@
 /**
- * The flags of one command, read with their meaning checked.
+ * Parses and validates the flags of a command.
  *
- * Invariants: I1 an invalid value is INVALID and names the flag. I2 nothing is read
- * twice in two ways.
+ * Invariants:
+ * - I1 An invalid value throws INVALID and names the flag.
+ * - I2 No flag is parsed in two different ways.
  */
 import { fail, type QuorateError } from "../base/errors.ts";
 import { parseDuration } from "./setting-values.ts";
 
-/** The longest time that a timer of Node can wait; a longer one would fire at once. */
+/** The maximum delay of a Node timer. With a longer delay, the timer would fire immediately. */
 export const DELAY_MAX_MS: number = 2 ** 31 - 1;
 
-/** What a command was given besides its operands. */
+/** The flags that were passed to a command. */
 export class Flags {
   readonly #values: Readonly<Record<string, unknown>>;
 
@@ -18,70 +19,70 @@ export class Flags {
     this.#values = values;
   }
 
-  /** True if the switch was given. */
+  /** Reports whether the boolean flag is set. */
   on(name: string): boolean {
-    return this.#values[camel(name)] === true;
+    return this.#values[camelCase(name)] === true;
   }
 
   text(name: string): string | undefined {
-    const value = this.#values[camel(name)];
+    const value = this.#values[camelCase(name)];
     return typeof value === "string" ? value : undefined;
   }
 
-  /** A whole number of at least `least`. Errors: INVALID. */
-  integer(name: string, least = 0, most?: number): number | undefined {
+  /** Parses an integer between `min` and `max`. Throws INVALID. */
+  integer(name: string, min = 0, max?: number): number | undefined {
     const value = this.text(name);
-    return value === undefined ? undefined : integerOf(`--${name}`, value, least, most);
+    return value === undefined ? undefined : parseInteger(`--${name}`, value, min, max);
   }
 
-  /** A time that a timer is set to. Errors: INVALID. */
-  delayMs(name: string, least = 0): number | undefined {
-    return this.integer(name, least, DELAY_MAX_MS);
+  /** Parses a timer delay in ms, up to `DELAY_MAX_MS`. Throws INVALID. */
+  delayMs(name: string, min = 0): number | undefined {
+    return this.integer(name, min, DELAY_MAX_MS);
   }
 
-  /** A duration such as `10m`, in ms, that a timer can wait for. Errors: INVALID. */
+  /** Parses a duration such as `10m` into ms, up to `DELAY_MAX_MS`. Throws INVALID. */
   durationMs(name: string): number | undefined {
     const value = this.text(name);
     if (value === undefined) return undefined;
-    const ms = durationMsOf(value);
+    const ms = parseDurationMs(value);
     if (ms > 0 && ms <= DELAY_MAX_MS) return ms;
-    throw wrong(`--${name}`, value, "a duration from 1s to 24d, such as 90s, 10m or 2h");
+    throw invalidValue(`--${name}`, value, "a duration from 1s to 24d, such as 90s, 10m or 2h");
   }
 
-  /** The values of these flags, as they were given. */
+  /** Returns the unparsed values of the named flags. */
   only(names: readonly string[]): Readonly<Record<string, unknown>> {
     return Object.fromEntries(names.map((name) => [name, this.#values[name]]));
   }
 
-  /** A lease id in hex. Errors: INVALID. */
+  /** Parses a hexadecimal lease id. Throws INVALID. */
   id(name: string): bigint | undefined {
     const value = this.text(name);
-    return value === undefined ? undefined : idOf(`--${name}`, value);
+    return value === undefined ? undefined : parseId(`--${name}`, value);
   }
 }
 
-/** Reads a whole number. Errors: INVALID. */
-export function integerOf(
+/** Parses an integer between `min` and `max`. Throws INVALID. */
+export function parseInteger(
   object: string,
   value: string,
-  least: number,
-  most: number = Number.MAX_SAFE_INTEGER,
+  min: number,
+  max: number = Number.MAX_SAFE_INTEGER,
 ): number {
   const number = Number(value);
-  if (/^\d+$/.test(value) && number >= least && number <= most) return number;
-  const isBounded = most < Number.MAX_SAFE_INTEGER;
-  const range = isBounded ? `from ${least} to ${most}` : `of at least ${least}`;
-  throw wrong(object, value, `a whole number ${range}`);
+  if (/^\d+$/.test(value) && number >= min && number <= max) return number;
+  const isBounded = max < Number.MAX_SAFE_INTEGER;
+  const range = isBounded ? `from ${min} to ${max}` : `of at least ${min}`;
+  throw invalidValue(object, value, `a whole number ${range}`);
 }
 
-/** Reads a 64-bit id in hex. Errors: INVALID. */
-export function idOf(object: string, value: string): bigint {
+/** Parses a hexadecimal 64-bit id. Throws INVALID. */
+export function parseId(object: string, value: string): bigint {
   if (/^[0-9a-fA-F]{1,16}$/.test(value)) return BigInt.asIntN(64, BigInt(`0x${value}`));
-  throw wrong(object, value, "a hexadecimal number of at most 16 digits");
+  throw invalidValue(object, value, "a hexadecimal number of at most 16 digits");
 }
 
-/** NaN for what is no duration. */
-function durationMsOf(value: string): number {
+/** Returns NaN if `value` is not a duration. */
+function parseDurationMs(value: string): number {
   try {
     return parseDuration(value) * 1_000;
   } catch {
@@ -89,14 +90,14 @@ function durationMsOf(value: string): number {
   }
 }
 
-function wrong(object: string, value: string, wanted: string): QuorateError {
+function invalidValue(object: string, value: string, expected: string): QuorateError {
   return fail("INVALID", {
     object,
-    what: `${JSON.stringify(value)} is not ${wanted}`,
-    remedy: `Give ${wanted}.`,
+    what: `${JSON.stringify(value)} is not ${expected}`,
+    remedy: `Give ${expected}.`,
   });
 }
 
-function camel(name: string): string {
+function camelCase(name: string): string {
   return name.replace(/-([a-z])/g, (_, letter: string) => letter.toUpperCase());
 }

@@ -2,11 +2,14 @@
 import type { FlagSpec } from "./catalogue/catalogue.ts";
 
 export interface GlobalFlag extends FlagSpec {
-  /** What gives the default. */
+  /** The environment variable that supplies the default. */
   readonly variable: string;
-  /** The default without that; absent: none. */
-  readonly usual?: string | undefined;
-  /** Its value is not to be shown, so the default is looked up where it is needed. */
+  /** The default, if any, when the variable is not set. */
+  readonly defaultValue?: string | undefined;
+  /**
+   * Keeps the value out of the help. The variable is then read at the point of use instead of
+   * becoming the flag's default.
+   */
   readonly secret?: true | undefined;
 }
 
@@ -27,13 +30,13 @@ export const GLOBAL_FLAGS: readonly GlobalFlag[] = [
     usage: "-o, --output <format>",
     meaning: "the output format: table or json (QUORATE_OUTPUT)",
     variable: "QUORATE_OUTPUT",
-    usual: "table",
+    defaultValue: "table",
   },
   {
     usage: "--timeout-ms <ms>",
     meaning: "the timeout of one request (QUORATE_TIMEOUT_MS)",
     variable: "QUORATE_TIMEOUT_MS",
-    usual: "10000",
+    defaultValue: "10000",
   },
   {
     usage: "--cacert <file>",

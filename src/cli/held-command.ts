@@ -1,11 +1,16 @@
 /**
- * A command that runs while something is held.
+ * Runs a command as a child process while a lock or permit is held.
  *
- * Invariants: I1 at loss it gets SIGTERM, then SIGKILL. I2 the call resolves only after the command
- * has ended; if this process ends before, by a second signal, the command is killed first. I3 the command's own exit code is passed on, 128 + n if signal n ended it; after a
- * loss the code is 5 whatever it was.
- * Away from a terminal the command is a process group of its own, so that what it started ends with
- * it; at a terminal the group stays the terminal's, and only the command itself is signalled.
+ * Invariants:
+ * - I1 If the lock is lost, the command gets SIGTERM, then SIGKILL.
+ * - I2 The call resolves only after the command has exited. If a second signal stops this process
+ *   earlier, the command is killed first.
+ * - I3 The result is the command's exit code, or 128 + n if signal n killed it. If the lock was
+ *   lost, the result is always 5.
+ *
+ * Without a terminal, the command gets its own process group, so that signals also reach its
+ * children. In a terminal, it stays in the terminal's group, and only the command itself is
+ * signalled.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { constants } from "node:os";
@@ -13,14 +18,17 @@ import { fail } from "../base/errors.ts";
 import { type Context, report } from "./context.ts";
 import { EXIT, type ExitCode } from "./exit-codes.ts";
 
-/** What the command needs of what is held. */
+/** The parts of a held lock or permit that `runHolding` uses. */
 export interface Held {
   readonly token: number;
-  /** Aborts at loss, with the failure as its reason. */
+  /** Aborts when the lock is lost, with the error as its reason. */
   readonly signal: AbortSignal;
 }
 
-/** Runs `command` under the lock `name`. Errors: INVALID (definite) if it cannot be started. */
+/**
+ * Runs `command` while the lock `name` is held. Throws INVALID (definite) if the command cannot be
+ * started.
+ */
 export async function runHolding(
   context: Pick<Context, "environment" | "interrupt" | "terminal">,
   name: string,
@@ -28,24 +36,24 @@ export async function runHolding(
   command: readonly string[],
   killAfterMs: number,
 ): Promise<ExitCode> {
-  const alone = !process.stdin.isTTY;
+  const hasOwnGroup = !process.stdin.isTTY;
   const environment = {
     ...context.environment,
     QUORATE_TOKEN: String(held.token),
     QUORATE_LOCK: name,
   };
   const [program = "", ...rest] = command;
-  const child = spawn(program, rest, { stdio: "inherit", env: environment, detached: alone });
-  const signalled = (signal: NodeJS.Signals): void => send(child, alone, signal);
-  let killing: NodeJS.Timeout | undefined;
+  const child = spawn(program, rest, { stdio: "inherit", env: environment, detached: hasOwnGroup });
+  const kill = (signal: NodeJS.Signals): void => send(child, hasOwnGroup, signal);
+  let killTimer: NodeJS.Timeout | undefined;
   const onLoss = (): void => {
-    signalled("SIGTERM");
-    killing = setTimeout(() => signalled("SIGKILL"), killAfterMs);
+    kill("SIGTERM");
+    killTimer = setTimeout(() => kill("SIGKILL"), killAfterMs);
   };
-  const onInterrupt = (): void => signalled("SIGTERM");
-  // A second signal ends this process at once: what would outlive the hold must not go on.
-  const onExit = (): void => signalled("SIGKILL");
-  const ended = endOf(child, program);
+  const onInterrupt = (): void => kill("SIGTERM");
+  // A second signal exits this process immediately. The command must not outlive the lock.
+  const onExit = (): void => kill("SIGKILL");
+  const ended = waitForExit(child, program);
   held.signal.addEventListener("abort", onLoss, { once: true });
   context.interrupt.addEventListener("abort", onInterrupt, { once: true });
   process.once("exit", onExit);
@@ -57,14 +65,14 @@ export async function runHolding(
     await report(context, held.signal.reason);
     return EXIT.lost;
   } finally {
-    clearTimeout(killing);
+    clearTimeout(killTimer);
     process.removeListener("exit", onExit);
     held.signal.removeEventListener("abort", onLoss);
     context.interrupt.removeEventListener("abort", onInterrupt);
   }
 }
 
-async function endOf(child: ChildProcess, program: string): Promise<ExitCode> {
+async function waitForExit(child: ChildProcess, program: string): Promise<ExitCode> {
   return await new Promise((resolve, reject) => {
     child.once("error", (error) => {
       const what = `cannot be started: ${error.message}`;
@@ -87,6 +95,6 @@ function send(child: ChildProcess, group: boolean, signal: NodeJS.Signals): void
   try {
     process.kill(group ? -child.pid : child.pid, signal);
   } catch {
-    // It has ended by itself: its exit is on the way.
+    // The child has already exited, and its exit event will follow.
   }
 }

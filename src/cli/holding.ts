@@ -1,13 +1,10 @@
-/**
- * Holding something until the person interrupts or it is lost: what `lock` without a command and
- * `elect` do.
- */
+/** Waits while a lock or leadership is held. Used by `elect`, and by `lock` without a command. */
 import { type Context, report } from "./context.ts";
 import { EXIT, type ExitCode } from "./exit-codes.ts";
 
-/** Waits for the interrupt (exit 0) or the loss (its reason is reported, exit 5). */
-export async function holding(context: Context, held: AbortSignal): Promise<ExitCode> {
-  // An idle connection does not keep the process alive; what is held does.
+/** Returns 0 when the user interrupts. If `held` aborts, reports its reason and returns 5. */
+export async function holdUntilInterrupted(context: Context, held: AbortSignal): Promise<ExitCode> {
+  // Keep the process alive, which an idle connection does not do.
   const alive = setInterval(() => {}, 60_000);
   await new Promise<void>((resolve) => {
     for (const signal of [context.interrupt, held]) {

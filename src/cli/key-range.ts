@@ -1,8 +1,9 @@
 /**
- * The range of keys that `get`, `del` and `watch` name, the same way in each.
+ * Parses the key range of `get`, `del` and `watch`.
  *
- * Invariants: I1 `--prefix` of the empty key means every key. I2 the end of a prefix is its byte
- * successor.
+ * Invariants:
+ * - I1 An empty key with `--prefix` matches every key.
+ * - I2 A prefix range ends at the prefix's byte successor.
  */
 import { type Bytes, EMPTY } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";
@@ -10,15 +11,13 @@ import { OPEN_END } from "../contract/requests.ts";
 import type { Flags } from "./flags.ts";
 import { argumentBytes } from "./output.ts";
 
-/** What a range request takes. */
+/** The bounds of a range request. */
 export interface KeyRange {
   readonly key: Bytes;
   readonly end?: Bytes | undefined;
 }
 
-/**
- * The range that `operand` and the flags name. Errors: INVALID for flags that exclude each other.
- */
+/** Returns the range given by `operand` and the flags. Throws INVALID if the flags conflict. */
 export function keyRange(operand: string, flags: Flags): KeyRange {
   const escapes = flags.on("escapes");
   const key = argumentBytes(operand, escapes);
@@ -36,7 +35,7 @@ export function keyRange(operand: string, flags: Flags): KeyRange {
   return { key, end: argumentBytes(end, escapes) };
 }
 
-/** The least key above every key that begins with `prefix`. */
+/** Returns the smallest key that sorts after all keys with this prefix. */
 function successor(prefix: Bytes): Bytes {
   for (let at = prefix.length - 1; at >= 0; at--) {
     const code = prefix.charCodeAt(at);

@@ -1,9 +1,10 @@
 #!/usr/bin/env node
 /**
- * The program `quorate`: runs one command line and exits with its code.
+ * The entry point of `quorate`. Runs one command line and sets the exit code.
  *
- * Invariants: I1 the first SIGINT or SIGTERM asks the command to end; the second ends the process
- * at once. I2 a reader that goes away (`quorate get … | head`) ends the program quietly.
+ * Invariants:
+ * - I1 The first SIGINT or SIGTERM asks the command to stop. The second exits immediately.
+ * - I2 The program exits silently if its output pipe closes, as in `quorate get … | head`.
  */
 import { EXIT } from "./exit-codes.ts";
 import { main } from "./program.ts";

@@ -1,8 +1,9 @@
 /**
- * Where the members of a cluster are, as any of them says: what can be asked while nobody leads.
+ * Fetches the client URLs of a cluster's members from any one member.
  *
- * Invariants: I1 nothing is asked that needs a leader, or to know who asks. I2 a server that does not say is left for the
- * next one.
+ * Invariants:
+ * - I1 The query needs neither a leader nor authentication.
+ * - I2 If a server does not send the URLs, the next server is tried.
  */
 import { toArray } from "../base/bytes.ts";
 import { Malformed } from "../base/codec.ts";
@@ -18,32 +19,35 @@ import {
   serverCodec,
 } from "../wire/native/messages.ts";
 
-/** Where clients reach the members, as the first of `addresses` tells that does; none if none does. `within`: each. */
+/**
+ * Returns the members' client URLs from the first server that sends them, or an empty list.
+ * `newSignal` creates the abort signal for each attempt.
+ */
 export async function memberUrls(
   addresses: readonly Address[],
   network: Network,
-  within: () => AbortSignal,
+  newSignal: () => AbortSignal,
 ): Promise<readonly string[]> {
   for (const address of addresses) {
-    const told = await new Told().at(address, network, within());
-    if (told.length > 0) return told;
+    const urls = await new MemberQuery().run(address, network, newSignal());
+    if (urls.length > 0) return urls;
   }
   return [];
 }
 
-/** One connection, until it has told. */
-class Told implements StreamHandler {
+/** Connects to one server and waits for its `members` message. */
+class MemberQuery implements StreamHandler {
   readonly #reader = new FrameReader<ServerMessage>(serverCodec, REPLY_FRAME_BYTES_MAX);
-  readonly #told: Promise<readonly string[]>;
-  #tell: (urls: readonly string[]) => void = () => {};
+  readonly #urls: Promise<readonly string[]>;
+  #resolve: (urls: readonly string[]) => void = () => {};
 
   constructor() {
-    this.#told = new Promise((resolve) => (this.#tell = resolve));
+    this.#urls = new Promise((resolve) => (this.#resolve = resolve));
   }
 
-  async at(address: Address, network: Network, signal: AbortSignal): Promise<readonly string[]> {
+  async run(address: Address, network: Network, signal: AbortSignal): Promise<readonly string[]> {
     let stream: ByteStream | undefined;
-    const onAbort = (): void => this.#tell([]);
+    const onAbort = (): void => this.#resolve([]);
     signal.addEventListener("abort", onAbort, { once: true });
     try {
       stream = await network.dial(address, () => this, signal);
@@ -51,7 +55,7 @@ class Told implements StreamHandler {
       hello.add({ kind: "hello", program: "quorate-cli", version: CLIENT_VERSION });
       stream.write(toArray(MAGIC));
       stream.write(hello.take());
-      return await this.#told;
+      return await this.#urls;
     } catch {
       return [];
     } finally {
@@ -64,16 +68,16 @@ class Told implements StreamHandler {
     try {
       this.#reader.push(bytes);
       this.#reader.take((message) => {
-        if (message.kind === "members") this.#tell(message.urls);
+        if (message.kind === "members") this.#resolve(message.urls);
         return true;
       });
     } catch (error) {
       if (!(error instanceof Malformed)) throw error;
-      this.#tell([]);
+      this.#resolve([]);
     }
   }
   drained(): void {}
   closed(): void {
-    this.#tell([]);
+    this.#resolve([]);
   }
 }

@@ -1,11 +1,11 @@
 /**
- * What the CLI prints: tables for people, JSON for programs, errors on the error stream in the same
- * format.
+ * Formats CLI output as tables or JSON. Errors go to standard error in the same format.
  *
- * Invariants: I1 with `json`, every line on standard output is one JSON document. I2 text that is
- * printed for a byte string is unambiguous: control characters, backslashes and bytes that are not
- * UTF-8 read as \xNN, so that it can be pasted back with `--escapes`. I3 JSON marks what is not
- * UTF-8: `{"base64": "…"}` instead of a string.
+ * Invariants:
+ * - I1 With `json`, every line on standard output is one JSON document.
+ * - I2 Byte strings are printed unambiguously. Control characters, backslashes and invalid UTF-8
+ *   appear as \xNN, which `--escapes` accepts as input.
+ * - I3 In JSON, bytes that are not UTF-8 appear as `{"base64": "…"}` instead of a string.
  */
 import { type Bytes, fromArray, printable, text, toArray, utf8 } from "../base/bytes.ts";
 import { type Failure, fail } from "../base/errors.ts";
@@ -13,21 +13,21 @@ import type { KeyValue } from "../contract/requests.ts";
 
 export type Format = "table" | "json";
 
-/** Where a command prints. */
+/** The output streams of a command. */
 export interface Terminal {
   readonly format: Format;
-  /** One line on standard output. */
+  /** Writes one line to standard output. */
   line(text: string): void;
-  /** One JSON document on standard output. */
+  /** Writes one JSON document to standard output. */
   json(document: unknown): void;
-  /** Exactly these bytes on standard output. */
+  /** Writes the bytes to standard output unchanged. */
   raw(bytes: Bytes): void;
-  /** One line on the error stream: progress and warnings; silent in no format. */
+  /** Writes a progress message or warning to standard error, regardless of the format. */
   note(text: string): void;
   failure(failure: Failure, message: string): void;
 }
 
-/** A terminal on the streams of the process. */
+/** Returns a terminal that writes to this process's stdout and stderr. */
 export function processTerminal(format: Format): Terminal {
   return {
     format,
@@ -36,13 +36,13 @@ export function processTerminal(format: Format): Terminal {
     raw: (bytes) => void process.stdout.write(toArray(bytes)),
     note: (text) => void process.stderr.write(`${text}\n`),
     failure: (failure, message) => {
-      const shown = format === "json" ? JSON.stringify({ error: failure }) : message;
-      process.stderr.write(`${shown}\n`);
+      const output = format === "json" ? JSON.stringify({ error: failure }) : message;
+      process.stderr.write(`${output}\n`);
     },
   };
 }
 
-/** Rows under a heading, in columns, without rules: easy to read and to cut. */
+/** Formats a table without borders, so that both people and shell tools can read it. */
 export async function table(
   heading: readonly string[],
   rows: readonly (readonly string[])[],
@@ -78,25 +78,25 @@ export async function table(
     .join("\n");
 }
 
-/** A byte string as text that a person can read and paste back. */
-export function shown(bytes: Bytes): string {
+/** Formats bytes as readable text that `--escapes` accepts as input. */
+export function escapeBytes(bytes: Bytes): string {
   const read = text(bytes);
   if (utf8(read) !== bytes) return printable(bytes);
-  // oxlint-disable-next-line no-control-regex -- control characters are what must not reach a terminal
+  // oxlint-disable-next-line no-control-regex -- control characters must not reach a terminal
   return read.replace(
     /[\x00-\x1f\x7f-\x9f\\\u2028\u2029\u202a-\u202e\u2066-\u2069]/g,
     (character) => printable(utf8(character)),
   );
 }
 
-/** A byte string in JSON: a string if it is UTF-8, else marked. */
+/** Encodes bytes for JSON: as a string if they are UTF-8, otherwise as base64. */
 export function jsonBytes(bytes: Bytes): string | { readonly base64: string } {
   const read = text(bytes);
   if (utf8(read) === bytes) return read;
   return { base64: Buffer.from(toArray(bytes)).toString("base64") };
 }
 
-/** One key in JSON; 64-bit numbers as hex text. */
+/** Encodes a key-value pair for JSON. The 64-bit lease id becomes a hex string. */
 export function jsonKeyValue(kv: KeyValue): Readonly<Record<string, unknown>> {
   return {
     key: jsonBytes(kv.key),
@@ -109,35 +109,36 @@ export function jsonKeyValue(kv: KeyValue): Readonly<Record<string, unknown>> {
 }
 
 /**
- * The bytes of an argument: UTF-8 as it stands, or with \xNN and \\ read as `shown` writes them.
+ * Encodes an argument as UTF-8. With `escapes`, also decodes \xNN and \\, which reverses
+ * `escapeBytes`.
  */
 export function argumentBytes(argument: string, escapes: boolean): Bytes {
   if (!escapes) return utf8(argument);
   const parts = argument.split(/(\\x[0-9a-fA-F]{2}|\\\\)/);
-  return parts.map((part) => unescaped(part, argument)).join("") as Bytes;
+  return parts.map((part) => unescapePart(part, argument)).join("") as Bytes;
 }
 
-function unescaped(part: string, whole: string): Bytes {
+function unescapePart(part: string, argument: string): Bytes {
   if (part === "\\\\") return "\\" as Bytes;
   if (/^\\x[0-9a-fA-F]{2}$/.test(part)) {
     return String.fromCharCode(Number.parseInt(part.slice(2), 16)) as Bytes;
   }
   if (!part.includes("\\")) return utf8(part);
   throw fail("INVALID", {
-    object: `argument ${JSON.stringify(whole)}`,
+    object: `argument ${JSON.stringify(argument)}`,
     what: "has a backslash that is not followed by xNN",
     remedy: "Write a backslash as \\\\, a byte as \\xNN, or leave out --escapes.",
   });
 }
 
-/** All of standard input. */
-export async function standardInput(): Promise<Bytes> {
+/** Reads standard input to the end. */
+export async function readStdin(): Promise<Bytes> {
   const chunks: Uint8Array[] = [];
   for await (const chunk of process.stdin as AsyncIterable<Uint8Array>) chunks.push(chunk);
   return fromArray(Buffer.concat(chunks));
 }
 
-/** A lease or member id as people write it. */
+/** Formats a lease or member id as unsigned hexadecimal. */
 export function hex(id: bigint): string {
   return BigInt.asUintN(64, id).toString(16);
 }

@@ -1,16 +1,17 @@
 /**
- * The command line as commander parses it, made from the catalogue.
+ * Builds the command-line parser from the catalogue, using commander.
  *
- * Invariants: I1 parsing never ends the process: it gives an exit code. I2 a wrong command line is
- * exit code 2 and names the nearest verb or flag.
+ * Invariants:
+ * - I1 Parsing returns an exit code and never exits the process.
+ * - I2 A usage error has exit code 2 and suggests the closest command or flag.
  */
 import { Command, CommanderError, Option } from "commander";
 import { fail, type QuorateError } from "../base/errors.ts";
-import { noUrl, shownUrl } from "../sdk/address.ts";
+import { missingUrlError, redactUrl } from "../sdk/address.ts";
 import { COMMANDS, type CommandSpec, GROUPS } from "./catalogue/catalogue.ts";
 import { type Context, report } from "./context.ts";
 import { EXIT, EXIT_MEANING, type ExitCode } from "./exit-codes.ts";
-import { DELAY_MAX_MS, Flags, integerOf } from "./flags.ts";
+import { DELAY_MAX_MS, Flags, parseInteger } from "./flags.ts";
 import { GLOBAL_FLAGS } from "./global-flags.ts";
 import { type Format, processTerminal } from "./output.ts";
 
@@ -21,7 +22,7 @@ type Run = (
   flags: Readonly<Record<string, unknown>>,
 ) => Promise<void>;
 
-/** Runs one command line; gives its exit code. Never rejects. */
+/** Runs one command line and returns its exit code. Never rejects. */
 export async function main(
   argv: readonly string[],
   environment: Environment,
@@ -31,31 +32,34 @@ export async function main(
   const program = build(environment, async (spec, operands, flags) => {
     // Commander drops `--`, but `lock NAME -- explain` differs from `lock NAME explain`.
     const separator = argv.slice(0, -1).includes("--");
-    code = await perform(spec, operands, { ...flags, separator }, environment, interrupt);
+    code = await runCommand(spec, operands, { ...flags, separator }, environment, interrupt);
   });
   try {
     if (argv.length === 0) program.outputHelp();
-    else await program.parseAsync(wordsOf(argv), { from: "user" });
+    else await program.parseAsync(normalizeArgv(argv), { from: "user" });
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;
     if (error.exitCode === 0) return EXIT.ok;
-    // The bare name of a group: commander has printed its help.
+    // A command group was given without a subcommand. Commander has printed the group's help.
     if (error.code === "commander.help") return EXIT.usage;
     const format = wantsJson(argv, environment) ? "json" : "table";
-    return await report({ terminal: processTerminal(format), interrupt }, misuse(error));
+    return await report({ terminal: processTerminal(format), interrupt }, usageError(error));
   }
   return code;
 }
 
-/** Go's flags begin with one dash or two. */
-function wordsOf(argv: readonly string[]): string[] {
-  if (versionAsked(argv)) return ["version"];
+/**
+ * Maps `--version` to the `version` command. For `etcd`, maps `-flag` to `--flag`, because Go
+ * accepts both.
+ */
+function normalizeArgv(argv: readonly string[]): string[] {
+  if (wantsVersion(argv)) return ["version"];
   return argv[0] === "etcd"
     ? argv.map((word) => word.replace(/^-(?=[a-z][a-z-]+)/, "--"))
     : [...argv];
 }
 
-function versionAsked(argv: readonly string[]): boolean {
+function wantsVersion(argv: readonly string[]): boolean {
   return argv.length === 1 && (argv[0] === "--version" || argv[0] === "-V");
 }
 
@@ -65,14 +69,14 @@ function wantsJson(argv: readonly string[], environment: Environment): boolean {
   return argv.includes("--output=json") || environment["QUORATE_OUTPUT"] === "json";
 }
 
-function misuse(error: CommanderError): QuorateError {
+function usageError(error: CommanderError): QuorateError {
   const [what = "", ...suggestion] = error.message.replace(/^error: /, "").split("\n");
-  const meant = suggestion.join(" ").replace(/^\(|\)$/g, "");
-  const remedy = `${meant === "" ? "" : `${meant} `}See quorate help COMMAND.`;
+  const hint = suggestion.join(" ").replace(/^\(|\)$/g, "");
+  const remedy = `${hint === "" ? "" : `${hint} `}See quorate help COMMAND.`;
   return fail("INVALID", { object: "command line", what: what.replace(/\.$/, ""), remedy });
 }
 
-/** The help text of the verb at `path`, or of the whole program if it is empty. */
+/** Returns the help for the command at `path`, or for the whole program if `path` is empty. */
 export function helpOf(path: readonly string[], environment: Environment): string | undefined {
   let command: Command | undefined = build(environment, async () => {});
   for (const word of path) command = command?.commands.find((each) => each.name() === word);
@@ -83,7 +87,7 @@ export function helpOf(path: readonly string[], environment: Environment): strin
   return text.trimEnd();
 }
 
-async function perform(
+async function runCommand(
   spec: CommandSpec,
   operands: readonly string[],
   flags: Readonly<Record<string, unknown>>,
@@ -100,14 +104,14 @@ async function perform(
         remedy: "Give table or json.",
       });
     }
-    const timeoutMs = integerOf("--timeout-ms", String(flags["timeoutMs"]), 1, DELAY_MAX_MS);
+    const timeoutMs = parseInteger("--timeout-ms", String(flags["timeoutMs"]), 1, DELAY_MAX_MS);
     const context: Context = {
       terminal,
-      // Looked at by the verbs that connect: the others need none.
+      // This is a getter so that only commands that connect require a URL.
       get url() {
         const { url } = flags;
         if (typeof url === "string" && url !== "") return url;
-        throw noUrl("Give --url or set QUORATE_URL");
+        throw missingUrlError("Give --url or set QUORATE_URL");
       },
       tls: tlsOf(flags),
       credentials: credentialsOf(flags["user"] ?? environment["QUORATE_USER"]),
@@ -123,7 +127,10 @@ async function perform(
   }
 }
 
-/** None of them given: what the url says by itself. */
+/**
+ * Returns the TLS options. Without any TLS flag it returns undefined, and the URL alone selects
+ * TLS.
+ */
 function tlsOf(flags: Readonly<Record<string, unknown>>): Context["tls"] {
   const [ca, cert, key] = ["cacert", "cert", "key"].map((name) => {
     const given = flags[name];
@@ -134,7 +141,7 @@ function tlsOf(flags: Readonly<Record<string, unknown>>): Context["tls"] {
     : { ca, cert, key };
 }
 
-/** `name:password`; without a colon the password is empty. */
+/** Parses `name:password`. Without a colon, the password is empty. */
 function credentialsOf(given: unknown): Context["credentials"] {
   if (typeof given !== "string" || given === "") return undefined;
   const [user = "", ...password] = given.split(":");
@@ -151,12 +158,12 @@ function build(environment: Environment, run: Run): Command {
     .helpCommand(false)
     .addHelpText(
       "after",
-      `\nExit codes:\n${exitCodes()}\n\nExamples:\n${START.map((each) => `  $ ${each}`).join("\n")}`,
+      `\nExit codes:\n${exitCodes()}\n\nExamples:\n${EXAMPLES.map((each) => `  $ ${each}`).join("\n")}`,
     );
-  for (const { usage, meaning, variable, usual, secret } of GLOBAL_FLAGS) {
-    const value = secret === true ? undefined : (environment[variable] ?? usual);
-    // The help shows the default, which may be a url with a password.
-    const shown = value === undefined ? undefined : JSON.stringify(shownUrl(value));
+  for (const { usage, meaning, variable, defaultValue, secret } of GLOBAL_FLAGS) {
+    const value = secret === true ? undefined : (environment[variable] ?? defaultValue);
+    // The help shows the default, so remove any password from the URL.
+    const shown = value === undefined ? undefined : JSON.stringify(redactUrl(value));
     program.addOption(new Option(usage, meaning).default(value, shown));
   }
   prepare(program);
@@ -164,7 +171,7 @@ function build(environment: Environment, run: Run): Command {
   return program;
 }
 
-const START = [
+const EXAMPLES = [
   "quorate put greeting hello",
   "quorate get greeting",
   "quorate lock deploy -- echo deploying",

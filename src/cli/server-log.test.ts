@@ -1,9 +1,9 @@
-/** The lines of the server's log. */
+/** Tests the format of the server's log. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { logLine } from "./server-log.ts";
 
-test("[CLI-31] an event of the server is one line, as text or as JSON (no server)", () => {
+test("[CLI-31] a server event is logged as one line of text or JSON", () => {
   const event = {
     level: "warn",
     event: "alarm-raised",

@@ -1,4 +1,4 @@
-/** The log of `quorate serve`, on the error stream: one line for each event, as text or, with `--output json`, as JSON. */
+/** The log of `quorate serve`. Each event is one line on standard error, as text or as JSON. */
 import type { ServerEvent } from "../server/index.ts";
 import type { Terminal } from "./output.ts";
 
@@ -11,7 +11,7 @@ export function logLine(format: Terminal["format"], at: Date, line: Line): strin
   return `${time} ${level === "warn" ? "warning: " : ""}${message}`;
 }
 
-/** Where the server and the command write what an operator should know. */
+/** Returns a logger for server events and for the command's own messages. */
 export function serverLog(terminal: Terminal): (line: Line) => void {
   return (line) => terminal.note(logLine(terminal.format, new Date(), line));
 }

@@ -1,23 +1,27 @@
 /**
- * Tells the service manager that started this process how far it is: systemd's `Type=notify`.
+ * Notifies systemd (`Type=notify`) when the server is ready and when it is stopping.
  *
- * The protocol is a datagram to the unix socket that `NOTIFY_SOCKET` names. Node cannot send one, so systemd's own
- * `systemd-notify` does. As root it speaks in this process's name; otherwise it is another process of the unit, to which
- * systemd listens only with `NotifyAccess=all`.
+ * A notification is a datagram to the Unix socket in `NOTIFY_SOCKET`. Node cannot send Unix
+ * datagrams, so this module runs `systemd-notify`. As root, that program sends with this process's
+ * pid. Otherwise it sends with its own pid, which systemd accepts only with `NotifyAccess=all`.
  *
- * Invariants: I1 without the variable nothing is run. I2 telling is bounded in time, and what goes wrong is a warning: the
- * service is the same.
+ * Invariants:
+ * - I1 Nothing runs unless `NOTIFY_SOCKET` is set.
+ * - I2 A notification has a timeout. An error only causes a warning, and the server keeps running.
+ *
  * Source: sd_notify(3), systemd-notify(1).
  */
 import { execFile } from "node:child_process";
 
 export type ManagerState = "READY=1" | "STOPPING=1";
 
-/** The program waits up to 5 s for systemd to have read it. */
-const PATIENCE_MS = 8_000;
+/** `systemd-notify` itself waits up to 5 s for systemd to read the message. */
+const TIMEOUT_MS = 8_000;
 
-/** Tells `state` if anybody wants to know; `warn` hears why that was not possible. Never throws. */
-export function tellManager(
+/**
+ * Sends `state` to the service manager, if there is one. Passes errors to `warn` and never throws.
+ */
+export function notifyManager(
   state: ManagerState,
   environment: Readonly<Record<string, string | undefined>>,
   warn: (message: string) => void,
@@ -26,16 +30,17 @@ export function tellManager(
   if (socket === undefined || socket === "") return Promise.resolve();
   const env = { PATH: environment["PATH"] ?? "", NOTIFY_SOCKET: socket };
   return new Promise((resolve) => {
-    execFile("systemd-notify", [state], { env, timeout: PATIENCE_MS }, (error, _, said) => {
-      if (error !== null) warn(`the service manager was not told ${state}: ${why(error, said)}`);
+    execFile("systemd-notify", [state], { env, timeout: TIMEOUT_MS }, (error, _, stderr) => {
+      if (error !== null)
+        warn(`could not notify the service manager of ${state}: ${describeError(error, stderr)}`);
       resolve();
     });
   });
 }
 
-function why(error: Error & { readonly code?: unknown }, said: string): string {
+function describeError(error: Error & { readonly code?: unknown }, stderr: string): string {
   if (error.code === "ENOENT")
-    return "NOTIFY_SOCKET is set and the program systemd-notify is not there; Type=exec needs neither";
-  const line = said.trim();
+    return "NOTIFY_SOCKET is set, but systemd-notify was not found; install it or use Type=exec";
+  const line = stderr.trim();
   return line === "" ? error.message : line;
 }

@@ -1,9 +1,9 @@
 /**
- * The process of a server, made ready before it serves: what V8 and the kernel do for a process that grows, they do in the
- * midst of its work, and everybody waits.
+ * Tunes a server process at startup. Otherwise V8 and the kernel pause the process as it grows
+ * under load, which delays all clients.
  *
- * Invariant: the server needs none of it; where the system does not allow it, it is left out. Leaves out: processes that
- * embed Quorate, which are their owners' to set.
+ * The tuning is optional, and is skipped where the system does not allow it. Applications that
+ * embed Quorate are not tuned.
  */
 import { closeSync, open } from "node:fs";
 import { readFile } from "node:fs/promises";
@@ -13,42 +13,51 @@ import { getHeapStatistics, setFlagsFromString } from "node:v8";
 
 const openFile = promisify(open);
 
-/** With so many open the table has twice as many places: 2,048. */
+/** Opening this many files grows the descriptor table to 2,048 slots. */
 const DESCRIPTORS = 1_025;
-/** One of so many that the process may open, at most, so that nothing else fails meanwhile. */
-const SHARE = 4;
-/** A heap of at most this, bytes, is small: to let it grow to four times what is used costs little. */
+/**
+ * The open file limit must be at least this multiple of `DESCRIPTORS`, so that other code can still
+ * open files.
+ */
+const HEADROOM_FACTOR = 4;
+/** Up to this size, it is cheap to let the heap grow to four times its used size. */
 const SMALL_HEAP_BYTES = 64 << 20;
-/** How far a small heap grows until it is collected as a whole, beyond what is used of it: as V8 has it in a busy process. */
+/**
+ * How far a small heap may grow beyond its used size before a full GC. V8 uses the same value for a
+ * busy process.
+ */
 const GROWING_PERCENT = 300;
-/** Says to V8 that it decides. */
-const AS_IT_DECIDES = 0;
+/** Lets V8 choose the growth factor. */
+const V8_DEFAULT = 0;
 
-/** The collector is set at once; room is made beside what the caller does next. */
+/** Configures the garbage collector, then grows the descriptor table in the background. */
 export function prepareProcess(): void {
-  collectLittle();
-  collectSeldom();
-  void makeRoom();
+  limitYoungGeneration();
+  reduceFullGcs();
+  void growDescriptorTable();
 }
 
 /**
- * A young generation that stays as small as loading the program left it: a collection of it stops everybody for as long as it
- * takes to copy what is still used, and what watches and connections make is. V8's own grows to 16 MiB and more.
+ * Keeps the young generation at its size after startup. By default it grows to 16 MiB or more. A
+ * minor GC pauses the process while it copies live objects, such as watches and connections. A
+ * smaller generation therefore means shorter pauses.
  */
-function collectLittle(): void {
+function limitYoungGeneration(): void {
   setFlagsFromString("--semi-space-growth-factor=1");
 }
 
 /**
- * A small heap is collected as a whole seldom, also when work comes after a rest: V8 takes a process that was at rest for one
- * that grows slowly, and collects for some MiB more that are in use or held outside, as by the TLS of 170 connections. It marks
- * in four threads, and where there are fewer cores the event loop waits for them. A heap that is not small is V8's to decide on.
+ * Makes full GCs rare while the heap is small. Larger heaps keep V8's default.
+ *
+ * After an idle period, V8 assumes that the process grows slowly. It then runs a full GC after only
+ * a few MiB of heap or external allocations, such as 170 TLS connections. Marking uses four
+ * threads, which starve the event loop on a machine with fewer cores.
  */
-function collectSeldom(): void {
+function reduceFullGcs(): void {
   let percent: number | undefined;
   const decide = (): void => {
     const isSmall = getHeapStatistics().used_heap_size <= SMALL_HEAP_BYTES;
-    const wanted = isSmall ? GROWING_PERCENT : AS_IT_DECIDES;
+    const wanted = isSmall ? GROWING_PERCENT : V8_DEFAULT;
     if (wanted !== percent) setFlagsFromString(`--heap-growing-percent=${wanted}`);
     percent = wanted;
   };
@@ -57,19 +66,21 @@ function collectSeldom(): void {
 }
 
 /**
- * Linux doubles a process's table of descriptors when it is full, and who opens one waits until each core has switched
- * (`expand_fdtable`, fs/file.c): 6 to 15 ms of an event loop that accepts the 257th, 513th and 1,025th connection. The table
- * does not shrink.
+ * Grows the descriptor table in advance. The table never shrinks.
+ *
+ * Linux doubles the table when it is full, and blocks the caller until every core has done a
+ * context switch (`expand_fdtable`, fs/file.c). This would block the event loop for 6 to 15 ms at
+ * the 257th, 513th and 1,025th connection.
  */
-async function makeRoom(): Promise<void> {
-  const most = await openFilesMax();
-  if (most === undefined || most < DESCRIPTORS * SHARE) return;
+async function growDescriptorTable(): Promise<void> {
+  const limit = await openFilesMax();
+  if (limit === undefined || limit < DESCRIPTORS * HEADROOM_FACTOR) return;
   const opening = Array.from({ length: DESCRIPTORS }, () => openFile("/dev/null", "r"));
   for (const opened of await Promise.allSettled(opening))
     if (opened.status === "fulfilled") closeSync(opened.value);
 }
 
-/** How many files and connections this process may have open; undefined where the system does not say. */
+/** Returns this process's soft limit on open files, or undefined if it is unknown. */
 export async function openFilesMax(): Promise<number | undefined> {
   const limits = await readFile("/proc/self/limits", "utf8").catch(() => "");
   const soft = /^Max open files\s+(\d+)/m.exec(limits)?.[1];

@@ -1,10 +1,10 @@
-/** Where the settings of serve come from, and what is refused. */
+/** Tests the precedence and validation of the settings of `serve`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { QuorateError } from "../base/errors.ts";
 import {
   flagOf,
-  misspelt,
+  findMisspeltVariables,
   resolveServeSettings,
   SETTINGS,
   type Sources,
@@ -14,38 +14,38 @@ import {
 const none: Sources = { flags: {}, environment: {} };
 const file = (value: unknown): Sources["file"] => ({ path: "q.json", text: JSON.stringify(value) });
 
-function refused(sources: Sources): QuorateError {
+function configErrorOf(sources: Sources): QuorateError {
   try {
     resolveServeSettings(sources);
   } catch (error) {
     if (QuorateError.is(error, "CONFIG")) return error;
     throw error;
   }
-  throw new Error("nothing was refused");
+  throw new Error("the settings were accepted");
 }
 
-test("[CLI-1] without sources every setting has its default (no server)", () => {
-  const settled = resolveServeSettings(none);
-  assert.equal(settled.listen, "127.0.0.1:2379");
-  assert.equal(settled.dataDir, "./.quorate");
-  assert.equal(settled.quotaBytes, undefined);
-  assert.equal(settled.insecureBind, false);
+test("[CLI-1] settings that are not given have their defaults", () => {
+  const settings = resolveServeSettings(none);
+  assert.equal(settings.listen, "127.0.0.1:2379");
+  assert.equal(settings.dataDir, "./.quorate");
+  assert.equal(settings.quotaBytes, undefined);
+  assert.equal(settings.insecureBind, false);
 });
 
-test("[CLI-1] a flag wins over the environment, the environment over the file (no server)", () => {
+test("[CLI-1] a flag overrides the environment, and the environment overrides the file", () => {
   const all: Sources = {
     flags: { listen: "127.0.0.1:1" },
     environment: { QUORATE_LISTEN: "127.0.0.1:2", QUORATE_DATA_DIR: "/env" },
     file: file({ listen: "127.0.0.1:3", dataDir: "/file", quotaBytes: 4096 }),
   };
-  const settled = resolveServeSettings(all);
+  const settings = resolveServeSettings(all);
   assert.deepEqual(
-    [settled.listen, settled.dataDir, settled.quotaBytes],
+    [settings.listen, settings.dataDir, settings.quotaBytes],
     ["127.0.0.1:1", "/env", 4096],
   );
 });
 
-test("[CLI-3] invalid members, urls and times are refused and say what is (no server)", () => {
+test("[CLI-3] invalid members, URLs and timeouts are rejected with the expected format", () => {
   for (const [key, given] of [
     ["initialCluster", "m1"],
     ["initialCluster", "m1=a:1"],
@@ -58,10 +58,10 @@ test("[CLI-3] invalid members, urls and times are refused and say what is (no se
     ["electionMs", "0"],
     ["heartbeatMs", "1s"],
   ] as const)
-    assert.match(refused({ ...none, flags: { [key]: given } }).message, /is not .*Give/, key);
+    assert.match(configErrorOf({ ...none, flags: { [key]: given } }).message, /is not .*Give/, key);
 });
 
-test("[CLI-1] every setting is read alike from flag, variable and file (no server)", () => {
+test("[CLI-1] every setting parses the same from a flag, a variable and the file", () => {
   const sample: Readonly<Record<string, readonly [string, unknown]>> = {
     listen: ["[::1]:0", "[::1]:0"],
     dataDir: ["./d", "./d"],
@@ -108,48 +108,60 @@ test("[CLI-1] every setting is read alike from flag, variable and file (no serve
   }
 });
 
-test("[CLI-2] an unknown key of the file is CONFIG and names the nearest (no server)", () => {
-  const error = refused({ ...none, file: file({ quotaByte: 1 }) });
+test("[CLI-2] an unknown key in the file fails with CONFIG and suggests the closest key", () => {
+  const error = configErrorOf({ ...none, file: file({ quotaByte: 1 }) });
   assert.match(
     error.message,
     /configuration file q\.json.*unknown key "quotaByte".*Did you mean quotaBytes\?/,
   );
   assert.match(
-    refused({ ...none, file: file({ "data-dirr": "x" }) }).help,
+    configErrorOf({ ...none, file: file({ "data-dirr": "x" }) }).help,
     /Did you mean dataDir\?/,
   );
-  assert.match(refused({ ...none, file: file({ colour: 1 }) }).help, /Known keys: listen, /);
+  assert.match(configErrorOf({ ...none, file: file({ colour: 1 }) }).help, /Known keys: listen, /);
 });
 
-test("[CLI-2] a file may begin with a byte order mark (no server)", () => {
+test("[CLI-2] a configuration file may begin with a byte order mark", () => {
   const text = '\uFEFF{"dataDir": "d"}';
   assert.equal(resolveServeSettings({ ...none, file: { path: "q.json", text } }).dataDir, "d");
 });
 
-test("[CLI-2] a file that is no object, or no JSON, is CONFIG (no server)", () => {
-  assert.match(refused({ ...none, file: { path: "q.json", text: "{" } }).message, /is not JSON/);
-  assert.match(refused({ ...none, file: file([1]) }).message, /is not a JSON object/);
+test("[CLI-2] a file that is not a JSON object fails with CONFIG", () => {
+  assert.match(
+    configErrorOf({ ...none, file: { path: "q.json", text: "{" } }).message,
+    /is not JSON/,
+  );
+  assert.match(configErrorOf({ ...none, file: file([1]) }).message, /is not a JSON object/);
 });
 
-test("[CLI-2] what is wrong in a file is told with its line (no server)", () => {
-  const told = (lines: readonly string[]): string =>
-    refused({ ...none, file: { path: "q.json", text: lines.join("\n") } }).message;
+test("[CLI-2] an error in the file is reported with its line number", () => {
+  const messageFor = (lines: readonly string[]): string =>
+    configErrorOf({ ...none, file: { path: "q.json", text: lines.join("\n") } }).message;
   const listen = '  "listen": "127.0.0.1:0",';
-  assert.match(told(["{", listen, '  "quotaBytes": 5,,', "}"]), /is not JSON, line 3, column 19: /);
-  assert.match(told(["{", listen, '  "quotaBytes": 5']), /is not JSON, line 3, column 18: /);
-  assert.match(told(["{", listen, '  "quotaByte": 5', "}"]), /file q\.json, line 3: has the unk/);
-  assert.match(told(["{", listen, '  "quotaBytes": {}', "}"]), /quotaBytes of q\.json, line 3: /);
+  assert.match(
+    messageFor(["{", listen, '  "quotaBytes": 5,,', "}"]),
+    /is not JSON, line 3, column 19: /,
+  );
+  assert.match(messageFor(["{", listen, '  "quotaBytes": 5']), /is not JSON, line 3, column 18: /);
+  assert.match(
+    messageFor(["{", listen, '  "quotaByte": 5', "}"]),
+    /file q\.json, line 3: has the unk/,
+  );
+  assert.match(
+    messageFor(["{", listen, '  "quotaBytes": {}', "}"]),
+    /quotaBytes of q\.json, line 3: /,
+  );
 });
 
-test("[CLI-2] a key named like a property of every object is unknown (no server)", () => {
+test("[CLI-2] __proto__ is rejected as an unknown key", () => {
   const text = '{"__proto__": {"listen": "127.0.0.1:9"}}';
   assert.match(
-    refused({ ...none, file: { path: "q.json", text } }).message,
+    configErrorOf({ ...none, file: { path: "q.json", text } }).message,
     /unknown key "__proto__"/,
   );
 });
 
-test("[CLI-3] an invalid value names the place it came from (no server)", () => {
+test("[CLI-3] the error for an invalid value names its flag, variable or file key", () => {
   const cases: readonly (readonly [Sources, RegExp])[] = [
     [
       { ...none, flags: { quotaBytes: "lots" } },
@@ -167,24 +179,24 @@ test("[CLI-3] an invalid value names the place it came from (no server)", () => 
     [{ ...none, file: file({ insecureBind: "yes" }) }, /insecureBind.*"yes" is not true or false/],
   ];
   for (const [sources, message] of cases) {
-    const error = refused(sources);
+    const error = configErrorOf(sources);
     assert.match(error.message, message);
     assert.equal(error.outcome, "definite");
     assert.notEqual(error.help, "");
   }
 });
 
-test("[CLI-3] a misspelt variable is told, a known or far one is not (no server)", () => {
-  const found = misspelt({
+test("[CLI-3] a misspelt variable is reported, but known and unrelated variables are not", () => {
+  const found = findMisspeltVariables({
     QUORATE_LISTN: "x",
     QUORATE_URL: "y",
     QUORATE_SOMETHING_ELSE: "z",
     HOME: "/",
   });
-  assert.deepEqual(found, [{ name: "QUORATE_LISTN", meant: "QUORATE_LISTEN" }]);
+  assert.deepEqual(found, [{ name: "QUORATE_LISTN", suggestion: "QUORATE_LISTEN" }]);
 });
 
-test("[CLI-1] flag and variable are the key in their own spelling (no server)", () => {
+test("[CLI-1] flag and variable names are derived from the setting's key", () => {
   assert.equal(flagOf("minLeaseTtlS"), "--min-lease-ttl-s");
   assert.equal(variableOf("minLeaseTtlS"), "QUORATE_MIN_LEASE_TTL_S");
 });

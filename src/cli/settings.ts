@@ -1,19 +1,26 @@
 /**
- * The settings of `quorate serve`: one table says, for each, its flag, environment variable, key in
- * the configuration file, how it is read and what it is by default. Everything else (help,
- * validation, documents) reads the table.
+ * The settings of `quorate serve`. One table defines each setting's flag, environment variable,
+ * file key, parser and default. The help, validation and docs all use this table.
  *
- * Invariants: I1 flag > environment > file > default. I2 an unknown key of the file is CONFIG and
- * names the nearest known one. I3 every value is checked by the same reader, whatever it came from,
- * and the error says where it came from.
- * Leaves out: reading the file and the environment, which the caller does.
+ * Invariants:
+ * - I1 The order of precedence is flag, environment, file, default.
+ * - I2 An unknown key in the file fails with CONFIG and suggests the closest known key.
+ * - I3 A setting uses the same parser for every source. Errors name the source.
+ *
+ * The caller reads the file and the environment.
  */
 import { fail, type QuorateError } from "../base/errors.ts";
 import type { InitialMember } from "../server/cluster/membership.ts";
 import { suggest } from "./suggest.ts";
-import { initialCluster, parseDuration, scaled, Unreadable, urls } from "./setting-values.ts";
+import {
+  parseInitialCluster,
+  parseDuration,
+  parseWithUnit,
+  ParseError,
+  parseUrls,
+} from "./setting-values.ts";
 
-/** Of `ServeSettings`: how the server is a member of a cluster. */
+/** The part of `ServeSettings` that configures cluster membership. */
 interface ClusterSettings {
   readonly name: string | undefined;
   readonly advertise: readonly string[] | undefined;
@@ -31,7 +38,7 @@ interface ClusterSettings {
   readonly peerCrlFile: string | undefined;
 }
 
-/** What `serve` runs with. Absent: the server's own default. */
+/** The resolved settings of `serve`. An undefined value selects the server's default. */
 export interface ServeSettings extends ClusterSettings {
   readonly listen: string;
   readonly dataDir: string;
@@ -50,18 +57,18 @@ export interface ServeSettings extends ClusterSettings {
   readonly authTokenTtlS: number | undefined;
 }
 
-/** One row of the table. */
+/** The definition of one setting. */
 export interface Setting {
-  /** Its name in the file and in code. */
+  /** The setting's name in the configuration file and in code. */
   readonly key: keyof ServeSettings;
-  /** What stands after the flag; absent for a switch. */
+  /** The placeholder for the flag's value. Absent for a boolean flag. */
   readonly operand?: string | undefined;
   readonly meaning: string;
-  readonly usual: string;
+  readonly defaultValue: string;
   readonly read: (value: unknown) => unknown;
 }
 
-/** Where settings can come from, strongest first. */
+/** The sources of settings, highest precedence first. */
 export interface Sources {
   readonly flags: Readonly<Record<string, unknown>>;
   readonly environment: Readonly<Record<string, string | undefined>>;
@@ -87,206 +94,210 @@ export const SETTINGS: readonly Setting[] = [
     key: "listen",
     operand: "HOST:PORT",
     meaning: "Address for clients; port 0 chooses a free port.",
-    usual: "127.0.0.1:2379",
-    read: address,
+    defaultValue: "127.0.0.1:2379",
+    read: parseAddress,
   },
   {
     key: "dataDir",
     operand: "DIR",
     meaning: "Directory for the data; created if it does not exist.",
-    usual: "./.quorate",
-    read: (value) => text(value, /\S/, "a directory"),
+    defaultValue: "./.quorate",
+    read: (value) => parseString(value, /\S/, "a directory"),
   },
   {
     key: "quotaBytes",
     operand: "BYTES",
-    meaning: "Maximum size of keys and history. Then writes fail with QUOTA. Suffixes: k, m, g.",
-    usual: "1g",
-    read: (value) => scaled(value, SIZES, "a number of bytes, as 1073741824 or 512m"),
+    meaning:
+      "Maximum size of keys and history. Above it, writes fail with QUOTA. Suffixes: k, m, g.",
+    defaultValue: "1g",
+    read: (value) => parseWithUnit(value, SIZES, "a number of bytes such as 1073741824 or 512m"),
   },
   {
     key: "minLeaseTtlS",
     operand: "SECONDS",
     meaning: "Minimum lease TTL. Shorter requests are raised to this value.",
-    usual: "1",
-    read: (value) => seconds(value),
+    defaultValue: "1",
+    read: (value) => parseSeconds(value),
   },
   {
     key: "historyKeep",
     operand: "DURATION",
     meaning: "How long past revisions stay readable: 90s, 10m, 2h.",
-    usual: "10m",
+    defaultValue: "10m",
     read: parseDuration,
   },
   {
     key: "insecureBind",
-    meaning: "Allow an address that other machines reach, without encryption or without users.",
-    usual: "off",
-    read: (value) => flag(value),
+    meaning: "Allow listening on a non-local address without TLS or authentication.",
+    defaultValue: "off",
+    read: (value) => parseBoolean(value),
   },
   {
     key: "certFile",
     operand: "FILE",
     meaning: "Server certificate, PEM. Enables TLS. Reloaded when it changes.",
-    usual: "none",
-    read: (value) => text(value, /\S/, "a file"),
+    defaultValue: "none",
+    read: (value) => parseString(value, /\S/, "a file"),
   },
   {
     key: "keyFile",
     operand: "FILE",
     meaning: "Private key of that certificate, PEM.",
-    usual: "none",
-    read: (value) => text(value, /\S/, "a file"),
+    defaultValue: "none",
+    read: (value) => parseString(value, /\S/, "a file"),
   },
   {
     key: "trustedCaFile",
     operand: "FILE",
     meaning: "CA certificate, PEM. Clients must present a certificate that it signed.",
-    usual: "none",
-    read: (value) => text(value, /\S/, "a file"),
+    defaultValue: "none",
+    read: (value) => parseString(value, /\S/, "a file"),
   },
   {
     key: "clientCertAuth",
     meaning: "Require client certificates; needs --trusted-ca-file, which implies it.",
-    usual: "off",
-    read: (value) => flag(value),
+    defaultValue: "off",
+    read: (value) => parseBoolean(value),
   },
   {
     key: "clientCrlFile",
     operand: "FILE",
     meaning: "Revocation list of that CA, PEM or DER.",
-    usual: "none",
-    read: (value) => text(value, /\S/, "a file"),
+    defaultValue: "none",
+    read: (value) => parseString(value, /\S/, "a file"),
   },
   {
     key: "authToken",
     operand: "KIND",
     meaning: "Kind of user tokens: simple, or jwt,sign-method=RS256,priv-key=FILE,ttl=10m.",
-    usual: "simple",
-    read: (value) => text(value, /^(simple|jwt,\S+)$/, "simple, or jwt with its options"),
+    defaultValue: "simple",
+    read: (value) => parseString(value, /^(simple|jwt,\S+)$/, "simple, or jwt with its options"),
   },
   {
     key: "authTokenTtlS",
     operand: "SECONDS",
-    meaning: "Time after its last use until a simple token expires.",
-    usual: "300",
-    read: (value) => seconds(value),
+    meaning: "Idle time after which a simple token expires.",
+    defaultValue: "300",
+    read: (value) => parseSeconds(value),
   },
   {
     key: "name",
     operand: "NAME",
     meaning: "Name of this member in its cluster.",
-    usual: "default",
-    read: (value) => text(value, /^[^\s,=]+$/, "a name without blanks, commas and equals signs"),
+    defaultValue: "default",
+    read: (value) =>
+      parseString(value, /^[^\s,=]+$/, "a name without spaces, commas or equals signs"),
   },
   {
     key: "advertise",
     operand: "URLS",
     meaning: "Addresses that clients use to reach this server, such as http://HOST:PORT.",
-    usual: "same as --listen",
-    read: urls,
+    defaultValue: "same as --listen",
+    read: parseUrls,
   },
   {
     key: "peerListen",
     operand: "HOST:PORT",
     meaning: "Address for the other members; port 0 chooses a free port.",
-    usual: "same as --listen",
-    read: address,
+    defaultValue: "same as --listen",
+    read: parseAddress,
   },
   {
     key: "peerAdvertise",
     operand: "URLS",
     meaning: "Addresses that other members use to reach this one, such as http://HOST:PORT.",
-    usual: "same as --peer-listen",
-    read: urls,
+    defaultValue: "same as --peer-listen",
+    read: parseUrls,
   },
   {
     key: "initialCluster",
     operand: "NAME=URL,…",
     meaning: "All members of a new cluster, including this one. Must be the same on each member.",
-    usual: "none",
-    read: initialCluster,
+    defaultValue: "none",
+    read: parseInitialCluster,
   },
   {
     key: "initialClusterToken",
     operand: "TOKEN",
     meaning: "Distinguishes clusters that start with the same members.",
-    usual: "quorate-cluster",
-    read: (value) => text(value, /\S/, "a word"),
+    defaultValue: "quorate-cluster",
+    read: (value) => parseString(value, /\S/, "a word"),
   },
   {
     key: "join",
     operand: "URL",
     meaning: "Join the cluster of this server, such as quorate://HOST:PORT.",
-    usual: "none",
-    read: (value) => text(value, /^quorates?:\/\/\S+$/, "a url, as quorate://10.0.0.1:2379"),
+    defaultValue: "none",
+    read: (value) =>
+      parseString(value, /^quorates?:\/\/\S+$/, "a URL such as quorate://10.0.0.1:2379"),
   },
   {
     key: "learner",
-    meaning: "Join without a vote.",
-    usual: "off",
-    read: (value) => flag(value),
+    meaning: "Join as a non-voting learner.",
+    defaultValue: "off",
+    read: (value) => parseBoolean(value),
   },
   {
     key: "electionMs",
     operand: "MS",
     meaning:
       "Time without a leader until an election starts. Lower values fail over faster, but may do so needlessly under load.",
-    usual: "500",
-    read: (value) => milliseconds(value),
+    defaultValue: "500",
+    read: (value) => parseMilliseconds(value),
   },
   {
     key: "heartbeatMs",
     operand: "MS",
     meaning: "Time between heartbeats of the leader; must be well below --election-ms.",
-    usual: "50",
-    read: (value) => milliseconds(value),
+    defaultValue: "50",
+    read: (value) => parseMilliseconds(value),
   },
   {
     key: "peerCertFile",
     operand: "FILE",
     meaning: "Certificate that this member presents to other members, PEM.",
-    usual: "none",
-    read: (value) => text(value, /\S/, "a file"),
+    defaultValue: "none",
+    read: (value) => parseString(value, /\S/, "a file"),
   },
   {
     key: "peerKeyFile",
     operand: "FILE",
     meaning: "Private key of that certificate, PEM.",
-    usual: "none",
-    read: (value) => text(value, /\S/, "a file"),
+    defaultValue: "none",
+    read: (value) => parseString(value, /\S/, "a file"),
   },
   {
     key: "peerTrustedCaFile",
     operand: "FILE",
     meaning: "CA certificate, PEM. Members must present a certificate that it signed.",
-    usual: "none",
-    read: (value) => text(value, /\S/, "a file"),
+    defaultValue: "none",
+    read: (value) => parseString(value, /\S/, "a file"),
   },
   {
     key: "peerCrlFile",
     operand: "FILE",
     meaning: "Revocation list of that CA, PEM or DER.",
-    usual: "none",
-    read: (value) => text(value, /\S/, "a file"),
+    defaultValue: "none",
+    read: (value) => parseString(value, /\S/, "a file"),
   },
 ];
 
-/** `dataDir` → `--data-dir`. */
+/** Returns a setting's flag: `--data-dir` for `dataDir`. */
 export function flagOf(key: string): string {
   return `--${key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
 }
 
-/** `dataDir` → `QUORATE_DATA_DIR`. */
+/** Returns a setting's environment variable: `QUORATE_DATA_DIR` for `dataDir`. */
 export function variableOf(key: string): string {
   return `QUORATE_${key.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`;
 }
 
-/** Settles every setting. Errors: CONFIG for an invalid value or an unknown key. */
+/** Resolves all settings. Throws CONFIG for an invalid value or an unknown key. */
 export function resolveServeSettings(sources: Sources): ServeSettings {
-  const fromFile = sources.file === undefined ? {} : parsed(sources.file);
-  const settled: Record<string, unknown> = {};
-  for (const setting of SETTINGS) settled[setting.key] = settle(setting, sources, fromFile);
+  const fromFile = sources.file === undefined ? {} : parseFile(sources.file);
+  const resolved: Record<string, unknown> = {};
+  for (const setting of SETTINGS)
+    resolved[setting.key] = resolveSetting(setting, sources, fromFile);
   return {
     listen: "127.0.0.1:2379",
     dataDir: "./.quorate",
@@ -301,12 +312,12 @@ export function resolveServeSettings(sources: Sources): ServeSettings {
     clientCrlFile: undefined,
     authToken: undefined,
     authTokenTtlS: undefined,
-    ...ALONE,
-    ...Object.fromEntries(Object.entries(settled).filter(([, value]) => value !== undefined)),
+    ...STANDALONE,
+    ...Object.fromEntries(Object.entries(resolved).filter(([, value]) => value !== undefined)),
   };
 }
 
-const ALONE: ClusterSettings = {
+const STANDALONE: ClusterSettings = {
   name: undefined,
   advertise: undefined,
   peerListen: undefined,
@@ -323,20 +334,20 @@ const ALONE: ClusterSettings = {
   peerCrlFile: undefined,
 };
 
-/** Environment variables that look like a misspelt setting, with what was probably meant. */
-export function misspelt(
+/** Returns the `QUORATE_*` variables that look misspelt, each with a suggested name. */
+export function findMisspeltVariables(
   environment: Readonly<Record<string, string | undefined>>,
-): readonly { readonly name: string; readonly meant: string }[] {
+): readonly { readonly name: string; readonly suggestion: string }[] {
   const known = [...SETTINGS.map((setting) => variableOf(setting.key)), ...OTHER_VARIABLES];
   return Object.keys(environment)
     .filter((name) => name.startsWith("QUORATE_") && !known.includes(name))
     .flatMap((name) => {
-      const meant = suggest(name, known);
-      return meant === undefined ? [] : [{ name, meant }];
+      const suggestion = suggest(name, known);
+      return suggestion === undefined ? [] : [{ name, suggestion }];
     });
 }
 
-/** Variables that are no setting of `serve`. */
+/** Known environment variables that are not settings of `serve`. */
 export const OTHER_VARIABLES: readonly string[] = [
   "QUORATE_URL",
   "QUORATE_OUTPUT",
@@ -351,7 +362,7 @@ export const OTHER_VARIABLES: readonly string[] = [
   "QUORATE_UNTIL_STDIN_ENDS",
 ];
 
-function settle(
+function resolveSetting(
   setting: Setting,
   sources: Sources,
   fromFile: Readonly<Record<string, unknown>>,
@@ -359,16 +370,16 @@ function settle(
   const variable = variableOf(setting.key);
   const places: readonly (readonly [string, unknown])[] = [
     [`flag ${flagOf(setting.key)}`, sources.flags[setting.key]],
-    [`environment variable ${variable}`, empty(sources.environment[variable])],
-    [`key ${setting.key} of ${placeOfKey(sources.file, setting.key)}`, fromFile[setting.key]],
+    [`environment variable ${variable}`, nonEmpty(sources.environment[variable])],
+    [`key ${setting.key} of ${locateKey(sources.file, setting.key)}`, fromFile[setting.key]],
   ];
   const found = places.find(([, value]) => value !== undefined);
   if (found === undefined) return undefined;
   try {
     return setting.read(found[1]);
   } catch (error) {
-    if (!(error instanceof Unreadable)) throw error;
-    throw config(
+    if (!(error instanceof ParseError)) throw error;
+    throw configError(
       found[0],
       `${JSON.stringify(found[1])} is not ${error.message}`,
       `Give ${error.message}.`,
@@ -376,8 +387,11 @@ function settle(
   }
 }
 
-/** Where the reader of JSON stumbled: `line 3, column 19: Expected …`. */
-function placeOfError(text: string, why: string): string {
+/**
+ * Converts the position in a JSON parse error to a line and column:
+ * `line 3, column 19: Expected …`.
+ */
+function locateError(text: string, why: string): string {
   const found = /^(.*?),? (?:in JSON )?at position (\d+)/.exec(why);
   if (found === null && !why.includes("end of JSON")) return why;
   const position = found === null ? text.trimEnd().length : Number(found[2]);
@@ -386,14 +400,14 @@ function placeOfError(text: string, why: string): string {
   return `line ${before.length}, column ${column}: ${found?.[1] ?? why}`;
 }
 
-/** The file, and the line of a key in it: `serve.json, line 3`. */
-function placeOfKey(file: ConfigFile | undefined, key: string): string {
+/** Returns the location of a key, such as `serve.json, line 3`. */
+function locateKey(file: ConfigFile | undefined, key: string): string {
   if (file === undefined) return "the file";
   const at = file.text.indexOf(`${JSON.stringify(key)}`);
   return at < 0 ? file.path : `${file.path}, line ${file.text.slice(0, at).split("\n").length}`;
 }
 
-function parsed(file: ConfigFile): Readonly<Record<string, unknown>> {
+function parseFile(file: ConfigFile): Readonly<Record<string, unknown>> {
   const object = `configuration file ${file.path}`;
   // Some editors begin a file with a byte order mark.
   const text = file.text.replace(/^\uFEFF/, "");
@@ -402,68 +416,72 @@ function parsed(file: ConfigFile): Readonly<Record<string, unknown>> {
     value = JSON.parse(text);
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
-    throw config(
+    throw configError(
       object,
-      `is not JSON, ${placeOfError(text, why)}`,
+      `is not JSON, ${locateError(text, why)}`,
       "Correct the file; quorate serve --help lists its keys.",
     );
   }
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
-    throw config(
+    throw configError(
       object,
       "is not a JSON object",
-      'Write an object, as {"listen": "127.0.0.1:2379"}.',
+      'Write an object such as {"listen": "127.0.0.1:2379"}.',
     );
   }
   const known = SETTINGS.map((setting) => setting.key as string);
   for (const key of Object.keys(value)) {
     if (known.includes(key)) continue;
-    const meant = suggest(
+    const suggestion = suggest(
       key.replace(/[-_](\w)/g, (_, letter: string) => letter.toUpperCase()),
       known,
     );
     const remedy =
-      meant === undefined ? `Known keys: ${known.join(", ")}.` : `Did you mean ${meant}?`;
-    const unknown = `configuration file ${placeOfKey(file, key)}`;
-    throw config(unknown, `has the unknown key ${JSON.stringify(key)}`, remedy);
+      suggestion === undefined ? `Known keys: ${known.join(", ")}.` : `Did you mean ${suggestion}?`;
+    const unknown = `configuration file ${locateKey(file, key)}`;
+    throw configError(unknown, `has the unknown key ${JSON.stringify(key)}`, remedy);
   }
   return value as Readonly<Record<string, unknown>>;
 }
 
-function config(object: string, what: string, remedy: string): QuorateError {
+function configError(object: string, what: string, remedy: string): QuorateError {
   return fail("CONFIG", { object, what, remedy });
 }
 
-function empty(value: string | undefined): string | undefined {
+function nonEmpty(value: string | undefined): string | undefined {
   return value === "" ? undefined : value;
 }
 
-function address(value: unknown): string {
-  return text(value, /^(\[[0-9a-fA-F:.]+\]|[^:\s]+):\d{1,5}$/, "HOST:PORT, as 127.0.0.1:2379");
+function parseAddress(value: unknown): string {
+  return parseString(
+    value,
+    /^(\[[0-9a-fA-F:.]+\]|[^:\s]+):\d{1,5}$/,
+    "HOST:PORT, such as 127.0.0.1:2379",
+  );
 }
 
-function milliseconds(value: unknown): number {
+function parseMilliseconds(value: unknown): number {
   const number = typeof value === "number" ? value : Number(textOr(value) || "?");
   if (Number.isSafeInteger(number) && number > 0 && number <= 600_000) return number;
-  throw new Unreadable("a number of milliseconds from 1 to 600000");
+  throw new ParseError("a number of milliseconds from 1 to 600000");
 }
 
-function text(value: unknown, form: RegExp, wanted: string): string {
+function parseString(value: unknown, form: RegExp, expected: string): string {
   if (typeof value === "string" && form.test(value)) return value;
-  throw new Unreadable(wanted);
+  throw new ParseError(expected);
 }
 
-function seconds(value: unknown): number {
+function parseSeconds(value: unknown): number {
   const number = typeof value === "number" ? value : Number(textOr(value) || "?");
   if (Number.isFinite(number) && number > 0 && number <= 9_000_000_000) return number;
-  throw new Unreadable("a number of seconds above 0");
+  throw new ParseError("a number of seconds above 0");
 }
 
-function flag(value: unknown): boolean {
+function parseBoolean(value: unknown): boolean {
   if (typeof value === "boolean") return value;
   if (value === "1" || value === "true") return true;
   if (value === "0" || value === "false") return false;
-  throw new Unreadable("true or false");
+  throw new ParseError("true or false");
 }
 
 function textOr(value: unknown): string {

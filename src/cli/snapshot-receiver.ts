@@ -1,15 +1,18 @@
 /**
- * Receives the present state of a running server, over a connection of its own so that nothing else waits behind it.
+ * Downloads a snapshot from a running server. Uses a dedicated connection, so that the transfer
+ * delays no other request.
  *
- * Invariants: I1 it resolves only when the server has said that all was sent and all was written. I2 at most
- * `PENDING_MAX` parts wait to be written: reading pauses beyond. I3 every failure is definite, for nothing is changed.
+ * Invariants:
+ * - I1 The download resolves only after the server has confirmed the end and all parts are written.
+ * - I2 Reading pauses while `PENDING_MAX` parts are waiting to be written.
+ * - I3 Every error is definite, because the download changes nothing.
  */
 import { toArray } from "../base/bytes.ts";
 import { Malformed } from "../base/codec.ts";
 import { fail, QuorateError } from "../base/errors.ts";
 import type { ByteStream, StreamHandler } from "../base/ports/network.ts";
 import type { UserCredentials } from "../sdk/address.ts";
-import { parseServerUrl, shownUrl } from "../sdk/address.ts";
+import { parseServerUrl, redactUrl } from "../sdk/address.ts";
 import type { ConnectOptions } from "../sdk/connect.ts";
 import { networkOf } from "../sdk/connect.ts";
 import { FrameReader, FrameWriter } from "../wire/native/framing.ts";
@@ -25,24 +28,27 @@ import {
 const PENDING_MAX = 16;
 
 export interface ReceiveOptions {
-  /** Aborting ends it with ABORTED. */
+  /** Cancels the download with ABORTED. */
   readonly signal: AbortSignal;
-  /** Longest silence of the server, ms. */
+  /** The maximum time without data from the server. */
   readonly timeoutMs: number;
-  /** Who asks; else as the url says. */
+  /** Defaults to the credentials in the URL. */
   readonly credentials?: UserCredentials | undefined;
   readonly tls?: ConnectOptions["tls"];
 }
 
 type Write = (bytes: Uint8Array) => Promise<void>;
 
-/** Gives the parts of the snapshot to `write`, in order. Errors: INVALID, UNAVAILABLE, TIMEOUT, ABORTED, PROTOCOL. */
+/**
+ * Passes the parts of the snapshot to `write` in order. Throws INVALID, UNAVAILABLE, TIMEOUT,
+ * ABORTED or PROTOCOL.
+ */
 export async function receiveSnapshot(
   url: string,
   write: Write,
   options: ReceiveOptions,
 ): Promise<void> {
-  const shown = shownUrl(url);
+  const shown = redactUrl(url);
   if (!/^quorates?:\/\//.test(url)) {
     const remedy = "Give --url quorate://HOST:PORT, or --data-dir DIR for a stopped server.";
     throw fail("INVALID", {
@@ -51,8 +57,8 @@ export async function receiveSnapshot(
       remedy,
     });
   }
-  const { receiver, stream } = await dialled(url, write, options);
-  const onAbort = (): void => receiver.fail(stopped(shown));
+  const { receiver, stream } = await dialAny(url, write, options);
+  const onAbort = (): void => receiver.fail(abortedError(shown));
   options.signal.addEventListener("abort", onAbort, { once: true });
   if (options.signal.aborted) onAbort();
   try {
@@ -63,28 +69,28 @@ export async function receiveSnapshot(
   }
 }
 
-/** The first server that takes the connection. */
-async function dialled(
+/** Requests the snapshot from the first server that accepts a connection. */
+async function dialAny(
   url: string,
   write: Write,
   { signal, timeoutMs, tls, credentials }: ReceiveOptions,
 ): Promise<{ readonly receiver: Receiver; readonly stream: ByteStream }> {
   const network = await networkOf(url, { tls });
-  const { addresses, credentials: ofUrl } = parseServerUrl(url);
-  let refused: unknown;
+  const { addresses, credentials: urlCredentials } = parseServerUrl(url);
+  let lastError: unknown;
   for (const address of addresses) {
-    const receiver = new Receiver(shownUrl(url), write, timeoutMs);
-    const within = AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]);
+    const receiver = new Receiver(redactUrl(url), write, timeoutMs);
+    const dialSignal = AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]);
     try {
-      const stream = await network.dial(address, (each) => receiver.attach(each), within);
-      receiver.ask(credentials ?? ofUrl);
+      const stream = await network.dial(address, (each) => receiver.attach(each), dialSignal);
+      receiver.request(credentials ?? urlCredentials);
       return { receiver, stream };
     } catch (error) {
-      if (signal.aborted) throw stopped(shownUrl(url));
-      refused = error;
+      if (signal.aborted) throw abortedError(redactUrl(url));
+      lastError = error;
     }
   }
-  throw refused;
+  throw lastError;
 }
 
 class Receiver implements StreamHandler {
@@ -98,7 +104,7 @@ class Receiver implements StreamHandler {
   #reject: (error: unknown) => void = () => {};
   #writing: Promise<void> = Promise.resolve();
   #pending = 0;
-  #silence: NodeJS.Timeout | undefined;
+  #idleTimer: NodeJS.Timeout | undefined;
 
   constructor(url: string, write: Write, timeoutMs: number) {
     this.#url = url;
@@ -116,26 +122,26 @@ class Receiver implements StreamHandler {
     return this;
   }
 
-  ask(credentials: UserCredentials | undefined): void {
+  request(credentials: UserCredentials | undefined): void {
     const writer = new FrameWriter<ClientMessage>(clientCodec, REQUEST_FRAME_BYTES_MAX);
     writer.add({ kind: "hello", program: "quorate-cli", version: "1" });
     if (credentials !== undefined) writer.add({ kind: "authenticate", ...credentials });
     writer.add({ kind: "snapshotOpen", id: 1 });
     this.#stream?.write(toArray(MAGIC));
     this.#stream?.write(writer.take());
-    this.#listen();
+    this.#resetIdleTimer();
   }
 
   fail(error: unknown): void {
-    clearTimeout(this.#silence);
+    clearTimeout(this.#idleTimer);
     this.#reject(error);
   }
 
   received(bytes: Uint8Array): void {
-    this.#listen();
+    this.#resetIdleTimer();
     try {
       this.#reader.push(bytes);
-      this.#reader.take((message) => this.#heed(message));
+      this.#reader.take((message) => this.#handle(message));
     } catch (error) {
       if (!(error instanceof Malformed)) throw error;
       const what = `does not speak the protocol of Quorate (${error.message})`;
@@ -148,24 +154,24 @@ class Receiver implements StreamHandler {
 
   closed(reason: Error | undefined): void {
     const what = "closed the connection before the snapshot was complete";
-    const remedy = "Try again, and look at the log of the server.";
+    const remedy = "Check the server's log and try again.";
     this.fail(
       fail("UNAVAILABLE", { object: this.#url, what, remedy, outcome: "definite" }, reason),
     );
   }
 
-  #heed(message: ServerMessage): boolean {
+  #handle(message: ServerMessage): boolean {
     switch (message.kind) {
       case "snapshotPart":
-        this.#keep(toArray(message.bytes));
+        this.#enqueueWrite(toArray(message.bytes));
         break;
       case "snapshotEnded":
         if (message.failure !== undefined) this.fail(new QuorateError(message.failure));
         else void this.#writing.then(this.#resolve);
-        clearTimeout(this.#silence);
+        clearTimeout(this.#idleTimer);
         break;
       case "goAway":
-        // One that shuts down still sends what it has begun.
+        // A server that is shutting down still finishes the transfer.
         if (message.failure.code !== "SHUTDOWN") this.fail(new QuorateError(message.failure));
         break;
       default:
@@ -173,7 +179,7 @@ class Receiver implements StreamHandler {
     return true;
   }
 
-  #keep(bytes: Uint8Array): void {
+  #enqueueWrite(bytes: Uint8Array): void {
     if (++this.#pending === PENDING_MAX) this.#stream?.pause();
     this.#writing = this.#writing
       .then(() => this.#write(bytes))
@@ -185,11 +191,14 @@ class Receiver implements StreamHandler {
       );
   }
 
-  /** Expects to hear something; what waits to be written is this side's delay. */
-  #listen(): void {
-    clearTimeout(this.#silence);
-    this.#silence = setTimeout(() => {
-      if (this.#pending > 0) return this.#listen();
+  /**
+   * Restarts the idle timer. It does not time out while local writes are pending, because that
+   * delay is not the server's fault.
+   */
+  #resetIdleTimer(): void {
+    clearTimeout(this.#idleTimer);
+    this.#idleTimer = setTimeout(() => {
+      if (this.#pending > 0) return this.#resetIdleTimer();
       const what = `sent nothing for ${this.#timeoutMs} ms`;
       const remedy = "Check the server with quorate status, or raise --timeout-ms.";
       this.fail(fail("TIMEOUT", { object: this.#url, what, remedy, outcome: "definite" }));
@@ -197,7 +206,7 @@ class Receiver implements StreamHandler {
   }
 }
 
-function stopped(url: string): QuorateError {
+function abortedError(url: string): QuorateError {
   const what = "was interrupted while its snapshot was being saved";
   return fail("ABORTED", {
     object: url,

@@ -1,11 +1,15 @@
 /**
- * Snapshots as files of their own: out of a data directory or a running server, checked, and into a new directory.
+ * Saves, verifies and restores snapshot files. The source is a data directory or a running server.
  *
- * Invariants: I1 a snapshot file under its name is whole: it is written beside, synced, renamed,
- * its directory synced. I2 nothing that exists is overwritten. I3 a restored store begins 2^40
- * revisions above the snapshot and has its history compacted, so that no token and no watch goes
- * back; it has an identity of its own.
- * A directory that a server has open is refused with DATA_DIR_IN_USE: that server is to be asked instead.
+ * Invariants:
+ * - I1 A snapshot file has its final name only when it is complete. It is written to a temporary
+ *   file, flushed and renamed. Then the directory is flushed.
+ * - I2 No existing file is overwritten.
+ * - I3 A restored store has a new identity and a compacted history. It starts 2^40 revisions above
+ *   the snapshot, so that tokens and watches never go backwards.
+ *
+ * Saving a directory that a server has open fails with DATA_DIR_IN_USE. Download the snapshot from
+ * that server instead.
  */
 import { existsSync, readdirSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
@@ -21,13 +25,14 @@ import type { Base } from "../store/keyspace/base.ts";
 import { type ReceiveOptions, receiveSnapshot } from "./snapshot-receiver.ts";
 
 /**
- * How far a restore raises the revision: more than any store writes between snapshot and restore.
+ * The amount by which a restore raises the revision. No store writes this many revisions between a
+ * snapshot and its restore.
  */
 export const RESTORE_STEP: number = 2 ** 40;
 const SEGMENT_BYTES = 16 << 20;
 
-/** What a snapshot holds. */
-export interface SnapshotFacts {
+/** A summary of a snapshot's content. */
+export interface SnapshotInfo {
   readonly revision: number;
   readonly compactRevision: number;
   readonly index: number;
@@ -40,26 +45,26 @@ export interface SnapshotFacts {
 }
 
 /**
- * Writes the newest state of `directory` to `file`. Errors: INVALID, DATA_DIR_IN_USE, DAMAGED,
+ * Writes the latest state of `directory` to `file`. Throws INVALID, DATA_DIR_IN_USE, DAMAGED or
  * DISK.
  */
-export async function saveSnapshot(directory: string, file: string): Promise<SnapshotFacts> {
+export async function saveSnapshot(directory: string, file: string): Promise<SnapshotInfo> {
   if (!existsSync(join(directory, "identity.json"))) {
-    throw wrong(
+    throw invalid(
       `directory ${directory}`,
       "is not a data directory",
       "Give the --data-dir of a server.",
     );
   }
-  absent(file);
+  requireAbsent(file);
   const opened = await openDirectory(hostDisk(directory), hostClock, hostEntropy, {
     segmentBytes: SEGMENT_BYTES,
   });
   try {
-    await writeWhole(file, async (write) => {
+    await writeAtomically(file, async (write) => {
       for (const frame of snapshotFrames(opened.base)) await write(frame);
     });
-    return factsOf(opened.base);
+    return snapshotInfo(opened.base);
   } finally {
     await opened.log.close();
     await opened.lock.release();
@@ -67,35 +72,34 @@ export async function saveSnapshot(directory: string, file: string): Promise<Sna
 }
 
 /**
- * Writes the present state of the server at `url` to `file`, and checks it. Errors: INVALID, those of the way to the
- * server, DAMAGED, DISK.
+ * Downloads a snapshot from the server at `url` to `file` and verifies it. Throws INVALID, DAMAGED,
+ * DISK or a connection error.
  */
 export async function downloadSnapshot(
   url: string,
   file: string,
   options: ReceiveOptions,
-): Promise<SnapshotFacts> {
-  absent(file);
-  await writeWhole(file, (write) => receiveSnapshot(url, write, options));
+): Promise<SnapshotInfo> {
+  requireAbsent(file);
+  await writeAtomically(file, (write) => receiveSnapshot(url, write, options));
   return await inspectSnapshot(file);
 }
 
 /**
- * Reads and checks all of `file`. Errors: INVALID if it is not there, DAMAGED if it does not
- * verify.
+ * Reads and verifies all of `file`. Throws INVALID if it is missing, or DAMAGED if it is corrupt.
  */
-export async function inspectSnapshot(file: string): Promise<SnapshotFacts> {
-  return factsOf(await stateOf(file));
+export async function inspectSnapshot(file: string): Promise<SnapshotInfo> {
+  return snapshotInfo(await loadState(file));
 }
 
 /**
- * Makes `directory` from `file`. Errors: as `inspectSnapshot`; INVALID if the directory is not
- * empty.
+ * Creates a data directory from `file`. Throws the same errors as `inspectSnapshot`, or INVALID if
+ * the directory is not empty.
  */
-export async function restoreSnapshot(file: string, directory: string): Promise<SnapshotFacts> {
-  const base = await stateOf(file);
+export async function restoreSnapshot(file: string, directory: string): Promise<SnapshotInfo> {
+  const base = await loadState(file);
   if (existsSync(directory) && readdirSync(directory).length > 0) {
-    throw wrong(
+    throw invalid(
       `directory ${directory}`,
       "is not empty",
       "Give a directory that does not exist yet.",
@@ -111,37 +115,44 @@ export async function restoreSnapshot(file: string, directory: string): Promise<
   const lock = await lockDirectory(disk);
   try {
     const { memberId } = await readIdentity(disk, hostEntropy, SEGMENT_BYTES);
-    // Whoever decided before, the restored store is its own.
+    // The restored store is the only voter, regardless of the membership in the snapshot.
     const membership = { voters: [Number(memberId)], outgoing: [], learners: [] };
     const index = base.appliedIndex + 1;
     base.apply({ index, term: base.term, time: base.time, transactions, membership }, 0);
     await writeSnapshot(disk, hostClock, base);
-    return factsOf(base);
+    return snapshotInfo(base);
   } finally {
     await lock.release();
   }
 }
 
-/** So that the next token is the time in microseconds, as in any new store; or higher, if the clock is behind the tokens. */
+/**
+ * Returns a token base that makes the next token the current time in microseconds, as in a new
+ * store. Keeps the old base if the clock is behind the existing tokens.
+ */
 function restoredTokenBase({ tokenBase, revision: last }: Base, revision: number): number {
   const now = Math.floor(hostClock.wallMs() * 1_000);
   return now > tokenBase + last && now > revision ? now - revision : tokenBase;
 }
 
-async function stateOf(file: string): Promise<Base> {
+async function loadState(file: string): Promise<Base> {
   if (!existsSync(file)) {
-    throw wrong(`snapshot ${file}`, "does not exist", "quorate snapshot save FILE makes one.");
+    throw invalid(
+      `snapshot ${file}`,
+      "does not exist",
+      "Create one with quorate snapshot save FILE.",
+    );
   }
   return await readSnapshot(hostDisk(dirname(resolve(file))), basename(file));
 }
 
-async function writeWhole(
+async function writeAtomically(
   file: string,
   fill: (write: (bytes: Uint8Array) => Promise<void>) => Promise<void>,
 ): Promise<void> {
   const disk = hostDisk(dirname(resolve(file)));
   const unfinished = `${basename(file)}.new`;
-  absent(`${file}.new`);
+  requireAbsent(`${file}.new`);
   const out = await disk.open(unfinished, { mode: "create" });
   let at = 0;
   try {
@@ -166,12 +177,12 @@ async function writeWhole(
   await disk.syncDirectory();
 }
 
-function absent(file: string): void {
+function requireAbsent(file: string): void {
   if (existsSync(file))
-    throw wrong(`file ${file}`, "exists already", "Give another name, or remove it.");
+    throw invalid(`file ${file}`, "exists already", "Give another name, or remove it.");
 }
 
-function factsOf(base: Base): SnapshotFacts {
+function snapshotInfo(base: Base): SnapshotInfo {
   const { appliedIndex, bytes, compactRevision, leases, revision, term, time } = base;
   let keys = 0;
   base.scan(EMPTY, undefined, () => {
@@ -190,6 +201,6 @@ function factsOf(base: Base): SnapshotFacts {
   };
 }
 
-function wrong(object: string, what: string, remedy: string): QuorateError {
+function invalid(object: string, what: string, remedy: string): QuorateError {
   return fail("INVALID", { object, what, remedy });
 }

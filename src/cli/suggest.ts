@@ -1,20 +1,22 @@
 /**
- * The known word that was probably meant: for messages about unknown keys, verbs and codes.
+ * Suggests corrections for misspelt keys, commands and error codes.
  *
- * Invariants: I1 a suggestion differs by at most a third of its letters. I2 ties go to the first in
- * the list.
+ * Invariants:
+ * - I1 A suggestion differs from the input in at most a third of its letters.
+ * - I2 In a tie, the earlier candidate wins.
+ *
  * Source: Damerau's edit distance, restricted to adjacent transpositions.
  */
 
-/** The word of `known` nearest to `word`, or undefined if none is near. */
+/** Returns the entry of `known` that is closest to `word`, or undefined if none is close. */
 export function suggest(word: string, known: readonly string[]): string | undefined {
   let best: string | undefined;
-  let least = Infinity;
+  let minEdits = Infinity;
   for (const candidate of known) {
-    const far = distance(word.toLowerCase(), candidate.toLowerCase());
-    if (far < least && far <= Math.max(1, Math.floor(candidate.length / 3))) {
+    const edits = distance(word.toLowerCase(), candidate.toLowerCase());
+    if (edits < minEdits && edits <= Math.max(1, Math.floor(candidate.length / 3))) {
       best = candidate;
-      least = far;
+      minEdits = edits;
     }
   }
   return best;

@@ -3,10 +3,10 @@ import { test } from "node:test";
 import { fc } from "../../test/support/properties.ts";
 import { utf8 } from "../base/bytes.ts";
 import { QuorateError } from "../base/errors.ts";
-import { readTxn } from "./txn-text.ts";
+import { parseTxn } from "./txn-text.ts";
 
-test("[CLI-25] conditions, then what to do if all hold, then what otherwise (etcdctl's form)", () => {
-  const txn = readTxn(`# raise the limit
+test("[CLI-25] etcdctl's syntax is parsed into conditions, success operations and failure operations", () => {
+  const txn = parseTxn(`# raise the limit
 mod("config/limit") = "3"
 value("config/owner") != "ann"
 ver(a) > 0
@@ -35,7 +35,7 @@ get 'config/limit' --rev 3 --keys-only
   assert.ok(otherwise?.kind === "range" && otherwise.keysOnly === true && otherwise.revision === 3);
 });
 
-test("[CLI-25] any key and value can be written in quotes (any text)", () => {
+test("[CLI-25] any key and value can be written in quotes", () => {
   const line = fc
     .array(
       fc.oneof(
@@ -49,7 +49,7 @@ test("[CLI-25] any key and value can be written in quotes (any text)", () => {
   const quoted = (given: string): string => `"${given.replace(/["\\]/g, "\\$&")}"`;
   fc.assert(
     fc.property(line, line, (key, value) => {
-      const { compare, success } = readTxn(
+      const { compare, success } = parseTxn(
         `value(${quoted(key)}) = ${quoted(value)}\n\nput ${quoted(key)} ${quoted(value)}`,
       );
       assert.deepEqual(compare[0]?.target, { kind: "value", value: utf8(value) });
@@ -59,20 +59,20 @@ test("[CLI-25] any key and value can be written in quotes (any text)", () => {
   );
 });
 
-test("[CLI-25] invalid input names its line (every kind of mistake)", () => {
-  const mistakes: readonly (readonly [string, RegExp])[] = [
-    ['mod("a" = 3', /line 1 .*is no condition/],
+test("[CLI-25] a syntax error reports its line number", () => {
+  const cases: readonly (readonly [string, RegExp])[] = [
+    ['mod("a" = 3', /line 1 .*is not a condition/],
     ['size("a") = 3', /line 1 .*compares "size".*value, version/],
     ['mod("a") = many', /line 1 .*whole number/],
     ["\nput a", /line 2 .*has 1 operands.*exactly 2/],
-    ["\ncopy a b", /line 2 .*does "copy"/],
+    ["\ncopy a b", /line 2 .*unknown command "copy"/],
     ["\nget a --every", /line 2 .*unknown flag --every/],
     ['\nput a "b', /line 2 .*not closed/],
     ["\n\n\nput a b", /line 4 .*fourth part/],
   ];
-  for (const [written, expected] of mistakes) {
+  for (const [written, expected] of cases) {
     assert.throws(
-      () => readTxn(written),
+      () => parseTxn(written),
       (error) => {
         assert.ok(QuorateError.is(error, "INVALID"), written);
         assert.match(error.message, expected);

@@ -1,6 +1,6 @@
 /**
- * A transaction as people write it: etcdctl's form. Three parts, each ended by an empty line or the end: conditions, what
- * to do if all hold, what to do otherwise.
+ * Parses a transaction in etcdctl's syntax. Empty lines separate its three parts: the conditions,
+ * the operations to run if all conditions are true, and the operations to run otherwise.
  *
  *     mod("config/limit") = "3"
  *     value("config/owner") != "ann"
@@ -10,13 +10,14 @@
  *
  *     get config/limit
  *
- * Invariants: I1 invalid input is refused and names the line. I2 words are quoted as a shell does: '…' as it stands,
- * "…" with \" and \\.
+ * Invariants:
+ * - I1 The error for invalid input includes the line number.
+ * - I2 Quoting works as in a shell: '…' is literal, and "…" supports \" and \\.
  */
 import { utf8 } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";
 import type { Compare, TxnOperation, TxnRequest } from "../contract/requests.ts";
-import { idOf, integerOf } from "./flags.ts";
+import { parseId, parseInteger } from "./flags.ts";
 import { Flags } from "./flags.ts";
 import { keyRange } from "./key-range.ts";
 
@@ -30,7 +31,7 @@ const NUMBERS = {
   mod: "mod",
 } as const;
 const VALUES = ["val", "value"];
-/** What is quoted may look like anything, and holds separators of lines that are not ours (U+2028). */
+/** Matches a quoted string. It may contain any character, including the line separator U+2028. */
 const QUOTED = String.raw`'[^']*'|"(?:[^"\\]|\\.)*"`;
 const CONDITION = new RegExp(
   String.raw`^(\w+)\(((?:[^'")]|${QUOTED})+)\)\s*(!=|=|<|>)\s*(.+)$`,
@@ -42,23 +43,24 @@ interface Line {
   readonly text: string;
 }
 
-/** Throws INVALID (definite). */
-export function readTxn(written: string): TxnRequest {
-  const [compare = [], success = [], failure = [], ...more] = parts(written);
+/** Parses a transaction. Throws INVALID (definite) for a syntax error. */
+export function parseTxn(source: string): TxnRequest {
+  const [compare = [], success = [], failure = [], ...more] = splitParts(source);
   const beyond = more.flat()[0];
-  if (beyond !== undefined) throw wrong(beyond, "is a fourth part", "Give at most three parts.");
+  if (beyond !== undefined)
+    throw syntaxError(beyond, "is a fourth part", "Give at most three parts.");
   return {
     kind: "txn",
-    compare: compare.map(compareOf),
-    success: success.map(operationOf),
-    failure: failure.map(operationOf),
+    compare: compare.map(parseCompare),
+    success: success.map(parseOperation),
+    failure: failure.map(parseOperation),
   };
 }
 
-/** Lines between empty ones; a comment begins with #. */
-function parts(written: string): readonly (readonly Line[])[] {
+/** Splits the text into parts at empty lines. Skips comment lines, which start with #. */
+function splitParts(source: string): readonly (readonly Line[])[] {
   const found: Line[][] = [[]];
-  for (const [at, raw] of written.replace(/\n$/, "").split("\n").entries()) {
+  for (const [at, raw] of source.replace(/\n$/, "").split("\n").entries()) {
     const text = raw.trim();
     if (text === "") found.push([]);
     else if (!text.startsWith("#")) found.at(-1)?.push({ number: at + 1, text });
@@ -66,57 +68,65 @@ function parts(written: string): readonly (readonly Line[])[] {
   return found;
 }
 
-function compareOf(line: Line): Compare {
+function parseCompare(line: Line): Compare {
   const match = CONDITION.exec(line.text);
   const [, kind = "", keyText = "", sign = "", wantedText = ""] = match ?? [];
-  const [key, ...otherKeys] = words(line, keyText);
-  const [wanted, ...others] = words(line, wantedText);
+  const [key, ...otherKeys] = splitWords(line, keyText);
+  const [wanted, ...others] = splitWords(line, wantedText);
   if (
     match === null ||
     key === undefined ||
     wanted === undefined ||
     otherKeys.length + others.length > 0
   )
-    throw wrong(line, "is no condition", 'Write for example mod("config/limit") = "3".');
+    throw syntaxError(line, "is not a condition", 'Write for example mod("config/limit") = "3".');
   return {
-    key: utf8(unquoted(key)),
+    key: utf8(unquote(key)),
     result: RESULTS[sign as keyof typeof RESULTS],
-    target: targetOf(line, kind, unquoted(wanted)),
+    target: parseTarget(line, kind, unquote(wanted)),
   };
 }
 
-function targetOf(line: Line, kind: string, wanted: string): Compare["target"] {
+function parseTarget(line: Line, kind: string, wanted: string): Compare["target"] {
   const object = `line ${line.number} of the transaction`;
   if (VALUES.includes(kind)) return { kind: "value", value: utf8(wanted) };
-  if (kind === "lease") return { kind: "lease", value: idOf(object, wanted) };
+  if (kind === "lease") return { kind: "lease", value: parseId(object, wanted) };
   const number = NUMBERS[kind as keyof typeof NUMBERS] as (typeof NUMBERS)["mod"] | undefined;
   if (number === undefined) {
     const what = `compares ${JSON.stringify(kind)}`;
-    throw wrong(line, what, "Compare value, version, create, mod or lease.");
+    throw syntaxError(line, what, "Compare value, version, create, mod or lease.");
   }
-  return { kind: number, value: integerOf(object, wanted, 0) };
+  return { kind: number, value: parseInteger(object, wanted, 0) };
 }
 
-const PLAIN = new Set(["prefix", "keys-only", "count-only", "prev-kv"]);
-const WITH_VALUE = new Set(["range-end", "lease", "limit", "rev"]);
+const BOOLEAN_FLAGS = new Set(["prefix", "keys-only", "count-only", "prev-kv"]);
+const VALUE_FLAGS = new Set(["range-end", "lease", "limit", "rev"]);
 const OPERANDS = { put: 2, get: 1, del: 1 } as const;
 
-function operationOf(line: Line): TxnOperation {
-  const [first = "", ...rest] = words(line, line.text);
-  const verb = unquoted(first);
+function parseOperation(line: Line): TxnOperation {
+  const [first = "", ...rest] = splitWords(line, line.text);
+  const command = unquote(first);
   const { operands, flags } = split(line, rest);
-  const expected = OPERANDS[verb as keyof typeof OPERANDS] as number | undefined;
+  const expected = OPERANDS[command as keyof typeof OPERANDS] as number | undefined;
   if (expected === undefined) {
-    throw wrong(line, `does ${JSON.stringify(verb)}`, "Write put KEY VALUE, get KEY or del KEY.");
+    throw syntaxError(
+      line,
+      `has the unknown command ${JSON.stringify(command)}`,
+      "Write put KEY VALUE, get KEY or del KEY.",
+    );
   }
   if (operands.length !== expected)
-    throw wrong(line, `has ${operands.length} operands`, `Give ${verb} exactly ${expected}.`);
+    throw syntaxError(
+      line,
+      `has ${operands.length} operands`,
+      `Give ${command} exactly ${expected}.`,
+    );
   const [key = "", value = ""] = operands;
   const prevKv = flags.on("prev-kv");
-  if (verb === "put")
+  if (command === "put")
     return { kind: "put", key: utf8(key), value: utf8(value), lease: flags.id("lease"), prevKv };
   const range = keyRange(key, flags);
-  if (verb === "del") return { kind: "deleteRange", ...range, prevKv };
+  if (command === "del") return { kind: "deleteRange", ...range, prevKv };
   return {
     kind: "range",
     ...range,
@@ -127,7 +137,10 @@ function operationOf(line: Line): TxnOperation {
   };
 }
 
-/** A word is a flag unless it begins with a quote. */
+/**
+ * Separates flags from operands. A quoted word is always an operand, even if its text starts with
+ * `--`.
+ */
 function split(
   line: Line,
   given: readonly string[],
@@ -135,22 +148,22 @@ function split(
   const operands: string[] = [];
   const values: Record<string, unknown> = {};
   for (let at = 0; at < given.length; at++) {
-    const word = unquoted(given[at] ?? "");
+    const word = unquote(given[at] ?? "");
     const [name = "", joined] = word.replace(/^--/, "").split(/=(.*)/s, 2);
     if (given[at]?.startsWith("--") !== true) operands.push(word);
-    else if (PLAIN.has(name)) values[camel(name)] = true;
-    else if (WITH_VALUE.has(name)) values[camel(name)] = joined ?? unquoted(given[++at] ?? "");
-    else throw wrong(line, `has the unknown flag ${word}`, "quorate help txn lists them.");
+    else if (BOOLEAN_FLAGS.has(name)) values[camelCase(name)] = true;
+    else if (VALUE_FLAGS.has(name)) values[camelCase(name)] = joined ?? unquote(given[++at] ?? "");
+    else throw syntaxError(line, `has the unknown flag ${word}`, "quorate help txn lists them.");
   }
   return { operands, flags: new Flags(values) };
 }
 
-function camel(name: string): string {
+function camelCase(name: string): string {
   return name.replace(/-([a-z])/g, (_, letter: string) => letter.toUpperCase());
 }
 
-/** The words of a line, with their quotes. */
-function words(line: Line, text: string): readonly string[] {
+/** Splits text into words and keeps their quotes. */
+function splitWords(line: Line, text: string): readonly string[] {
   const found: string[] = [];
   const word = new RegExp(String.raw`\s*((?:[^\s'"]|${QUOTED})+)`, "gsy");
   let end = 0;
@@ -159,18 +172,22 @@ function words(line: Line, text: string): readonly string[] {
     found.push(match[1] ?? "");
   }
   if (text.slice(end).trim() !== "")
-    throw wrong(line, "has a quote that is not closed", 'Close it, or write it as \\" within "…".');
+    throw syntaxError(
+      line,
+      "has a quote that is not closed",
+      'Close it, or write it as \\" within "…".',
+    );
   return found;
 }
 
-function unquoted(word: string): string {
+function unquote(word: string): string {
   return word.replace(
     /'([^']*)'|"((?:[^"\\]|\\.)*)"/gs,
     (_, plain?: string, escaped?: string) => plain ?? (escaped ?? "").replace(/\\(.)/gs, "$1"),
   );
 }
 
-function wrong(line: Line, what: string, remedy: string): Error {
+function syntaxError(line: Line, what: string, remedy: string): Error {
   return fail("INVALID", {
     object: `line ${line.number} of the transaction`,
     what: `${JSON.stringify(line.text)} ${what}`,

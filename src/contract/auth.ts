@@ -1,13 +1,17 @@
 /**
- * Users, roles and permissions as plain data, after etcd's: a user has roles, a role has permissions over ranges of
- * keys, `root` may do everything. Nothing is asked of anybody until it is enabled.
+ * Users, roles and permissions, following etcd's model. A user has roles, and a role has
+ * permissions on key ranges. `root` may do everything. No permission is checked until
+ * authentication is enabled.
  *
- * Conventions: ranges as in `requests.ts`. A password travels as its hash (`ports/passwords.ts`), never in clear. The
- * auth revision grows by one with each change of users, roles or permissions; the keyspace's revision does not.
+ * Conventions:
+ * - Ranges are written as in `requests.ts`.
+ * - Commands carry password hashes (`base/ports/passwords.ts`), never clear text.
+ * - Each change to users, roles or permissions increments the auth revision, but not the keyspace's
+ *   revision.
  */
 import type { Bytes } from "../base/bytes.ts";
 
-/** The user and the role that may do everything. */
+/** The name of the superuser and of its role. */
 export const ROOT = "root";
 
 export type Access = "read" | "write" | "readwrite";
@@ -20,11 +24,11 @@ export interface Permission extends KeyRange {
   readonly access: Access;
 }
 
-/** One change of who may do what. */
-export type AuthOrder =
+/** A command that changes the authentication state. */
+export type AuthCommand =
   | { readonly kind: "enable" }
   | { readonly kind: "disable" }
-  /** Without a password nobody can log in by one: such a user comes with a certificate. */
+  /** A user without a password can only authenticate with a client certificate. */
   | { readonly kind: "addUser"; readonly name: string; readonly password?: string | undefined }
   | { readonly kind: "deleteUser"; readonly name: string }
   | { readonly kind: "changePassword"; readonly name: string; readonly password: string }
@@ -32,12 +36,13 @@ export type AuthOrder =
   | { readonly kind: "revokeRole"; readonly name: string; readonly role: string }
   | { readonly kind: "addRole"; readonly name: string }
   | { readonly kind: "deleteRole"; readonly name: string }
-  /** Another access to a range that the role has takes the place of the old one. */
+  /** Replaces the role's existing permission on the same range, if there is one. */
   | { readonly kind: "grantPermission"; readonly name: string; readonly permission: Permission }
   | { readonly kind: "revokePermission"; readonly name: string; readonly range: KeyRange }
   /**
-   * A member gave the user a token, at that auth revision; the others know it by its SHA-256. Changes nobody's permissions,
-   * and is ordered by members only.
+   * Records that a member issued a token to the user at auth revision `revision`. Other members
+   * recognise the token by its SHA-256 digest. Only members send this command, and it changes no
+   * permissions.
    */
   | {
       readonly kind: "giveToken";
@@ -46,14 +51,17 @@ export type AuthOrder =
       readonly revision: number;
     };
 
-/** Who asks. Whoever says nothing is nobody, and nobody may do nothing once users are enabled. */
+/**
+ * The sender of a request. A sender without credentials is `nobody`, which has no permissions once
+ * authentication is enabled.
+ */
 export type Identity =
   | { readonly kind: "nobody" }
-  /** This process itself, or whoever has the data in hand. */
+  /** This process, or another process with direct access to the data directory. */
   | { readonly kind: "system" }
-  /** Credentials that are not good. */
+  /** The sender's credentials were rejected. */
   | { readonly kind: "refused"; readonly reason: "badToken" | "badPassword" | "changed" }
-  /** `revision`: the auth revision at which the credentials were found good. */
+  /** `revision` is the auth revision at which the credentials were verified. */
   | { readonly kind: "user"; readonly name: string; readonly revision: number };
 
 export const NOBODY: Identity = { kind: "nobody" };

@@ -1,45 +1,48 @@
 /**
- * The members of a cluster and what can be asked about them, as plain data: what the wires carry and the command line
- * shows. A member is known by a safe integer above zero, never used again.
+ * Cluster members and membership commands, as used by the wire protocols and the CLI. A member id
+ * is a positive safe integer and is never reused.
  */
 
-/** A member as clients may know it. */
-export interface MemberShown {
+/** The information about a member that clients can see. */
+export interface ClusterMember {
   readonly id: number;
-  /** Empty until it has been started. */
+  /** Empty until the member has started. */
   readonly name: string;
-  /** Where the other members reach it. */
+  /** The URLs that other members connect to. */
   readonly peerUrls: readonly string[];
-  /** Where clients reach it. */
+  /** The URLs that clients connect to. */
   readonly clientUrls: readonly string[];
-  /** It gets the log and counts for nothing. */
+  /** A learner receives the log, but does not vote or count towards a quorum. */
   readonly learner: boolean;
 }
 
-/** What can be asked of a cluster. */
-export type ClusterOrder =
-  /** The members, as of now. */
+/** A command that lists the members, changes them, or transfers leadership. */
+export type ClusterCommand =
+  /** Lists the current members. */
   | { readonly kind: "list" }
-  /** Takes a member in. It learns first; unless `learner`, it votes as soon as it has caught up. */
+  /**
+   * Adds a member as a learner. Unless `learner` is true, the member is promoted as soon as it has
+   * caught up.
+   */
   | {
       readonly kind: "add";
       readonly name: string;
       readonly peerUrls: readonly string[];
       readonly learner: boolean;
     }
-  /** A learner that has caught up votes from now on. */
+  /** Promotes a learner to a voter. The learner must have caught up. */
   | { readonly kind: "promote"; readonly id: number }
   | { readonly kind: "remove"; readonly id: number }
   | { readonly kind: "update"; readonly id: number; readonly peerUrls: readonly string[] }
-  /** Another voter is to lead. */
+  /** Transfers leadership to another voter. */
   | { readonly kind: "transfer"; readonly to: number };
 
-/** What an order came to. */
-export interface ClusterAnswer {
-  readonly members: readonly MemberShown[];
-  /** Who leads; 0 if it is not known. */
+/** The response to a `ClusterCommand`. */
+export interface ClusterResponse {
+  readonly members: readonly ClusterMember[];
+  /** The leader's id, or 0 if the leader is unknown. */
   readonly leader: number;
   readonly term: number;
-  /** Who was added; 0 if nobody. */
+  /** The id of the added member, or 0 if no member was added. */
   readonly added: number;
 }

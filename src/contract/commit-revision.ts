@@ -1,6 +1,7 @@
 /**
- * The stand-in for the revision that a transaction will have. It may be put into the result and nowhere else: not
- * compared, not added to, not stored; all of that throws, because the number is not known before the commit.
+ * A placeholder for the revision at which a transaction will commit. A procedure may only put it
+ * into its result. Comparing it, using it in arithmetic or storing it throws, because the revision
+ * is unknown before the commit.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { utf8 } from "../base/bytes.ts";
@@ -10,14 +11,14 @@ import type { CommitRevision } from "./procedure.ts";
 
 class Placeholder {
   [Symbol.toPrimitive](): never {
-    throw misuse("compared or calculated with");
+    throw misuseError("compared or used in arithmetic");
   }
   toJSON(): never {
-    throw misuse("stored");
+    throw misuseError("stored");
   }
 }
 
-function misuse(how: string): Error {
+function misuseError(how: string): Error {
   return fail("INVALID", {
     object: "tx.commitRevision",
     what: `was ${how} inside the transaction, where it is not known yet`,
@@ -25,21 +26,22 @@ function misuse(how: string): Error {
   });
 }
 
-/** The one placeholder. */
+/** The only instance of the placeholder. */
 export const COMMIT_REVISION: CommitRevision = new Placeholder() as unknown as CommitRevision;
 
 /**
- * `result` as JSON text with each placeholder replaced by `revision`. Throws INVALID for what JSON cannot carry
- * (functions, bigints, cycles), so that a backend in process answers as one behind a wire.
+ * Encodes `result` as JSON and replaces each placeholder with `revision`. Throws INVALID for values
+ * that JSON cannot represent (functions, bigints, cycles), so that an embedded backend behaves like
+ * a remote backend.
  */
-export function resultText(result: unknown, revision: number, name: string): Bytes {
+export function encodeResult(result: unknown, revision: number, name: string): Bytes {
   try {
     return utf8(write(result, revision, 0) ?? "");
   } catch (error) {
     if (!(error instanceof NotJson)) throw error;
     throw fail("INVALID", {
       object: `procedure ${name}`,
-      what: `returned ${error.message}, which JSON cannot carry`,
+      what: `returned ${error.message}, which JSON cannot represent`,
       remedy: "Return plain objects, arrays, strings, finite numbers, booleans and null.",
     });
   }
@@ -48,7 +50,7 @@ export function resultText(result: unknown, revision: number, name: string): Byt
 class NotJson extends Error {}
 const DEPTH_MAX = DATA_DEPTH_MAX + 56;
 
-/** JSON text; undefined for undefined. */
+/** Encodes `value` as JSON. Returns undefined if `value` is undefined. */
 function write(value: unknown, revision: number, depth: number): string | undefined {
   if ((value as unknown) === COMMIT_REVISION) return String(revision);
   if (depth > DEPTH_MAX) throw new NotJson("data nested too deeply or in a cycle");

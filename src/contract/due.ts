@@ -1,11 +1,15 @@
 /**
- * The due index: every deadline has an actor. A procedure that sets a deadline writes, in the same transaction, a
- * record `due/<time>/<object>` that names what to run; the leader, or a reactor in a client of a foreign backend, fires
- * each record once when keyspace time has passed it.
+ * The due index, which stores deadlines.
  *
- * Invariants: I1 a record is removed by the transaction that runs its procedure, so it runs exactly once however many
- * reactors see it. I2 records sort by time, so a reactor reads only the front. I3 a record names its namespace, so one
- * reactor serves all of them.
+ * To set a deadline, a procedure writes a record `due/<time>/<object>` in its own transaction. The
+ * record names the procedure to run. The leader fires the record once keyspace time has passed the
+ * deadline. On etcd and PostgreSQL, the clients' deadline pollers fire it instead.
+ *
+ * Invariants:
+ * - I1 One transaction deletes the record and runs its procedure. The procedure therefore runs
+ *   exactly once, even if several pollers see the record.
+ * - I2 Records sort by time, so a poller reads only the start of the index.
+ * - I3 Each record stores its namespace, so one poller serves all namespaces.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { text, utf8 } from "../base/bytes.ts";
@@ -15,31 +19,33 @@ import { procedure } from "./procedure.ts";
 
 export const DUE_PREFIX: Bytes = utf8("due/");
 export const DUE_END: Bytes = utf8("due0");
-/** The name of the procedure of `fireDue`. */
+/** The name of the procedure that `fireDue` returns. */
 export const FIRE_DUE = "ordering/due/fire@1";
 const TIME_DIGITS = 16;
 
-/** What a due record says. */
+/** The stored value of a due record. */
 export interface DueRecord {
   readonly layout: 1;
   readonly procedure: string;
   readonly args: unknown;
-  /** The namespace that the procedure's keys are under; its bytes, one per character. */
+  /** The namespace prefix for the procedure's keys, as a byte string. */
   readonly prefix: string;
 }
 
-/** The key of the record of `object` at `atMs` (ms since 1970; fractions are cut). */
+/**
+ * Returns the key of the due record for `object`. `atMs` is in ms since 1970 and is rounded down.
+ */
 export function dueKey(atMs: number, object: string): Bytes {
   const time = String(Math.max(0, Math.floor(atMs))).padStart(TIME_DIGITS, "0");
   return utf8(`due/${time}/${object}`);
 }
 
-/** When the record of `key` is due, ms since 1970. */
+/** Returns the deadline encoded in `key`, in ms since 1970. */
 export function dueTime(key: Bytes): number {
   return Number(key.slice(DUE_PREFIX.length, DUE_PREFIX.length + TIME_DIGITS));
 }
 
-/** Reads a record; a newer layout is refused. */
+/** Parses a due record. Throws LAYOUT if its layout is unknown. */
 export function parseDue(key: Bytes, value: Bytes): DueRecord {
   const read: unknown = JSON.parse(text(value));
   const record = (typeof read === "object" && read !== null ? read : {}) as Partial<DueRecord>;
@@ -54,12 +60,15 @@ export function parseDue(key: Bytes, value: Bytes): DueRecord {
 }
 
 export interface FireArgs {
-  /** The record's key, its bytes one per character. */
+  /** The record's key, as a byte string. */
   readonly key: string;
   readonly modRevision: number;
 }
 
-/** The procedure that is run for each due record: removes it and does what it says, in one transaction. */
+/**
+ * Returns the procedure that fires a due record. Firing deletes the record and runs its target
+ * procedure in one transaction.
+ */
 export function fireDue(
   procedures: ProcedureSet,
   within: (tx: Tx, prefix: Bytes) => Tx,
@@ -87,8 +96,11 @@ export function fireDue(
   );
 }
 
-/** `tx` with `prefix` before every key. Due records stay in one index and carry the prefix. */
-export function prefixed(tx: Tx, prefix: Bytes): Tx {
+/**
+ * Returns a view of `tx` that adds `prefix` to every key. Due records stay in the global index and
+ * store the prefix in their value.
+ */
+export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
   if (prefix === "") return tx;
   const strip = <K extends { readonly key: Bytes }>(kv: K): K => ({
     ...kv,
@@ -115,11 +127,11 @@ export function prefixed(tx: Tx, prefix: Bytes): Tx {
     },
     due: (atMs, object, target, args, below = "" as Bytes) =>
       tx.due(atMs, prefix + object, target, args, within(below)),
-    undue: (atMs, object) => tx.undue(atMs, prefix + object),
+    cancelDue: (atMs, object) => tx.cancelDue(atMs, prefix + object),
   };
 }
 
-/** The value of a due record. */
+/** Encodes the value of a due record. */
 export function dueValue<A>(target: ProcedureName<A>, args: A, prefix: Bytes): Bytes {
   const record: DueRecord = { layout: 1, procedure: target.name, args, prefix };
   return utf8(JSON.stringify(record));

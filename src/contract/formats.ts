@@ -1,16 +1,21 @@
 /**
- * Formats of what members write for each other and for later: entries, snapshots, data directories, messages.
+ * Format versions of log entries, snapshots, data directories and peer messages.
  *
- * Invariants: I1 a program reads the format before its newest as well, so that members of adjacent versions run together.
- * I2 what is written follows the format of the cluster, which is replicated state: it grows when every member can read the
- * next one, and never goes back. So no member is ever given what it cannot read.
+ * Invariants:
+ * - I1 Each release reads its newest format and the previous format, so members of adjacent
+ *   releases can run together.
+ * - I2 Members write the cluster's format, which is replicated state. It increases when all members
+ *   can read the next format, and never decreases. So a member never receives data that it cannot
+ *   read.
  *
- * 1: before there were clusters; not read any more. 2: terms, votes, members. 3: the format of the cluster itself, the ids
- * of removed members, the promise of a vote, the members' wall clocks,
- * the tokens that they gave, the base of fencing tokens.
+ * Versions:
+ * - Format 1 predates clusters and is no longer supported.
+ * - Format 2 adds terms, votes and members.
+ * - Format 3 adds the cluster's format, the ids of removed members, pending learner promotions, the
+ *   members' wall clocks, issued auth tokens and the fencing token base.
  */
 
-/** What a program reads and can write, both ends included. */
+/** The inclusive range of formats that a release can read and write. */
 export interface Formats {
   readonly oldest: number;
   readonly newest: number;
@@ -18,11 +23,14 @@ export interface Formats {
 
 export const FORMATS: Formats = { oldest: 2, newest: 3 };
 
-/** From which format on members tell their wall clocks to each other. */
-export const TELLS_CLOCKS = 3;
-/** From which format on members tell the tokens that they gave. */
-export const TELLS_TOKENS = 3;
-/** From which format on the state says which it is, who was removed, and who is to vote. */
-export const REMEMBERS_MEMBERS = 3;
-/** From which format on a new store has a base for its fencing tokens. */
-export const HAS_TOKEN_BASE = 3;
+/** The first format in which members exchange their wall clock times. */
+export const FORMAT_WITH_CLOCKS = 3;
+/** The first format in which members replicate the auth tokens that they issue. */
+export const FORMAT_WITH_AUTH_TOKENS = 3;
+/**
+ * The first format that stores the cluster's format, removed members and pending learner
+ * promotions.
+ */
+export const FORMAT_WITH_MEMBER_STATE = 3;
+/** The first format in which a new store has a fencing token base. */
+export const FORMAT_WITH_TOKEN_BASE = 3;

@@ -1,4 +1,7 @@
-/** What a backend declares it gives and what a primitive needs. Each list is ordered, weakest first. */
+/**
+ * The guarantee levels that backends provide and primitives require. Each list starts with the
+ * weakest level.
+ */
 
 export const CONSISTENCY = ["best-effort", "serializable", "linearizable"] as const;
 export const DURABILITY = ["process", "replica-async", "disk", "majority"] as const;
@@ -6,18 +9,20 @@ export const TIME = ["clients", "clients-bounded", "backend"] as const;
 export const FENCING = ["none", "monotonic"] as const;
 export const WATCH = ["polling", "resumable"] as const;
 
-/** The levels of one backend. */
+/** The guarantees that a backend provides. */
 export interface Guarantee {
   readonly consistency: "best-effort" | "serializable" | "linearizable";
-  /** What an acknowledged write survives: `process` is lost with the process. */
+  /**
+   * How durable an acknowledged write is. With `process`, the write is lost when the process exits.
+   */
   readonly durability: "process" | "replica-async" | "disk" | "majority";
-  /** Whose clock measures deadlines. */
+  /** The clock that measures deadlines. */
   readonly time: "clients" | "clients-bounded" | "backend";
   readonly fencing: "none" | "monotonic";
   readonly watch: "polling" | "resumable";
 }
 
-/** Least levels; absent: any. */
+/** Minimum guarantee levels. An omitted aspect accepts any level. */
 export type Requirement = Partial<Guarantee>;
 
 const ORDER = {
@@ -28,8 +33,11 @@ const ORDER = {
   watch: WATCH,
 } as const;
 
-/** The aspects in which `given` is weaker than `needed`. */
-export function shortfall(given: Guarantee, needed: Requirement): readonly (keyof Guarantee)[] {
+/** Returns the aspects in which `given` is weaker than `needed`. */
+export function unmetRequirements(
+  given: Guarantee,
+  needed: Requirement,
+): readonly (keyof Guarantee)[] {
   const aspects = Object.keys(ORDER) as (keyof Guarantee)[];
   return aspects.filter((aspect) => {
     const least = needed[aspect];

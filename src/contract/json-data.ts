@@ -1,13 +1,13 @@
 /**
- * Arguments and results of procedures as JSON text in UTF-8. They are written once, by whoever makes them, and travel and
- * are kept as text; every reader gets a copy of its own by reading it. "" stands for undefined.
+ * Encodes procedure arguments and results as UTF-8 JSON. A value is encoded once, and then sent and
+ * stored as text. Each reader parses its own copy. The empty string represents undefined.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { EMPTY, text, utf8 } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";
 
-/** The arguments of procedure `name` as text. Throws INVALID for what JSON cannot carry. */
-export function argsText(args: unknown, name: string): Bytes {
+/** Encodes the arguments of the procedure `name`. Throws INVALID if JSON cannot represent them. */
+export function encodeArgs(args: unknown, name: string): Bytes {
   try {
     return args === undefined ? EMPTY : utf8(JSON.stringify(args) ?? "");
   } catch (error) {
@@ -15,7 +15,7 @@ export function argsText(args: unknown, name: string): Bytes {
       "INVALID",
       {
         object: `procedure ${name}`,
-        what: `was given arguments that JSON cannot carry`,
+        what: "was given arguments that JSON cannot represent",
         remedy: "Pass plain objects, arrays, strings, finite numbers, booleans and null.",
       },
       error,
@@ -23,15 +23,15 @@ export function argsText(args: unknown, name: string): Bytes {
   }
 }
 
-/** A fresh copy of the data. Throws SyntaxError if the text is not JSON. */
-export function dataOf(json: Bytes): unknown {
+/** Parses encoded arguments or an encoded result. Throws SyntaxError if the text is not JSON. */
+export function decodeData(json: Bytes): unknown {
   return json === EMPTY ? undefined : JSON.parse(text(json));
 }
 
-/** How deeply a user's data may be nested. A result that carries it may be deeper by its own levels. */
+/** The maximum nesting depth of user data. A result that wraps user data may be deeper. */
 export const DATA_DEPTH_MAX = 200;
 
-/** A copy of a user's data as JSON carries it. Throws for data that could not be stored, or not be returned later. */
+/** Copies user data through JSON. Throws if the data cannot be encoded or is nested too deeply. */
 export function jsonCopy(value: unknown): unknown {
   if (value === undefined) return undefined;
   const copy: unknown = JSON.parse(JSON.stringify(value));

@@ -1,10 +1,14 @@
 /**
- * The Keyspace contract: what every backend gives and every primitive stands on. One method asks, one watches.
+ * The `Keyspace` interface, which every backend implements and every primitive uses. Each backend
+ * declares its levels in `guarantee`, and the conformance suite tests them.
  *
- * Guarantees (each backend declares its level in `guarantee`; the contract suite tests it):
- * I1 a resolved `call` has happened at the declared durability; I2 a rejected one says definite or indefinite;
- * I3 `watch` gives every change of its range from its start revision, in order, a revision never split unless
- * `fragment` is asked for, or ends with COMPACTED or SLOW_CONSUMER and the revision to resume from: never a gap.
+ * Invariants:
+ * - I1 When `call` resolves, the request has taken effect with the declared durability.
+ * - I2 When `call` rejects, the error is marked definite (no effect) or indefinite (unknown
+ *   effect).
+ * - I3 `watch` delivers every change in its range from the start revision, in order and without
+ *   gaps. If it cannot, it ends with COMPACTED or SLOW_CONSUMER and the revision to resume from. It
+ *   splits a revision across batches only if `fragment` is set.
  */
 import type { Bytes } from "../base/bytes.ts";
 import type { Failure, QuorateError } from "../base/errors.ts";
@@ -13,88 +17,110 @@ import type { Procedure } from "./procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "./requests.ts";
 import type { SqlSupport } from "./sql.ts";
 
-/** How long a backend may take for an answer unless the call says otherwise. */
+/** The default timeout of a request to the backend. */
 export const TIMEOUT_MS = 10_000;
 
-/** What every waiting call takes. */
+/** Options that every asynchronous call accepts. */
 export interface CallOptions {
-  /** Aborting before the request is sent is definite; after, the error is indefinite. */
+  /**
+   * Aborts the call. If a write has already been sent, the error is indefinite: the write may have
+   * happened.
+   */
   readonly signal?: AbortSignal | undefined;
-  /** How long the backend may take before the call fails with TIMEOUT; default 10 s. */
+  /** How long to wait for the backend before throwing TIMEOUT, in ms. Default: 10,000. */
   readonly timeoutMs?: number | undefined;
 }
 
 export interface WatchRequest {
   readonly key: Bytes;
   readonly end?: Bytes | undefined;
-  /** First revision wanted; absent or 0: from now on. A future one waits. */
+  /**
+   * The first revision to deliver, which may be in the future. If omitted or 0, the watch starts
+   * with the next change.
+   */
   readonly startRevision?: number | undefined;
-  /** Kinds of event left out. */
+  /** Omits events of this kind. */
   readonly without?: "put" | "delete" | undefined;
   readonly prevKv?: boolean | undefined;
   /**
-   * Also send empty batches, so that `revision` moves on while nothing in the range changes: within a minute of a change
-   * elsewhere; at etcd as often as etcd is configured to, every ten minutes by default.
+   * Also sends empty batches, so that `revision` advances while the range is unchanged. An empty
+   * batch arrives within a minute of a change outside the range. etcd uses its configured interval,
+   * ten minutes by default.
    */
   readonly progress?: boolean | undefined;
-  /** Allow one revision's events to come in several batches. */
+  /** Allows the events of one revision to be split across batches. */
   readonly fragment?: boolean | undefined;
 }
 
 export interface WatchEvent {
   readonly kind: "put" | "delete";
-  /** For a delete: key and modRevision, the rest empty. */
+  /** In a delete event, only `key` and `modRevision` are set. */
   readonly kv: KeyValue;
   readonly prevKv?: KeyValue | undefined;
 }
 export interface WatchBatch {
-  /** Everything up to this revision has been delivered, unless `partial`. */
+  /** All events up to this revision have been delivered, unless `partial` is true. */
   readonly revision: number;
   readonly events: readonly WatchEvent[];
-  /** More events of `revision` follow (only with `fragment`). */
+  /** True if more events of `revision` follow. This happens only with `fragment`. */
   readonly partial: boolean;
 }
 
-/** Whether a watch that ended so was passed by: what it had to tell is forgotten, while what is there now can be read. */
+/**
+ * Reports whether a watch failed because it fell too far behind. The caller can recover by reading
+ * the current state.
+ */
 export function hasMissedEvents({ code }: Failure): boolean {
   return code === "COMPACTED" || code === "SLOW_CONSUMER";
 }
 
-/** A stream of changes. Leaving the loop, or aborting the signal, ends it; an aborted loop simply ends. */
+/**
+ * A stream of changes. Leaving the loop or aborting the signal ends the stream without an error.
+ */
 export interface Watch extends AsyncIterable<WatchBatch> {
-  /** Resolves, with the revision at which it stands, once the backend has the watch. */
+  /** Resolves with the current revision once the backend has registered the watch. */
   readonly ready: Promise<number>;
 }
 
-/** A commitment layer as a backend gives it. */
+/** The revisioned key-value store that a backend provides. */
 export interface Keyspace {
   readonly guarantee: Guarantee;
-  /** The scheme and place, for messages: `memory:`, `quorate://127.0.0.1:2379`. */
+  /** The backend's URL for use in messages, such as `memory:` or `quorate://127.0.0.1:2379`. */
   readonly label: string;
   call<R extends Request>(request: R, options?: CallOptions): Promise<ResponseOf[R["kind"]]>;
   watch(request: WatchRequest, options?: CallOptions): Watch;
   /**
-   * Runs `procedure` atomically: at the backend where it knows the procedure, else in this process with optimistic
-   * commit. Errors: what the procedure throws; CONTENTION (definite) when the retry budget is used up.
+   * Runs `procedure` atomically. If the backend knows the procedure, it runs there. Otherwise it
+   * runs in this process and commits optimistically. Throws the procedure's errors, or CONTENTION
+   * (definite) after too many conflicts.
    */
   run<A, R>(procedure: Procedure<A, R>, args: A, options?: RunOptions): Promise<ProcedureResult<R>>;
-  /** It commits many calls of this process together by itself, so that callers need not collect their steps. */
-  readonly foldsCalls?: true | undefined;
+  /**
+   * True if the backend combines concurrent calls into one commit, so that callers need not batch
+   * them.
+   */
+  readonly batchesCalls?: true | undefined;
   /**
    * Returns the features of a backend that lives in the user's SQL database. Other backends omit this member. A lazy connection
    * opens its backend first, and resolves with undefined if that backend has no SQL.
    */
   sql?(): Promise<SqlSupport | undefined>;
-  /** Whether this wire is well; a first call of `listener` comes at once. Returns how to stop listening. */
+  /**
+   * Calls `listener` with the connection state, immediately and after each change. Returns a
+   * function that removes the listener.
+   */
   observe(listener: (state: WireState) => void): () => void;
-  /** Why the backend has not answered lately, if that is known: the cause of a timeout. */
-  trouble?(): QuorateError | undefined;
-  /** Ends watches with CLOSED, waits for calls in flight up to a bound. Idempotent. */
+  /**
+   * Returns the reason why the backend is not replying, if known. Timeout errors report it as their
+   * cause.
+   */
+  connectionError?(): QuorateError | undefined;
+  /** Ends all watches with CLOSED and waits a limited time for calls in flight. Idempotent. */
   close(): Promise<void>;
 }
 
 export interface RunOptions extends CallOptions {
-  /** Put before every key that the procedure names. */
+  /** A prefix for every key that the procedure uses. */
   readonly prefix?: Bytes | undefined;
 }
 export interface ProcedureResult<R> {
@@ -102,5 +128,8 @@ export interface ProcedureResult<R> {
   readonly revision: number;
 }
 
-/** `suspended`: trying to reach the backend; nothing is lost yet. */
+/**
+ * The state of the connection to the backend. `suspended` means that the client is trying to
+ * connect and nothing has been lost yet.
+ */
 export type WireState = "connected" | "suspended" | "closed";

@@ -1,6 +1,6 @@
 /**
- * The commitment layer as a primitive sees it: the keyspace, the session that holds things in it, and the process's
- * own time and randomness. `Quorate` carries one; every mechanism's function takes anything that carries one.
+ * The commitment layer, which gives primitives a keyspace, a session, a clock and a source of
+ * randomness. A primitive can be created on any object that has such a layer, such as `Quorate`.
  */
 import type { Bytes } from "../base/bytes.ts";
 import type { Clock } from "../base/ports/clock.ts";
@@ -9,7 +9,7 @@ import type { Entropy } from "../base/ports/entropy.ts";
 import type { Guarantee } from "./guarantee.ts";
 import type { Keyspace } from "./keyspace.ts";
 
-/** Who a process says it is; shown to whoever waits for it. */
+/** Identifies a process. Waiters see the identity of the holder. */
 export interface Identity {
   readonly service: string;
   readonly host: string;
@@ -17,20 +17,32 @@ export interface Identity {
 }
 
 /**
- * The lease holder of a connection: one heartbeat for everything held through it. It measures its own assumptions and
- * aborts before the backend can expire it.
+ * A connection's lease. One heartbeat keeps all of the connection's holds alive. The session tracks
+ * the remaining time locally and aborts before the backend can expire the lease.
  */
 export interface Session {
   readonly lease: bigint;
   readonly ttlMs: number;
-  /** Aborts, with a `QuorateError` (LOST, EXPIRED, SHUTDOWN) as reason, when what is held must no longer be relied on. */
+  /**
+   * Aborts when the session's holds can no longer be relied on. The reason is a `QuorateError` with
+   * code LOST, EXPIRED or SHUTDOWN.
+   */
   readonly signal: AbortSignal;
-  /** Milliseconds in which the lease is certainly still held; 0 after loss. */
+  /**
+   * Returns how much longer the lease is certain to last, in ms. Returns 0 once the session has
+   * ended.
+   */
   remainingMs(): number;
-  /** A number not used before in this session: distinguishes two holds of one object. */
+  /**
+   * Returns a number that is unique within this session. It distinguishes two holds on the same
+   * object.
+   */
   nextHold(): number;
-  /** The backend has said that it no longer has the lease: ends the session with EXPIRED, unless it has ended. */
-  gone(): void;
+  /**
+   * Ends the session with EXPIRED, unless it has already ended. Call this when the backend reports
+   * that the lease does not exist.
+   */
+  markExpired(): void;
 }
 
 export interface CommitmentLayer {
@@ -39,31 +51,41 @@ export interface CommitmentLayer {
   readonly entropy: Entropy;
   readonly sha256: Sha256;
   readonly identity: Identity;
-  /** A consistency that was accepted by name for primitives that need more. */
+  /**
+   * A consistency level that the user has explicitly accepted, even for primitives that require
+   * more.
+   */
   readonly accept?: Guarantee["consistency"] | undefined;
-  /** Told of failures that no caller sees. */
+  /** Receives errors from background work. */
   readonly logger?: { warn(message: string): void } | undefined;
-  /** Before every key: the namespace; empty by default. */
+  /** The namespace prefix of every key. Empty by default. */
   readonly prefix: Bytes;
   /**
-   * The connection's session, opened at first use; a lost one is replaced by a new one at the next call. Aborting, or
-   * the end of `timeoutMs`, ends this wait for it (ABORTED, TIMEOUT, definite), not the attempt, which others share.
+   * Returns the connection's session. Opens a new session on first use and after a loss. Throws
+   * ABORTED or TIMEOUT (both definite) if `signal` aborts or `timeoutMs` elapses. The session then
+   * continues to open, because other calls may be waiting for it.
    */
   session(signal?: AbortSignal | undefined, timeoutMs?: number | undefined): Promise<Session>;
   /** Aborts when the connection is closed. */
   readonly closing: AbortSignal;
-  /** Counts work in progress, which keeps the process alive; call the returned function when it is done. */
-  busy(): () => void;
-  /** Counts a callback that runs with what is held: closing the connection waits for the returned function, within a limit. */
-  working(): () => void;
-  /** An `AbortSignal` that follows all of `signals`, and how to stop following. */
-  follow(signals: readonly (AbortSignal | undefined)[]): {
+  /** Keeps the process alive until the returned function is called. */
+  keepProcessAlive(): () => void;
+  /**
+   * Registers a running user callback. Call the returned function when the callback ends. Closing
+   * the connection waits a limited time for registered callbacks.
+   */
+  trackCallback(): () => void;
+  /** Returns a signal that aborts when any of `signals` aborts. `stop` removes the listeners. */
+  anySignal(signals: readonly (AbortSignal | undefined)[]): {
     readonly signal: AbortSignal;
     readonly stop: () => void;
   };
 }
 
-/** Anything that carries a commitment layer: `q`, or a library's own wrapper. */
+/**
+ * An object that has a commitment layer, such as a `Quorate` connection or a library's wrapper
+ * around it.
+ */
 export interface OnCommitment {
   readonly commitment: CommitmentLayer;
 }

@@ -1,20 +1,22 @@
 /**
- * One call that waits: ends with its answer, an abort or a timeout, whichever is first, exactly once.
+ * Waits for the reply to a request. The call settles exactly once: on the reply, an abort or a
+ * timeout.
  *
- * Rule: an abort or timeout before the request was sent is definite, after it indefinite for what changes something.
+ * An abort or timeout is indefinite if the request changes state and has been sent. Otherwise it is
+ * definite.
  */
 import { fail } from "../base/errors.ts";
 import { QuorateError } from "../base/errors.ts";
-import { wrongCallOption } from "./call-options.ts";
+import { findInvalidCallOption } from "./call-options.ts";
 import type { CallOptions } from "./keyspace.ts";
 import { TIMEOUT_MS } from "./keyspace.ts";
 import type { Reply, Request, ResponseOf } from "./requests.ts";
 import type { Clock } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 
-/** What may still be known when a call is given up. */
+/** The progress of a call, which decides whether an abort or timeout is definite. */
 export interface CallState {
-  /** The request may have reached the backend. */
+  /** True if the request may have reached the backend. */
   sent: boolean;
 }
 
@@ -27,34 +29,35 @@ const READS: ReadonlySet<Request["kind"]> = new Set([
   "authShow",
 ]);
 
-/** Whether giving up on a sent request leaves open what happened. */
+/** Reports whether `request` may change the backend's state. */
 export function changesState(request: Request): boolean {
   if (request.kind !== "txn") return !READS.has(request.kind);
   return [...request.success, ...request.failure].some(changesState);
 }
 
 /**
- * Starts `send` and waits for its answer within the bounds of `options`. `givenUp` is called when nobody waits for it any
- * more, and returns what has kept the backend from answering, if that is known: the cause of a TIMEOUT.
+ * Calls `send` and waits for the reply, subject to the signal and timeout in `options`. After an
+ * abort or timeout, it calls `onAbandon`. If `onAbandon` returns an error, that error becomes the
+ * cause of the TIMEOUT.
  */
-export function pending<R extends Request>(
+export function awaitReply<R extends Request>(
   clock: Clock,
   label: string,
   request: R,
   options: CallOptions | undefined,
   send: (state: CallState, done: (reply: Reply) => void) => void,
-  givenUp: () => QuorateError | undefined = () => undefined,
+  onAbandon: () => QuorateError | undefined = () => undefined,
 ): Promise<ResponseOf[R["kind"]]> {
-  const wrong = wrongCallOption(options);
-  if (wrong !== undefined)
-    return Promise.reject(fail("INVALID", { object: `${request.kind} at ${label}`, ...wrong }));
+  const problem = findInvalidCallOption(options);
+  if (problem !== undefined)
+    return Promise.reject(fail("INVALID", { object: `${request.kind} at ${label}`, ...problem }));
   const { signal, timeoutMs = TIMEOUT_MS } = options ?? {};
   return new Promise((resolve, reject) => {
     const state: CallState = { sent: false };
-    let over = false;
+    let isSettled = false;
     const end = (): boolean => {
-      if (over) return false;
-      over = true;
+      if (isSettled) return false;
+      isSettled = true;
       cancelTimer();
       stopWaiting();
       return true;
@@ -73,12 +76,12 @@ export function pending<R extends Request>(
           signal?.reason,
         ),
       );
-      givenUp();
+      onAbandon();
     };
-    const late = (): void => {
+    const onTimeout = (): void => {
       if (!end()) return;
-      const trouble = givenUp();
-      const what = `had no answer within ${timeoutMs} ms${because(trouble)}`;
+      const cause = onAbandon();
+      const what = `got no reply within ${timeoutMs} ms${causeSuffix(cause)}`;
       const remedy =
         outcome() === "definite"
           ? "Nothing happened; try again."
@@ -87,11 +90,11 @@ export function pending<R extends Request>(
         fail(
           "TIMEOUT",
           { object: `${request.kind} at ${label}`, what, remedy, outcome: outcome() },
-          trouble,
+          cause,
         ),
       );
     };
-    const cancelTimer = timeoutMs === Infinity ? (): void => {} : clock.after(timeoutMs, late);
+    const cancelTimer = timeoutMs === Infinity ? (): void => {} : clock.after(timeoutMs, onTimeout);
     const stopWaiting = onAbort(signal, abort);
     if (signal?.aborted === true) return abort();
     send(state, (reply) => {
@@ -102,14 +105,16 @@ export function pending<R extends Request>(
   });
 }
 
-/** How a message goes on that names the cause of a timeout. */
-export function because(cause: unknown): string {
+/**
+ * Formats `cause` as a suffix for a timeout message. Returns "" unless `cause` is a `QuorateError`.
+ */
+export function causeSuffix(cause: unknown): string {
   return QuorateError.is(cause) ? `; ${cause.object} ${cause.failure.what}` : "";
 }
 
-/** Connecting to `label` was given up. */
-export function abandoned(label: string, reason: unknown): QuorateError {
+/** Returns the error for an aborted attempt to connect to `label`. */
+export function connectAbortedError(label: string, reason: unknown): QuorateError {
   const what = "connecting was aborted";
-  const remedy = "Nothing was begun.";
+  const remedy = "Nothing happened.";
   return fail("ABORTED", { object: label, what, remedy, outcome: "definite" }, reason);
 }

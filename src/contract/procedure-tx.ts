@@ -1,9 +1,13 @@
 /**
- * The transaction that a procedure sees, over any pinned source of reads: the head of a native backend, or a client's
- * read cache of a foreign one.
+ * Implements the transaction that a procedure runs in. It reads from a source at a fixed revision:
+ * either the store's latest state, or a client's read cache.
  *
- * Invariants: I1 all reads are of one revision plus the procedure's own writes. I2 at most 96 reads and 96 writes, 1,024 for a batch.
- * I3 after a suspension the transaction is poisoned: every further use suspends again, and its owner discards it.
+ * Invariants:
+ * - I1 All reads see one revision plus the procedure's own writes.
+ * - I2 A procedure makes at most 96 reads and 96 writes. For a batch procedure, both limits are
+ *   1,024.
+ * - I3 A `Suspension` poisons the transaction. Every later read or write throws again, and the
+ *   evaluator discards the transaction.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";
@@ -13,18 +17,24 @@ import type { CommitRevision, Procedure, ProcedureName, Tx, TxRangeOptions } fro
 import { BATCH_KEYS_MAX, PROCEDURE_KEYS_MAX } from "./procedure.ts";
 import type { KeyValue } from "./requests.ts";
 import { Suspension } from "./suspension.ts";
-import { plain } from "./range.ts";
+import { toKeyValue } from "./range.ts";
 
-/** Reads of one pinned revision. Each may throw `Suspension` if the answer is not at hand. */
+/**
+ * Reads keys at a fixed revision. Each method may throw `Suspension` if the data must be fetched
+ * first.
+ */
 export interface ReadSource {
-  /** Of the store. */
+  /** The store's fencing token base. */
   readonly tokenBase: number;
   get(key: Bytes): KeyValue | undefined;
   range(key: Bytes, end: Bytes, options: TxRangeOptions): readonly KeyValue[];
   byAge(key: Bytes, end: Bytes, limit: number | undefined): readonly KeyValue[];
 }
 
-/** What a procedure wrote: the last word on each key, in first-write order. */
+/**
+ * A write by a procedure. The transaction keeps the last write to each key, in the order in which
+ * the keys were first written.
+ */
 export type Write =
   | { readonly kind: "put"; readonly key: Bytes; readonly value: Bytes; readonly lease: bigint }
   | { readonly kind: "delete"; readonly key: Bytes };
@@ -56,7 +66,7 @@ export class ProcedureTx implements Tx {
   get writes(): readonly Write[] {
     return [...this.#writes.values()];
   }
-  /** Keys of deadlines that it set or took back, rather than wrote as keys. */
+  /** The keys that were written through `due` or `cancelDue`, as opposed to `put` or `delete`. */
   get deadlines(): ReadonlySet<Bytes> {
     return this.#deadlines;
   }
@@ -71,16 +81,16 @@ export class ProcedureTx implements Tx {
   get(key: Bytes): KeyValue | undefined {
     const own = this.#writes.get(key);
     if (own?.kind === "delete") return undefined;
-    const below = this.#read(() => this.#source.get(key));
-    if (own !== undefined) return written(own, below);
-    return below === undefined ? undefined : plain(below);
+    const stored = this.#read(() => this.#source.get(key));
+    if (own !== undefined) return applyPut(own, stored);
+    return stored === undefined ? undefined : toKeyValue(stored);
   }
 
   range(key: Bytes, end: Bytes, options: TxRangeOptions = {}): readonly KeyValue[] {
-    const own = this.#ownWithin(key, end);
+    const own = this.#writesInRange(key, end);
     const limit = options.limit === undefined ? undefined : options.limit + own.length;
-    const below = this.#read(() => this.#source.range(key, end, { ...options, limit }));
-    const merged = this.#merge(below, own);
+    const stored = this.#read(() => this.#source.range(key, end, { ...options, limit }));
+    const merged = this.#merge(stored, own);
     merged.sort((a, b) => (a.key < b.key ? -1 : 1));
     if (options.reverse === true) merged.reverse();
     return options.limit === undefined ? merged : merged.slice(0, options.limit);
@@ -91,11 +101,12 @@ export class ProcedureTx implements Tx {
     end: Bytes,
     options: { readonly limit?: number | undefined } = {},
   ): readonly KeyValue[] {
-    const own = this.#ownWithin(key, end);
+    const own = this.#writesInRange(key, end);
     const limit = options.limit === undefined ? undefined : options.limit + own.length;
-    const below = this.#read(() => this.#source.byAge(key, end, limit));
-    const merged = this.#merge(below, own);
-    // A stable sort keeps the order of equal ages: the order in which this transaction wrote them.
+    const stored = this.#read(() => this.#source.byAge(key, end, limit));
+    const merged = this.#merge(stored, own);
+    // The sort is stable, so keys created by this transaction stay in the order in which it wrote
+    // them.
     merged.sort((a, b) => ageOf(a) - ageOf(b));
     return options.limit === undefined ? merged : merged.slice(0, options.limit);
   }
@@ -115,13 +126,14 @@ export class ProcedureTx implements Tx {
     args: A,
     prefix: Bytes = "" as Bytes,
   ): void {
-    // A key has whole milliseconds. The procedure must not run early, and what is due now need not wait.
+    // Keys store whole milliseconds. Round a future deadline up so that it never fires early. Round
+    // any other deadline down so that it fires at once.
     const key = dueKey(atMs > this.now ? Math.ceil(atMs) : atMs, object);
     this.put(key, dueValue(procedure, args, prefix));
     this.#deadlines.add(key);
   }
 
-  undue(atMs: number, object: string): void {
+  cancelDue(atMs: number, object: string): void {
     for (const key of [dueKey(atMs, object), dueKey(Math.ceil(atMs), object)]) {
       this.delete(key);
       this.#deadlines.add(key);
@@ -139,12 +151,12 @@ export class ProcedureTx implements Tx {
       });
     }
     this.#writes.set(write.key, write);
-    if (this.#writes.size > this.#keysMax) this.#tooMany("writes");
+    if (this.#writes.size > this.#keysMax) this.#throwTooMany("writes");
   }
 
   #read<T>(read: () => T): T {
     if (this.#poisoned) throw new Suspension();
-    if (++this.#reads > this.#keysMax) this.#tooMany("reads");
+    if (++this.#reads > this.#keysMax) this.#throwTooMany("reads");
     try {
       return read();
     } catch (error) {
@@ -153,11 +165,11 @@ export class ProcedureTx implements Tx {
     }
   }
 
-  #tooMany(what: string): never {
+  #throwTooMany(what: string): never {
     throw fail("TOO_MANY_OPERATIONS", {
       object: this.#object(),
       what: `needs more than ${this.#keysMax} ${what}`,
-      remedy: "Page the work over several transactions.",
+      remedy: "Split the work into several transactions.",
     });
   }
 
@@ -165,23 +177,26 @@ export class ProcedureTx implements Tx {
     return `procedure ${this.#name}`;
   }
 
-  #ownWithin(key: Bytes, end: Bytes): readonly Write[] {
+  #writesInRange(key: Bytes, end: Bytes): readonly Write[] {
     return [...this.#writes.values()].filter((write) => write.key >= key && write.key < end);
   }
 
-  #merge(below: readonly KeyValue[], own: readonly Write[]): KeyValue[] {
-    if (own.length === 0) return below.map(plain);
-    const byKey = new Map(below.map((kv) => [kv.key, plain(kv)]));
+  #merge(stored: readonly KeyValue[], own: readonly Write[]): KeyValue[] {
+    if (own.length === 0) return stored.map(toKeyValue);
+    const byKey = new Map(stored.map((kv) => [kv.key, toKeyValue(kv)]));
     for (const write of own) {
       if (write.kind === "delete") byKey.delete(write.key);
-      else byKey.set(write.key, written(write, byKey.get(write.key)));
+      else byKey.set(write.key, applyPut(write, byKey.get(write.key)));
     }
     return [...byKey.values()];
   }
 }
 
-/** A key as this transaction leaves it. Revision 0 stands for the commit's, which is not known yet. */
-function written(write: Write & { readonly kind: "put" }, before: KeyValue | undefined): KeyValue {
+/**
+ * Returns the key's state after `write`. Revision 0 stands for the commit revision, which is not
+ * known yet.
+ */
+function applyPut(write: Write & { readonly kind: "put" }, before: KeyValue | undefined): KeyValue {
   return {
     key: write.key,
     value: write.value,

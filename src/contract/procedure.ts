@@ -1,37 +1,47 @@
 /**
- * Procedures: synchronous, deterministic functions of a transaction. The same function runs once at the leader of a
- * native backend, or in the client with optimistic commit on a foreign one.
+ * A procedure is a synchronous, deterministic function that runs in a transaction. On Quorate's own
+ * store, it runs once on the leader. On etcd and PostgreSQL, it runs in the client and commits
+ * optimistically.
  *
- * Rules (enforced by strict mode on the embedded backend): R1 no await, clock, randomness or state of its own; R2
- * arguments and results are JSON data; R3 at most 96 reads and 96 writes, 1,024 for a batch; R4 `tx.commitRevision` may only be put into
- * the result; R5 after a suspension whatever the function does is discarded.
+ * Rules, which the embedded backend enforces in strict mode:
+ * - R1 A procedure does not use `await`, a clock, randomness or state outside the transaction.
+ * - R2 Its arguments and result are JSON data.
+ * - R3 It makes at most 96 reads and 96 writes. For a batch procedure, both limits are 1,024.
+ * - R4 It uses `tx.commitRevision` only in its result.
+ * - R5 Anything it does after a `Suspension` is discarded.
  */
 import type { Bytes } from "../base/bytes.ts";
 import type { KeyValue } from "./requests.ts";
 
-/** How many keys a procedure may read, and how many it may write. */
+/** The maximum number of reads in a procedure, and also the maximum number of writes. */
 export const PROCEDURE_KEYS_MAX = 96;
-/** The same for a batch procedure, which carries the calls of a whole process. */
+/** The read and write limit of a batch procedure, which combines many calls of one process. */
 export const BATCH_KEYS_MAX = 1_024;
 
-/** The revision that this transaction will have: a stand-in, filled in after commit. Cannot be compared or stored. */
+/**
+ * A placeholder for the transaction's revision, filled in after the commit. It cannot be compared
+ * or stored.
+ */
 export type CommitRevision = number & { readonly __commitRevision: true };
 
 export interface TxRangeOptions {
-  /** At most this many keys; default all, within the limits of a transaction. */
+  /** The maximum number of keys to return. By default, only the transaction's limits apply. */
   readonly limit?: number | undefined;
-  /** Highest key first. */
+  /** Returns the keys in descending order. */
   readonly reverse?: boolean | undefined;
 }
 
-/** What a procedure sees. Every read is of one pinned revision plus the procedure's own writes. */
+/**
+ * The transaction that a procedure runs in. Reads see one fixed revision plus the procedure's own
+ * writes.
+ */
 export interface Tx {
   get(key: Bytes): KeyValue | undefined;
-  /** Keys in [key, end), in key order. */
+  /** Returns the keys in [key, end), sorted by key. */
   range(key: Bytes, end: Bytes, options?: TxRangeOptions): readonly KeyValue[];
   /**
-   * Keys in [key, end) by create revision, oldest first: how a queue of contenders is read. A key written by this
-   * very transaction comes last.
+   * Returns the keys in [key, end), sorted by create revision with the oldest first. Keys created
+   * by this transaction come last. Locks use this order for their wait queue.
    */
   byAge(
     key: Bytes,
@@ -40,38 +50,59 @@ export interface Tx {
   ): readonly KeyValue[];
   put(key: Bytes, value: Bytes, options?: { readonly lease?: bigint | undefined }): void;
   delete(key: Bytes): void;
-  /** Keyspace time in ms since 1970: never decreases, never jumps ahead of the members' clocks. */
+  /**
+   * Keyspace time, in ms since 1970. It never decreases and never jumps ahead of the members'
+   * clocks.
+   */
   readonly now: number;
   readonly commitRevision: CommitRevision;
-  /** What a fencing token is above its revision; 0 if the store keeps no such number. */
+  /**
+   * The offset that is added to a revision to form a fencing token. It is 0 if the store has no
+   * token base.
+   */
   readonly tokenBase: number;
-  /** Runs `procedure` with `args` at `atMs` or soon after, exactly once, though nobody is connected. */
+  /**
+   * Schedules `procedure` to run exactly once with `args`, at `atMs` or soon after. The caller need
+   * not stay connected.
+   */
   due<A>(
     atMs: number,
     object: string,
     procedure: ProcedureName<A>,
     args: A,
-    /** Of the procedure's keys; default none. The record itself lies in the one index. */
+    /**
+     * An optional prefix for the procedure's keys. The due record itself is always stored in the
+     * global index.
+     */
     prefix?: Bytes,
   ): void;
-  /** Takes back a `due` of the same instant and object. */
-  undue(atMs: number, object: string): void;
+  /** Cancels the deadline that `due` set for the same time and object. */
+  cancelDue(atMs: number, object: string): void;
 }
 
-/** A named procedure. Equal names mean equal behaviour: a change gets a new version. */
+/** A named procedure. Any change in its behaviour requires a new version in its name. */
 export interface Procedure<A, R> {
-  /** `mechanism/thing/verb@version`. */
+  /** The name has the form `mechanism/primitive/verb@version`. */
   readonly name: string;
   run(tx: Tx, args: A): R;
-  /** Calls with an equal answer contend for the same keys; a foreign backend commits those together. */
+  /**
+   * Returns the same string for calls that contend for the same keys. Backends with optimistic
+   * commit combine those calls into one commit.
+   */
   contention(args: A): string;
-  /** Its arguments are the steps of many callers: it may read and write more keys. */
+  /**
+   * True if the arguments are the steps of many callers. A batch procedure may read and write more
+   * keys.
+   */
   readonly isBatch?: true | undefined;
-  /** It uses neither revisions nor ages of keys. So it can share a commit with a call that creates a key which it reads. */
+  /**
+   * True if the procedure does not depend on the revisions or ages of keys. It can then read keys
+   * that another call creates in the same commit.
+   */
   readonly ignoresRevisions?: true | undefined;
 }
 
-/** What a due record needs of its procedure. */
+/** Identifies the procedure that a due record runs. */
 export type ProcedureName<A> = Omit<Procedure<A, unknown>, "run">;
 
 /** Declares a procedure. */
@@ -83,12 +114,12 @@ export function procedure<A, R>(
   return { name, run, contention };
 }
 
-/** The procedures that a server or an embedded backend is built with, by name. */
+/** The procedures registered with a server or an embedded backend, by name. */
 export type ProcedureSet = ReadonlyMap<string, Procedure<never, unknown>>;
 
-/** Collects procedures; a name given twice is a bug. */
+/** Indexes procedures by name. Throws if two have the same name. */
 export function procedureSet(procedures: readonly Procedure<never, unknown>[]): ProcedureSet {
   const set = new Map(procedures.map((each) => [each.name, each]));
-  if (set.size !== procedures.length) throw new Error("two procedures have one name");
+  if (set.size !== procedures.length) throw new Error("two procedures have the same name");
   return set;
 }

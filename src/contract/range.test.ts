@@ -1,4 +1,4 @@
-/** What a range costs: the work of its steps, whatever lies beside what it reads. */
+/** Tests how deleted keys affect the number of steps in a range read. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../base/bytes.ts";
@@ -13,8 +13,8 @@ function commit(base: Base, changes: readonly Change[]): void {
   base.apply({ index: base.appliedIndex + 1, term: 1, time: base.time + 1, transactions }, 0);
 }
 
-/** One key that lives between two fields of deleted ones. */
-function graveyard(): Base {
+/** Returns a store with one live key in the middle of many deleted keys. */
+function storeWithDeletedKeys(): Base {
   const base = new Base();
   const keys = Array.from({ length: DELETED }, (_, at) => `k/${at}` as Bytes);
   const value = "" as Bytes;
@@ -30,8 +30,8 @@ function graveyard(): Base {
   return base;
 }
 
-/** How many steps the range takes, and what it answers. */
-function steps(base: Base, request: RangeRequest): readonly [number, RangeResponse] {
+/** Runs a range request. Returns the number of steps and the response. */
+function runRange(base: Base, request: RangeRequest): readonly [number, RangeResponse] {
   const work = base.range(request);
   assert.ok(!("code" in work));
   for (let count = 1; ; count++) {
@@ -42,18 +42,18 @@ function steps(base: Base, request: RangeRequest): readonly [number, RangeRespon
 
 const all = { kind: "range", key: "k/" as Bytes, end: "k0" as Bytes } as const;
 
-test("[BASE-9] reading the present does not walk over deleted keys (10,000 of them)", () => {
-  const [count, answer] = steps(graveyard(), all);
+test("[BASE-9] a range at the current revision does not scan deleted keys", () => {
+  const [count, response] = runRange(storeWithDeletedKeys(), all);
   assert.deepEqual(
-    answer.kvs.map(({ key }) => key),
+    response.kvs.map(({ key }) => key),
     ["k/5"],
   );
   assert.equal(count, 1);
 });
 
-test("[BASE-9] a range in the past pauses though it finds nothing (10,000 deleted keys)", () => {
-  const base = graveyard();
-  const [count, answer] = steps(base, { ...all, revision: base.revision - 1 });
-  assert.equal(answer.count, 0);
+test("[BASE-9] a range at a past revision yields regularly while it scans deleted keys", () => {
+  const base = storeWithDeletedKeys();
+  const [count, response] = runRange(base, { ...all, revision: base.revision - 1 });
+  assert.equal(response.count, 0);
   assert.ok(count >= DELETED / 1_024, `${count} steps`);
 });

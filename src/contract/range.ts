@@ -1,9 +1,12 @@
 /**
- * Ranges with every option of etcd's Range, over any source of versions.
+ * Evaluates range requests with all options of etcd's Range.
  *
- * Rules (etcd v3): without a sort, keys ascend; `limit` then stops the scan and `count` goes on counting; with a sort
- * or a filter everything is fetched, filtered, sorted, then cut. `count` ignores limit and filters. A sort by another
- * target than the key without an order ascends.
+ * The rules follow etcd v3:
+ * - Without a sort, keys are returned in ascending order, and only the first `limit` matches are
+ *   collected.
+ * - With a sort, all keys are fetched, filtered and sorted before `limit` applies.
+ * - `count` ignores the limit and the filters.
+ * - A sort without an order is ascending.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { EMPTY } from "../base/bytes.ts";
@@ -14,14 +17,17 @@ import { sortWork } from "../base/incremental-sort.ts";
 import type { KeyValue, RangeRequest, RangeResponse } from "./requests.ts";
 import { OPEN_END } from "./requests.ts";
 
-/** Results put into shape between two yields. */
-const SHAPED_PER_STEP = 1_024;
+/** The number of results to convert between two yields. */
+const RESULTS_PER_STEP = 1_024;
 
-/** Where a range reads: one pinned revision. */
+/** The data that a range request reads, at a fixed revision. */
 export interface RangeSource {
   get(key: Bytes): KeyValue | undefined;
   scan(from: Bytes, end: Bytes | undefined, visit: (kv: KeyValue) => boolean): boolean;
-  /** As `get` and as a whole `scan`, in steps; absent where reads are small or cannot wait. */
+  /**
+   * `find` and `walk` are incremental versions of `get` and `scan`. A source omits them if its
+   * reads are small or must not yield.
+   */
   find?(key: Bytes): Generator<undefined, KeyValue | undefined>;
   walk?(
     from: Bytes,
@@ -30,13 +36,16 @@ export interface RangeSource {
   ): Generator<undefined, undefined>;
 }
 
-/** The exclusive upper bound that a scan takes for etcd's `end`; undefined: no bound. */
+/**
+ * Converts etcd's `end` to the exclusive upper bound of a scan. Returns undefined for an open
+ * range.
+ */
 export function scanEnd(end: Bytes): Bytes | undefined {
   return end === OPEN_END ? undefined : end;
 }
 
-/** The reason why `revision` cannot be read, if there is one. */
-export function unreadable(
+/** Returns an error if `revision` is in the future or has been compacted. */
+export function checkRevision(
   key: Bytes,
   revision: number | undefined,
   now: { readonly revision: number; readonly compactRevision: number },
@@ -45,8 +54,8 @@ export function unreadable(
   if (revision > now.revision) {
     return failure("FUTURE_REVISION", {
       object: `key ${printable(key)}`,
-      what: `was asked for at revision ${revision}, the newest is ${now.revision}`,
-      remedy: "Ask for a revision that an answer has named.",
+      what: `was requested at revision ${revision}, the newest is ${now.revision}`,
+      remedy: "Use a revision from an earlier response.",
       details: { revision: now.revision },
     });
   }
@@ -54,12 +63,12 @@ export function unreadable(
   return failure("COMPACTED", {
     object: `key ${printable(key)}`,
     what: `revision ${revision} has been compacted, the oldest is ${now.compactRevision}`,
-    remedy: "Read the present state and go on from its revision.",
+    remedy: "Read the current state and continue from its revision.",
     details: { compactRevision: now.compactRevision },
   });
 }
 
-/** Answers `request` from `source`; `revision` is the store's present one. */
+/** Evaluates `request` against `source` in steps. `revision` is the store's current revision. */
 export function* rangeWork(
   source: RangeSource,
   request: RangeRequest,
@@ -68,7 +77,7 @@ export function* rangeWork(
   if (request.end === undefined) {
     const kv =
       source.find === undefined ? source.get(request.key) : yield* source.find(request.key);
-    return single(kv, request, revision);
+    return singleKeyResponse(kv, request, revision);
   }
   const wanted = filterOf(request);
   const sorted =
@@ -83,39 +92,43 @@ export function* rangeWork(
     count++;
     if (request.countOnly === true || !wanted(kv)) return 0;
     matching++;
-    if (found.length < stopAt) found.push(sorted ? kv : shape(kv, request));
+    if (found.length < stopAt) found.push(sorted ? kv : toResult(kv, request));
     return 0;
   };
   const end = scanEnd(request.end);
   if (source.walk === undefined) source.scan(request.key, end, (kv) => visit(kv) === 0);
   else yield* source.walk(request.key, end, visit);
-  const kvs = sorted ? yield* arranged(found, request, limit) : found;
+  const kvs = sorted ? yield* sortAndLimit(found, request, limit) : found;
   return { revision, kvs, more: matching > kvs.length, count };
 }
 
-/** Sorts, cuts, and puts into shape what a sorted range found. */
-function* arranged(
+/** Sorts the keys, applies the limit, and converts the keys to their response form. */
+function* sortAndLimit(
   found: KeyValue[],
   request: RangeRequest,
   limit: number,
 ): Generator<undefined, KeyValue[]> {
-  const kvs = yield* sortWork(found, orderOf(request));
+  const kvs = yield* sortWork(found, comparatorOf(request));
   if (kvs.length > limit) kvs.length = limit;
   for (let at = 0; at < kvs.length; at++) {
-    kvs[at] = shape(kvs[at] as KeyValue, request);
-    if ((at + 1) % SHAPED_PER_STEP === 0) yield;
+    kvs[at] = toResult(kvs[at] as KeyValue, request);
+    if ((at + 1) % RESULTS_PER_STEP === 0) yield;
   }
   return kvs;
 }
 
-function single(kv: KeyValue | undefined, request: RangeRequest, revision: number): RangeResponse {
+function singleKeyResponse(
+  kv: KeyValue | undefined,
+  request: RangeRequest,
+  revision: number,
+): RangeResponse {
   if (kv === undefined) return { revision, kvs: [], more: false, count: 0 };
-  const shown = request.countOnly !== true && filterOf(request)(kv);
-  return { revision, kvs: shown ? [shape(kv, request)] : [], more: false, count: 1 };
+  const isIncluded = request.countOnly !== true && filterOf(request)(kv);
+  return { revision, kvs: isIncluded ? [toResult(kv, request)] : [], more: false, count: 1 };
 }
 
-function shape(kv: KeyValue, request: RangeRequest): KeyValue {
-  return request.keysOnly === true ? { ...plain(kv), value: EMPTY } : plain(kv);
+function toResult(kv: KeyValue, request: RangeRequest): KeyValue {
+  return request.keysOnly === true ? { ...toKeyValue(kv), value: EMPTY } : toKeyValue(kv);
 }
 
 function filterOf(request: RangeRequest): (kv: KeyValue) => boolean {
@@ -132,7 +145,7 @@ function filterOf(request: RangeRequest): (kv: KeyValue) => boolean {
     kv.createRevision <= maxCreate;
 }
 
-function orderOf(request: RangeRequest): (a: KeyValue, b: KeyValue) => number {
+function comparatorOf(request: RangeRequest): (a: KeyValue, b: KeyValue) => number {
   const sign = request.sort?.order === "descend" ? -1 : 1;
   const field = sortField(request);
   return (a, b) => {
@@ -157,16 +170,16 @@ function sortField(request: RangeRequest): (kv: KeyValue) => string | number {
   }
 }
 
-/** Runs a generator to its end at once: for work known to be small. */
-export function finish<T>(work: Generator<undefined, T>): T {
+/** Runs a generator to completion synchronously. Use it only for small amounts of work. */
+export function runToCompletion<T>(work: Generator<undefined, T>): T {
   for (;;) {
     const step = work.next();
     if (step.done === true) return step.value;
   }
 }
 
-/** The plain form of a version: what leaves the keyspace. */
-export function plain(version: KeyValue): KeyValue {
+/** Copies the public fields of a key version, so that internal fields do not leave the keyspace. */
+export function toKeyValue(version: KeyValue): KeyValue {
   return {
     key: version.key,
     value: version.value,

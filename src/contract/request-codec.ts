@@ -1,7 +1,10 @@
 /**
- * The binary form of requests and replies: what the log keeps of a reply and what the native wire carries.
- * The order of kinds and fields is the format; additions go to the end. What every put brings along is written out by
- * hand, in the format of a struct, whose loops over field names are what a server did most for a put.
+ * The binary encoding of requests and replies, used by the native protocol and for replies in the
+ * log.
+ *
+ * The order of kinds and fields is part of the format, so add new entries at the end. The codecs
+ * that every put uses are written by hand, in the same format as `struct`. The generic loop over
+ * field names was the server's main cost for a put.
  */
 import { must } from "../base/assert.ts";
 import type { Codec } from "../base/codec.ts";
@@ -24,7 +27,7 @@ import {
 } from "../base/codec.ts";
 import type { ErrorCode, Failure } from "../base/errors.ts";
 import { ERROR_CODES } from "../base/errors.ts";
-import type { AuthOrder, KeyRange, Permission } from "./auth.ts";
+import type { AuthCommand, KeyRange, Permission } from "./auth.ts";
 import type {
   AlarmKind,
   AuthShowResponse,
@@ -156,7 +159,7 @@ const txnCodec: Codec<Body<TxnRequest>> = struct<Body<TxnRequest>>({
   failure: listOf(operationCodec),
 });
 
-const nothing: Codec<object> = struct<object>({});
+const emptyCodec: Codec<object> = struct<object>({});
 export const permissionCodec: Codec<Permission> = struct<Permission>({
   access: oneOf(["read", "write", "readwrite"]),
   key: bytesCodec,
@@ -168,9 +171,9 @@ const roleOfUser = struct<{ readonly name: string; readonly role: string }>({
   name: textCodec,
   role: textCodec,
 });
-const orderCodec: Codec<AuthOrder> = union<AuthOrder>({
-  enable: nothing,
-  disable: nothing,
+const authCommandCodec: Codec<AuthCommand> = union<AuthCommand>({
+  enable: emptyCodec,
+  disable: emptyCodec,
   addUser: struct({ name: textCodec, password: optional(textCodec) }),
   deleteUser: named,
   changePassword: struct({ name: textCodec, password: textCodec }),
@@ -181,7 +184,7 @@ const orderCodec: Codec<AuthOrder> = union<AuthOrder>({
   grantPermission: struct({ name: textCodec, permission: permissionCodec }),
   revokePermission: struct({ name: textCodec, range: keyRangeCodec }),
   giveToken: struct({ name: textCodec, digest: bytesCodec, revision: uintCodec }),
-} as Parameters<typeof union<AuthOrder>>[0]);
+} as Parameters<typeof union<AuthCommand>>[0]);
 const byId = struct<{ readonly id: bigint }>({ id: int64Codec });
 export const requestCodec: Codec<Request> = union<Request>({
   put: putCodec,
@@ -193,14 +196,14 @@ export const requestCodec: Codec<Request> = union<Request>({
   leaseRevoke: byId,
   leaseKeepAlive: byId,
   leaseTimeToLive: struct({ id: int64Codec, keys: optional(booleanCodec) }),
-  leases: nothing,
+  leases: emptyCodec,
   compact: struct({ revision: intCodec, physical: optional(booleanCodec) }),
   alarm: struct({ action: oneOf(["get", "activate", "deactivate"]), alarm: optional(alarmCodec) }),
   hash: struct({ revision: optional(intCodec), withAuth: optional(booleanCodec) }),
-  status: nothing,
+  status: emptyCodec,
   callerOpen: byId,
   callerClose: byId,
-  auth: struct({ order: orderCodec }),
+  auth: struct({ order: authCommandCodec }),
   authShow: struct({
     of: oneOf(["state", "users", "roles", "user", "role"]),
     name: optional(textCodec),
@@ -246,7 +249,7 @@ const txnResponse: Codec<TxnResponse> = struct<TxnResponse>({
 });
 const revisionOnly = struct<{ readonly revision: number }>({ revision: uintCodec });
 
-/** The response of each kind of request. */
+/** The response codec for each kind of request. */
 export const responseCodecs: { readonly [K in keyof ResponseOf]: Codec<ResponseOf[K]> } = {
   put: putResponse,
   range: rangeResponse,
@@ -307,7 +310,10 @@ const failureShape = struct<Omit<Failure, "code">>({
   remedy: textCodec,
   details: optional(jsonCodec as Codec<NonNullable<Failure["details"]>>),
 });
-/** Codes travel by name: another version may know more of them; an unknown one reads as UNAVAILABLE. */
+/**
+ * Encodes the error code by name, because other versions may have more codes. An unknown code is
+ * decoded as UNAVAILABLE.
+ */
 export const failureCodec: Codec<Failure> = {
   encode: (writer, value) => {
     textCodec.encode(writer, value.code);
@@ -354,21 +360,24 @@ export function encodeReply(
   codec.encode(writer, reply.response);
 }
 
-/** Reads what `encodeReply` wrote; Malformed if it is not the reply to a request of `kind`, where that is known. */
+/**
+ * Reads a reply written by `encodeReply`. Throws `Malformed` if `kind` is given and the response is
+ * of another kind.
+ */
 export function decodeReply(
   reader: Parameters<Codec<unknown>["decode"]>[0],
   kind?: keyof ResponseOf,
 ): Reply {
   const code = reader.u8();
   if (code === FAILED) return { ok: false, failure: failureCodec.decode(reader) };
-  const found = oneKind(code);
+  const found = kindOfCode(code);
   if (kind !== undefined && found !== kind)
-    throw new Malformed(`a ${found} that answers a ${kind}`);
+    throw new Malformed(`a ${found} response to a ${kind} request`);
   const codec = responseCodecs[found] as Codec<Response>;
   return { ok: true, response: codec.decode(reader) };
 }
 
-function oneKind(code: number): keyof ResponseOf {
+function kindOfCode(code: number): keyof ResponseOf {
   const kind = kinds[code];
   if (kind === undefined) throw new Malformed("an unknown kind of response");
   return kind;

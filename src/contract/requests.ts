@@ -1,13 +1,18 @@
 /**
- * What can be asked of a keyspace, as plain data: the same objects are called in process, carried by the wire and
- * given to the replica. The semantics are etcd v3's (ranges, transactions, leases); what is added says so.
+ * The requests and responses of a keyspace. Embedded calls, the wire protocol and the replica all
+ * use these types. Ranges, transactions and leases have the semantics of etcd v3. Extensions are
+ * marked.
  *
- * Conventions: `end` absent means the single key; `end === OPEN_END` means every key ≥ `key`; otherwise [key, end).
- * Revisions are safe integers; lease and caller ids are signed 64-bit bigints, 0n meaning none. Times are in ms.
+ * Conventions:
+ * - A range is [key, end). Without `end` it is the single key. With `OPEN_END` it is every key ≥
+ *   `key`.
+ * - Revisions are safe integers.
+ * - Lease ids and caller ids are signed 64-bit bigints. 0n means none.
+ * - Times are in ms.
  */
 import type { Bytes } from "../base/bytes.ts";
 import type { Failure } from "../base/errors.ts";
-import type { AuthOrder, Permission } from "./auth.ts";
+import type { AuthCommand, Permission } from "./auth.ts";
 
 /** The `end` of a range without an upper bound. */
 export const OPEN_END: Bytes = "\0" as Bytes;
@@ -18,7 +23,7 @@ export interface KeyValue {
   readonly value: Bytes;
   readonly createRevision: number;
   readonly modRevision: number;
-  /** 1 for a key just created; grows with each put. */
+  /** Starts at 1 when the key is created and increases with each put. */
   readonly version: number;
   readonly lease: bigint;
 }
@@ -29,9 +34,9 @@ export interface RangeRequest {
   readonly kind: "range";
   readonly key: Bytes;
   readonly end?: Bytes | undefined;
-  /** Reads at this revision; absent or ≤ 0: now. */
+  /** The revision to read. If omitted or ≤ 0, the current revision is read. */
   readonly revision?: number | undefined;
-  /** At most this many keys; absent or 0: all. */
+  /** The maximum number of keys to return. If omitted or 0, there is no limit. */
   readonly limit?: number | undefined;
   readonly sort?:
     | { readonly target: SortTarget; readonly order: "none" | "ascend" | "descend" }
@@ -42,16 +47,16 @@ export interface RangeRequest {
   readonly maxModRevision?: number | undefined;
   readonly minCreateRevision?: number | undefined;
   readonly maxCreateRevision?: number | undefined;
-  /** `serializable` may be answered by a member that is behind; default `linearizable`. */
+  /** A `serializable` read may return stale data from a lagging member. Default: `linearizable`. */
   readonly consistency?: "linearizable" | "serializable" | undefined;
 }
 export interface RangeResponse {
-  /** The store's present revision, also when a past one was read. */
+  /** The store's current revision, even if a past revision was read. */
   readonly revision: number;
   readonly kvs: readonly KeyValue[];
-  /** True if `limit` cut the answer. */
+  /** True if `limit` truncated the result. */
   readonly more: boolean;
-  /** Keys in the range, whatever the limit and the filters. */
+  /** The number of keys in the range, ignoring the limit and the filters. */
   readonly count: number;
 }
 
@@ -81,7 +86,10 @@ export interface DeleteRangeResponse {
   readonly prevKvs: readonly KeyValue[];
 }
 
-/** A condition; with `end` it must hold for every key of the range. An absent key reads as zeros. */
+/**
+ * A condition of a transaction. With `end`, it must hold for every key in the range. The numeric
+ * fields of a missing key compare as 0.
+ */
 export interface Compare {
   readonly key: Bytes;
   readonly end?: Bytes | undefined;
@@ -109,14 +117,14 @@ export type TxnOperationResponse =
   | ({ readonly kind: "deleteRange" } & DeleteRangeResponse)
   | ({ readonly kind: "txn" } & TxnResponse);
 
-/** Runs a named procedure atomically. Added to etcd's model. */
+/** Runs a named procedure atomically. This is an extension to etcd's model. */
 export interface RunRequest {
   readonly kind: "run";
-  /** `mechanism/thing/verb@version`. */
+  /** The procedure's name, in the form `mechanism/primitive/verb@version`. */
   readonly procedure: string;
   /** JSON text. */
   readonly args: Bytes;
-  /** Put before every key that the procedure names: the namespace. */
+  /** The namespace prefix for every key that the procedure uses. */
   readonly prefix?: Bytes | undefined;
 }
 export interface RunResponse {
@@ -128,14 +136,14 @@ export interface RunResponse {
 
 export interface LeaseGrantRequest {
   readonly kind: "leaseGrant";
-  /** 0n: the keyspace chooses. */
+  /** Pass 0n to let the backend choose an id. */
   readonly id: bigint;
   readonly ttlMs: number;
 }
 export interface LeaseGrantResponse {
   readonly revision: number;
   readonly id: bigint;
-  /** What was granted: at least the minimum of the server. */
+  /** The granted TTL, which is at least the server's minimum. */
   readonly ttlMs: number;
 }
 export interface LeaseRevokeRequest {
@@ -151,7 +159,7 @@ export interface LeaseKeepAliveRequest {
 }
 export interface LeaseKeepAliveResponse {
   readonly revision: number;
-  /** Time left after the renewal; 0 if the lease is gone. */
+  /** The time left after the renewal, or 0 if the lease does not exist. */
   readonly ttlMs: number;
 }
 export interface LeaseTimeToLiveRequest {
@@ -161,7 +169,7 @@ export interface LeaseTimeToLiveRequest {
 }
 export interface LeaseTimeToLiveResponse {
   readonly revision: number;
-  /** Time left; -1 if there is no such lease. */
+  /** The time left, or -1 if the lease does not exist. */
   readonly ttlMs: number;
   readonly grantedTtlMs: number;
   readonly keys: readonly Bytes[];
@@ -177,7 +185,7 @@ export interface LeasesResponse {
 export interface CompactRequest {
   readonly kind: "compact";
   readonly revision: number;
-  /** Answer only when the old versions are gone from memory. */
+  /** Delays the response until the old versions have been removed from memory. */
   readonly physical?: boolean | undefined;
 }
 export interface CompactResponse {
@@ -198,9 +206,9 @@ export interface AlarmResponse {
 
 export interface HashRequest {
   readonly kind: "hash";
-  /** Hash of the state at this revision; absent: now. */
+  /** The revision to hash. Default: the current revision. */
   readonly revision?: number | undefined;
-  /** Users and roles as they are now count too. */
+  /** Includes the current users and roles in the hash. */
   readonly withAuth?: boolean | undefined;
 }
 export interface HashResponse {
@@ -227,15 +235,21 @@ export interface StatusResponse {
   readonly leases: number;
   readonly watchers: number;
   readonly alarms: readonly AlarmKind[];
-  /** Keyspace time, ms since 1970. */
+  /** Keyspace time, in ms since 1970. */
   readonly time: number;
-  /** Named procedures that the keyspace can run. */
+  /** The names of the procedures that the backend can run. */
   readonly procedures: readonly string[];
-  /** What a fencing token is above its revision; 0: the store keeps no such number. */
+  /**
+   * The offset that is added to a revision to form a fencing token. It is 0 if the store has no
+   * token base.
+   */
   readonly tokenBase: number;
 }
 
-/** Opens a deduplication identity; the only way one comes to exist. Added to etcd's model. */
+/**
+ * Registers a caller id, which the store uses to deduplicate retries. Callers are never created
+ * implicitly. This is an extension to etcd's model.
+ */
 export interface CallerOpenRequest {
   readonly kind: "callerOpen";
   readonly id: bigint;
@@ -251,33 +265,36 @@ export interface CallerCloseResponse {
   readonly revision: number;
 }
 
-/** Changes users, roles or permissions, or enables them. */
+/** Changes users, roles or permissions, or turns authentication on or off. */
 export interface AuthRequest {
   readonly kind: "auth";
-  readonly order: AuthOrder;
+  readonly order: AuthCommand;
 }
 export interface AuthResponse {
   readonly revision: number;
   readonly authRevision: number;
 }
-/** Asks for what is known of users and roles: the state, the names of all, or what one has. */
+/** Reads the authentication status, lists users or roles, or describes one user or role. */
 export interface AuthShowRequest {
   readonly kind: "authShow";
   readonly of: "state" | "users" | "roles" | "user" | "role";
-  /** Of the user or role. */
+  /** The name of the user or role to describe. */
   readonly name?: string | undefined;
 }
 export interface AuthShowResponse {
   readonly revision: number;
   readonly authRevision: number;
   readonly enabled: boolean;
-  /** Of all users, of all roles, or of the roles of the user. */
+  /** Depending on the request: all user names, all role names, or the roles of one user. */
   readonly names: readonly string[];
-  /** Of the role. */
+  /** The permissions of the requested role. */
   readonly permissions: readonly Permission[];
 }
 
-/** Requests that may change state: evaluated at the head, logged. */
+/**
+ * Requests that may change state. The leader evaluates them against its latest state and logs the
+ * changes.
+ */
 export type Command =
   | PutRequest
   | DeleteRangeRequest
@@ -290,7 +307,7 @@ export type Command =
   | CompactRequest
   | AlarmRequest
   | AuthRequest;
-/** Requests answered from committed state. */
+/** Requests that are served from committed state. */
 export type Query =
   | RangeRequest
   | LeaseTimeToLiveRequest
@@ -301,7 +318,7 @@ export type Query =
   | AuthShowRequest;
 export type Request = Command | Query;
 
-/** The response that each request gets. */
+/** Maps each kind of request to its response type. */
 export interface ResponseOf {
   range: RangeResponse;
   put: PutResponse;
@@ -324,14 +341,17 @@ export interface ResponseOf {
 }
 export type Response = ResponseOf[Request["kind"]];
 
-/** Who asks, for exactly-once retries: sequence numbers start at 1; replies below `firstUnacked` may be forgotten. */
+/**
+ * Identifies a request, so that it takes effect only once when retried. Sequence numbers start at
+ * 1. The store may discard cached replies below `firstUnacked`.
+ */
 export interface CallerStamp {
   readonly id: bigint;
   readonly sequence: number;
   readonly firstUnacked: number;
 }
 
-/** What a request came to. */
+/** The reply to a request: a response or an error. */
 export type Reply =
   | { readonly ok: true; readonly response: Response }
   | { readonly ok: false; readonly failure: Failure };

@@ -1,13 +1,13 @@
 /** The option `retry`, which has the same form wherever work is retried. */
 import { fail } from "../base/errors.ts";
-import { requireKnownOptions, shownValue } from "./call-options.ts";
+import { requireKnownOptions, formatValue } from "./call-options.ts";
 
 export interface RetryOptions {
   /** The maximum number of attempts, including the first. */
   readonly attempts?: number | undefined;
-  /** The backoff after the first attempt, ms. It doubles each time. Jitter may shorten it. */
+  /** The backoff after the first attempt, in ms. It doubles each time. Jitter may shorten it. */
   readonly minMs?: number | undefined;
-  /** The longest backoff, ms. */
+  /** The longest backoff, in ms. */
   readonly maxMs?: number | undefined;
 }
 
@@ -24,7 +24,7 @@ export function parseRetry(
   requireKnownOptions(`${object}, retry`, given, defaults);
   const { attempts = defaults.attempts, minMs = defaults.minMs, maxMs = defaults.maxMs } = given;
   const invalid = (name: string, value: unknown, remedy: string): Error =>
-    fail("INVALID", { object, what: `${name} is ${shownValue(value)}`, remedy });
+    fail("INVALID", { object, what: `${name} is ${formatValue(value)}`, remedy });
   if (!(Number.isSafeInteger(attempts) && attempts >= 1))
     throw invalid("attempts", attempts, "Give a positive whole number.");
   for (const [name, ms] of Object.entries({ minMs, maxMs }))
@@ -32,7 +32,7 @@ export function parseRetry(
   return { attempts, minMs, maxMs };
 }
 
-/** Whether it is a number of ms from 0 to 100 years. */
+/** Reports whether `given` is a duration in ms between 0 and 100 years. */
 export function isDuration(given: unknown): given is number {
   return typeof given === "number" && given >= 0 && given <= CENTURY_MS;
 }

@@ -1,11 +1,14 @@
 /**
- * A backend that lives in the user's SQL database can take part in the user's transactions.
+ * Lets a backend in the user's SQL database take part in the user's transactions. A staged call is
+ * recorded inside the transaction and runs after the commit.
  *
  * Invariants:
- * I1 a staged call runs exactly once, shortly after the transaction has committed, and never if it rolls back.
- * I2 staged calls run in the order of staging, within a transaction and between transactions that do not overlap.
- * I3 of the two calls of a `Settlement`, exactly one runs, even if the process dies.
- * I4 an open transaction delays only calls that use the same idempotency key or guard.
+ * - I1 A staged call runs exactly once, shortly after the transaction commits. It never runs if the
+ *   transaction rolls back.
+ * - I2 Calls run in the order in which they were staged, both within a transaction and across
+ *   transactions that do not overlap.
+ * - I3 Exactly one of the two calls of a `Settlement` runs, even if the process dies.
+ * - I4 An open transaction delays only calls that use the same idempotency key or guard.
  */
 import type { Bytes } from "../base/bytes.ts";
 import type { CallOptions } from "./keyspace.ts";
@@ -14,21 +17,22 @@ import type { Procedure } from "./procedure.ts";
 /** The features that `Keyspace.sql` returns. */
 export interface SqlSupport {
   /** Takes part in a user's SQL transaction. Throws INVALID if `tx` is not a transaction. */
-  join(tx: unknown, options: JoinOptions): Promise<Joined>;
+  join(tx: unknown, options: JoinOptions): Promise<JoinedTransaction>;
   /**
-   * Waits until the staged calls of all committed transactions have run. Callers resume in the order of their calls.
-   * Errors: TIMEOUT, ABORTED (both definite).
+   * Waits until the staged calls of all committed transactions have run. Callers resume in the
+   * order in which they called. Throws TIMEOUT or ABORTED (both definite).
    */
   awaitStaged(options?: CallOptions): Promise<void>;
-  /** Holds all guards. Backends without SQL store guards as keys. */
+  /** The table that stores all guards. Backends without SQL store guards as keys. */
   readonly guardTable: GuardTable;
 }
 
 type Method = (...args: never[]) => unknown;
 
 /**
- * An open PostgreSQL transaction: a `pg` client after `begin`, or what the transaction callback of postgres.js, Drizzle, Kysely,
- * Knex or Prisma receives. A pool, or a connection outside a transaction, is refused with INVALID.
+ * An open PostgreSQL transaction. Pass a `pg` client after `begin`, or the transaction object of
+ * postgres.js, Drizzle, Kysely, Knex or Prisma. A pool, or a connection outside a transaction, is
+ * refused with INVALID.
  */
 export type SqlTransaction =
   | { readonly query: Method; readonly escapeLiteral: Method }
@@ -38,36 +42,47 @@ export type SqlTransaction =
   | { readonly raw: Method; readonly commit: Method }
   | { readonly $queryRawUnsafe: Method };
 
-/** A call of a registered procedure that runs later, in any process. Nobody gets its result. If it throws, it is set aside. */
-export interface LaterCall {
+/**
+ * A call to a registered procedure that runs later, in any process. Its result is discarded. A call
+ * that throws is set aside.
+ */
+export interface DeferredCall {
   readonly procedure: string;
   readonly args: unknown;
 }
 
-/** Describes a call. A batch procedure takes a list of one step. */
-export function later<A>(procedure: Procedure<A, unknown>, args: A): LaterCall {
+/** Creates a `DeferredCall`. For a batch procedure, pass an array with one step. */
+export function deferCall<A>(procedure: Procedure<A, unknown>, args: A): DeferredCall {
   return { procedure: procedure.name, args };
 }
 
 export interface Settlement {
-  readonly onCommit: LaterCall;
-  /** Also after a rollback to an earlier savepoint, once the whole transaction has ended. */
-  readonly onRollback: LaterCall;
+  readonly onCommit: DeferredCall;
+  /** Also runs after a rollback to an earlier savepoint, once the whole transaction has ended. */
+  readonly onRollback: DeferredCall;
 }
 
-/** What the record of an idempotency key says. "running": another call has claimed it and has no result yet. */
+/**
+ * The result of claiming an idempotency key. "running" means that another call has claimed the key
+ * and has no result yet.
+ */
 export type OnceClaim =
   | { readonly is: "yours" | "running" | "mismatch" }
   | { readonly is: "done"; readonly result?: unknown };
 
-/** A transaction of the user. Each method is one statement in it, and throws TX_ELSEWHERE (definite) in another database. */
-export interface Joined {
+/**
+ * A user's transaction that the backend has joined. Each method runs one statement in it. Methods
+ * throw TX_ELSEWHERE (definite) if the transaction belongs to another database.
+ */
+export interface JoinedTransaction {
   /** Runs `call` after the commit. */
-  stage(call: LaterCall): Promise<void>;
+  stage(call: DeferredCall): Promise<void>;
   /**
-   * Runs a registered `procedure` now, outside the transaction, and stores atomically with it what follows when the transaction ends.
-   * `args` gets the id of the transaction. `settle` must be pure; if it returns nothing, nothing follows.
-   * Cost: one statement and one commit of the backend.
+   * Runs a registered `procedure` now, outside the transaction. Atomically with that run, stores
+   * the `Settlement` to apply when the transaction ends. `settle` must be pure, and may return
+   * undefined if there is nothing to apply.
+   *
+   * Cost: one statement and one backend commit.
    */
   prepare<A, R>(
     procedure: Procedure<A, R>,
@@ -75,35 +90,43 @@ export interface Joined {
     settle: (result: R, transactionId: string) => Settlement | undefined,
   ): Promise<R>;
   /** Claims an idempotency key until the transaction ends. Waits up to `waitMs` for another transaction that has claimed it. */
-  claim(key: Bytes, print: string, keepMs: number, waitMs: number): Promise<OnceClaim>;
+  claim(key: Bytes, fingerprint: string, keepMs: number, waitMs: number): Promise<OnceClaim>;
   /** Stores the result of a claimed key. */
   finish(key: Bytes, result: unknown): Promise<void>;
   /** Deletes the record of a claimed key. */
   forget(key: Bytes): Promise<void>;
-  /** Locks a guard until the transaction ends, stores the token if it is higher, and returns what the guard has now. */
-  raise(key: Bytes, token: number, holder: string): Promise<Admitted>;
-  /** Makes the transaction fail as a failed statement does: it can only roll back. Never throws. */
+  /**
+   * Locks a guard until the transaction ends, and stores `token` if it is higher than the stored
+   * token. Returns the guard's resulting state.
+   */
+  raise(key: Bytes, token: number, holder: string): Promise<GuardState>;
+  /** Puts the transaction into the failed state, so that it can only roll back. Never throws. */
   abort(): Promise<void>;
 }
 
-/** The highest token of a guard, and whose it is. */
-export interface Admitted {
+/** The highest token that a guard has accepted, and the holder of that token. */
+export interface GuardState {
   readonly token: number;
   readonly holder: string;
 }
 
 export interface JoinOptions {
-  /** Put before every key: the namespace. */
+  /** The namespace prefix of every key. */
   readonly prefix: Bytes;
-  /** For messages: `queue emails`. */
+  /** The object's name for use in messages, such as `queue emails`. */
   readonly object: string;
 }
 
-/** The guards of `Joined.raise`, from outside a transaction. Keys include the namespace. A change waits while the guard is locked. */
+/**
+ * Accesses guards from outside a transaction. Keys include the namespace. A write waits while a
+ * transaction has the guard locked.
+ */
 export interface GuardTable {
-  last(key: Bytes, options?: CallOptions): Promise<Admitted | undefined>;
-  /** Stores the token if it is higher, and returns what the guard has now. */
-  raise(key: Bytes, given: Admitted, options?: CallOptions): Promise<Admitted>;
-  /** False if nothing was stored. */
+  last(key: Bytes, options?: CallOptions): Promise<GuardState | undefined>;
+  /**
+   * Stores the token if it is higher than the stored token. Returns the guard's resulting state.
+   */
+  raise(key: Bytes, given: GuardState, options?: CallOptions): Promise<GuardState>;
+  /** Deletes the guard. Returns false if it did not exist. */
   clear(key: Bytes, options?: CallOptions): Promise<boolean>;
 }

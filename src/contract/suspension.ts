@@ -1,12 +1,15 @@
 /**
- * How an attempt at a procedure stops at a read that is not at hand. The procedure may swallow the exception; the
- * transaction is poisoned all the same, and its owner discards whatever the attempt returned or wrote.
+ * Interrupts a procedure that reads data which is not available yet. Even if the procedure catches
+ * the exception, the evaluator discards the result and the writes of that attempt.
  */
 
-/** Thrown out of a read whose answer must be fetched first. Not an error: nobody outside the evaluator sees it. */
+/**
+ * Thrown by a read whose data must be fetched first. It is used for control flow and never leaves
+ * the evaluator.
+ */
 export class Suspension extends Error {
   override readonly name = "Suspension";
   constructor() {
-    super("a read is being fetched: let this exception pass");
+    super("the data for this read must be fetched first: do not catch this exception");
   }
 }

@@ -1,24 +1,29 @@
 /**
- * What a request must satisfy before anything is evaluated: etcd's checks on shape, so that a transaction either
- * happens whole or not at all. Sources: etcd v3 `api/v3rpc/key.go` for the rules on operations and duplicates.
+ * Validates a request before it is evaluated, so that a transaction cannot fail halfway. The checks
+ * match etcd's.
+ *
+ * Source: etcd v3 `api/v3rpc/key.go`, for the rules on operation counts and duplicate keys.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { printable } from "../base/bytes.ts";
 import type { Failure } from "../base/errors.ts";
 import { failure } from "../base/errors.ts";
-import type { AuthOrder, KeyRange } from "./auth.ts";
+import type { AuthCommand, KeyRange } from "./auth.ts";
 import type { Command, PutRequest, RangeRequest, TxnOperation, TxnRequest } from "./requests.ts";
 import { scanEnd } from "./range.ts";
 
-/** Operations that a transaction may hold in its compares and in each branch; nesting shares the budget. */
+/**
+ * The maximum number of compares in a transaction, and of operations in each branch. Nested
+ * transactions share the limit.
+ */
 export const OPERATIONS_MAX = 128;
-/** Bytes of keys and values that one request may hold. */
+/** The maximum total size of the keys and values in one request. */
 export const REQUEST_BYTES_MAX: number = 1.5 * (1 << 20);
-/** Longest time to live, ms (9,000,000,000 s as in etcd). */
+/** The maximum lease TTL. It equals etcd's limit of 9,000,000,000 s. */
 export const LEASE_TTL_MS_MAX = 9e12;
 
-/** The first reason to refuse `command`, or undefined. */
-export function invalid(command: Command | RangeRequest): Failure | undefined {
+/** Returns the first validation error, or undefined if `command` is valid. */
+export function validateRequest(command: Command | RangeRequest): Failure | undefined {
   if (requestBytes(command) > REQUEST_BYTES_MAX) {
     return failure("TOO_LARGE", {
       object: "request",
@@ -28,14 +33,14 @@ export function invalid(command: Command | RangeRequest): Failure | undefined {
   }
   switch (command.kind) {
     case "put":
-      return invalidPut(command);
+      return validatePut(command);
     case "deleteRange":
     case "range":
-      return command.key === "" ? noKey() : undefined;
+      return command.key === "" ? emptyKeyError() : undefined;
     case "txn":
-      return invalidTxn(command, OPERATIONS_MAX) ?? duplicateKey(command);
+      return validateTxn(command, OPERATIONS_MAX) ?? checkDuplicateKeys(command);
     case "leaseGrant":
-      return invalidTtl(command.id, command.ttlMs);
+      return validateTtl(command.id, command.ttlMs);
     default:
       return undefined;
   }
@@ -43,9 +48,9 @@ export function invalid(command: Command | RangeRequest): Failure | undefined {
 
 const NUMBER_BYTES = 8;
 
-function orderBytes(order: AuthOrder): number {
+function authCommandBytes(command: AuthCommand): number {
   let bytes = 0;
-  for (const value of Object.values(order) as readonly (string | number | KeyRange)[]) {
+  for (const value of Object.values(command) as readonly (string | number | KeyRange)[]) {
     if (typeof value === "number") bytes += NUMBER_BYTES;
     else if (typeof value === "string") bytes += value.length;
     else bytes += value.key.length + (value.end?.length ?? 0);
@@ -53,7 +58,7 @@ function orderBytes(order: AuthOrder): number {
   return bytes;
 }
 
-function noKey(): Failure {
+function emptyKeyError(): Failure {
   return failure("INVALID", {
     object: "key",
     what: "is empty",
@@ -61,8 +66,8 @@ function noKey(): Failure {
   });
 }
 
-function invalidPut(put: PutRequest): Failure | undefined {
-  if (put.key === "") return noKey();
+function validatePut(put: PutRequest): Failure | undefined {
+  if (put.key === "") return emptyKeyError();
   const given =
     put.ignoreValue === true && put.value !== ""
       ? "a value is given together with ignoreValue"
@@ -79,7 +84,7 @@ function invalidPut(put: PutRequest): Failure | undefined {
   });
 }
 
-function invalidTtl(id: bigint, ttlMs: number): Failure | undefined {
+function validateTtl(id: bigint, ttlMs: number): Failure | undefined {
   if (ttlMs <= LEASE_TTL_MS_MAX && !Number.isNaN(ttlMs)) return undefined;
   return failure("LEASE_TTL", {
     object: `lease ${id.toString(16)}`,
@@ -88,7 +93,7 @@ function invalidTtl(id: bigint, ttlMs: number): Failure | undefined {
   });
 }
 
-function invalidTxn(txn: TxnRequest, budget: number): Failure | undefined {
+function validateTxn(txn: TxnRequest, budget: number): Failure | undefined {
   const widest = Math.max(txn.compare.length, txn.success.length, txn.failure.length);
   if (widest > budget) {
     return failure("TOO_MANY_OPERATIONS", {
@@ -97,15 +102,15 @@ function invalidTxn(txn: TxnRequest, budget: number): Failure | undefined {
       remedy: "Split the transaction.",
     });
   }
-  if (txn.compare.some((compare) => compare.key === "")) return noKey();
+  if (txn.compare.some((compare) => compare.key === "")) return emptyKeyError();
   for (const operation of [...txn.success, ...txn.failure]) {
     const refused =
       operation.kind === "txn"
-        ? invalidTxn(operation, budget - widest)
+        ? validateTxn(operation, budget - widest)
         : operation.kind === "put"
-          ? invalidPut(operation)
+          ? validatePut(operation)
           : operation.key === ""
-            ? noKey()
+            ? emptyKeyError()
             : undefined;
     if (refused !== undefined) return refused;
   }
@@ -117,9 +122,12 @@ interface Touched {
   readonly deletes: { readonly key: Bytes; readonly end: Bytes | undefined }[];
 }
 
-/** A key put twice, or put and covered by a delete, on one path through the transaction. */
-function duplicateKey(txn: TxnRequest): Failure | undefined {
-  const found = conflict(txn.success) ?? conflict(txn.failure);
+/**
+ * Returns an error if any path through the transaction puts a key twice, or both puts and deletes
+ * it.
+ */
+function checkDuplicateKeys(txn: TxnRequest): Failure | undefined {
+  const found = findConflict(txn.success) ?? findConflict(txn.failure);
   if (typeof found !== "string") return undefined;
   return failure("DUPLICATE_KEY", {
     object: `key ${printable(found)}`,
@@ -128,8 +136,8 @@ function duplicateKey(txn: TxnRequest): Failure | undefined {
   });
 }
 
-/** The key changed twice among `operations`, if there is one. */
-function conflict(operations: readonly TxnOperation[]): Bytes | undefined {
+/** Returns the first key that `operations` change twice, if there is one. */
+function findConflict(operations: readonly TxnOperation[]): Bytes | undefined {
   const seen: Touched = { puts: new Set(), deletes: [] };
   return touch(operations, seen);
 }
@@ -152,7 +160,10 @@ function touch(operations: readonly TxnOperation[], seen: Touched): Bytes | unde
   return undefined;
 }
 
-/** Only one branch of a nested transaction happens: each is held against what surrounds it, not against the other. */
+/**
+ * Checks each branch of a nested transaction against the surrounding operations. The two branches
+ * cannot conflict with each other, because only one runs.
+ */
 function touchBranches(txn: TxnRequest, seen: Touched): Bytes | undefined {
   const fork = (): Touched => ({ puts: new Set(seen.puts), deletes: [...seen.deletes] });
   const [onSuccess, onFailure] = [fork(), fork()];
@@ -183,7 +194,7 @@ export function requestBytes(request: Command | RangeRequest): number {
     case "range":
       return request.key.length + (request.end?.length ?? 0);
     case "auth":
-      return orderBytes(request.order);
+      return authCommandBytes(request.order);
     default:
       return 0;
   }

@@ -1,9 +1,9 @@
-/** The stream face of a watch. */
+/** Tests the async iterable that wraps a watch. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { watchStream } from "./watch-stream.ts";
 
-test("[WCH-READY] a watch that was aborted before it began settles `ready` and ends its loop", async () => {
+test("[WCH-READY] a watch that is aborted before it starts rejects `ready` and yields nothing", async () => {
   const aborted = new AbortController();
   aborted.abort();
   const watch = watchStream(() => ({ resume: () => {}, cancel: () => {} }), aborted.signal);

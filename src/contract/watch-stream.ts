@@ -1,8 +1,9 @@
 /**
- * A watch as an async iterable: what a sink is given, a loop takes.
+ * Adapts a callback-based watch to an async iterable.
  *
- * Bound: at most 64 batches wait for the loop; beyond that the source is held, which costs it a position and no
- * buffer. Overflow therefore never drops anything: the source ends the watch itself if history passes it by.
+ * At most 64 batches are buffered. When the buffer is full, the source pauses and remembers only
+ * its position, so no event is dropped. If that position is compacted meanwhile, the source ends
+ * the watch with an error.
  */
 import type { Failure } from "../base/errors.ts";
 import { fail, QuorateError } from "../base/errors.ts";
@@ -10,15 +11,21 @@ import { requireCallOptions } from "./call-options.ts";
 import type { Watch, WatchBatch } from "./keyspace.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 
-/** Where a watch delivers. It is never called from inside `open()`. */
+/** Receives the events of a watch. Its methods are never called from inside `open()`. */
 export interface WatchSink {
-  /** The watch stands at `revision`: called once, first. */
+  /** Called once, before any batch, when the watch has been registered at `revision`. */
   started(revision: number): void;
-  /** Asked before a batch is made; false holds the watch until `resume()`. Absent: as `batch` said last. */
-  room?(): boolean;
-  /** False: hold further batches until `resume()`. */
+  /**
+   * Called before a batch is built. Return false to pause the watch until `resume()`. Without this
+   * method, only the result of `batch` pauses the watch.
+   */
+  hasCapacity?(): boolean;
+  /** Receives a batch. Return false to pause the watch until `resume()`. */
   batch(batch: WatchBatch): boolean;
-  /** Over, with COMPACTED, SLOW_CONSUMER, SHUTDOWN or the failure of an argument; called once, last. */
+  /**
+   * Called once when the watch ends with COMPACTED, SLOW_CONSUMER, SHUTDOWN or an argument error.
+   * No calls follow.
+   */
   ended(failure: Failure): void;
 }
 
@@ -28,48 +35,52 @@ export interface WatchHandle {
   cancel(): void;
 }
 
-const WAITING_MAX = 64;
+const BUFFERED_MAX = 64;
 
-/** Opens a watch through `open` when the stream is made; `signal` ends it quietly. */
+/**
+ * Calls `open` immediately and returns the watch as a stream. Aborting `signal` ends the stream
+ * without an error.
+ */
 export function watchStream(
   open: (sink: WatchSink) => WatchHandle,
   signal: AbortSignal | undefined,
 ): Watch {
   requireCallOptions("watch", { signal }, {});
-  const waiting: WatchBatch[] = [];
-  let held = false;
-  let over = false;
-  let begun = false;
+  const buffered: WatchBatch[] = [];
+  let isPaused = false;
+  let hasEnded = false;
+  let hasStarted = false;
   let failed: Failure | undefined;
   let wake: () => void = () => {};
   let stopWaiting: () => void = () => {};
-  let isReady: (revision: number) => void = () => {};
-  let notReady: (error: Error) => void = () => {};
+  let resolveReady: (revision: number) => void = () => {};
+  let rejectReady: (error: Error) => void = () => {};
   const ready = new Promise<number>((resolve, reject) => {
-    isReady = resolve;
-    notReady = reject;
+    resolveReady = resolve;
+    rejectReady = reject;
   });
-  // Whoever does not ask for `ready` learns of a failure from the loop.
+  // If nobody awaits `ready`, the `for await` loop throws the error.
   ready.catch(() => {});
   const finish = (failure: Failure | undefined): void => {
-    if (over) return;
-    over = true;
+    if (hasEnded) return;
+    hasEnded = true;
     failed = failure;
     stopWaiting();
-    // Errors are dear, and most watches end after they have begun.
-    if (!begun) notReady(failure === undefined ? endedEarly() : new QuorateError(failure));
+    // Creating an error is expensive, so skip it if `ready` has already resolved.
+    if (!hasStarted)
+      rejectReady(failure === undefined ? cancelledError() : new QuorateError(failure));
     wake();
   };
   const handle = open({
     started: (revision) => {
-      begun = true;
-      isReady(revision);
+      hasStarted = true;
+      resolveReady(revision);
     },
     batch: (batch) => {
-      waiting.push(batch);
+      buffered.push(batch);
       wake();
-      held = waiting.length >= WAITING_MAX;
-      return !held;
+      isPaused = buffered.length >= BUFFERED_MAX;
+      return !isPaused;
     },
     ended: finish,
   });
@@ -78,19 +89,19 @@ export function watchStream(
     finish(undefined);
   };
   if (signal?.aborted === true) cancel();
-  else if (!over) stopWaiting = onAbort(signal, cancel);
+  else if (!hasEnded) stopWaiting = onAbort(signal, cancel);
 
   async function next(): Promise<IteratorResult<WatchBatch>> {
     for (;;) {
-      const batch = waiting.shift();
+      const batch = buffered.shift();
       if (batch !== undefined) {
-        if (held && waiting.length === 0) {
-          held = false;
+        if (isPaused && buffered.length === 0) {
+          isPaused = false;
           handle.resume();
         }
         return { done: false, value: batch };
       }
-      if (over) {
+      if (hasEnded) {
         if (failed === undefined) return { done: true, value: undefined };
         throw new QuorateError(failed);
       }
@@ -111,12 +122,15 @@ export function watchStream(
   };
 }
 
-/** What `ready` says of a watch that was given up before the backend had it. */
-function endedEarly(): QuorateError {
+/**
+ * Returns the error that `ready` rejects with if the watch is cancelled before the backend
+ * registers it.
+ */
+function cancelledError(): QuorateError {
   return fail("ABORTED", {
     object: "watch",
-    what: "was ended before it began",
-    remedy: "Open another one.",
+    what: "was cancelled before it started",
+    remedy: "Open a new watch.",
     outcome: "definite",
   });
 }

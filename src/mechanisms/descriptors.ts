@@ -1,4 +1,4 @@
-/** The descriptors of all primitives, in the order in which they are shown. */
+/** The descriptors of all primitives, in display order. */
 import { counterDescriptor } from "./aggregation/counter/descriptor.ts";
 import { limitDescriptor } from "./aggregation/limit/descriptor.ts";
 import { queueDescriptor } from "./assignment/queue/descriptor.ts";

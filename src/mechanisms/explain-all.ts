@@ -1,9 +1,11 @@
 /**
- * Everything that somebody holds or waits for, and what else is stored, over all primitives and namespaces. Reads only.
+ * Finds and explains the objects of all primitives in all namespaces. It writes nothing.
  *
- * The names are read from the keys: of what needs a session, those that end with the id of a lease. Then each is explained.
- * Cost: one round trip for each 1,000 keys, and one for each name. The result is not a snapshot of one instant.
- * Leaves out: locks with `etcdName`, whose keys look like any other program's.
+ * Object names are found by scanning the keys. For primitives that need a session, only keys that
+ * end with a lease id count. Locks with `etcdName` are not found, because their keys look like
+ * those of any other program.
+ *
+ * Cost: one round trip per 1,000 keys, and one per name. The result is not a consistent snapshot.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { after, text, utf8 } from "../base/bytes.ts";
@@ -11,15 +13,15 @@ import type { CallOptions } from "../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import type { Explained, Primitive } from "./explain.ts";
-import { explain, EXPLAINED } from "./explain.ts";
+import { explain, EXPLAINABLE } from "./explain.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
-import { nameIn, prefixEnd } from "./kit/name.ts";
+import { decodeKeyPart, prefixEnd } from "./kit/name.ts";
 
-/** One object, and the namespace it is in; "" outside of any. */
-export type Located = Explained & { readonly namespace: string };
+/** An explained object with its namespace. The namespace is "" at the top level. */
+export type NamespacedExplanation = Explained & { readonly namespace: string };
 
-/** Where the objects of a name are. */
-export interface Place {
+/** Identifies an object by namespace, primitive and name. */
+export interface ObjectLocation {
   readonly prefix: Bytes;
   readonly namespace: string;
   readonly primitive: Primitive;
@@ -28,26 +30,29 @@ export interface Place {
 
 const NAMESPACE = "ns";
 const KEYS_PER_READ = 1_000;
-const EXPLAINED_AT_ONCE = 64;
-/** `<lease in hex>[-<n>]`: the last part of the key of a holder or waiter. */
-const BY_LEASE = /(^|\/)[0-9a-f]{1,16}(-\d+)?$/;
+const CONCURRENCY = 64;
+/** Matches `<lease in hex>[-<n>]`, the last segment of a holder's or waiter's key. */
+const LEASE_SUFFIX = /(^|\/)[0-9a-f]{1,16}(-\d+)?$/;
 
-/** Explains every object, the oldest first; of those that need a session the ones with a holder or a waiter. */
+/**
+ * Explains every object, oldest first. An object that needs a session is included only if it has a
+ * holder or a waiter.
+ */
 export async function explainAll(
   on: OnCommitment,
   options: CallOptions = {},
-  /** Only the objects of this primitive. */
+  /** Restricts the result to this primitive. */
   only?: string,
-): Promise<readonly Located[]> {
-  const places = (await placesOf(on.commitment, options)).filter(
+): Promise<readonly NamespacedExplanation[]> {
+  const locations = (await findObjects(on.commitment, options)).filter(
     ({ primitive }) => only === undefined || primitive === only,
   );
-  const found: Located[] = [];
-  for (let at = 0; at < places.length; at += EXPLAINED_AT_ONCE) {
-    const some = places.slice(at, at + EXPLAINED_AT_ONCE);
+  const found: NamespacedExplanation[] = [];
+  for (let at = 0; at < locations.length; at += CONCURRENCY) {
+    const some = locations.slice(at, at + CONCURRENCY);
     const explained = some.map(async ({ prefix, namespace, primitive, name }) => {
-      const under = { commitment: { ...on.commitment, prefix } };
-      const all = await explain(under, name, { ...options, primitive });
+      const scoped = { commitment: { ...on.commitment, prefix } };
+      const all = await explain(scoped, name, { ...options, primitive });
       return all.map((each) => ({ ...each, namespace }));
     });
     found.push(...(await Promise.all(explained)).flat());
@@ -55,10 +60,13 @@ export async function explainAll(
   return found;
 }
 
-/** By the age of their oldest key. */
-async function placesOf(layer: CommitmentLayer, options: CallOptions): Promise<readonly Place[]> {
+/** Returns the locations of all objects, sorted by the age of each object's oldest key. */
+async function findObjects(
+  layer: CommitmentLayer,
+  options: CallOptions,
+): Promise<readonly ObjectLocation[]> {
   const found: KeyValue[] = [];
-  for (const root of [...EXPLAINED.map(({ name, under = name }) => under), NAMESPACE]) {
+  for (const root of [...EXPLAINABLE.map(({ name, keyPrefix = name }) => keyPrefix), NAMESPACE]) {
     const first = `${layer.prefix}${utf8(`${root}/`)}` as Bytes;
     const end = prefixEnd(first);
     for (let key = first, more = true; more;) {
@@ -67,55 +75,63 @@ async function placesOf(layer: CommitmentLayer, options: CallOptions): Promise<r
       found.push(...read.kvs);
       const last = read.kvs.at(-1);
       more = read.more && last !== undefined;
-      if (last !== undefined) key = afterEntries(layer.prefix, last.key);
+      if (last !== undefined) key = nextScanKey(layer.prefix, last.key);
     }
   }
-  const places = new Map<string, Place>();
+  const locations = new Map<string, ObjectLocation>();
   for (const { key } of found.toSorted((a, b) => a.createRevision - b.createRevision)) {
-    const place = placeOf(layer.prefix, key);
-    if (place !== undefined) places.set(`${place.prefix}${place.primitive}/${place.name}`, place);
+    const location = locateKey(layer.prefix, key);
+    if (location !== undefined)
+      locations.set(`${location.prefix}${location.primitive}/${location.name}`, location);
   }
-  return [...places.values()];
+  return [...locations.values()];
 }
 
-/** Where to read on. Limits and idempotency keys may have millions of entries, which are passed over. */
-function afterEntries(prefix: Bytes, key: Bytes): Bytes {
-  const part = partOf(prefix, key);
+/**
+ * Returns the key at which the scan continues. Skips the remaining keys of an object that needs no
+ * session, because a `limit` or `once` may have millions.
+ */
+function nextScanKey(prefix: Bytes, key: Bytes): Bytes {
+  const part = parseKey(prefix, key);
   if (part === undefined || part.descriptor.session === true) return after(key);
   return prefixEnd(key.slice(0, key.length - part.rest.length) as Bytes);
 }
 
-interface Part {
+interface ParsedKey {
   readonly descriptor: Descriptor;
-  /** The namespaces that it is in, as in the key. */
-  readonly above: readonly string[];
+  /** The leading key segments that encode the namespaces. */
+  readonly namespaceSegments: readonly string[];
   readonly name: string;
-  /** What the key has after the name. */
+  /** The rest of the key after the object's name. */
   readonly rest: string;
 }
 
-function partOf(prefix: Bytes, key: Bytes): Part | undefined {
+function parseKey(prefix: Bytes, key: Bytes): ParsedKey | undefined {
   const parts = key.slice(prefix.length).split("/");
   let at = 0;
   while (parts[at] === NAMESPACE) at += 2;
-  const descriptor = EXPLAINED.find(({ name, under = name }) => under === parts[at]);
+  const descriptor = EXPLAINABLE.find(({ name, keyPrefix = name }) => keyPrefix === parts[at]);
   const [, name, ...rest] = parts.slice(at);
   if (descriptor === undefined || name === undefined || rest.length === 0) return undefined;
-  return { descriptor, above: parts.slice(0, at), name, rest: rest.join("/") };
+  return { descriptor, namespaceSegments: parts.slice(0, at), name, rest: rest.join("/") };
 }
 
-/** The object that a key under `prefix` shows: the key of a holder or waiter, or what is stored of an object without any. */
-export function placeOf(prefix: Bytes, key: Bytes): Place | undefined {
-  const part = partOf(prefix, key);
+/**
+ * Returns the location of the object that `key` belongs to, or undefined. For primitives that need
+ * a session, only the keys of holders and waiters count.
+ */
+export function locateKey(prefix: Bytes, key: Bytes): ObjectLocation | undefined {
+  const part = parseKey(prefix, key);
   if (part === undefined) return undefined;
-  const { descriptor, above, name, rest } = part;
-  // Other programs may have keys under one letter; an object of ours has one that ends with the slash.
-  const isOurs = descriptor.under === undefined || rest === "";
-  if (descriptor.session === true ? !BY_LEASE.test(rest) : !isOurs) return undefined;
-  const namespace = above.filter((_, index) => index % 2 === 1).map(nameOf);
-  const under = above.map((each) => `${each}/`).join("");
+  const { descriptor, namespaceSegments, name, rest } = part;
+  // Other programs may use the same short key prefix. Quorate's objects are recognised by a key
+  // that ends with the slash after the name.
+  const isOurs = descriptor.keyPrefix === undefined || rest === "";
+  if (descriptor.session === true ? !LEASE_SUFFIX.test(rest) : !isOurs) return undefined;
+  const namespace = namespaceSegments.filter((_, index) => index % 2 === 1).map(nameOf);
+  const namespacePrefix = namespaceSegments.map((each) => `${each}/`).join("");
   return {
-    prefix: (prefix + under) as Bytes,
+    prefix: (prefix + namespacePrefix) as Bytes,
     namespace: namespace.join("/"),
     primitive: descriptor.name as Primitive,
     name: nameOf(name),
@@ -123,5 +139,5 @@ export function placeOf(prefix: Bytes, key: Bytes): Place | undefined {
 }
 
 function nameOf(part: string): string {
-  return nameIn(text(part as Bytes));
+  return decodeKeyPart(text(part as Bytes));
 }

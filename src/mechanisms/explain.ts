@@ -1,6 +1,6 @@
 /**
- * Everything of one name, over all primitives: who holds it, who waits and why, or what is stored. Changes nothing. What
- * `q.locks` holds or waits for shows as the lock of each name.
+ * Explains all objects with a given name: their holders, waiters and stored state. It writes
+ * nothing. A claim made with `q.locks` appears under the lock of each name.
  */
 import { fail } from "../base/errors.ts";
 import { requireCallOptions } from "../contract/call-options.ts";
@@ -15,7 +15,7 @@ import type { Descriptor } from "./kit/descriptor.ts";
 import type { Name } from "./kit/name.ts";
 import { prefixEnd } from "./kit/name.ts";
 import { objectOf } from "./kit/object.ts";
-import type { MeetingExplanation } from "./selection/barrier/arrival.ts";
+import type { BarrierExplanation } from "./selection/barrier/arrival.ts";
 import type { Explanation } from "./selection/contention/explain.ts";
 import type { DispatchExplanation } from "./selection/dispatch/dispatch.ts";
 import type { GuardExplanation } from "./selection/guard/stored-guard.ts";
@@ -26,13 +26,13 @@ import type { OnceExplanation } from "./suppression/once/once.ts";
 
 type Named<N extends string, E> = E & { readonly primitive: N; readonly name: string };
 
-/** What there is of one primitive: what `explain` of its handle returns. */
+/** The result of `explain()` on an object's handle, plus the object's primitive and name. */
 export type Explained =
   | Named<"lock" | "rwlock" | "semaphore" | "election", Explanation>
   | Named<"guard", GuardExplanation>
   | Named<"inventory", InventorySummary>
   | Named<"latch", LatchExplanation>
-  | Named<"barrier" | "double-barrier", MeetingExplanation>
+  | Named<"barrier" | "double-barrier", BarrierExplanation>
   | Named<"waiting-room", WaitingRoomExplanation>
   | Named<"dispatch", DispatchExplanation>
   | Named<"queue" | "outbox", QueueSummary>
@@ -43,21 +43,22 @@ export type Explained =
 
 export type Primitive = Explained["primitive"];
 
-/** What `explain` looks at, in the order of its result. */
-export const EXPLAINED: readonly Descriptor[] = descriptors.filter(
-  ({ looking }) => looking !== undefined,
+/** The primitives that `explain` inspects, in the order of its results. */
+export const EXPLAINABLE: readonly Descriptor[] = descriptors.filter(
+  ({ inspectOptions }) => inspectOptions !== undefined,
 );
 
-export const PRIMITIVES: readonly Primitive[] = EXPLAINED.map(({ name }) => name as Primitive);
+export const PRIMITIVES: readonly Primitive[] = EXPLAINABLE.map(({ name }) => name as Primitive);
 
 export interface ExplainOptions extends CallOptions {
-  /** Looks at this primitive alone. */
+  /** Restricts the result to this primitive. */
   readonly primitive?: Primitive | undefined;
 }
 
 /**
- * The objects called `name`. Throws INVALID for a name or primitive that cannot be used. Cost: one round trip for each
- * primitive, and one for each object that there is.
+ * Explains the objects called `name`. Throws INVALID for an invalid name or an unknown primitive.
+ *
+ * Cost: one round trip per primitive, and one per object found.
  */
 export async function explain(
   on: OnCommitment,
@@ -66,22 +67,22 @@ export async function explain(
 ): Promise<readonly Explained[]> {
   requireCallOptions(`explain ${String(name)}`, options, { primitive: true });
   const { primitive, ...call } = options;
-  const wanted = EXPLAINED.filter((each) => primitive === undefined || each.name === primitive);
+  const wanted = EXPLAINABLE.filter((each) => primitive === undefined || each.name === primitive);
   if (wanted.length === 0)
     throw fail("INVALID", {
       object: `explain ${String(name)}`,
       what: `there is no primitive ${String(primitive)}`,
-      remedy: `Use ${PRIMITIVES.join(", ")}, or none for all.`,
+      remedy: `Use ${PRIMITIVES.join(", ")}, or omit it to explain all primitives.`,
     });
   const found = await Promise.all(wanted.map((each) => explainOne(on, each, name, call)));
   return found.filter((each) => each !== undefined);
 }
 
-interface Explaining {
+interface Explainable {
   explain(options: CallOptions): Promise<object>;
 }
 
-/** Undefined: there is nothing of that name. */
+/** Explains one object. Returns undefined if the object does not exist. */
 async function explainOne(
   on: OnCommitment,
   descriptor: Descriptor,
@@ -93,7 +94,11 @@ async function explainOne(
     (await descriptor.exists?.(on, name, options)) ??
     (await object.count(object.prefix, prefixEnd(object.prefix), options)) > 0;
   if (!exists) return undefined;
-  const handle = descriptor.handle(on, name as never, descriptor.looking as never) as Explaining;
+  const handle = descriptor.handle(
+    on,
+    name as never,
+    descriptor.inspectOptions as never,
+  ) as Explainable;
   const found = await handle.explain(options);
   return { ...found, primitive: descriptor.name, name: object.name } as Explained;
 }

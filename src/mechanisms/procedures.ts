@@ -1,4 +1,4 @@
-/** Every procedure of every primitive: what a server or an embedded backend is built with. */
+/** The procedures of all primitives. Servers and embedded backends register this list. */
 import type { Procedure } from "../contract/procedure.ts";
 import * as counter from "./aggregation/counter/procedures.ts";
 import * as limit from "./aggregation/limit/procedures.ts";
@@ -45,7 +45,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   dispatch.sweep,
   barrier.arrive,
   barrier.depart,
-  barrier.leaveMeeting,
+  barrier.leaveGeneration,
   barrier.survey,
   once.onceSteps,
   once.sweep,

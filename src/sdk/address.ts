@@ -1,35 +1,43 @@
-/** Urls of servers: where they are and who comes. A password in a url is for the server alone: no message repeats it. */
+/** Parses server URLs into addresses and credentials. Messages never include a URL's password. */
 import type { QuorateError } from "../base/errors.ts";
 import { fail } from "../base/errors.ts";
 import type { Address } from "../base/ports/network.ts";
 
 const DEFAULT_PORT = 2379;
 
-/** Who asks, where a server has users enabled. */
+/** The credentials for a server that has authentication enabled. */
 export interface UserCredentials {
   readonly user: string;
   readonly password: string;
 }
 
-/** The forms of a url, for messages. */
+/** The supported URL forms, for use in messages. */
 export const URL_FORMS =
   "quorate://HOST:PORT (a server; quorates:// over TLS), postgres://USER@HOST/DATABASE, etcd://HOST:PORT, file:DIRECTORY (the processes of one machine) or memory: (one process)";
 
 /**
- * The error of a connection to nowhere. `how` to say where: there is no default, because with a typo in the name of a variable each host
- * would have a store of its own.
+ * Returns the error for a missing URL. `how` tells the user how to provide one.
+ *
+ * There is deliberately no default URL. With a default, a misspelled environment variable would
+ * silently give each host its own store.
  */
-export function noUrl(how: string): QuorateError {
+export function missingUrlError(how: string): QuorateError {
   const remedy = `${how}: ${URL_FORMS}.`;
   return fail("CONFIG", { object: "url", what: "is missing or empty", remedy });
 }
 
-/** The url without its password: what may be shown. The parameters of PostgreSQL may hold one too. */
-export function shownUrl(url: string): string {
+/**
+ * Removes the password from a URL. Also removes the query of a PostgreSQL URL, which may contain a
+ * password.
+ */
+export function redactUrl(url: string): string {
   return url.replace(/^([a-z]+:\/\/[^/@:]*):[^/]*@/, "$1@").replace(/^(postgres[^?]*)\?.*/, "$1");
 }
 
-/** `quorate://user:password@host:port,host:port`, or `quorates:`; user and password percent-encoded. Throws CONFIG. */
+/**
+ * Parses `quorate://user:password@host:port,host:port` or its `quorates:` form. The user and
+ * password are percent-encoded. Throws CONFIG for an invalid address.
+ */
 export function parseServerUrl(url: string): {
   readonly addresses: readonly Address[];
   readonly credentials: UserCredentials | undefined;
@@ -39,24 +47,24 @@ export function parseServerUrl(url: string): {
   const addresses = authority
     .slice(at + 1)
     .split(",")
-    .map((each) => addressOf(each, shownUrl(url)));
-  return { addresses, credentials: at < 0 ? undefined : credentialsOf(authority.slice(0, at)) };
+    .map((each) => parseAddress(each, redactUrl(url)));
+  return { addresses, credentials: at < 0 ? undefined : parseCredentials(authority.slice(0, at)) };
 }
 
-function addressOf(each: string, url: string): Address {
+function parseAddress(each: string, url: string): Address {
   const found = /^(\[[^\]]+\]|[^:]+)(?::(\d+))?$/.exec(each);
   const port = Number(found?.[2] ?? DEFAULT_PORT);
   if (found === null || port < 1 || port > 65_535) {
     throw fail("CONFIG", {
       object: `url ${url}`,
       what: `${each || "nothing"} is not HOST:PORT`,
-      remedy: "Give for example quorate://127.0.0.1:2379.",
+      remedy: "Give a URL such as quorate://127.0.0.1:2379.",
     });
   }
   return { kind: "tcp", host: (found[1] as string).replace(/^\[(.*)\]$/, "$1"), port };
 }
 
-function credentialsOf(part: string): UserCredentials {
+function parseCredentials(part: string): UserCredentials {
   const [user = "", ...password] = part.split(":");
   const decode = (text: string): string => {
     try {

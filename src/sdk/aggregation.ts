@@ -1,4 +1,4 @@
-/** What `import … from "quorate/aggregation"` gives. */
+/** The entry point `quorate/aggregation`. */
 export { counter } from "../mechanisms/aggregation/counter/counter.ts";
 export type {
   Counted,

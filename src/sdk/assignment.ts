@@ -1,4 +1,4 @@
-/** What `import … from "quorate/assignment"` gives. */
+/** The entry point `quorate/assignment`. */
 export { schedule } from "../mechanisms/assignment/schedule/schedule.ts";
 export type {
   Backfilled,

@@ -1,14 +1,18 @@
-/** A backend as a value: what `connect` takes in place of a url. Making one does no I/O. */
+/** A backend object, which `connect` accepts in place of a URL. Creating one does no I/O. */
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 
 export interface Backend {
-  /** The scheme and place, for messages. */
+  /** The backend's URL, for use in messages. */
   readonly label: string;
   /**
-   * Whether it runs without our code: procedures are then evaluated by its clients, and one of them acts on deadlines.
+   * True if the backend does not run Quorate's code, as with etcd and PostgreSQL. Clients then
+   * evaluate procedures and fire deadlines themselves.
    */
   readonly foreign: boolean;
-  /** Connects. `logger` gets the errors of background work. Rejects with UNAVAILABLE, BACKEND_MISSING, CONFIG. */
+  /**
+   * Connects to the backend. `logger` receives errors from background work. Rejects with
+   * UNAVAILABLE, BACKEND_MISSING or CONFIG.
+   */
   open(signal?: AbortSignal | undefined, logger?: CommitmentLayer["logger"]): Promise<Keyspace>;
 }

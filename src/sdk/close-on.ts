@@ -1,51 +1,59 @@
 /**
- * Process signals that close a connection.
+ * Closes a connection when the process receives a signal.
  *
- * Node no longer ends the process at a signal once somebody listens for it. So, when the connection has been closed, the signal is sent
- * again, unless the program handles it itself.
- * Invariants: I1 the process ends only after every connection that listens has been closed. I2 a second signal does not
- * wait: it ends the process as if nobody closed anything.
+ * Node does not exit on a signal that has a listener. This module therefore raises the signal again
+ * after closing, unless the application has its own listener.
+ *
+ * Invariants:
+ * - I1 The process exits only after every connection that listens for the signal has closed.
+ * - I2 A second signal takes effect immediately, without waiting for connections to close.
  */
 import { constants } from "node:os";
 import type { Quorate } from "./quorate.ts";
 
-/** Marks these listeners, also those of another copy of this module: any other one is the program's. */
-const OURS = Symbol.for("quorate.closeOn");
+/**
+ * Distinguishes Quorate's listeners from the application's, even across several copies of this
+ * module.
+ */
+const LISTENER_TAG = Symbol.for("quorate.closeOn");
 
-/** Closes `q` at the first of `signals`. `warn` is told why closing failed. */
+/** Closes `q` when any of `signals` arrives. Calls `warn` with the error if closing fails. */
 export function closeOn(
   q: Quorate,
   signals: readonly NodeJS.Signals[],
   warn: (reason: unknown) => void,
 ): void {
-  let begun = false;
+  let isClosing = false;
   const stop = (): void => {
     for (const each of signals) process.removeListener(each, onSignal);
   };
   const close = async (signal: NodeJS.Signals): Promise<void> => {
-    if (begun) {
+    if (isClosing) {
       stop();
       return endProcess(signal);
     }
-    begun = true;
-    const handled = process.listeners(signal).some((each) => !(OURS in each));
+    isClosing = true;
+    const handled = process.listeners(signal).some((each) => !(LISTENER_TAG in each));
     await q.close({ because: `at ${signal}` }).catch(warn);
     stop();
     if (!handled) endProcess(signal);
   };
-  const onSignal = Object.assign((signal: NodeJS.Signals) => void close(signal), { [OURS]: true });
-  // First, to see those that listen once: they are removed when they are called.
+  const onSignal = Object.assign((signal: NodeJS.Signals) => void close(signal), {
+    [LISTENER_TAG]: true,
+  });
+  // Run first, so that the application's `once` listeners are still registered when `close` looks
+  // for them.
   for (const each of signals) process.prependListener(each, onSignal);
   q.commitment.closing.addEventListener("abort", () => {
-    // Not at once: the call that closes has not returned yet.
+    // Deferred, because the `close()` call that fired this event has not returned yet.
     queueMicrotask(() => void q.close().then(stop, stop));
   });
 }
 
-/** Lets `signal` do what it does when nobody listens, unless somebody does. */
+/** Triggers the default action of `signal`, unless a listener remains. */
 function endProcess(signal: NodeJS.Signals): void {
   if (process.listenerCount(signal) > 0) return;
-  // The first process of a container is not ended by such a signal.
+  // The kernel does not apply the default action to PID 1, the first process of a container.
   if (process.pid === 1) process.exit(128 + constants.signals[signal]);
   process.kill(process.pid, signal);
 }

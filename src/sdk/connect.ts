@@ -1,12 +1,13 @@
 /**
- * `connect()`: from a url to a `Quorate`. Backends load when they are named; a url that cannot be reached or is too weak
- * fails here, not at first use. `connect.lazy` is for module scope: it connects at the first call.
+ * `connect()` opens a `Quorate` connection from a URL. Backends are loaded on demand. An
+ * unreachable or too weak backend fails here, rather than on first use. `connect.lazy` connects on
+ * the first call instead, which suits module scope.
  */
 import { hostname } from "node:os";
 import { resolve } from "node:path";
 import { fail } from "../base/errors.ts";
 import type { Guarantee, Requirement } from "../contract/guarantee.ts";
-import { shortfall } from "../contract/guarantee.ts";
+import { unmetRequirements } from "../contract/guarantee.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
@@ -14,55 +15,76 @@ import type { Evaluate } from "../backends/optimistic/pump.ts";
 import type { RemoteOptions } from "../backends/remote/remote.ts";
 import type { TlsConnectOptions } from "../host/tls-network.ts";
 import type { Network } from "../base/ports/network.ts";
-import type { OwnOptions } from "./embedded.ts";
-// At once, though only memory: and file: need it: loaded at the first connection it would cost those 15 ms more, and
-// the import stays within its budget. What needs sockets waits until it is asked for.
+import type { LocalOptions } from "./embedded.ts";
+// Imported eagerly, although only memory: and file: need it. A dynamic import would add 15 ms to
+// their first connection, and the package still loads within its time budget. Modules that need
+// sockets load on demand.
 import { openMemory } from "./embedded.ts";
 import type { UserCredentials } from "./address.ts";
-import { noUrl, parseServerUrl, shownUrl, URL_FORMS } from "./address.ts";
+import { missingUrlError, parseServerUrl, redactUrl, URL_FORMS } from "./address.ts";
 import type { Backend } from "./backend.ts";
 import { closeOn } from "./close-on.ts";
 import type { LazyKeyspace } from "./lazy.ts";
 import { lazyKeyspace } from "./lazy.ts";
-import { requireOptions, requirePlace } from "./options.ts";
+import { requireOptions, requireTarget } from "./options.ts";
 import { Quorate } from "./quorate.ts";
 
-/** How a connection is made. */
+/** Options for `connect`. */
 export interface ConnectOptions {
-  /** Who this process says it is, to whoever waits for it; default the program's name. */
+  /**
+   * The name that other processes see when this process is a holder or waiter. Default: the
+   * program's name.
+   */
   readonly service?: string | undefined;
-  /** Least levels; a weaker backend is refused with GUARANTEE. */
+  /** The minimum guarantee levels. Connecting to a weaker backend throws GUARANTEE. */
   readonly atLeast?: Requirement | undefined;
-  /** How long what is held outlives a silent process, ms; default 10,000. Shorter frees sooner, longer forgives more. */
+  /**
+   * How long holds last after this process stops responding, in ms. Default: 10,000. A shorter TTL
+   * frees locks sooner after a crash. A longer TTL tolerates longer pauses.
+   */
   readonly sessionTtlMs?: number | undefined;
-  /** Embedded backends: re-executes procedures at random, to find those that break the rules. */
+  /**
+   * Runs randomly chosen procedures again to detect nondeterminism. Applies to embedded backends
+   * only.
+   */
   readonly strict?: boolean | undefined;
-  /** Aborts the attempt. */
+  /** Aborts the connection attempt. */
   readonly signal?: AbortSignal | undefined;
-  /** Accepts primitives over a backend of this consistency, though they need more. Guard resources with tokens then. */
+  /**
+   * Allows a backend with this consistency level, even for primitives that require more. If you set
+   * this, protect your resources with fencing tokens.
+   */
   readonly accept?: Guarantee["consistency"] | undefined;
   /**
-   * Who asks, where a server has users enabled: a request without a good password is refused with UNAUTHENTICATED. Also
-   * in the url, `quorate://user:password@host:2379`, percent-encoded.
+   * The user and password for a server that has authentication enabled. Requests without valid
+   * credentials fail with UNAUTHENTICATED. You can also put them in the URL, percent-encoded:
+   * `quorate://user:password@host:2379`.
    */
   readonly credentials?: UserCredentials | undefined;
-  /** Told of lost sessions, failed jobs and workers that must wait; default silence. `console` and pino fit. */
+  /**
+   * Receives warnings about lost sessions, failed jobs and stalled workers. `console` and pino both
+   * work. By default, nothing is logged.
+   */
   readonly logger?: Logger | undefined;
-  /** How `quorates://` connects; given with `quorate://` it means the same. Default: what the system trusts. */
+  /**
+   * TLS options for `quorates://`. Setting them also enables TLS for `quorate://`. By default, the
+   * system's certificate authorities are trusted.
+   */
   readonly tls?: TlsConnectOptions | undefined;
   /**
-   * Process signals that close the connection, as `["SIGTERM"]`. See `close`: it waits for running callbacks, up to 25 s. Then the
-   * signal ends the process as usual, unless the program listens for it itself. A second signal does not wait.
+   * Process signals that close the connection, such as `["SIGTERM"]`. Closing waits up to 25 s for
+   * running callbacks (see `close`). The signal then ends the process as usual, unless your program
+   * has its own listener. A second signal skips the wait.
    */
   readonly closeOn?: readonly NodeJS.Signals[] | undefined;
 }
 
-/** The least of a logger. */
+/** The logger interface that Quorate needs. */
 export interface Logger {
   warn(message: string): void;
 }
 
-/** A connection that is made at the first call. */
+/** A connection that opens on its first call. */
 export class LazyQuorate extends Quorate {
   readonly #keyspace: LazyKeyspace;
 
@@ -71,38 +93,47 @@ export class LazyQuorate extends Quorate {
     this.#keyspace = keyspace;
   }
 
-  /** Connects now; throws what `connect` would. */
+  /** Connects now. Throws the same errors as `connect`. */
   async ready(): Promise<this> {
     await this.#keyspace.ready();
     return this;
   }
 }
 
-/** Lazy connections of this process, also of an earlier load of the module that asked: one per url and user. */
+/**
+ * The global key of the cache of lazy connections, one per URL and user. The cache survives module
+ * reloads.
+ */
 const LAZY = Symbol.for("quorate.lazy");
 
 const SESSION_TTL_MS = 10_000;
 
-/** Arguments of `connect`; whether there is a first one matters. */
-type Given = readonly [url?: string | Backend | undefined, options?: ConnectOptions | undefined];
+/** The arguments of `connect`. A tuple distinguishes `connect()` from `connect(undefined)`. */
+type ConnectArgs = readonly [
+  url?: string | Backend | undefined,
+  options?: ConnectOptions | undefined,
+];
 
-/** Where to connect: the first argument, or QUORATE_URL if there is none. Empty: nobody said. */
-function placeOf(given: Given): string | Backend {
-  const place = given.length === 0 ? process.env["QUORATE_URL"] : given[0];
-  return place ?? "";
+/**
+ * Returns the first argument, or QUORATE_URL if there are no arguments. Returns "" if that value is
+ * undefined.
+ */
+function targetOf(args: ConnectArgs): string | Backend {
+  const target = args.length === 0 ? process.env["QUORATE_URL"] : args[0];
+  return target ?? "";
 }
 
-async function connectTo(...given: Given): Promise<Quorate> {
-  const [, options = {}] = given;
-  const backend = backendOf(placeOf(given), options);
+async function connectTo(...args: ConnectArgs): Promise<Quorate> {
+  const [, options = {}] = args;
+  const backend = backendOf(targetOf(args), options);
   const keyspace = await openChecked(backend, options);
-  return attended(new Quorate(keyspace, quorateOptions(options)), options);
+  return installListeners(new Quorate(keyspace, quorateOptions(options)), options);
 }
 
 async function openChecked(backend: Backend, options: ConnectOptions): Promise<Keyspace> {
   const keyspace = await backend.open(options.signal, options.logger);
   try {
-    demand(keyspace, options.atLeast ?? {});
+    requireLevels(keyspace, options.atLeast ?? {});
     if (backend.foreign) await (await import("./deadline-poller.ts")).pollDeadlines(keyspace);
   } catch (error) {
     await keyspace.close();
@@ -111,34 +142,38 @@ async function openChecked(backend: Backend, options: ConnectOptions): Promise<K
   return keyspace;
 }
 
-function connectLazily(...given: Given): LazyQuorate {
-  const [, options = {}] = given;
-  const url = placeOf(given);
+function connectLazily(...args: ConnectArgs): LazyQuorate {
+  const [, options = {}] = args;
+  const url = targetOf(args);
   const backend = backendOf(url, options);
   const global = globalThis as { [LAZY]?: Map<string, LazyQuorate> };
   const connections = (global[LAZY] ??= new Map<string, LazyQuorate>());
-  // Whoever asks acts with the rights of who connected.
+  // The cache key includes the credentials, so that a caller never gets another user's permissions.
   const { user, password } = options.credentials ?? {};
-  const place = typeof url === "string" ? url : backend.label;
-  const name = JSON.stringify([place, user, password]);
+  const target = typeof url === "string" ? url : backend.label;
+  const name = JSON.stringify([target, user, password]);
   const found = connections.get(name);
   if (found !== undefined && !found.commitment.closing.aborted) return found;
-  const { consistency = HOPED.consistency, fencing = HOPED.fencing } = {
+  const { consistency = ASSUMED_GUARANTEE.consistency, fencing = ASSUMED_GUARANTEE.fencing } = {
     consistency: options.accept,
     ...options.atLeast,
   };
-  // Primitives have been made by then, on the hope that it gives what they need.
+  // Handles may be created before the backend opens, based on the assumed guarantee. The real
+  // backend must therefore meet it.
   const atLeast = { ...options.atLeast, consistency, fencing };
-  const keyspace = lazyKeyspace(backend.label, HOPED, () =>
+  const keyspace = lazyKeyspace(backend.label, ASSUMED_GUARANTEE, () =>
     openChecked(backend, { ...options, atLeast }),
   );
-  const made = attended(new LazyQuorate(keyspace, quorateOptions(options)), options);
+  const made = installListeners(new LazyQuorate(keyspace, quorateOptions(options)), options);
   connections.set(name, made);
   return made;
 }
 
-/** Taken to be given until a lazy connection stands; what it does give is checked then. */
-const HOPED: Guarantee = {
+/**
+ * The guarantee that a lazy connection reports until it opens. The real guarantee is checked on
+ * opening.
+ */
+const ASSUMED_GUARANTEE: Guarantee = {
   consistency: "linearizable",
   durability: "process",
   time: "backend",
@@ -147,14 +182,19 @@ const HOPED: Guarantee = {
 };
 
 /**
- * Connects to a url or a backend; without an argument, to QUORATE_URL. There is no default beyond that: with a typo in the name of a
- * variable, each host would have a store of its own.
+ * Connects to a URL or a backend. Without arguments, connects to the URL in the environment
+ * variable QUORATE_URL. There is no other default, because a misspelled variable would silently
+ * give each host its own store.
  *
- * Throws, all definite: CONFIG if the url is undefined, empty or has an unknown form, INVALID for a wrong argument or option,
- * UNAVAILABLE if the backend does not answer, GUARANTEE if it is too weak, DATA_DIR_IN_USE.
+ * Throws these errors, all definite:
+ * - CONFIG if the URL is undefined, empty or has an unknown form.
+ * - INVALID for an invalid argument or option.
+ * - UNAVAILABLE if the backend does not reply.
+ * - GUARANTEE if the backend is too weak.
+ * - DATA_DIR_IN_USE if another process has the data directory open and cannot be reached.
  *
- * `connect.lazy` takes the same, returns at once and connects at the first call, which throws what `connect` would. There is one
- * lazy connection per url and user in a process.
+ * `connect.lazy` takes the same arguments and returns immediately. It connects on the first call,
+ * and that call throws any connection error. A process has one lazy connection per URL and user.
  */
 export const connect: typeof connectTo & { readonly lazy: typeof connectLazily } = Object.assign(
   connectTo,
@@ -170,8 +210,8 @@ function quorateOptions(options: ConnectOptions): ConstructorParameters<typeof Q
   };
 }
 
-/** Attaches what lives as long as the connection: the logger and the process signals. */
-function attended<Q extends Quorate>(q: Q, options: ConnectOptions): Q {
+/** Installs the listeners for the options `logger` and `closeOn`. Returns `q`. */
+function installListeners<Q extends Quorate>(q: Q, options: ConnectOptions): Q {
   const { logger, closeOn: signals = [] } = options;
   const warn = (reason: unknown): void =>
     logger?.warn(reason instanceof Error ? reason.message : String(reason));
@@ -184,40 +224,44 @@ function programName(): string {
   return (process.argv[1] ?? "node").split("/").at(-1) ?? "node";
 }
 
-function demand(keyspace: Keyspace, needed: Requirement): void {
-  const weak = shortfall(keyspace.guarantee, needed);
+function requireLevels(keyspace: Keyspace, needed: Requirement): void {
+  const weak = unmetRequirements(keyspace.guarantee, needed);
   if (weak.length === 0) return;
   const gaps = weak.map(
     (aspect) =>
-      `${aspect} is ${keyspace.guarantee[aspect]}, ${String(needed[aspect])} is asked for`,
+      `${aspect} is ${keyspace.guarantee[aspect]}, but ${String(needed[aspect])} is required`,
   );
   throw fail("GUARANTEE", {
     object: keyspace.label,
     what: gaps.join("; "),
-    remedy: "Use a backend that gives it, or ask for less.",
+    remedy: "Use a stronger backend, or lower the requirement.",
   });
 }
 
-/** The backend that a url names, or the one that was given. No I/O. */
+/** Validates the arguments and returns the backend for `url`. Does no I/O. */
 function backendOf(url: string | Backend, options: ConnectOptions): Backend {
   requireOptions(options);
-  requirePlace(url);
+  requireTarget(url);
   if (typeof url !== "string") return url;
   const native = (open: Backend["open"]): Backend => ({
-    label: shownUrl(url),
+    label: redactUrl(url),
     foreign: false,
     open,
   });
   if (url === "") {
     const how = "Give one, or set QUORATE_URL and call connect() without an argument";
-    return native(() => Promise.reject(noUrl(how)));
+    return native(() => Promise.reject(missingUrlError(how)));
   }
   switch (/^(memory:|file:|[a-z]+:\/\/)/.exec(url)?.[1]) {
     case "memory:":
-      return native(async () => openMemory(own("memory:", options)));
+      return native(async () => openMemory(localOptions("memory:", options)));
     case "file:":
       return native(async (signal) =>
-        (await import("./data-directory.ts")).openFile(filePath(url), own(url, options), signal),
+        (await import("./data-directory.ts")).openFile(
+          filePath(url),
+          localOptions(url, options),
+          signal,
+        ),
       );
     case "quorate://":
     case "quorates://":
@@ -231,21 +275,24 @@ function backendOf(url: string | Backend, options: ConnectOptions): Backend {
     case "postgres://":
     case "postgresql://":
       return {
-        label: shownUrl(url),
+        label: redactUrl(url),
         foreign: true,
-        open: async (...given) => (await import("./postgres.ts")).postgres({ url }).open(...given),
+        open: async (...args) => (await import("./postgres.ts")).postgres({ url }).open(...args),
       };
     default:
       throw fail("CONFIG", {
-        object: `url ${shownUrl(url)}`,
-        what: "has a scheme that is not known here",
+        object: `url ${redactUrl(url)}`,
+        what: "has an unknown scheme",
         remedy: `Use ${URL_FORMS}.`,
       });
   }
 }
 
-/** Evaluates in this process what the backend at the other end does not know. */
-function evaluator(): RemoteOptions["evaluate"] {
+/**
+ * Returns a function that runs a procedure in this process. It is the fallback for procedures that
+ * the backend does not know.
+ */
+function createEvaluator(): RemoteOptions["evaluate"] {
   let made: Promise<Evaluate> | undefined;
   return async (keyspace, procedure, args, options) => {
     made ??= Promise.all([
@@ -264,13 +311,13 @@ function filePath(url: string): string {
   return resolve(path === "" ? ".quorate" : path);
 }
 
-/** What the backends of this process are opened with, whichever it is. */
-function own(label: string, options: ConnectOptions): OwnOptions {
+/** Returns the options for opening a `memory:` or `file:` backend. */
+function localOptions(label: string, options: ConnectOptions): LocalOptions {
   return {
     label,
     program: options.service ?? programName(),
     strict: options.strict === true,
-    evaluate: evaluator(),
+    evaluate: createEvaluator(),
   };
 }
 
@@ -290,17 +337,20 @@ async function openOverWire(
       network,
       clock: hostClock,
       entropy: hostEntropy,
-      label: shownUrl(url),
+      label: redactUrl(url),
       credentials: options.credentials ?? credentials,
       guarantee: REMOTE_GUARANTEE,
       program: options.service ?? programName(),
-      evaluate: evaluator(),
+      evaluate: createEvaluator(),
     },
     signal,
   );
 }
 
-/** TLS where the url or `tls` asks for it. */
+/**
+ * Returns a TLS network if the scheme is `quorates:` or `tls` is set. Otherwise returns a plain TCP
+ * network.
+ */
 export async function networkOf(
   url: string,
   { tls }: Pick<ConnectOptions, "tls">,

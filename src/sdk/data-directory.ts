@@ -1,20 +1,26 @@
-/** `file:`: one data directory for all processes of a machine. The first to open it serves the others. */
+/**
+ * The `file:` backend, a data directory shared by the processes of one machine. The first process
+ * to open it serves the others.
+ */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fail, QuorateError } from "../base/errors.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { FILE_GUARANTEE } from "../backends/embedded/embedded.ts";
-import type { OwnOptions } from "./embedded.ts";
+import type { LocalOptions } from "./embedded.ts";
 import { lazyKeyspace } from "./lazy.ts";
 import { serveDirectory } from "./serving.ts";
 
 /**
- * Opens `directory`, here or in the process that has it. If the disk fails later, for example because it is full, the next call opens it
- * again. Throws DATA_DIR_IN_USE if the process that has it cannot be attached to, and what opening throws: DISK, DAMAGED, LAYOUT, CONFIG.
+ * Opens `directory`, or attaches to the process that has it open. After a disk error, such as a
+ * full disk, the next call reopens the directory.
+ *
+ * Throws DATA_DIR_IN_USE if attaching fails. Throws DISK, DAMAGED, LAYOUT or CONFIG if opening
+ * fails.
  */
 export async function openFile(
   directory: string,
-  options: OwnOptions,
+  options: LocalOptions,
   signal: AbortSignal | undefined,
 ): Promise<Keyspace> {
   const identity = new StoreIdentity(directory);
@@ -30,7 +36,7 @@ export async function openFile(
 
 async function serveOrAttach(
   directory: string,
-  options: OwnOptions,
+  options: LocalOptions,
   signal: AbortSignal | undefined,
 ): Promise<Keyspace> {
   try {
@@ -42,7 +48,10 @@ async function serveOrAttach(
   }
 }
 
-/** Which store a directory holds: one that was deleted must not come back as an empty store. */
+/**
+ * Detects that a directory's store was deleted or replaced, so that reopening does not silently
+ * create an empty store.
+ */
 export class StoreIdentity {
   readonly #directory: string;
   #known: string | undefined;
@@ -51,12 +60,12 @@ export class StoreIdentity {
     this.#directory = directory;
   }
 
-  /** Notes which store it is. */
+  /** Records the store's identity, unless it is already known. */
   async remember(): Promise<void> {
     this.#known ??= await this.#read();
   }
 
-  /** Throws DISK (definite) if it is no longer the store that was noted. */
+  /** Throws DISK (definite) if the directory no longer contains the recorded store. */
   async check(): Promise<void> {
     if (this.#known === undefined || (await this.#read()) === this.#known) return;
     throw fail("DISK", {

@@ -1,4 +1,7 @@
-/** `define`: what a user writes once about a queue, an outbox or an inventory, as a plain value without a connection. */
+/**
+ * `define` creates reusable definitions of queues, outboxes and inventories. A definition is a
+ * plain value and needs no connection.
+ */
 import { defineQueue } from "../mechanisms/assignment/queue/definition.ts";
 import { defineInventory } from "../mechanisms/selection/inventory/definition.ts";
 import { defineOutbox } from "../mechanisms/suppression/outbox/definition.ts";

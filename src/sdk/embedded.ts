@@ -1,7 +1,10 @@
-/** A replica in this process, in memory or on a disk. Nothing here keeps the process alive but its own calls. */
+/**
+ * Opens a replica in this process, in memory or on disk. It keeps the process alive only while
+ * calls are in progress.
+ */
 import { after } from "../base/bytes.ts";
 import { prng } from "../base/prng.ts";
-import { DUE_PREFIX, dueKey, fireDue, prefixed } from "../contract/due.ts";
+import { DUE_PREFIX, dueKey, fireDue, withKeyPrefix } from "../contract/due.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { procedureSet } from "../contract/procedure.ts";
 import { openDriver } from "../store/driver/driver.ts";
@@ -21,37 +24,44 @@ import type { Disk } from "../base/ports/disk.ts";
 import type { Entropy } from "../base/ports/entropy.ts";
 
 /**
- * Log after which a snapshot is written. What comes after the last one is read at a take-over, while sessions wait: in
- * a second or two, where leases last ten.
+ * The log size that triggers a snapshot. During a takeover, sessions wait while the log since the
+ * last snapshot is replayed. This size replays in 1 to 2 s, well within the default lease TTL of 10
+ * s.
  */
 const SNAPSHOT_LOG_BYTES = 64 << 20;
 
-/** The program has a use for its heap, too. */
+/**
+ * The fraction of the heap that key history may use. It is small because the application shares the
+ * heap.
+ */
 const HISTORY_HEAP_SHARE = 1 / 8;
 
-/** Due records that share a flush when a directory is opened. */
+/** The number of overdue records that are fired per flush when a directory is opened. */
 const OVERDUE_PAGE = 256;
 
-/** How a replica of this process is opened. */
-export interface OwnOptions {
+/** Options for opening a replica in this process. */
+export interface LocalOptions {
   readonly label: string;
   readonly program: string;
   readonly strict: boolean;
   readonly evaluate: RemoteOptions["evaluate"];
-  /** Time and randomness; default the host's. */
+  /** `clock` and `entropy` default to those of the host. */
   readonly clock?: Clock | undefined;
   readonly entropy?: Entropy | undefined;
 }
 
-/** Everything is lost with the process. */
-export async function openMemory(options: OwnOptions): Promise<Keyspace> {
+/** Opens an in-memory store. Its data is lost when the process exits. */
+export async function openMemory(options: LocalOptions): Promise<Keyspace> {
   return (await openReplica(undefined, options)).keyspace;
 }
 
-/** A replica and its keyspace. Closing the keyspace closes both. Throws DATA_DIR_IN_USE if another process has `disk`. */
+/**
+ * Opens a replica and its keyspace. Closing the keyspace closes both. Throws DATA_DIR_IN_USE if
+ * another process has `disk` open.
+ */
 export async function openReplica(
   disk: Disk | undefined,
-  options: OwnOptions,
+  options: LocalOptions,
 ): Promise<{ readonly driver: Driver; readonly keyspace: Keyspace }> {
   const { label, evaluate, clock = hostClock, entropy = hostEntropy } = options;
   const procedures = procedureSet(allProcedures);
@@ -71,15 +81,18 @@ export async function openReplica(
   return { driver, keyspace };
 }
 
-/** Fires what was due before `time`, so that the first call sees no hold that expired while no process ran. */
+/**
+ * Fires the records that were due before `time`. Otherwise the first call could see a hold that
+ * expired while the store was closed.
+ */
 async function fireOverdue(keyspace: Keyspace, time: number): Promise<void> {
-  const fire = fireDue(procedureSet(allProcedures), prefixed);
+  const fire = fireDue(procedureSet(allProcedures), withKeyPrefix);
   const overdue = { kind: "range", end: dueKey(time, ""), limit: OVERDUE_PAGE } as const;
   for (let from = DUE_PREFIX; ;) {
     const { kvs } = await keyspace.call({ ...overdue, key: from });
     const last = kvs.at(-1);
     if (last === undefined) return;
-    // The leader tries a record again that fails here.
+    // Errors are ignored, because the leader retries failed records.
     await Promise.allSettled(
       kvs.map(({ key, modRevision }) => keyspace.run(fire, { key, modRevision })),
     );

@@ -1,4 +1,7 @@
-/** Chooses the time and randomness of clocks, ids and policies: virtual, simulated or real. */
+/**
+ * Selects the source of time and randomness for clocks, id generators and policies. The source is
+ * virtual, simulated or real.
+ */
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import type { Environment } from "../base/ports/environment.ts";

@@ -1,7 +1,6 @@
 /**
- * What `import … from "quorate/etcd"` gives: a real etcd as the backend.
- *
- * Its driver, `@grpc/grpc-js`, is an optional peer and loads when the connection is made.
+ * The entry point `quorate/etcd`, which uses an etcd cluster as the backend. The driver
+ * `@grpc/grpc-js` is an optional peer dependency and is loaded when connecting.
  */
 import { fail } from "../base/errors.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
@@ -14,16 +13,21 @@ export type { Backend } from "./backend.ts";
 export type { EtcdTls } from "../host/grpc-client.ts";
 
 export interface EtcdOptions {
-  /** `host:port` of each member; the first that answers is used. Default 127.0.0.1:2379. */
+  /**
+   * The `host:port` of each member. The first member that replies is used. Default: 127.0.0.1:2379.
+   */
   readonly endpoints?: readonly string[] | undefined;
   /** Connects over TLS. */
   readonly tls?: EtcdTls | undefined;
 }
 
 /**
- * etcd as a backend for `connect`. What is held lies in etcd under documented keys, so that `etcdctl` can read it.
- * Guarantee: linearizable, majority, monotonic tokens; deadlines (`lock.lease`) are measured by the clients' clocks and
- * acted on by a connected client.
+ * Returns an etcd backend for `connect`. State is stored under documented keys, so `etcdctl` can
+ * read it.
+ *
+ * Guarantee: operations are linearizable, writes are stored on a majority, and fencing tokens are
+ * monotonic. Deadlines, such as those of `lock.lease`, are measured by the clients' clocks and
+ * fired by a connected client.
  */
 export function etcd(options: EtcdOptions = {}): Backend {
   requireKnownOptions("backend etcd", options, { endpoints: true, tls: true });
@@ -44,7 +48,7 @@ export function etcd(options: EtcdOptions = {}): Backend {
   };
 }
 
-/** The backend that an `etcd://host:port,host:port` url names. */
+/** Returns the backend for an `etcd://host:port,host:port` URL. */
 export function etcdFromUrl(url: string): Backend {
   const authority = url.slice("etcd://".length).replace(/\/.*$/, "");
   const endpoints = authority
@@ -58,6 +62,6 @@ function checkEndpoint(label: string, endpoint: string): void {
   throw fail("CONFIG", {
     object: `backend ${label}`,
     what: `${endpoint || "nothing"} is not HOST:PORT`,
-    remedy: "Give for example 127.0.0.1:2379.",
+    remedy: "Give an endpoint such as 127.0.0.1:2379.",
   });
 }

@@ -1,47 +1,61 @@
 /**
- * A guard at a row in PostgreSQL. The lock may be on any backend.
+ * Protects a PostgreSQL row with a fencing token. The lock may be on any backend.
  *
  * Invariants:
- * I1 the statement that reads or writes the row also compares and stores (token, holder).
- * I2 the trigger refuses every other statement that lowers the token or changes only the holder.
+ * - I1 The statement that reads or writes the row also compares and stores the token and holder.
+ * - I2 A trigger refuses any other statement that lowers the token, or changes the holder without
+ *   raising the token.
  */
 import { executeOn } from "../backends/postgres/transactions/libraries.ts";
 import { fail } from "../base/errors.ts";
-import { requireKnownOptions, shownValue } from "../contract/call-options.ts";
+import { requireKnownOptions, formatValue } from "../contract/call-options.ts";
 import type { Owner } from "../mechanisms/selection/guard/guard.ts";
 import { accepts, ownerOf, staleToken } from "../mechanisms/selection/guard/guard.ts";
 
 type Columns = Readonly<Record<string, unknown>>;
 
 export interface GuardedRowOptions {
-  /** `reports` or `billing.reports`. It needs the columns of `guardColumnsSql`. */
+  /**
+   * The table's name, such as `reports` or `billing.reports`. The table needs the columns that
+   * `guardColumnsSql` adds.
+   */
   readonly table: string;
-  /** The values of its primary key, as `{ id: 42 }`. */
+  /** The row's primary key, such as `{ id: 42 }`. */
   readonly key: Columns;
   readonly owner: Owner;
 }
 
-/** Both methods throw STALE_TOKEN and KEY_NOT_FOUND (definite), and the errors of your SQL library. Cost: one statement. */
+/**
+ * A row protected by a fencing token. Both methods can throw STALE_TOKEN or KEY_NOT_FOUND (both
+ * definite), or an error of your SQL library. Cost: one statement.
+ */
 export interface GuardedRow<R> {
-  /** Returns the row. From now on, earlier holders are refused. */
+  /** Stores the owner's token and returns the row. From then on, earlier holders are refused. */
   claim(): Promise<R>;
   /** Sets these columns and returns the row. */
   update(values: Partial<R>): Promise<R>;
 }
 
-/** A row that refuses replaced holders. `db`: a pool or transaction of `pg`, postgres.js, Drizzle, Kysely, Knex or Prisma. No I/O. */
+/**
+ * Returns a handle for a row that refuses stale holders. `db` is a pool or transaction of `pg`,
+ * postgres.js, Drizzle, Kysely, Knex or Prisma. Does no I/O.
+ */
 export function guardedRow<R extends object = Columns>(
   db: object,
   options: GuardedRowOptions,
 ): GuardedRow<R> {
   requireKnownOptions("guarded row", options, { table: true, key: true, owner: true });
-  const table = quoted(options.table);
+  const table = quoteIdentifier(options.table);
   const object = `row of ${options.table}`;
   const { token, holder } = ownerOf(object, options.owner);
   const execute = executeOn(object, db);
   const key = Object.entries(options.key ?? {});
   if (key.length === 0)
-    throw fail("INVALID", { object, what: "has no key", remedy: "Give a key, as { id: 42 }." });
+    throw fail("INVALID", {
+      object,
+      what: "has no key",
+      remedy: "Give a key, such as { id: 42 }.",
+    });
   for (const [column, value] of key)
     if (value === undefined)
       throw fail("INVALID", {
@@ -65,9 +79,9 @@ export function guardedRow<R extends object = Columns>(
       `select fence_token::text as token, fence_holder as holder from ${table} where ${where}`,
       keyValues,
     );
-    // By position: the library may rename columns.
-    const [highest, whose] = Object.values(found ?? {});
-    const last = found && { token: Number(highest), holder: String(whose) };
+    // Read the columns by position, because the SQL library may rename them.
+    const [storedToken, storedHolder] = Object.values(found ?? {});
+    const last = found && { token: Number(storedToken), holder: String(storedHolder) };
     if (!accepts(last, token, holder)) throw staleToken(object, token, holder, last);
     throw fail("KEY_NOT_FOUND", { object, what: "does not exist", remedy: "Insert it first." });
   };
@@ -75,11 +89,12 @@ export function guardedRow<R extends object = Columns>(
 }
 
 /**
- * SQL for a migration: adds the columns `fence_token` and `fence_holder` to `table`, and a trigger. An update that sets them to
- * a replaced holder fails with SQLSTATE QR001. An update that does not set them is not checked. Needs PostgreSQL 14.
+ * Returns migration SQL that adds a trigger and the columns `fence_token` and `fence_holder` to
+ * `table`. An update that writes a stale token fails with SQLSTATE QR001. An update that sets
+ * neither column is not checked. Requires PostgreSQL 14.
  */
 export function guardColumnsSql(table: string): string {
-  return `alter table ${quoted(table)}
+  return `alter table ${quoteIdentifier(table)}
   add column if not exists fence_token bigint not null default 0,
   add column if not exists fence_holder text not null default '';
 create or replace function quorate_stale_token() returns trigger language plpgsql as $$
@@ -87,7 +102,7 @@ begin
   raise 'STALE_TOKEN: token % of % is refused, % of % has been accepted',
     new.fence_token, new.fence_holder, old.fence_token, old.fence_holder using errcode = 'QR001';
 end $$;
-create or replace trigger quorate_guard before update on ${quoted(table)} for each row
+create or replace trigger quorate_guard before update on ${quoteIdentifier(table)} for each row
   when (new.fence_token < old.fence_token
     or new.fence_token = old.fence_token and new.fence_holder <> old.fence_holder)
   execute function quorate_stale_token();
@@ -95,12 +110,12 @@ create or replace trigger quorate_guard before update on ${quoted(table)} for ea
 }
 
 function equations(columns: readonly (readonly [string, unknown])[], first: number): string[] {
-  return columns.map(([name], at) => `${quoted(name)} = $${first + at}`);
+  return columns.map(([name], at) => `${quoteIdentifier(name)} = $${first + at}`);
 }
 
-function quoted(name: string): string {
+function quoteIdentifier(name: string): string {
   if (typeof name === "string" && /^[\p{L}\w -]+(\.[\p{L}\w -]+)?$/u.test(name))
     return `"${name.replace(".", '"."')}"`;
-  const what = `cannot use ${shownValue(name)} as a table or column`;
+  const what = `cannot use ${formatValue(name)} as a table or column`;
   throw fail("INVALID", { object: "guarded row", what, remedy: "Give its name without quotes." });
 }

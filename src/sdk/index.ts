@@ -1,4 +1,4 @@
-/** What `import … from "quorate"` gives. */
+/** The main entry point, `quorate`. */
 export { connect } from "./connect.ts";
 export type { ConnectOptions, LazyQuorate, Logger } from "./connect.ts";
 export type { TlsConnectOptions } from "../host/tls-network.ts";

@@ -1,4 +1,7 @@
-/** The commitment layer of one connection: its keyspace, its session, and what keeps the process alive. */
+/**
+ * Implements a connection's commitment layer. It manages the session, and keeps the process alive
+ * while work is in progress.
+ */
 import { setMaxListeners } from "node:events";
 import { fail, QuorateError } from "../base/errors.ts";
 import type { Bytes } from "../base/bytes.ts";
@@ -6,7 +9,7 @@ import type { Guarantee } from "../contract/guarantee.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { TIMEOUT_MS } from "../contract/keyspace.ts";
 import type { CommitmentLayer, Identity, Session } from "../contract/layer.ts";
-import { because } from "../contract/pending.ts";
+import { causeSuffix } from "../contract/pending.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostSha256 } from "../host/digest.ts";
 import { hostEntropy } from "../host/entropy.ts";
@@ -21,31 +24,38 @@ import { openSession } from "../mechanisms/membership/session/session.ts";
 export interface LayerOptions {
   readonly identity: Identity;
   readonly sessionTtlMs: number;
-  /** The time and the randomness of this process; default the host's. */
+  /** `clock` and `entropy` default to those of the host. */
   readonly clock?: Clock | undefined;
   readonly entropy?: Entropy | undefined;
-  /** A consistency that is accepted for primitives that need more. */
+  /**
+   * A consistency level that the user has explicitly accepted, even for primitives that require
+   * more.
+   */
   readonly accept?: Guarantee["consistency"] | undefined;
   readonly logger?: CommitmentLayer["logger"];
 }
 
-/** A layer that its connection can close. */
+/** A commitment layer with the lifecycle methods that its connection needs. */
 export interface OwnedLayer extends CommitmentLayer {
-  /** Calls `listener` when a session is lost, not when it is closed. Returns how to stop. */
+  /**
+   * Calls `listener` when a session is lost, but not on a normal close. Returns a function that
+   * removes the listener.
+   */
   onLost(listener: (reason: unknown) => void): () => void;
   /**
-   * Refuses new calls, waits for running callbacks, ends the session. `because`: why or where, for the error of later calls.
+   * Refuses new calls, waits for running callbacks, and ends the session. Later calls throw CLOSED
+   * with `because` in the message.
    */
   close(because: string | undefined): Promise<void>;
 }
 
 /**
- * How long closing waits for running callbacks, ms. Kubernetes and ECS kill a process 30 s after they told it to end: 5 s
- * are left to release what is held.
+ * How long closing waits for running callbacks. Kubernetes and ECS kill a process 30 s after
+ * SIGTERM, which leaves 5 s to release the holds.
  */
 const CALLBACKS_END_MS = 25_000;
 
-/** A timer that fires so rarely that its only effect is to keep the process alive. */
+/** The longest possible timer delay. The timer exists only to keep the process alive. */
 const ALIVE_MS = 0x7fff_ffff;
 
 export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): OwnedLayer {
@@ -54,9 +64,9 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
   let opening: Promise<OwnedSession> | undefined;
   let current: OwnedSession | undefined;
   const callbacks = countCallbacks(clock);
-  const alive = keeper(clock);
+  const alive = createKeepAlive(clock);
   const lostListeners = new Set<(reason: unknown) => void>();
-  const attend = (opened: OwnedSession): OwnedSession => {
+  const adoptSession = (opened: OwnedSession): OwnedSession => {
     const { signal } = opened;
     const onLost = (): void => {
       if (QuorateError.is(signal.reason, "SHUTDOWN")) return;
@@ -73,15 +83,15 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
       if (closing.signal.aborted) throw closing.signal.reason;
       if (current !== undefined && !current.signal.aborted) return current;
       const leftMs = until - clock.monotonicMs();
-      if (leftMs <= 0) throw noSession(keyspace, timeoutMs);
+      if (leftMs <= 0) throw sessionTimeoutError(keyspace, timeoutMs);
       opening ??= openSession(keyspace, clock, { ttlMs: options.sessionTtlMs })
-        .then(attend)
+        .then(adoptSession)
         .finally(() => {
           opening = undefined;
         });
-      // Whoever waited may have given up by the time it fails.
+      // Avoid an unhandled rejection if all callers have stopped waiting.
       opening.catch(() => {});
-      const opened = await within(opening, clock, signal, leftMs);
+      const opened = await waitForShared(opening, clock, signal, leftMs);
       if (opened !== undefined) return opened;
     }
   };
@@ -100,14 +110,14 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
       return () => lostListeners.delete(listener);
     },
     closing: closing.signal,
-    busy: alive.busy,
-    working: callbacks.begin,
-    follow,
+    keepProcessAlive: alive.retain,
+    trackCallback: callbacks.begin,
+    anySignal,
     close: async (because) => {
-      closing.abort(closed(keyspace.label, because));
-      // What they hold is theirs until they have released it, or the session ends.
+      closing.abort(closedError(keyspace.label, because));
+      // Running callbacks keep their holds until they release them or the session ends.
       await callbacks.ended();
-      // One that is still being opened holds nothing.
+      // A session that is still opening holds nothing, so wait for it only briefly.
       if (opening !== undefined) await waitBounded(clock, opening);
       const session = current;
       await session?.end();
@@ -118,9 +128,11 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
 }
 
 interface Callbacks {
-  /** Counts one more; call the returned function once, when it has ended. */
+  /**
+   * Registers a running callback. Call the returned function exactly once, when the callback ends.
+   */
   readonly begin: () => () => void;
-  /** Resolves when none runs any more, or after the limit. */
+  /** Resolves when no callback is running, or after `CALLBACKS_END_MS`. */
   readonly ended: () => Promise<void>;
 }
 
@@ -143,16 +155,22 @@ function countCallbacks(clock: Clock): Callbacks {
   };
 }
 
-function closed(object: string, because: string | undefined): Error {
+function closedError(object: string, because: string | undefined): Error {
   const what = `this connection has been closed${because === undefined ? "" : `, ${because}`}`;
   return fail("CLOSED", { object, what, remedy: "Connect again, or close it later." });
 }
 
-/** Keeps the process alive, by a timer, while anything is busy. After `letGo` it never does again. */
-function keeper(clock: Clock): { readonly busy: () => () => void; readonly release: () => void } {
+/**
+ * Keeps the process alive with a timer while any work is in progress. `release` disables the timer
+ * permanently.
+ */
+function createKeepAlive(clock: Clock): {
+  readonly retain: () => () => void;
+  readonly release: () => void;
+} {
   let busyCount = 0;
   let cancel: Cancel | undefined;
-  let isOver = false;
+  let isReleased = false;
   const arm = (): void => {
     cancel = clock.after(ALIVE_MS, arm);
   };
@@ -161,8 +179,8 @@ function keeper(clock: Clock): { readonly busy: () => () => void; readonly relea
     cancel = undefined;
   };
   return {
-    busy: () => {
-      if (++busyCount === 1 && !isOver) arm();
+    retain: () => {
+      if (++busyCount === 1 && !isReleased) arm();
       let counted = true;
       return () => {
         if (!counted) return;
@@ -171,17 +189,18 @@ function keeper(clock: Clock): { readonly busy: () => () => void; readonly relea
       };
     },
     release: () => {
-      isOver = true;
+      isReleased = true;
       disarm();
     },
   };
 }
 
 /**
- * Waits for an attempt that several calls share. Aborting `signal`, or the end of `timeoutMs`, ends this wait and not the
- * attempt. Resolves with undefined when either time is over: the attempt's limit can be shorter than that of this call.
+ * Waits for an attempt that several calls share. An abort or timeout ends only this wait, and the
+ * attempt continues. Resolves with undefined if `timeoutMs` elapses or the attempt itself times
+ * out, which may happen sooner.
  */
-function within<T>(
+function waitForShared<T>(
   attempt: Promise<T>,
   clock: Clock,
   signal: AbortSignal | undefined,
@@ -190,30 +209,30 @@ function within<T>(
   return new Promise((resolve, reject) => {
     const abort = (): void => {
       const what = "was aborted while its session was being opened";
-      const said = { object: "session", what, remedy: "Nothing is held; try again." };
-      reject(fail("ABORTED", { ...said, outcome: "definite" }, signal?.reason));
+      const description = { object: "session", what, remedy: "Nothing is held; try again." };
+      reject(fail("ABORTED", { ...description, outcome: "definite" }, signal?.reason));
     };
     if (signal?.aborted === true) return abort();
-    const late = (): void => resolve(undefined);
-    const cancel = timeoutMs === Infinity ? undefined : clock.after(timeoutMs, late);
+    const onTimeout = (): void => resolve(undefined);
+    const cancel = timeoutMs === Infinity ? undefined : clock.after(timeoutMs, onTimeout);
     const stopWaiting = onAbort(signal, abort);
-    const failed = (error: unknown): void =>
-      QuorateError.is(error, "TIMEOUT") ? late() : reject(error);
-    attempt.then(resolve, failed).finally(() => {
+    const onError = (error: unknown): void =>
+      QuorateError.is(error, "TIMEOUT") ? onTimeout() : reject(error);
+    attempt.then(resolve, onError).finally(() => {
       cancel?.();
       stopWaiting();
     });
   });
 }
 
-function noSession(keyspace: Keyspace, timeoutMs: number): QuorateError {
-  const cause = keyspace.trouble?.();
-  const what = `no session was opened within ${timeoutMs} ms${because(cause)}`;
+function sessionTimeoutError(keyspace: Keyspace, timeoutMs: number): QuorateError {
+  const cause = keyspace.connectionError?.();
+  const what = `no session was opened within ${timeoutMs} ms${causeSuffix(cause)}`;
   const remedy = "Nothing is held; try again.";
   return fail("TIMEOUT", { object: "session", what, remedy, outcome: "definite" }, cause);
 }
 
-function follow(signals: readonly (AbortSignal | undefined)[]): {
+function anySignal(signals: readonly (AbortSignal | undefined)[]): {
   readonly signal: AbortSignal;
   readonly stop: () => void;
 } {
@@ -224,7 +243,7 @@ function follow(signals: readonly (AbortSignal | undefined)[]): {
   };
   for (const signal of signals) {
     if (signal === undefined) continue;
-    // One session's signal is followed by everything that it holds: many listeners are no leak here.
+    // Every hold listens to its session's signal, so disable Node's listener leak warning.
     setMaxListeners(0, signal as unknown as EventTarget);
     const onAbort = (): void => {
       controller.abort(signal.reason);

@@ -1,33 +1,34 @@
 /**
- * A keyspace that opens at the first call, for connections made at module scope. A failed attempt is forgotten, and so is a
- * backend that has stopped, for example because its disk was full: the next call opens it again.
+ * A keyspace that opens on its first call, for connections created at module scope. If opening
+ * fails, the next call tries again. The next call also reopens a backend that has stopped, for
+ * example because its disk was full.
  */
 import { fail } from "../base/errors.ts";
 import type { Guarantee } from "../contract/guarantee.ts";
 import type { Keyspace, Watch, WatchBatch, WireState } from "../contract/keyspace.ts";
 
-/** `hoped` is what the backend is taken to give until it is open. */
+/** A keyspace that opens on demand. Until it is open, it reports an assumed guarantee. */
 export interface LazyKeyspace extends Keyspace {
-  /** Opens it now. */
+  /** Opens the backend now. */
   ready(): Promise<void>;
 }
 
 export function lazyKeyspace(
   label: string,
-  hoped: Guarantee,
+  assumed: Guarantee,
   open: () => Promise<Keyspace>,
 ): LazyKeyspace {
   let opening: Promise<Keyspace> | undefined;
   let opened: Keyspace | undefined;
   let isClosed = false;
-  const early = new Set<(keyspace: Keyspace) => void>();
+  const onOpen = new Set<(keyspace: Keyspace) => void>();
   const get = (): Promise<Keyspace> => {
-    if (isClosed && opening === undefined) return Promise.reject(closedUnopened(label));
+    if (isClosed && opening === undefined) return Promise.reject(closedError(label));
     opening ??= open().then(
       (keyspace) => {
         opened = keyspace;
-        for (const each of early) each(keyspace);
-        early.clear();
+        for (const each of onOpen) each(keyspace);
+        onOpen.clear();
         keyspace.observe((state) => {
           if (state !== "closed" || isClosed) return;
           opening = opened = undefined;
@@ -44,10 +45,10 @@ export function lazyKeyspace(
   };
   return {
     get guarantee() {
-      return opened?.guarantee ?? hoped;
+      return opened?.guarantee ?? assumed;
     },
-    get foldsCalls() {
-      return opened?.foldsCalls;
+    get batchesCalls() {
+      return opened?.batchesCalls;
     },
     label,
     ready: async () => void (await get()),
@@ -56,9 +57,9 @@ export function lazyKeyspace(
     sql: async () => (await get()).sql?.(),
     watch: (request, options) =>
       opened?.watch(request, options) ??
-      laterWatch(get().then((keyspace) => keyspace.watch(request, options))),
-    observe: (listener) => opened?.observe(listener) ?? laterObserve(early, listener),
-    trouble: () => opened?.trouble?.(),
+      deferWatch(get().then((keyspace) => keyspace.watch(request, options))),
+    observe: (listener) => opened?.observe(listener) ?? deferObserve(onOpen, listener),
+    connectionError: () => opened?.connectionError?.(),
     close: async () => {
       isClosed = true;
       const keyspace = await opening?.catch(() => undefined);
@@ -67,15 +68,15 @@ export function lazyKeyspace(
   };
 }
 
-function closedUnopened(object: string): Error {
+function closedError(object: string): Error {
   const what = "this connection was closed before its first call";
   return fail("CLOSED", { object, what, remedy: "Connect again, or close it later." });
 }
 
-/** A watch on a keyspace that is being opened. */
-function laterWatch(watch: Promise<Watch>): Watch {
+/** Returns a watch that starts once the keyspace has opened. */
+function deferWatch(watch: Promise<Watch>): Watch {
   const ready = watch.then((each) => each.ready);
-  // Whoever does not ask for `ready` learns of a failure from the loop.
+  // If nobody awaits `ready`, the `for await` loop throws the error.
   ready.catch(() => {});
   return {
     ready,
@@ -85,18 +86,18 @@ function laterWatch(watch: Promise<Watch>): Watch {
   };
 }
 
-function laterObserve(
-  early: Set<(keyspace: Keyspace) => void>,
+function deferObserve(
+  onOpen: Set<(keyspace: Keyspace) => void>,
   listener: (state: WireState) => void,
 ): () => void {
   let stop = (): void => {};
   const begin = (keyspace: Keyspace): void => {
     stop = keyspace.observe(listener);
   };
-  early.add(begin);
+  onOpen.add(begin);
   listener("suspended");
   return () => {
-    early.delete(begin);
+    onOpen.delete(begin);
     stop();
   };
 }

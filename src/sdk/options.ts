@@ -1,25 +1,28 @@
-/** What `connect` is given, checked before anything is opened: programs without types get INVALID with the accepted values. */
+/**
+ * Validates the arguments of `connect` before anything is opened. Each INVALID error lists the
+ * accepted values.
+ */
 import { constants } from "node:os";
 import { fail } from "../base/errors.ts";
-import { isAbortSignal, shownValue } from "../contract/call-options.ts";
+import { isAbortSignal, formatValue } from "../contract/call-options.ts";
 import { CONSISTENCY } from "../contract/guarantee.ts";
 import type { Backend } from "./backend.ts";
 import type { ConnectOptions } from "./connect.ts";
 
-interface Accepted {
-  /** The accepted values, for people. */
+interface OptionRule {
+  /** Describes the accepted values in error messages. */
   readonly values: string;
   readonly accepts: (value: unknown) => boolean;
 }
 
-const flag: Accepted = {
+const flag: OptionRule = {
   values: "true or false",
   accepts: (value) => typeof value === "boolean",
 };
 
-const OPTIONS: Readonly<Record<keyof ConnectOptions, Accepted>> = {
+const OPTIONS: Readonly<Record<keyof ConnectOptions, OptionRule>> = {
   service: { values: "a string", accepts: isString },
-  atLeast: { values: 'an object, as { consistency: "linearizable" }', accepts: isObject },
+  atLeast: { values: 'an object, such as { consistency: "linearizable" }', accepts: isObject },
   sessionTtlMs: {
     values: "milliseconds above 0",
     accepts: (value) => typeof value === "number" && value > 0,
@@ -35,40 +38,40 @@ const OPTIONS: Readonly<Record<keyof ConnectOptions, Accepted>> = {
     accepts: (value) => isObject(value) && isString(value["user"]) && isString(value["password"]),
   },
   logger: {
-    values: "an object with the method warn, as console",
+    values: "an object with the method warn, such as console",
     accepts: (value) => isObject(value) && typeof value["warn"] === "function",
   },
-  tls: { values: "an object, as { ca: FILE }", accepts: isObject },
+  tls: { values: "an object, such as { ca: FILE }", accepts: isObject },
   closeOn: {
-    values: 'an array of signals that can be caught, as ["SIGTERM"]',
+    values: 'an array of signals that can be caught, such as ["SIGTERM"]',
     accepts: (value) => Array.isArray(value) && value.every(canBeCaught),
   },
 };
 
-/** Throws INVALID unless `options` are those of `connect`, with accepted values. */
+/** Throws INVALID for an unknown option or an invalid value. */
 export function requireOptions(options: unknown): asserts options is ConnectOptions {
   if (!isObject(options)) {
-    const remedy = 'Give an object, as { service: "billing" }, or leave it out.';
-    throw invalid(`its options are ${shownValue(options)}`, remedy);
+    const remedy = 'Give an object, such as { service: "billing" }, or leave it out.';
+    throw invalid(`its options are ${formatValue(options)}`, remedy);
   }
-  const known: Readonly<Record<string, Accepted>> = OPTIONS;
+  const known: Readonly<Record<string, OptionRule>> = OPTIONS;
   for (const [name, value] of Object.entries(options)) {
     if (value === undefined) continue;
-    const accepted = Object.hasOwn(known, name) ? known[name] : undefined;
-    if (accepted === undefined)
+    const rule = Object.hasOwn(known, name) ? known[name] : undefined;
+    if (rule === undefined)
       throw invalid(`has no option ${name}`, `Use ${Object.keys(known).join(", ")}.`);
-    if (!accepted.accepts(value))
-      throw invalid(`${name} is ${shownValue(value)}`, `Give ${accepted.values}.`);
+    if (!rule.accepts(value))
+      throw invalid(`${name} is ${formatValue(value)}`, `Give ${rule.values}.`);
   }
 }
 
-/** Throws INVALID unless `given` is a url as a string, or a backend. */
-export function requirePlace(given: unknown): asserts given is string | Backend {
+/** Throws INVALID unless `given` is a string or a backend. */
+export function requireTarget(given: unknown): asserts given is string | Backend {
   if (isString(given)) return;
   if (isObject(given) && isString(given["label"]) && typeof given["open"] === "function") return;
   const remedy =
-    'Give a url as a string, as "file:./data", or a backend, as etcd() of quorate/etcd.';
-  throw invalid(`was given ${shownValue(given)} as its url`, remedy);
+    'Give a URL string, such as "file:./data", or a backend, such as etcd() from quorate/etcd.';
+  throw invalid(`was given ${formatValue(given)} as its url`, remedy);
 }
 
 function invalid(what: string, remedy: string): Error {

@@ -1,4 +1,4 @@
-/** What `import … from "quorate/ordering"` gives. */
+/** The entry point `quorate/ordering`. */
 import { requireKnownOptions } from "../contract/call-options.ts";
 import type { HybridClockOptions } from "../structures/ordering/hybrid.ts";
 import { createHybridClock } from "../structures/ordering/hybrid.ts";
@@ -34,18 +34,27 @@ export function hybridClock(options: HybridClockOptions = {}): LogicalClock<stri
   return createHybridClock(options, environmentOf("hybridClock", options));
 }
 
-/** Creates a clock that gives bounds of the true time. With commit wait, it orders events of processes that exchange no messages. */
+/**
+ * Creates a clock that returns an interval containing the true time. With commit wait, it can order
+ * events across processes that exchange no messages.
+ */
 export function intervalClock(options: IntervalClockOptions): IntervalClock {
   return createIntervalClock(options, environmentOf("intervalClock", options));
 }
 
-/** A new ULID: 26 characters that sort by time. The ids of one thread always increase. An id is not a secret. */
+/**
+ * Returns a new ULID, a 26-character id that sorts by time. Ids from one thread always increase. Do
+ * not use an id as a secret.
+ */
 export function ulid(options?: ClockOptions): string {
   if (options !== undefined) requireKnownOptions("ulid", options, { clock: true });
   return nextUlid(environmentOf("ulid", options)());
 }
 
-/** A new UUID of version 7, which sorts by time. The ids of one thread always increase. An id is not a secret. */
+/**
+ * Returns a new version 7 UUID, which sorts by time. Ids from one thread always increase. Do not
+ * use an id as a secret.
+ */
 export function uuidv7(options?: ClockOptions): string {
   if (options !== undefined) requireKnownOptions("uuidv7", options, { clock: true });
   return nextUuidV7(environmentOf("uuidv7", options)());

@@ -1,18 +1,18 @@
-/** Where a PostgreSQL backend is: the options of `postgres()`, checked. No I/O. */
+/** Validates the options of `postgres()`. Does no I/O. */
 import { fail } from "../base/errors.ts";
-import { requireKnownOptions, shownValue } from "../contract/call-options.ts";
+import { requireKnownOptions, formatValue } from "../contract/call-options.ts";
 import type { PgPool } from "../host/postgres.ts";
 import { fromPool, fromUrl } from "../host/postgres.ts";
 import type { SqlConnect } from "../base/ports/sql.ts";
-import { shownUrl } from "./address.ts";
+import { redactUrl } from "./address.ts";
 
-/** Give `pool` or `url`. */
+/** Options for `postgres()`. Set either `pool` or `url`. */
 export interface PostgresOptions {
   /** Your own `pg.Pool`. Quorate keeps 3 of its connections until `q.close()`, and never ends the pool. */
   readonly pool?: PgPool | undefined;
-  /** A connection string, as `pg` reads it. */
+  /** A connection string in the format of `pg`. */
   readonly url?: string | undefined;
-  /** The schema that holds everything; default `quorate`. In a url: `?quorate_schema=NAME`. */
+  /** The schema for Quorate's tables. Default: `quorate`. In a URL, use `?quorate_schema=NAME`. */
   readonly schema?: string | undefined;
 }
 
@@ -26,7 +26,10 @@ export interface PostgresTarget {
 const OBJECT = "backend postgres";
 const CONNECTIONS = 3;
 
-/** Throws INVALID, or CONFIG for a pool that is too small. */
+/**
+ * Resolves the options to a connection target. Throws INVALID for an invalid option, and CONFIG if
+ * the pool is too small.
+ */
 export function postgresTarget(options: PostgresOptions = {}): PostgresTarget {
   requireKnownOptions(OBJECT, options, { pool: true, url: true, schema: true });
   const { pool, url } = options;
@@ -53,19 +56,20 @@ export function isPostgresUrl(url: string): boolean {
   return /^postgres(ql)?:\/\//.test(url);
 }
 
-/** The name goes into SQL without quotes. Throws INVALID. */
+/** Returns the schema name. Throws INVALID unless the name is safe to use in SQL without quotes. */
 export function schemaName(given: unknown = "quorate"): string {
   if (typeof given === "string" && /^(?!pg_|public$)[a-z_][a-z0-9_]{0,62}$/.test(given))
     return given;
   throw fail("INVALID", {
     object: OBJECT,
-    what: `schema is ${shownValue(given)}`,
-    remedy: "Name a schema for Quorate alone, with up to 63 small letters, digits and underscores.",
+    what: `schema is ${formatValue(given)}`,
+    remedy:
+      "Name a schema that only Quorate uses, with up to 63 lower-case letters, digits and underscores.",
   });
 }
 
 function labelOf(url: string, schema: string): string {
-  return shownUrl(url) + (schema === "quorate" ? "" : `?quorate_schema=${schema}`);
+  return redactUrl(url) + (schema === "quorate" ? "" : `?quorate_schema=${schema}`);
 }
 
 function urlOf({ options = {} }: PgPool): string {

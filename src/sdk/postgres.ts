@@ -1,4 +1,4 @@
-/** What `import … from "quorate/postgres"` gives: the PostgreSQL that you already run, as the backend. */
+/** The entry point `quorate/postgres`, which uses your PostgreSQL database as the backend. */
 import { procedureSet } from "../contract/procedure.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
@@ -13,10 +13,14 @@ export type { GuardedRow, GuardedRowOptions } from "./guarded-row.ts";
 export type { PostgresOptions } from "./postgres-options.ts";
 
 /**
- * PostgreSQL 13 or later as a backend for `connect`, which creates one schema if it is missing.
+ * Returns a PostgreSQL backend for `connect`. Requires PostgreSQL 13 or later. Connecting creates
+ * Quorate's schema if it is missing.
  *
- * Guarantee: linearizable, on disk, monotonic tokens. Deadlines go by the clock of the server, and connected clients act on them.
- * Throws INVALID for a wrong option, and CONFIG for a pool of less than 4 connections. Both are definite.
+ * Guarantee: operations are linearizable, writes are stored on disk, and fencing tokens are
+ * monotonic. Deadlines are measured by the database server's clock and fired by connected clients.
+ *
+ * Throws INVALID for an invalid option, and CONFIG for a pool of fewer than 4 connections. Both
+ * errors are definite.
  */
 export function postgres(options: PostgresOptions): Backend {
   const { label, schema, driver } = postgresTarget(options);

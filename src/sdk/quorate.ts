@@ -1,6 +1,6 @@
 /**
- * `Quorate`: the facade. Each primitive is one line that calls the mechanism's function; the handle it returns is synchronous and
- * holds nothing.
+ * The `Quorate` facade. Each primitive has a method that delegates to the primitive's own function.
+ * Creating a handle is synchronous and acquires nothing.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
@@ -67,7 +67,7 @@ import type {
   OutboxDefinition,
   OutboxOptions,
 } from "../mechanisms/suppression/outbox/definition.ts";
-import { explaining } from "./explaining.ts";
+import { loadExplain } from "./explaining.ts";
 import type { OwnedLayer, LayerOptions } from "./layer.ts";
 import { commitmentLayer } from "./layer.ts";
 import type { ConnectionState } from "./states.ts";
@@ -76,7 +76,7 @@ import type { Name } from "../mechanisms/kit/name.ts";
 import { nameText, prefixOf } from "../mechanisms/kit/name.ts";
 import type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
 
-/** The primitives, over any commitment layer: a connection, or a namespace of one. */
+/** Creates primitives on a connection or in a namespace. */
 export class Primitives implements OnCommitment {
   readonly commitment: CommitmentLayer;
 
@@ -84,63 +84,82 @@ export class Primitives implements OnCommitment {
     this.commitment = commitment;
   }
 
-  /** One owner at a time, in order of asking. */
+  /** Returns a lock, which has one holder at a time. Waiters acquire it in arrival order. */
   lock(name: Name, options?: LockOptions): LockHandle {
     return lock(this, name, options);
   }
-  /** Several names at once, all or none: the same locks as those of each name. */
+  /**
+   * Returns a handle that acquires several locks, all or nothing. Each name refers to the same lock
+   * as `lock(name)`.
+   */
   locks(names: readonly Name[], options?: LocksOptions): LocksHandle {
     return locks(this, names, options);
   }
-  /** Many readers or one writer. */
+  /** Returns a read-write lock, which allows many readers or one writer. */
   rwlock(name: Name, options?: RwLockOptions): RwLockHandle {
     return rwlock(this, name, options);
   }
-  /** A number of permits, shared in order of asking. */
+  /** Returns a semaphore, which grants a limited number of permits in arrival order. */
   semaphore(name: Name, options: SemaphoreOptions): SemaphoreHandle {
     return semaphore(this, name, options);
   }
-  /** One leader at a time. */
+  /** Returns an election, which has at most one leader at a time. */
   election(name: Name, options?: ElectionOptions): ElectionHandle {
     return election(this, name, options);
   }
-  /** What is called `name`, of every primitive: who holds it, since when, who waits and why, or what is stored. */
+  /**
+   * Describes every object called `name`, including its holders, its waiters and its stored state.
+   */
   async explain(name: Name, options?: ExplainOptions): Promise<readonly Explained[]> {
-    return await (await explaining()).explain(this, name, options);
+    return await (await loadExplain()).explain(this, name, options);
   }
-  /** Refuses an owner that has been replaced, in any process: the rule of the fencing token, stored. */
+  /**
+   * Returns a guard, which stores the highest fencing token that it has seen. It refuses stale
+   * holders from any process.
+   */
   guard(name: Name): GuardHandle {
     return storedGuard(this, name);
   }
-  /** Opens when it has been counted down to nothing, for all who wait. */
+  /** Returns a countdown latch, which releases all waiters when its count reaches zero. */
   latch(name: Name, options: LatchOptions): LatchHandle {
     return latch(this, name, options);
   }
-  /** Nobody goes on until all parties have arrived; again and again. */
+  /** Returns a reusable barrier, which blocks each party until all parties have arrived. */
   barrier(name: Name, options: BarrierOptions): BarrierHandle {
     return barrier(this, name, options);
   }
-  /** Parties begin together and end together. */
+  /** Returns a double barrier, which makes all parties start together and finish together. */
   doubleBarrier(name: Name, options: BarrierOptions): DoubleBarrierHandle {
     return doubleBarrier(this, name, options);
   }
-  /** Admits visitors in the order of arrival, at a rate, and only so many at a time. */
+  /**
+   * Returns a waiting room, which admits visitors in arrival order. It limits both the admission
+   * rate and the number of visitors inside.
+   */
   waitingRoom(name: Name, options: WaitingRoomOptions): WaitingRoomHandle {
     return waitingRoom(this, name, options);
   }
-  /** Offers a job to one candidate at a time until one accepts. `T` is the type of payloads. */
+  /**
+   * Returns a dispatcher, which offers a job to one candidate at a time until one accepts. `T` is
+   * the payload type.
+   */
   dispatch<T = unknown>(name: Name, options?: DispatchOptions): DispatchHandle<T> {
     return dispatch(this, name, options);
   }
-  /** The plain keyspace: get, put, delete, range, watch. */
+  /** Direct access to keys and values: `get`, `put`, `delete`, `range` and `watch`. */
   get kv(): Kv {
     return kv(this);
   }
-  /** Does the work of an idempotency key one time, and returns its result to every repetition. */
+  /**
+   * Returns a handle that runs work once per idempotency key. Repeated calls get the stored result.
+   */
   once(name: Name, options: OnceOptions): OnceHandle {
     return once(this, name, options);
   }
-  /** Publishes messages, also in your SQL transaction, and sends each at least once. */
+  /**
+   * Returns an outbox, which sends each published message at least once. You can publish inside
+   * your SQL transaction.
+   */
   outbox<In, Out>(definition: OutboxDefinition<In, Out>): OutboxHandle<In, Out>;
   outbox<In, Out = In>(
     name: Name,
@@ -150,29 +169,35 @@ export class Primitives implements OnCommitment {
   outbox(given: OutboxDefinition | Name, options?: OutboxOptions<unknown>): OutboxHandle {
     return outbox(this, given as Name, options);
   }
-  /** Applies each message once, inside your database transaction. */
+  /** Returns an inbox, which applies each message once, inside your database transaction. */
   inbox(name: Name, options?: InboxOptions): InboxHandle {
     return inbox(this, name, options);
   }
-  /** One exact number for all processes, with bounds if wanted. */
+  /** Returns an exact counter that all processes share, with optional bounds. */
   counter(name: Name, options?: CounterOptions): CounterHandle {
     return counter(this, name, options);
   }
-  /** How often something may happen, for all processes together. */
+  /** Returns a rate limit that all processes share. */
   limit(name: Name, options: LimitOptions): LimitHandle {
     return limit(this, name, options);
   }
-  /** Work at planned times, each run by one process. Its options are needed only to work on it. */
+  /**
+   * Returns a schedule, which runs work at planned times. One process executes each run. You can
+   * omit `options` if you only inspect or manage an existing schedule.
+   */
   schedule(name: Name, options?: ScheduleOptions): ScheduleHandle {
     return schedule(this, name, options);
   }
-  /** Seats or tickets that are held until a deadline and sold once. */
+  /**
+   * Returns an inventory of units, such as seats or tickets. A unit can be held until a deadline
+   * and is sold only once.
+   */
   inventory(definition: InventoryDefinition): InventoryHandle;
   inventory(name: Name, options?: InventoryOptions): InventoryHandle;
   inventory(given: InventoryDefinition | Name, options?: InventoryOptions): InventoryHandle {
     return inventory(this, given as Name, options);
   }
-  /** Jobs that any process adds and any worker does, at least once. */
+  /** Returns a job queue. Any process can add jobs, and workers run each job at least once. */
   queue<In, Out>(definition: QueueDefinition<In, Out>): QueueHandle<In, Out>;
   queue<In, Out = In>(
     name: Name,
@@ -182,11 +207,14 @@ export class Primitives implements OnCommitment {
   queue(given: QueueDefinition | Name, options?: QueueOptions<unknown>): QueueHandle {
     return queue(this, given as Name, options);
   }
-  /** The same primitives under a prefix of their own; the same connection and session. */
+  /**
+   * Returns the primitives under a separate key prefix. The namespace shares this connection and
+   * its session.
+   */
   namespace(name: Name): Primitives {
     const { prefix } = this.commitment;
-    const under = (prefix + prefixOf("ns", nameText(name, "namespace"))) as Bytes;
-    return new Primitives({ ...this.commitment, prefix: under });
+    const nested = (prefix + prefixOf("ns", nameText(name, "namespace"))) as Bytes;
+    return new Primitives({ ...this.commitment, prefix: nested });
   }
 }
 
@@ -202,12 +230,18 @@ export class Quorate extends Primitives implements AsyncDisposable {
     this.#keyspace = keyspace;
   }
 
-  /** Calls `listener` with the state of the connection, now and at each change. Returns how to stop. */
+  /**
+   * Calls `listener` with the connection state, immediately and after each change. Returns a
+   * function that removes the listener.
+   */
   observe(listener: (state: WireState) => void): () => void {
     return this.#keyspace.observe(listener);
   }
 
-  /** The state now and at each change, until the connection is closed or `signal` aborts. */
+  /**
+   * Yields the current state and then each change, until the connection is closed or `signal`
+   * aborts.
+   */
   states(options?: {
     readonly signal?: AbortSignal | undefined;
   }): AsyncGenerator<ConnectionState, void> {
@@ -215,31 +249,39 @@ export class Quorate extends Primitives implements AsyncDisposable {
     return states(this.#keyspace, (listener) => this.#layer.onLost(listener), options?.signal);
   }
 
-  /** Calls `listener` when what is held has been lost (not when it is closed). Returns how to stop. */
+  /**
+   * Calls `listener` when the session and its holds are lost, but not on a normal close. Returns a
+   * function that removes the listener.
+   */
   onLost(listener: (reason: unknown) => void): () => void {
     return this.#layer.onLost(listener);
   }
 
   /**
-   * Asks running callbacks to stop: their signals abort with SHUTDOWN. Waits until they have ended, up to 25 s. Then it releases what is
-   * held and disconnects. So do not await it in such a callback. Idempotent. Later calls fail with CLOSED, which says `because`,
-   * by default the line of this call. Throws only what the backend reports about its data directory.
+   * Closes the connection. Aborts the signals of running callbacks with SHUTDOWN, and waits up to
+   * 25 s for the callbacks to end. Then releases all holds and disconnects. Do not await `close`
+   * inside such a callback, because the callback would wait for itself.
+   *
+   * Later calls fail with CLOSED. The message includes `because`, which defaults to the source
+   * location of this call.
+   *
+   * Idempotent. Rejects only if the backend reports an error about its data directory.
    */
   close(options: { readonly because?: string | undefined } = {}): Promise<void> {
     requireKnownOptions("connection", options, { because: true });
     this.#closed ??= this.#layer
-      .close(options.because ?? callerOf())
+      .close(options.because ?? callSite())
       .finally(() => this.#keyspace.close());
     return this.#closed;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    return this.close({ because: callerOf() });
+    return this.close({ because: callSite() });
   }
 }
 
-/** The line that called the method that calls this, as stacks write it. */
-function callerOf(): string | undefined {
+/** Returns the stack frame of the code that called `close` or disposed of the connection. */
+function callSite(): string | undefined {
   const [, , , caller] = new Error("where").stack?.split("\n") ?? [];
   return caller?.trim();
 }

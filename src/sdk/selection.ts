@@ -1,4 +1,4 @@
-/** What `import … from "quorate/selection"` gives. */
+/** The entry point `quorate/selection`. */
 export { lock } from "../mechanisms/selection/lock/lock.ts";
 export type { LockClaim, LockHandle, LockOptions } from "../mechanisms/selection/lock/lock.ts";
 export type {
@@ -64,8 +64,8 @@ export { barrier } from "../mechanisms/selection/barrier/barrier.ts";
 export type { AllArrived, BarrierHandle } from "../mechanisms/selection/barrier/barrier.ts";
 export type {
   BarrierOptions,
-  MeetingChange,
-  MeetingExplanation,
+  BarrierChange,
+  BarrierExplanation,
   BarrierRefused,
 } from "../mechanisms/selection/barrier/arrival.ts";
 export { doubleBarrier } from "../mechanisms/selection/double-barrier/double-barrier.ts";

@@ -1,10 +1,11 @@
 /**
- * A data directory that is open in this process, for itself and, over the directory's local socket, for every other
- * process of the machine that opens it.
+ * Opens a data directory in this process, and serves it to other processes through the directory's
+ * local socket.
  *
- * Invariant: closing answers what others have in flight, lets go of the directory, and only then ends their
- * connections: whoever comes back finds it free and need not wait for a time to pass. A replica that stops by itself,
- * because its disk failed or its directory was deleted, lets go in the same way, at once.
+ * Invariant: closing first finishes the requests in flight, then releases the directory, and only
+ * then disconnects the other processes. A process that reconnects therefore finds the directory
+ * free and can take over immediately. The same steps run when the replica stops because its disk
+ * failed or its directory was deleted.
  */
 import { SYSTEM } from "../contract/auth.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
@@ -13,13 +14,14 @@ import { hostDisk } from "../host/disk.ts";
 import { silentMeter } from "../base/ports/meter.ts";
 import { Acceptor } from "../store/service/acceptor.ts";
 import { asUser } from "../store/service/auth/as-user.ts";
-import type { OwnOptions } from "./embedded.ts";
+import type { LocalOptions } from "./embedded.ts";
 import { openReplica } from "./embedded.ts";
 
-/** Throws DATA_DIR_IN_USE if another process has `directory`. */
-export async function serveDirectory(directory: string, options: OwnOptions): Promise<Keyspace> {
+/** Opens and serves `directory`. Throws DATA_DIR_IN_USE if another process has it open. */
+export async function serveDirectory(directory: string, options: LocalOptions): Promise<Keyspace> {
   const { driver, keyspace } = await openReplica(hostDisk(directory), options);
-  // Whoever may open the directory may read all of it: its users are for those who come over a network.
+  // A process that can open the directory can read all of its files anyway. Authentication applies
+  // only to network clients.
   const system = asUser(driver, () => SYSTEM);
   const context = { driver: system, clock: hostClock, meter: silentMeter };
   const others = new Acceptor(context, options.label);
@@ -32,7 +34,7 @@ export async function serveDirectory(directory: string, options: OwnOptions): Pr
       others.end();
     }
   };
-  // The connection stays open, so that every call on it is told why the replica stopped.
+  // Keep this process's keyspace open, so that later calls report why the replica stopped.
   driver.onStopped(() => void release(() => driver.close()).catch(() => {}));
   let closed: Promise<void> | undefined;
   return { ...keyspace, close: () => (closed ??= release(() => keyspace.close())) };

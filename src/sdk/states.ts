@@ -1,13 +1,16 @@
-/** The state of a connection as people think of it: the wire and the session in one sequence. */
+/** Merges changes of the network connection and of the session into one stream of states. */
 import type { Keyspace } from "../contract/keyspace.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 
-/** `resumed` follows `suspended` when nothing was lost; `lost`: what was held is gone, the next call begins anew. */
+/**
+ * The state of a connection. `resumed` follows `suspended` if the session survived. `lost` means
+ * that the session and its holds are gone, and the next call opens a new session.
+ */
 export type ConnectionState = "connected" | "suspended" | "resumed" | "lost";
 
 /**
- * Yields the state now and at each change, until the connection is closed or `signal` aborts. Bound: a reader that lags
- * sees the states in order, all of them.
+ * Yields the current state and then each change, until the connection is closed or `signal` aborts.
+ * States are buffered, so a slow reader sees all of them in order.
  */
 export async function* states(
   keyspace: Keyspace,

@@ -1,4 +1,4 @@
-/** What `import … from "quorate/suppression"` gives. */
+/** The entry point `quorate/suppression`. */
 export { once } from "../mechanisms/suppression/once/once.ts";
 export type {
   OnceExplanation,

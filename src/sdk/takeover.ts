@@ -1,14 +1,21 @@
 /**
- * A process that finds its data directory taken: it attaches to the one that has it, over the native protocol, and
- * takes over when that one ends, however it ends.
+ * Attaches to the process that has a data directory open, and takes over when that process exits or
+ * crashes.
  *
- * When the connection ends and nobody listens any more, dialling opens the directory here and then connects to that: to
- * the client it is a reconnect to the same store, because callers, leases and revisions are in the log. Such a process
- * goes on over its own socket; nothing has to be moved from one backend to another.
- * Invariants: I1 commands are sent again under their stamps, so each happens once, whoever serves. I2 a process opens
- * the directory at most once at a time, and only if it is still the store that it was attached to. I3 what was opened
- * here is closed with the connection.
- * Model: the directory's exclusion holds (host/directory-lock); processes stop, pause and are killed.
+ * If no process is listening when the client reconnects, `dial` opens the directory in this process
+ * and connects to its socket. The client sees an ordinary reconnect, because callers, leases and
+ * revisions are stored in the log. It keeps using the native protocol, so no state has to move
+ * between backends.
+ *
+ * Invariants:
+ * - I1 Commands are resent with their original caller stamps, so each takes effect once, even
+ *   across a takeover.
+ * - I2 A process opens the directory at most once at a time, and only if the directory still
+ *   contains the same store.
+ * - I3 Closing the connection also closes a directory that this process has taken over.
+ *
+ * Assumes: the directory lock is exclusive (host/directory-lock). Processes may exit, pause or be
+ * killed.
  */
 import { fail, QuorateError } from "../base/errors.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
@@ -20,28 +27,34 @@ import { hostEntropy } from "../host/entropy.ts";
 import { sleep } from "../base/ports/clock.ts";
 import type { Network } from "../base/ports/network.ts";
 import { StoreIdentity } from "./data-directory.ts";
-import type { OwnOptions } from "./embedded.ts";
+import type { LocalOptions } from "./embedded.ts";
 import { serveDirectory } from "./serving.ts";
 
-/** How long a process that has the directory may take to answer the first time: it may be reading its data. */
+/**
+ * How long to wait for the first reply from the serving process, which may still be loading its
+ * data.
+ */
 const ATTACH_MS = 15_000;
-const AGAIN_MS = 20;
+const RETRY_MS = 20;
 
-/** Attaches to the process that has `directory`. Throws `inUse`, with the reason, if that cannot be. */
+/**
+ * Attaches to the process that serves `directory`. If that fails, throws `inUse` with the reason
+ * added.
+ */
 export async function attach(
   directory: string,
-  options: OwnOptions,
+  options: LocalOptions,
   signal: AbortSignal | undefined,
   inUse: QuorateError,
 ): Promise<Keyspace> {
-  const succession = new Succession(directory, options);
+  const takeover = new Takeover(directory, options);
   const beganMs = hostClock.monotonicMs();
   for (;;) {
     try {
       const remote = await openRemote(
         {
           addresses: [{ kind: "local", path: directory }],
-          network: succession,
+          network: takeover,
           clock: hostClock,
           entropy: hostEntropy,
           label: options.label,
@@ -51,26 +64,26 @@ export async function attach(
         },
         signal,
       );
-      await succession.remember();
-      return attached(remote, succession);
+      await takeover.remember();
+      return wrapRemote(remote, takeover);
     } catch (error) {
       const passedMs = hostClock.monotonicMs() - beganMs;
-      const again =
+      const shouldRetry =
         (QuorateError.is(error, "UNAVAILABLE") || QuorateError.is(error, "SHUTDOWN")) &&
         passedMs < ATTACH_MS;
-      if (!again) {
-        await succession.close();
-        throw reasoned(inUse, error, passedMs);
+      if (!shouldRetry) {
+        await takeover.close();
+        throw attachError(inUse, error, passedMs);
       }
-      await sleep(hostClock, AGAIN_MS, signal);
+      await sleep(hostClock, RETRY_MS, signal);
     }
   }
 }
 
-function attached(remote: Keyspace, succession: Succession): Keyspace {
+function wrapRemote(remote: Keyspace, takeover: Takeover): Keyspace {
   const close = async (): Promise<void> => {
     await remote.close();
-    await succession.close();
+    await takeover.close();
   };
   let closed: Promise<void> | undefined;
   return {
@@ -78,24 +91,24 @@ function attached(remote: Keyspace, succession: Succession): Keyspace {
     label: remote.label,
     call: (request, options) =>
       remote.call(request, options).catch(async (error: unknown) => {
-        throw await succession.explained(error);
+        throw await takeover.explainTimeout(error);
       }),
     run: (procedure, args, options) =>
       remote.run(procedure, args, options).catch(async (error: unknown) => {
-        throw await succession.explained(error);
+        throw await takeover.explainTimeout(error);
       }),
     watch: (request, options) => remote.watch(request, options),
     observe: (listener) => remote.observe(listener),
-    trouble: () => remote.trouble?.(),
+    connectionError: () => remote.connectionError?.(),
     close: () => (closed ??= close()),
   };
 }
 
-/** Why the process that has the directory could not be attached to, with who it is. */
-function reasoned(inUse: QuorateError, error: unknown, passedMs: number): unknown {
+/** Returns an error that explains why attaching failed and names the serving process. */
+function attachError(inUse: QuorateError, error: unknown, passedMs: number): unknown {
   if (!QuorateError.is(error)) return error;
   const { code, what } = error.failure;
-  // What went wrong here, while taking over, is told as it was.
+  // Other codes come from this process's own attempt to take over. Report them unchanged.
   if (code !== "UNAVAILABLE" && code !== "PROTOCOL" && code !== "SHUTDOWN")
     return QuorateError.is(error.cause) ? error.cause : error;
   if (code === "UNAVAILABLE") {
@@ -122,18 +135,21 @@ function reasoned(inUse: QuorateError, error: unknown, passedMs: number): unknow
   );
 }
 
-/** Reaches whoever serves the directory; if nobody does, serves it. */
-class Succession implements Network {
+/**
+ * A `Network` that connects to the process serving the directory. If there is none, this process
+ * starts serving.
+ */
+class Takeover implements Network {
   readonly #directory: string;
-  readonly #options: OwnOptions;
+  readonly #options: LocalOptions;
   #opening: Promise<void> | undefined;
   #served: Keyspace | undefined;
   readonly #identity: StoreIdentity;
-  /** Why the directory could not be opened here, until somebody serves it again. */
-  #failed: QuorateError | undefined;
+  /** The error of the last failed takeover. It is cleared when a connection succeeds. */
+  #openError: QuorateError | undefined;
   #closed = false;
 
-  constructor(directory: string, options: OwnOptions) {
+  constructor(directory: string, options: LocalOptions) {
     this.#directory = directory;
     this.#options = options;
     this.#identity = new StoreIdentity(directory);
@@ -143,12 +159,12 @@ class Succession implements Network {
     for (;;) {
       const stream = await connectToHolder(this.#directory, attach);
       if (stream !== undefined) {
-        this.#failed = undefined;
+        this.#openError = undefined;
         return stream;
       }
       if (this.#closed || this.#served !== undefined || signal?.aborted === true)
-        throw closing(this.#options.label);
-      // Giving up this dial does not give up what has begun: the next one finds it done.
+        throw closingError(this.#options.label);
+      // Aborting this dial does not cancel the takeover. The next dial reuses it.
       this.#opening ??= this.#open().finally(() => {
         this.#opening = undefined;
       });
@@ -156,7 +172,7 @@ class Succession implements Network {
     }
   }
 
-  /** Notes which store this is, now that somebody serves it. */
+  /** Records the store's identity. Call this once a process serves the directory. */
   remember(): Promise<void> {
     return this.#identity.remember();
   }
@@ -172,37 +188,40 @@ class Succession implements Network {
       await this.#identity.check();
       const served = await serveDirectory(this.#directory, this.#options);
       this.#served = served;
-      // After its disk has failed, the directory can be opened again.
+      // If the store stops after a disk error, let the next dial reopen it.
       served.observe((state) => {
         if (state === "closed" && !this.#closed) this.#served = undefined;
       });
     } catch (error) {
-      // Another process was faster: it is the one to reach.
+      // Another process took over first, so `dial` will connect to that process.
       if (QuorateError.is(error, "DATA_DIR_IN_USE")) return;
-      if (QuorateError.is(error)) this.#failed = error;
+      if (QuorateError.is(error)) this.#openError = error;
       throw error;
     }
   }
 
-  /** A call that had no answer says who should have answered, or why nobody can. */
-  async explained(error: unknown): Promise<unknown> {
+  /**
+   * Adds context to a TIMEOUT error: the process that should have replied, or the reason why the
+   * takeover failed.
+   */
+  async explainTimeout(error: unknown): Promise<unknown> {
     if (!QuorateError.is(error, "TIMEOUT")) return error;
     const { failure } = error;
-    if (this.#failed === undefined) {
+    if (this.#openError === undefined) {
       const { pid, program } = await readHolder(this.#directory);
       if (pid === 0 || pid === process.pid) return error;
       const what = `${failure.what}: pid ${pid} (${program}), which serves the data directory, does not answer`;
       const remedy =
-        "See whether that process is paused, for example by a debugger, or busy. If it ends, another one serves.";
+        "Check whether that process is busy or paused, for example by a debugger. If it exits, another process takes over.";
       return new QuorateError({ ...failure, what, remedy }, error);
     }
-    const { message, help } = this.#failed;
-    const what = `${failure.what}: nobody serves, and opening it here failed: ${message}`;
-    return new QuorateError({ ...failure, what, remedy: help }, this.#failed);
+    const { message, help } = this.#openError;
+    const what = `${failure.what}: no process serves the data directory, and opening it here failed: ${message}`;
+    return new QuorateError({ ...failure, what, remedy: help }, this.#openError);
   }
 }
 
-function closing(label: string): QuorateError {
+function closingError(label: string): QuorateError {
   return fail("UNAVAILABLE", {
     object: label,
     what: "is being closed in this process",

@@ -13,7 +13,7 @@
 import type { Server, Socket } from "node:net";
 import type { Failure } from "../base/errors.ts";
 import { OPEN_END } from "../contract/requests.ts";
-import type { AuthOrder } from "../contract/auth.ts";
+import type { AuthCommand } from "../contract/auth.ts";
 import { SYSTEM } from "../contract/auth.ts";
 import { FORMATS } from "../contract/formats.ts";
 import { openDriver } from "../store/driver/driver.ts";
@@ -137,7 +137,7 @@ function replicateTokens(
   { authTokenTtlS = TOKEN_TTL_S }: ServerOptions,
   running: () => Running,
 ): Tokens {
-  const submitCommand = (command: AuthOrder, done: () => void): void =>
+  const submitCommand = (command: AuthCommand, done: () => void): void =>
     running().submitCommand(command, done);
   const ttlMs = authTokenTtlS * 1_000;
   return sharedTokens({ own, driver, submitCommand, clock: hostClock, sha256: hostSha256, ttlMs });
@@ -267,7 +267,7 @@ class Running implements RunningServer {
   }
 
   /** Runs an auth command on the leader. */
-  submitCommand(order: AuthOrder, done: () => void): void {
+  submitCommand(order: AuthCommand, done: () => void): void {
     this.#forwarding.submit({ kind: "auth", order }, undefined, done, SYSTEM);
   }
 

@@ -12,7 +12,7 @@ import { SYSTEM } from "../contract/auth.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import type { Driver } from "../store/driver/api.ts";
 import type { PeerAddress } from "../store/driver/peers.ts";
-import { placeOf } from "../mechanisms/explain-all.ts";
+import { locateKey } from "../mechanisms/explain-all.ts";
 import { decodeRecord, describe } from "../mechanisms/selection/contention/layout.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { text } from "../base/bytes.ts";
@@ -222,7 +222,7 @@ function nameOf({ name, peerUrls, id }: PeerAddress): string {
  * an application's own key.
  */
 function objectOf(key: Bytes): readonly string[] {
-  const place = placeOf("" as Bytes, key);
+  const place = locateKey("" as Bytes, key);
   if (place === undefined) return [];
   const { primitive, namespace, name } = place;
   return [`${primitive} ${name}${namespace === "" ? "" : ` in namespace ${namespace}`}`];

@@ -4,7 +4,7 @@
  */
 import type { QuorateError } from "../base/errors.ts";
 import { fail } from "../base/errors.ts";
-import { shownValue } from "../contract/call-options.ts";
+import { formatValue } from "../contract/call-options.ts";
 
 /** The maximum size of one table: 256 MiB. */
 export const TABLE_BYTES_MAX: number = 2 ** 28;
@@ -18,7 +18,7 @@ export function invalid(
 ): QuorateError {
   return fail("INVALID", {
     object,
-    what: `${name} is ${shownValue(given)}`,
+    what: `${name} is ${formatValue(given)}`,
     remedy: `Give ${accepted}.`,
   });
 }

@@ -5,7 +5,7 @@
 import { fail } from "../base/errors.ts";
 import { minimise } from "./simulator/minimise.ts";
 import { loadCron } from "../mechanisms/assignment/schedule/times.ts";
-import { explaining } from "../sdk/explaining.ts";
+import { loadExplain } from "../sdk/explaining.ts";
 import type { FaultKind, Plan, PlanSpace } from "./simulator/plan.ts";
 import { FAULT_KINDS, parsePlan, SERVERS_MAX } from "./simulator/plan.ts";
 import type { Recorder } from "./simulator/recorder.ts";
@@ -98,7 +98,7 @@ export async function simulate(options: SimulateOptions, scenario: Scenario): Pr
   const space = spaceOf(options);
   const run = runOptions(options, scenario);
   await loadCron();
-  await explaining();
+  await loadExplain();
   const trace = new Trace();
   const sum = { runs: 0, operations: 0, faults: 0, leaderChanges: 0, events: 0, virtualMs: 0 };
   for (const plan of plansOf(options, space)) {

@@ -13,7 +13,7 @@ import { Runner } from "./simulator/runner.ts";
 import { Trace } from "./simulator/trace.ts";
 import { loadCron } from "../mechanisms/assignment/schedule/times.ts";
 import { openReplica } from "../sdk/embedded.ts";
-import { explaining } from "../sdk/explaining.ts";
+import { loadExplain } from "../sdk/explaining.ts";
 import { Quorate } from "../sdk/quorate.ts";
 import { silentMeter } from "../base/ports/meter.ts";
 import { Acceptor } from "../store/service/acceptor.ts";
@@ -66,7 +66,7 @@ const LABEL = "virtual:";
 export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
   const { service = "test", sessionTtlMs = SESSION_TTL_MS, seed = 1, strict = false } = options;
   await loadCron();
-  await explaining();
+  await loadExplain();
   const queue = new EventQueue();
   const trace = new Trace();
   const machine = new Machine(LABEL, 0, queue, prng(seed));

@@ -1,4 +1,4 @@
-/** `quorate check` as a person runs it. */
+/** Tests `quorate check` from a shell. */
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -6,11 +6,11 @@ import { after, describe, test } from "node:test";
 import { Shell } from "./shell.ts";
 
 const HEADER = '{"quorate":"history","version":1}';
-const RIGHT = `${HEADER}
+const VALID = `${HEADER}
 {"type":"invoke","at":0,"process":"a","op":1,"call":{"kind":"put","key":"k","value":"v"}}
 {"type":"answer","at":1,"op":1,"answer":{"revision":2}}
 `;
-const STALE = `${RIGHT}{"type":"invoke","at":2,"process":"b\\u001b[2J","op":2,"call":{"kind":"range","key":"k"}}
+const STALE = `${VALID}{"type":"invoke","at":2,"process":"b\\u001b[2J","op":2,"call":{"kind":"range","key":"k"}}
 {"type":"answer","at":3,"op":2,"answer":{"revision":1,"count":0}}
 `;
 const KEYED = `{:process 0, :type :invoke, :f :write, :value [1 5]}
@@ -27,12 +27,12 @@ describe("check", { timeout: 480_000 }, () => {
   const bytes = (name: string, text: string): void =>
     writeFileSync(join(shell.directory, name), text, "latin1");
 
-  test("[CLI-23] valid is 0, invalid 1 with rule and operation, undecided 6 (no server)", async () => {
-    file("right.jsonl", RIGHT);
+  test("[CLI-23] check exits with 0 for a valid history, 1 for a violation and 6 if undecided", async () => {
+    file("right.jsonl", VALID);
     file("stale.jsonl", STALE);
-    const right = await shell.run("quorate check right.jsonl");
-    assert.equal(right.code, 0, right.stderr);
-    assert.match(right.stdout, /keyspace +valid +1 operations/);
+    const valid = await shell.run("quorate check right.jsonl");
+    assert.equal(valid.code, 0, valid.stderr);
+    assert.match(valid.stdout, /keyspace +valid +1 operations/);
     const stale = await shell.run("quorate check stale.jsonl");
     assert.equal(stale.code, 1);
     assert.match(stale.stdout, /HIST-REALTIME at event 4: range 2 of b.+ returned revision 1/);
@@ -47,7 +47,7 @@ describe("check", { timeout: 480_000 }, () => {
     assert.equal((await shell.run("quorate check concurrent.log --steps 2")).code, 6);
   });
 
-  test("[CLI-23] a document says what was found, a page draws it (no server)", async () => {
+  test("[CLI-23] a violation appears in the JSON output and in the HTML timeline", async () => {
     file("stale.jsonl", STALE);
     const { code, stdout, stderr } = await shell.run(
       "quorate check stale.jsonl --html out.html --output json",
@@ -66,7 +66,7 @@ describe("check", { timeout: 480_000 }, () => {
     assert.match(page, /^<!doctype html>[^]*fails here[^]*<\/html>\n$/);
   });
 
-  test("[CLI-23] formats and models can be named (no server)", async () => {
+  test("[CLI-23] --format and --model select how the history is interpreted", async () => {
     file("keyed.edn", KEYED);
     assert.equal((await shell.run("quorate check keyed.edn")).code, 1);
     assert.equal((await shell.run("quorate check keyed.edn --model kv")).code, 0);
@@ -74,27 +74,27 @@ describe("check", { timeout: 480_000 }, () => {
     assert.equal((await shell.run("cat keyed.edn | quorate check - --model kv")).code, 0);
   });
 
-  test("[CLI-23] bytes that are not UTF-8 are refused with their line, those that are read as what they say (no server)", async () => {
-    const told = (written: string, read: string): string =>
+  test("[CLI-23] valid UTF-8 is decoded, and invalid UTF-8 is rejected with its line number", async () => {
+    const history = (written: string, read: string): string =>
       `${HEADER}
 {"type":"invoke","at":0,"process":"a","op":1,"call":{"kind":"write","value":"${written}"}}
 {"type":"answer","at":1,"op":1,"answer":{}}
 {"type":"invoke","at":2,"process":"a","op":2,"call":{"kind":"read"}}
 {"type":"answer","at":3,"op":2,"answer":{"value":"${read}"}}
 `;
-    bytes("bytes.jsonl", told("\xff", "\xfe"));
+    bytes("bytes.jsonl", history("\xff", "\xfe"));
     for (const line of ["quorate check bytes.jsonl", "cat bytes.jsonl | quorate check -"]) {
       const { code, stderr } = await shell.run(line);
       assert.equal(code, 2, stderr);
       assert.match(stderr, /line 2: is not UTF-8/);
     }
-    file("text.jsonl", told("é\u2028", "é\u2028"));
+    file("text.jsonl", history("é\u2028", "é\u2028"));
     assert.equal((await shell.run("quorate check text.jsonl")).code, 0);
-    file("other.jsonl", told("é", "è"));
+    file("other.jsonl", history("é", "è"));
     assert.equal((await shell.run("quorate check other.jsonl")).code, 1);
   });
 
-  test("[CLI-23] what is no history is 2 and says where (no server)", async () => {
+  test("[CLI-23] invalid input exits with 2 and names the line, file or flag", async () => {
     file("broken.jsonl", `${HEADER}\n{"type":"invoke","at":0}\n`);
     for (const [line, message] of [
       ["broken.jsonl", /line 2\.process: is missing/],

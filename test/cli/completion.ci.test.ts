@@ -1,4 +1,7 @@
-/** Completion as a person has it: Tab in an interactive zsh; in bash, what readline is told. */
+/**
+ * Tests shell completion by pressing Tab in an interactive zsh, and by calling the completion
+ * function in bash.
+ */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
@@ -14,7 +17,7 @@ const noZsh = !has("zsh") && "zsh is not installed";
 const noBash = !has("bash") && "bash is not installed";
 const driver = fileURLToPath(new URL("../../../test/cli/completion.zsh", import.meta.url));
 
-/** What is typed before Tab, what is offered, and the line after it if that is not what was typed. */
+/** The typed text, the expected candidates, and the resulting line if Tab changes it. */
 type Case = readonly [typed: string, offered: readonly string[], line?: string];
 
 const WORDS: readonly Case[] = [
@@ -23,13 +26,13 @@ const WORDS: readonly Case[] = [
   ["quorate xyz", []],
   ["quorate lease g", ["grant"], "quorate lease grant "],
   ["quorate auth ", ["disable", "enable", "role", "status", "user"]],
-  // Verbs of three words.
+  // Three-word commands.
   ["quorate auth user g", ["grant"], "quorate auth user grant "],
   ["quorate auth role revoke --pre", ["--prefix"], "quorate auth role revoke --prefix "],
   ["quorate lease grant --i", ["--id"], "quorate lease grant --id "],
-  // A name that is a verb's is a name.
+  // An operand may have the same name as a command.
   ["quorate lock lease --wa", ["--wait-ms"], "quorate lock lease --wait-ms "],
-  // The value of a flag is no verb; urls have colons.
+  // A flag's value is not a command, and may contain colons.
   [
     "quorate --url quorate://h:1 --user a:b sta",
     ["status"],
@@ -53,8 +56,8 @@ describe("completion", () => {
   });
   afterEach(() => shell.close());
 
-  /** Presses Tab behind each line in a zsh that has read `prelude`. */
-  function pressed(
+  /** Types each line and presses Tab, in a zsh that has sourced `prelude`. */
+  function pressTab(
     prelude: string,
     typed: readonly string[],
   ): readonly (readonly [offered: readonly string[], line: string])[] {
@@ -78,7 +81,7 @@ describe("completion", () => {
       });
   }
 
-  function holds(
+  function assertCompletions(
     cases: readonly Case[],
     got: readonly (readonly [readonly string[], string])[],
   ): void {
@@ -88,7 +91,7 @@ describe("completion", () => {
     }
   }
 
-  test("[CLI-26] Tab completes verbs, flags, values, files and commands (zsh)", (t) => {
+  test("[CLI-26] zsh completes commands, flags, values, files and the program after --", (t) => {
     if (noZsh !== false) return t.skip(noZsh);
     const cases: readonly Case[] = [
       ...WORDS,
@@ -96,24 +99,24 @@ describe("completion", () => {
       ["quorate serve --config a-f", ["a-file.json"], "quorate serve --config a-file.json "],
       ["quorate serve --config=a-f", ["a-file.json"], "quorate serve --config=a-file.json "],
       ["quorate txn a-f", ["a-file.json"], "quorate txn a-file.json "],
-      // No files where none can be meant.
+      // Files are offered only where a path is expected.
       ["quorate get a-f", []],
       ["quorate lock x --wait-ms ", []],
-      // Behind `--` the command is completed as it would be alone.
+      // The program after `--` gets its normal completion.
       ["quorate lock x -- quorate stat", ["status"], "quorate lock x -- quorate status "],
       ["quorate get x -- --pref", ["--prefix"], "quorate get x -- --prefix "],
     ];
-    const got = pressed(
+    const got = pressTab(
       completionScript("zsh", COMMANDS),
       cases.map(([typed]) => typed),
     );
-    holds(cases, got);
-    const [[every] = [[]]] = pressed(completionScript("zsh", COMMANDS), ["quorate "]);
+    assertCompletions(cases, got);
+    const [[every] = [[]]] = pressTab(completionScript("zsh", COMMANDS), ["quorate "]);
     const first = [...new Set(COMMANDS.map(({ path }) => path.split(" ")[0] ?? ""))].sort();
     assert.deepEqual([...every].sort(), first);
   });
 
-  test("[CLI-26] the same script is a function of a directory of functions, and leaves what was completed before (zsh)", (t) => {
+  test("[CLI-26] the zsh script also loads from $fpath, and preserves existing completions", (t) => {
     if (noZsh !== false) return t.skip(noZsh);
     const directory = join(shell.directory, "functions");
     mkdirSync(directory);
@@ -121,13 +124,13 @@ describe("completion", () => {
     const begin = "autoload -Uz compinit && compinit -i\n";
     const cases: readonly Case[] = [["quorate lease g", ["grant"], "quorate lease grant "]];
     const typed = cases.map(([each]) => each);
-    holds(cases, pressed(`fpath=(${directory} $fpath)\n${begin}`, typed));
+    assertCompletions(cases, pressTab(`fpath=(${directory} $fpath)\n${begin}`, typed));
     const mine = "_mine() { compadd -- theirs }\ncompdef _mine other\n";
-    const [[kept] = [[]]] = pressed(begin + mine + completionScript("zsh", COMMANDS), ["other t"]);
+    const [[kept] = [[]]] = pressTab(begin + mine + completionScript("zsh", COMMANDS), ["other t"]);
     assert.deepEqual(kept, ["theirs"]);
   });
 
-  test("[CLI-26] the same lines (bash)", (t) => {
+  test("[CLI-26] bash completes commands, flags and values", (t) => {
     if (noBash !== false) return t.skip(noBash);
     const got = WORDS.map(([typed]) => {
       const script = `${completionScript("bash", COMMANDS)}
@@ -144,7 +147,7 @@ printf '%s\\n' "\${COMPREPLY[@]}"`;
     for (const [at, [typed, offered]] of WORDS.entries()) assert.deepEqual(got[at], offered, typed);
   });
 
-  test("[CLI-26] a flag takes a value with every verb or with none (catalogue)", () => {
+  test("[CLI-26] all commands that share a flag agree on whether it takes a value", () => {
     const values = new Map<string, boolean>();
     for (const { path, flags } of COMMANDS)
       for (const { usage } of flags)

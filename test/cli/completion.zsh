@@ -1,16 +1,17 @@
-# Types each argument after the first into an interactive zsh that has read the completion script (the first argument),
-# presses Tab, and prints what came of it: `> TYPED`, what was offered, and `= LINE`, the line as it then stands.
+# Usage: completion.zsh SCRIPT LINE...
+# Starts an interactive zsh that sources SCRIPT, then types each LINE and presses Tab.
+# For each line it prints `> TYPED`, the candidates, and `= COMPLETED`.
 zmodload zsh/zpty
 script=$1
 shift
-# What the inner shell does: it notes what is offered, and says what its line is between two control characters.
+# The inner shell records the candidates, and prints its edit buffer between two control characters.
 cat > $HOME/inner.zsh <<'INNER'
 PS1= RPS1=
 unsetopt beep
 LISTMAX=100000
 . $SCRIPT
 compadd() {
-  # Calls that only ask, as those of _describe do, add nothing.
+  # Do not record query-only calls, such as those from _describe.
   if [[ ${@[1,(i)(-|--)]} == *-(O|A|D)\ * ]]; then builtin compadd "$@"; return; fi
   local -a found
   builtin compadd -A found "$@"

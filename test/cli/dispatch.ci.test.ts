@@ -1,9 +1,9 @@
-/** `quorate dispatch` in a shell. */
+/** Tests `quorate dispatch` from a shell. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Shell } from "./shell.ts";
 
-test("[CLI-8] candidates are given with commas or as JSON (a data directory)", async (context) => {
+test("[CLI-8] --to accepts candidates as a comma-separated list or as JSON", async (context) => {
   const shell = new Shell();
   context.after(() => shell.close());
   for (const [job, to] of ["ann,bob", `'["ann","bob"]'`].entries()) {

@@ -1,4 +1,4 @@
-/** `quorate etcd` as a process, as programs that start an etcd of their own use it. */
+/** Tests `quorate etcd` as a child process, the way that programs start their own etcd. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
@@ -20,10 +20,10 @@ function lines(text: string): readonly Line[] {
     .map((line) => JSON.parse(line) as Line);
 }
 
-/** Where the server says that it listens, as `HOST:PORT`. */
+/** Extracts the listen address, `HOST:PORT`, from the server's log. */
 function addressIn(text: string): string {
-  const said = /"serving client traffic (?:in)?securely[^\n]*"address":"([^"]+)"/.exec(text);
-  return said?.[1] ?? assert.fail(`no address in ${text}`);
+  const logged = /"serving client traffic (?:in)?securely[^\n]*"address":"([^"]+)"/.exec(text);
+  return logged?.[1] ?? assert.fail(`no address in ${text}`);
 }
 
 describe("quorate etcd", () => {
@@ -33,7 +33,7 @@ describe("quorate etcd", () => {
   });
   afterEach(() => shell.close());
 
-  test("[ETCD-F6] it logs what tools wait for, drains on SIGTERM and keeps its data (one server)", async (t) => {
+  test("[ETCD-F6] the server logs etcd's startup messages, drains on SIGTERM and keeps its data", async (t) => {
     if (etcdctlMissing !== false) return t.skip(etcdctlMissing);
     let endpoint = "";
     const ctl = (...args: string[]): string => {
@@ -43,20 +43,20 @@ describe("quorate etcd", () => {
     };
     const first = shell.start("quorate etcd --name m1 --election-timeout=5000 -log-level info");
     endpoint = `http://${addressIn(await first.until(/"serving client traffic/))}`;
-    assert.doesNotMatch(endpoint, /:0$/, "the port that was bound, not the one that was asked for");
+    assert.doesNotMatch(endpoint, /:0$/, "the log must show the bound port, not port 0");
     ctl("put", "kept", "1");
     assert.match(ctl("member", "list"), new RegExp(`, m1, .*${endpoint}`));
     assert.match(ctl("lease", "grant", "1"), /granted with TTL\(8s\)/);
     first.signal("SIGTERM");
     const { code, stderr } = await first.ended;
     assert.equal(code, 0);
-    const said = lines(stderr).map(({ msg }) => msg);
+    const logged = lines(stderr).map(({ msg }) => msg);
     for (const awaited of [
       "enabled capabilities for version",
       "ready to serve client requests",
       "received signal; shutting down",
     ])
-      assert.ok(said.includes(awaited), `${awaited} in ${said.join(", ")}`);
+      assert.ok(logged.includes(awaited), `${awaited} in ${logged.join(", ")}`);
     assert.ok(existsSync(join(shell.directory, "m1.etcd")));
     const second = shell.start("quorate etcd --data-dir m1.etcd --log-outputs=out.log,stderr");
     endpoint = `http://${addressIn(await second.until(/"serving client traffic/))}`;
@@ -66,7 +66,7 @@ describe("quorate etcd", () => {
     assert.ok(lines(readFileSync(join(shell.directory, "out.log"), "utf8")).length > 3);
   });
 
-  test("[ETCD-F7] https urls are served with the certificate of etcd's flags, and clients must show theirs (one server)", async (t) => {
+  test("[ETCD-F7] etcd's TLS flags enable https and require client certificates", async (t) => {
     if (etcdctlMissing !== false) return t.skip(etcdctlMissing);
     const missing = noOpenssl();
     if (missing !== false) return t.skip(missing);
@@ -78,19 +78,19 @@ describe("quorate etcd", () => {
     const endpoint = `https://${addressIn(await started.until(/"serving client traffic/))}`;
     const ctl = (...args: string[]): ReturnType<typeof spawnSync> =>
       spawnSync("etcdctl", [`--endpoints=${endpoint}`, `--cacert=${authority.cert}`, ...args]);
-    const shown = [`--cert=${client.cert}`, `--key=${client.key}`];
-    assert.equal(ctl(...shown, "put", "a", "1").status, 0);
-    assert.equal(String(ctl(...shown, "get", "a", "--print-value-only").stdout), "1\n");
+    const clientFlags = [`--cert=${client.cert}`, `--key=${client.key}`];
+    assert.equal(ctl(...clientFlags, "put", "a", "1").status, 0);
+    assert.equal(String(ctl(...clientFlags, "get", "a", "--print-value-only").stdout), "1\n");
     assert.notEqual(ctl("--command-timeout=2s", "get", "a").status, 0, "without a certificate");
     started.signal("SIGTERM");
     const { stderr } = await started.ended;
     assert.match(stderr, /"serving client traffic securely"/);
     const bare = await shell.run(`quorate etcd --listen-client-urls ${endpoint}`);
     assert.equal(bare.code, 2);
-    assert.match(bare.stderr, /no certificate to show/);
+    assert.match(bare.stderr, /no certificate is configured/);
   });
 
-  test("[ETCD-F7] [SRV-1] it listens where etcd does: over TLS anywhere, in the clear only when told to (one server)", async (t) => {
+  test("[ETCD-F7] [SRV-1] listening on all interfaces requires TLS or --insecure-bind", async (t) => {
     const missing = noOpenssl();
     if (missing !== false) return t.skip(missing);
     const { cert, key } = new Authority(join(shell.directory, "authority")).issue("server");
@@ -106,7 +106,7 @@ describe("quorate etcd", () => {
     assert.equal((await started.ended).code, 0);
   });
 
-  test("[ETCD-F4] [CLI-9] a flag without effect ends with 2, an unknown one names the nearest (no server)", async () => {
+  test("[ETCD-F4] [CLI-9] an unsupported flag exits with 2, and a misspelt flag gets a suggestion", async () => {
     const refused = await shell.run("quorate etcd --discovery http://example.com");
     assert.equal(refused.code, 2);
     assert.match(refused.stderr, /^CONFIG \(definite\) flag --discovery/);
@@ -116,7 +116,7 @@ describe("quorate etcd", () => {
     assert.equal(existsSync(join(shell.directory, "default.etcd")), false);
   });
 
-  test("[ETCD-F6] it prints a version as etcd does (no server)", async () => {
+  test("[ETCD-F6] --version prints the version in etcd's format", async () => {
     const { code, stdout } = await shell.run("quorate etcd --version");
     assert.equal(code, 0);
     assert.match(stdout, /^etcd Version: 3\.5\.\d+\n/);

@@ -1,4 +1,7 @@
-/** The examples of the help, in the order of the help, against one server: the first of each command, in the long tier all. */
+/**
+ * Runs the examples from the help in order, against one server. The long tier runs all examples.
+ * Other tiers run the first example of each command.
+ */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { COMMANDS } from "../../src/cli/catalogue/catalogue.ts";
@@ -6,19 +9,19 @@ import { helpOf } from "../../src/cli/program.ts";
 import { isLong } from "../support/effort.ts";
 import { Shell } from "./shell.ts";
 
-/** What a command says that runs until it is interrupted. */
+/** Matches the output of commands that run until interrupted. */
 const UNTIL_INTERRUPTED = /; \^C \w+s\n|Try next|ready to serve/;
-/** Commands whose example may rightly exit with 1. */
-const MAY_SAY_NO = /^quorate (doctor|schedule|\S+ jobs explain|cluster (promote|status))\b/;
-/** Where a server listens by default; this one is at another port. */
-const USUAL_URL = "quorate://127.0.0.1:2379";
+/** Commands whose examples are allowed to exit with 1. */
+const MAY_EXIT_WITH_1 = /^quorate (doctor|schedule|\S+ jobs explain|cluster (promote|status))\b/;
+/** The default URL in the examples. It is replaced with the test server's URL. */
+const DEFAULT_URL = "quorate://127.0.0.1:2379";
 
 function examplesOf(help: string): readonly string[] {
   const section = help.slice(help.indexOf("\nExamples:\n"));
   return [...section.matchAll(/^ {2}\$ (.+)$/gm)].map((match) => match[1] ?? "");
 }
 
-describe("the examples of the help", () => {
+describe("help examples", () => {
   const shell = new Shell();
   before(async () => {
     await shell.serve("--data-dir ./served --name m1 --peer-listen 127.0.0.1:0");
@@ -27,18 +30,18 @@ describe("the examples of the help", () => {
 
   for (const { path } of [{ path: "" }, ...COMMANDS]) {
     const examples = examplesOf(helpOf(path === "" ? [] : path.split(" "), {}) ?? "");
-    test(`[CLI-8] quorate ${path}: there are two to four (no server)`, () => {
+    test(`[CLI-8] the help of quorate ${path} has two to four examples`, () => {
       assert.ok(
         examples.length >= 2 && examples.length <= 4,
         `${path}: ${examples.length} examples`,
       );
     });
     for (const example of isLong ? examples : examples.slice(0, 1)) {
-      // Those are run in test/backends/postgres.
+      // The PostgreSQL examples run in test/backends/postgres.
       if (example.includes("postgres://")) continue;
-      test(`[CLI-8] ${example} (one server)`, async () => {
+      test(`[CLI-8] the example works: ${example}`, async () => {
         const url = shell.environment["QUORATE_URL"] ?? "";
-        const running = shell.start(example.replace(USUAL_URL, url));
+        const running = shell.start(example.replace(DEFAULT_URL, url));
         const endless = !/--(events|looks)\b/.test(example);
         const interrupted = running.until(UNTIL_INTERRUPTED).then(
           () => endless && running.signal("SIGINT"),
@@ -46,7 +49,7 @@ describe("the examples of the help", () => {
         );
         const { code, stdout, stderr } = await running.ended;
         await interrupted;
-        const allowed = MAY_SAY_NO.test(example) ? [0, 1] : [0];
+        const allowed = MAY_EXIT_WITH_1.test(example) ? [0, 1] : [0];
         assert.ok(allowed.includes(code ?? -1), `exit code ${code}: ${stdout}${stderr}`);
         assert.notEqual(stdout + stderr, "");
         if (!example.includes("--output json")) return;

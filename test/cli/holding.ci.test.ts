@@ -1,17 +1,15 @@
-/**
- * `lock`, `elect`, `explain` as processes: who holds, what the command gets, what happens at loss.
- */
+/** Tests `lock`, `semaphore`, `elect` and `explain` as real processes. */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
 import { Shell } from "./shell.ts";
 
-describe("holding things from a shell", () => {
+describe("locks, semaphores and elections from a shell", () => {
   const shell = new Shell();
   before(async () => void (await shell.serve("--data-dir ./data")));
   after(() => shell.close());
 
-  test("[CLI-13] lock passes token, name and exit code, and releases (one server)", async () => {
+  test("[CLI-13] lock passes the token and name to the command, returns its exit code and releases", async () => {
     const script = `'echo "$QUORATE_LOCK $QUORATE_TOKEN"; exit 7'`;
     const first = await shell.run(`quorate lock job --wait-ms 0 -- sh -c ${script}`);
     const second = await shell.run(`quorate lock job --wait-ms 0 -- sh -c ${script}`);
@@ -23,7 +21,7 @@ describe("holding things from a shell", () => {
     assert.ok(token(second.stdout) > token(first.stdout));
   });
 
-  test("[CLI-33] explain acquires nothing, and after -- it names a program (one server)", async () => {
+  test("[CLI-33] lock NAME explain acquires nothing, but lock NAME -- explain runs a program", async () => {
     await shell.run("quorate lock shown --hold 1h");
     assert.match((await shell.run("quorate lock shown explain")).stdout, /lock shown is held/);
     assert.equal((await shell.run("quorate semaphore shown explain")).code, 1);
@@ -33,7 +31,7 @@ describe("holding things from a shell", () => {
     assert.equal(ran.code, 7, ran.stderr);
   });
 
-  test("[CLI-13] a held lock is exit code 1 with the holder, and explain shows it (one server)", async () => {
+  test("[CLI-13] lock exits with 1 and names the holder if the lock is taken", async () => {
     const holder = shell.start("quorate lock busy --label nightly");
     await holder.until(/holding busy/);
     const { code, stderr } = await shell.run("quorate lock busy --wait-ms 0 -- echo never");
@@ -47,7 +45,7 @@ describe("holding things from a shell", () => {
     assert.equal((await shell.run("quorate explain lock/busy")).code, 1);
   });
 
-  test("[CLI-13] a semaphore has as many owners as permits, and explain tells who waits (one server)", async () => {
+  test("[CLI-13] semaphore waits until a permit is free, and explain shows the waiter", async () => {
     const first = shell.start("quorate semaphore slots --permits 2");
     const second = shell.start("quorate semaphore slots --permits 2 --label second");
     await Promise.all([first.until(/holding slots/), second.until(/holding slots/)]);
@@ -66,14 +64,14 @@ describe("holding things from a shell", () => {
     await Promise.all([first.ended, second.ended]);
   });
 
-  test("[CLI-13] a program that does not exist is exit code 2 and the lock is released (one server)", async () => {
+  test("[CLI-13] lock releases and exits with 2 if the program does not exist", async () => {
     const { code, stderr } = await shell.run("quorate lock ghost --wait-ms 0 -- no-such-program");
     assert.equal(code, 2);
     assert.match(stderr, /command no-such-program: cannot be started/);
     assert.equal((await shell.run("quorate lock ghost --wait-ms 0 -- true")).code, 0);
   });
 
-  test("[CLI-30] with --hold a host that comes after the job has ended does not run it again (one server)", async () => {
+  test("[CLI-30] --hold keeps the lock after the command exits, so a second run is refused", async () => {
     const line = "quorate lock nightly --hold 1h -- echo reported";
     const first = await shell.run(line);
     assert.deepEqual([first.code, first.stdout], [0, "reported\n"], first.stderr);
@@ -85,17 +83,17 @@ describe("holding things from a shell", () => {
     assert.equal((await shell.run("quorate lock failing --hold 1h")).code, 1);
   });
 
-  test("[CLI-30] with --hold a command that cannot start leaves the lock free, one that takes too long is stopped (one server)", async () => {
+  test("[CLI-30] --hold releases the lock if the command cannot start, and stops a command that overruns", async () => {
     assert.equal((await shell.run("quorate lock typo --hold 1h -- no-such-program")).code, 2);
     assert.match((await shell.run("quorate lock typo --hold 1h")).stdout, /^typo is locked until /);
     const { code, stderr } = await shell.run("quorate lock long --hold 1s -- sleep 60");
     assert.equal(code, 5);
-    assert.match(stderr, /^EXPIRED .* lock long: the time of --hold is over/);
+    assert.match(stderr, /^EXPIRED .* lock long: the --hold time expired/);
     assert.equal((await shell.run("quorate lock x --hold 1h --wait-ms 5")).code, 2);
     assert.equal((await shell.run("quorate lock x --hold 25d")).code, 2);
   });
 
-  test("[CLI-14] at loss the command is killed, with what it started, and the exit code is 5 (one server)", async () => {
+  test("[CLI-14] losing the lock kills the command and its children, and the exit code is 5", async () => {
     const stubborn = `'trap "" TERM; echo started; sleep 60 & wait; sleep 60'`;
     const line = `quorate lock fragile --ttl-ms 1500 --kill-after-ms 200 -- sh -c ${stubborn}`;
     const holder = shell.start(line);
@@ -107,8 +105,8 @@ describe("holding things from a shell", () => {
     assert.match(stderr, /^(LOST|EXPIRED) \(definite\)/m);
   });
 
-  test("[CLI-13] SIGTERM to the CLI ends the command and passes its end on (one server)", async () => {
-    // Short sleeps: one that is forked just before the signal would survive it, and keep the output open.
+  test("[CLI-13] lock forwards SIGTERM to the command and returns the command's exit code", async () => {
+    // Use short sleeps. A sleep forked just before the signal survives and keeps stdout open.
     const command = `'trap "exit 9" TERM; echo on; while :; do sleep 0.1; done'`;
     const holder = shell.start(`quorate lock polite -- sh -c ${command}`);
     await holder.until(/^on$/m);
@@ -116,21 +114,21 @@ describe("holding things from a shell", () => {
     assert.equal((await holder.ended).code, 9);
   });
 
-  test("[CLI-13] ^C reaches the command; a second one ends both at once, with 130 (one server)", async () => {
+  test("[CLI-13] the first ^C signals the command, and the second kills it and exits with 130", async () => {
     const command = `'trap "echo heard" TERM; echo on; while :; do sleep 0.1; done'`;
     const holder = shell.start(`quorate lock rude --ttl-ms 1000 -- sh -c ${command}`);
     await holder.until(/^on$/m);
     holder.signal("SIGINT");
     await holder.until(/heard/);
     holder.signal("SIGINT");
-    // Its output ends only when the command, which shares it, is gone as well.
+    // The command shares the CLI's stdout, so `ended` resolves only after both have exited.
     assert.equal((await holder.ended).code, 130);
-    // Nobody could release it: it ends with its lease.
+    // The lock was not released, so it becomes free only when its lease expires.
     const next = await shell.run("quorate lock rude --wait-ms 20000 -- echo mine");
     assert.equal(next.stdout, "mine\n");
   });
 
-  test("[CLI-15] one leads, another follows when the first resigns (one server)", async () => {
+  test("[CLI-15] the next candidate becomes leader when the first resigns", async () => {
     const first = shell.start("quorate elect chief one");
     await first.until(/leading chief/);
     const second = shell.start("quorate elect chief two");

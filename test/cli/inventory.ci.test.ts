@@ -1,9 +1,9 @@
-/** `quorate inventory` in a shell. */
+/** Tests `quorate inventory` from a shell. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Shell } from "./shell.ts";
 
-test("[INV-18] the command line stocks, holds, confirms and explains a seat (a data directory)", async (context) => {
+test("[INV-18] the CLI can stock, hold, confirm and explain a seat", async (context) => {
   const shell = new Shell();
   context.after(() => shell.close());
   const run = async (line: string): Promise<string> => {

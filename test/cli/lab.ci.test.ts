@@ -1,4 +1,4 @@
-/** `quorate lab` from a shell. */
+/** Tests `quorate lab` from a shell. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ const shell = new Shell();
 after(() => shell.close());
 const read = (name: string): string => readFileSync(join(shell.directory, name), "utf8");
 
-test("[LAB-12] it lists the algorithms, and draws a run in the terminal and as SVG", async () => {
+test("[LAB-12] lab lists the algorithms, and draws a run in the terminal and as SVG", async () => {
   const listed = await shell.run("quorate lab");
   for (const { name } of algorithms) assert.match(listed.stdout, new RegExp(`^${name} `, "m"));
   const { code, stdout } = await shell.run(
@@ -26,7 +26,7 @@ test("[LAB-12] it lists the algorithms, and draws a run in the terminal and as S
   assert.equal(read("a.svg"), toSvg(expected));
 });
 
-test("[LAB-13] --all breaks every algorithm without its safeguard, and each seed replays", async () => {
+test("[LAB-13] --all finds a reproducible violation in every algorithm whose safeguard is off", async () => {
   assert.equal((await shell.run("quorate lab --all --json all.json")).code, 0);
   const found = (JSON.parse(read("all.json")) as { algorithms: { seed: number }[] }).algorithms;
   for (const [at, each] of algorithms.entries()) {
@@ -51,7 +51,7 @@ test("[LAB-7] --check prints a command that draws the same violation", async () 
   assert.equal(again.stdout.split("both lead")[0], found.stdout.split("both lead")[0]);
 });
 
-test("[LAB-8] the exit code of --exhaustive tells safe, violated and undecided apart", async () => {
+test("[LAB-8] --exhaustive exits with 0 if safe, 1 for a violation and 6 if undecided", async () => {
   for (const [flags, code] of Object.entries({ "": 0, "--unsafe": 1, "--states-max 5": 6 }))
     assert.equal((await shell.run(`quorate lab ring --check --exhaustive ${flags}`)).code, code);
 });

@@ -1,9 +1,9 @@
-/** `quorate queue` in a shell. */
+/** Tests `quorate queue` from a shell. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Shell } from "./shell.ts";
 
-test("[QUE-46] add refuses broken JSON, and takes other text as it is (a data directory)", async (context) => {
+test("[QUE-46] add rejects malformed JSON and accepts other text unchanged", async (context) => {
   const shell = new Shell();
   context.after(() => shell.close());
   const run = (line: string) => shell.run(`quorate --url file:./data queue emails ${line}`);

@@ -1,4 +1,4 @@
-"""What a service manager would hear: binds the unix datagram socket and prints each datagram with its sender's pid."""
+"""A fake service manager. Binds a Unix datagram socket and prints each datagram with its sender's pid."""
 import array
 import json
 import os
@@ -11,13 +11,13 @@ inbox.bind(sys.argv[1])
 inbox.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
 print(json.dumps({"bound": sys.argv[1]}), flush=True)
 while True:
-    said, ancillary, _, _ = inbox.recvmsg(4096, 256)
+    message, ancillary, _, _ = inbox.recvmsg(4096, 256)
     pid = 0
     for _, kind, data in ancillary:
         if kind == socket.SCM_CREDENTIALS:
             [pid] = struct.unpack("i", data[:4])
         if kind == socket.SCM_RIGHTS:
-            # Whoever waits for its message to have been read waits for this to be closed.
+            # Closing these descriptors tells systemd-notify that its message was read.
             for fd in array.array("i", data):
                 os.close(fd)
-    print(json.dumps({"said": said.decode(), "pid": pid}), flush=True)
+    print(json.dumps({"message": message.decode(), "pid": pid}), flush=True)

@@ -1,4 +1,4 @@
-/** The server as a process: settings, exclusive resources, draining, what survives. */
+/** Tests `quorate serve` as a process: settings, resource conflicts, draining and persistence. */
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -20,7 +20,7 @@ describe("quorate serve", () => {
   });
   afterEach(() => shell.close());
 
-  test("[CLI-2] an invalid configuration ends with 2 and names the key (no server)", async () => {
+  test("[CLI-2] an invalid configuration exits with 2 and names the key", async () => {
     writeFileSync(join(shell.directory, "bad.json"), '{"quotaByte": 1}');
     const { code, stderr } = await shell.run("quorate serve --config bad.json");
     assert.equal(code, 2);
@@ -31,7 +31,7 @@ describe("quorate serve", () => {
     assert.deepEqual(readdirSync(shell.directory).sort(), ["bad.json", "quorate"]);
   });
 
-  test("[CLI-11] SIGTERM drains, ends with 0, and what was put is there again (one server)", async () => {
+  test("[CLI-11] on SIGTERM the server drains, exits with 0 and keeps its data", async () => {
     const first = await shell.serve("--data-dir ./data");
     assert.equal((await shell.run("quorate put kept 1")).code, 0);
     first.signal("SIGTERM");
@@ -41,9 +41,9 @@ describe("quorate serve", () => {
     assert.equal((await shell.run("quorate get kept --raw")).stdout, "1");
   });
 
-  test("[CLI-11] a second signal ends a server that is still draining at once, with 130 (one server)", async () => {
+  test("[CLI-11] a second signal stops a draining server immediately with exit code 130", async () => {
     const server = await shell.serve("--data-dir ./data");
-    // A client that has asked for more than it takes keeps the drain waiting.
+    // A client that does not read its replies blocks the drain.
     const { hostname, port } = new URL(shell.environment["QUORATE_URL"] ?? "");
     const writer = new FrameWriter<ClientMessage>(clientCodec, 4 << 20);
     const value = "v".repeat(1_000_000) as Bytes;
@@ -60,18 +60,18 @@ describe("quorate serve", () => {
     });
     client.pause();
     server.signal("SIGTERM");
-    await server.until(/draining; a second signal ends at once/);
-    const asked = performance.now();
+    await server.until(/draining; a second signal exits immediately/);
+    const signalledAt = performance.now();
     server.signal("SIGINT");
     assert.equal((await server.ended).code, 130);
-    assert.ok(performance.now() - asked < 3_000, "it did not wait for the drain");
+    assert.ok(performance.now() - signalledAt < 3_000, "the server must not wait for the drain");
     client.destroy();
-    // What was acknowledged is there all the same.
+    // Acknowledged writes survive the forced exit.
     await shell.serve("--data-dir ./data");
     assert.equal((await shell.run("quorate get large --raw")).stdout, value);
   });
 
-  test("[CLI-11] a second server on one directory or one address ends with 3 and says who has it (two servers)", async () => {
+  test("[CLI-11] a server exits with 3 if its directory or address is in use", async () => {
     const first = await shell.serve("--data-dir ./data");
     const inUse = await shell.run("quorate serve --data-dir ./data");
     assert.equal(inUse.code, 3);
@@ -82,7 +82,7 @@ describe("quorate serve", () => {
     assert.match(taken.stderr, /^ADDRESS_IN_USE /);
   });
 
-  test("[CLI-12] log inspect reports damage with its place and changes nothing (no server)", async () => {
+  test("[CLI-12] log inspect reports the offset of corruption and changes nothing", async () => {
     const server = await shell.serve("--data-dir ./data");
     for (let at = 0; at < 3; at++) await shell.run(`quorate put k${at} v`);
     server.signal("SIGKILL");
@@ -91,7 +91,8 @@ describe("quorate serve", () => {
     assert.equal(sound.code, 0, sound.stderr);
     const directory = join(shell.directory, "data");
     const segment =
-      readdirSync(directory).find((name) => /^log-.*\.seg$/.test(name)) ?? assert.fail("a segment");
+      readdirSync(directory).find((name) => /^log-.*\.seg$/.test(name)) ??
+      assert.fail("no segment was found");
     const path = join(directory, segment);
     const bytes = readFileSync(path);
     bytes.writeUInt8(bytes.readUInt8(600) ^ 0x40, 600);
@@ -102,13 +103,14 @@ describe("quorate serve", () => {
     assert.deepEqual(readFileSync(path), bytes);
   });
 
-  test("[CLI-18] a snapshot of a running server is one state of it, while writes go on (two servers)", async () => {
+  test("[CLI-18] a snapshot of a running server is consistent despite concurrent writes", async () => {
     const server = await shell.serve("--data-dir ./data");
     const q = await connect(shell.environment["QUORATE_URL"]);
     const { keyspace } = q.commitment;
-    // Each transaction writes both: a state in between would show.
+    // Each transaction writes the same value to both keys, so a mismatch reveals an inconsistent
+    // snapshot.
     let written = 0;
-    let going = true;
+    let isWriting = true;
     const large = "v".repeat(10_000) as Bytes;
     const write = async (): Promise<void> => {
       const value = utf8(String(++written));
@@ -120,16 +122,16 @@ describe("quorate serve", () => {
     };
     while (written < 500) await write();
     const writing = (async (): Promise<void> => {
-      while (going) await write();
+      while (isWriting) await write();
     })();
     const before = written;
     const saved = await shell.run("quorate snapshot save live.snap --output json");
     assert.equal(saved.code, 0, saved.stderr);
     const after = written;
-    going = false;
+    isWriting = false;
     await writing;
     assert.equal((JSON.parse(saved.stdout) as { keys: number }).keys, 502);
-    assert.ok(after > before, "writes went on meanwhile");
+    assert.ok(after > before, "writes must continue during the snapshot");
     const taken = await shell.run("quorate snapshot save live.snap");
     assert.equal(taken.code, 2);
     assert.match(taken.stderr, /^INVALID \(definite\) file live\.snap: exists already/);
@@ -145,7 +147,7 @@ describe("quorate serve", () => {
     assert.ok(Number(a) >= before && Number(a) <= after, `${before} <= ${a} <= ${after}`);
   });
 
-  test("[CLI-18] a snapshot that does not come whole leaves nothing and says why (no server, one that goes away)", async () => {
+  test("[CLI-18] a failed snapshot download reports the reason and leaves no file", async () => {
     for (const [url, code, error] of [
       ["quorate://127.0.0.1:1", 3, /^UNAVAILABLE \(definite\) server 127\.0\.0\.1:1: /],
       ["memory:", 2, /^INVALID \(definite\) url memory:: is not the address of a server\./],
@@ -154,7 +156,7 @@ describe("quorate serve", () => {
       assert.equal(failed.code, code, failed.stderr);
       assert.match(failed.stderr, error);
     }
-    // It greets and begins, and then the connection is cut.
+    // This server closes the connection in the middle of the snapshot.
     const half = createServer((socket) => {
       socket.once("data", () => {
         const writer = new FrameWriter<ServerMessage>(serverCodec, 1 << 20);
@@ -167,7 +169,7 @@ describe("quorate serve", () => {
     const { port } = half.address() as AddressInfo;
     const cut = await shell.run(`quorate snapshot save x.snap --url quorate://127.0.0.1:${port}`);
     assert.match(cut.stderr, /^UNAVAILABLE \(definite\) .*before the snapshot was complete/);
-    // One that says nothing.
+    // This server never responds.
     const silent = createServer(() => {});
     await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
     const mute = `quorate://127.0.0.1:${(silent.address() as AddressInfo).port}`;
@@ -178,7 +180,7 @@ describe("quorate serve", () => {
     silent.close();
   });
 
-  test("[CLI-12] a snapshot restores into a new directory with a higher revision (two servers)", async () => {
+  test("[CLI-12] a snapshot restores into a new directory with a higher revision", async () => {
     const first = await shell.serve("--data-dir ./data");
     await shell.run("quorate put kept 1");
     first.signal("SIGTERM");

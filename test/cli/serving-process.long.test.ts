@@ -1,4 +1,4 @@
-/** What V8 and the kernel are told of a process that serves. */
+/** Tests the tuning of the garbage collector and descriptor table in a server process. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -15,31 +15,31 @@ import { Authority, noOpenssl } from "../server/authority.ts";
 import { Process, ProcessCluster } from "../cluster/processes.ts";
 import { until } from "../support/until.ts";
 
-/** Below this the server leaves the table of descriptors as it is. */
-const MOST = 4_100;
-const few = ((await openFilesMax()) ?? 0) < MOST;
-const skip = few ? "a process may not open enough here" : false;
+/** With a lower open file limit, the server does not grow its descriptor table. */
+const OPEN_FILES_MIN = 4_100;
+const isLimitTooLow = ((await openFilesMax()) ?? 0) < OPEN_FILES_MIN;
+const skip = isLimitTooLow ? "the open file limit is too low" : false;
 
-async function placesOf(pid: number): Promise<number> {
+async function descriptorSlots(pid: number): Promise<number> {
   const status = await readFile(`/proc/${pid}/status`, "utf8");
   return Number(/^FDSize:\s+(\d+)/m.exec(status)?.[1]);
 }
 
 for (const command of ["serve", "etcd"] as const)
   test(
-    `[CLI-27] a thousand connections find places in the table of descriptors (quorate ${command})`,
+    `[CLI-27] the descriptor table grows to 2,048 slots at startup (quorate ${command})`,
     { skip },
     async () => {
       const cluster = await ProcessCluster.start(1, { command });
       try {
-        const pid = cluster.members[0]?.pid ?? assert.fail("there is one");
+        const pid = cluster.members[0]?.pid ?? assert.fail("the member has no pid");
         await until(
-          async () => (await placesOf(pid)) >= 2_048,
-          () => "the table is as it was",
+          async () => (await descriptorSlots(pid)) >= 2_048,
+          () => "the descriptor table did not grow",
         );
         await until(
           async () => (await readdir(`/proc/${pid}/fd`)).length < 100,
-          () => "what made room stays open",
+          () => "the temporary descriptors are still open",
         );
       } finally {
         await cluster.close();
@@ -47,10 +47,10 @@ for (const command of ["serve", "etcd"] as const)
     },
   );
 
-test("[CLI-27] the young generation does not grow (3,000,000 objects that are kept)", () => {
+test("[CLI-27] the young generation stays small while 3,000,000 live objects are allocated", () => {
   const young = (): number =>
     getHeapSpaceStatistics().find((space) => space.space_name === "new_space")?.space_size ??
-    assert.fail("there is one");
+    assert.fail("new_space was not found");
   prepareProcess();
   const kept: object[] = [];
   const sizes = Array.from({ length: 10 }, () => {
@@ -58,24 +58,25 @@ test("[CLI-27] the young generation does not grow (3,000,000 objects that are ke
     return young();
   });
   assert.equal(kept.length, 3_000_000);
-  // What is moved out of it counts for a moment. V8's own stays at 32 MiB or more, once so much has been kept.
+  // Use the minimum, because objects being promoted briefly inflate the size. With V8's defaults,
+  // the size stays at 32 MiB or more.
   assert.ok(Math.min(...sizes.slice(5)) < 20 << 20, `${sizes.join(" ")} bytes`);
 });
 
-/** Begins `count` connections of TLS with a server, and ends them when all stand. */
-async function visits(port: number, count: number): Promise<void> {
-  const begun: TLSSocket[] = [];
-  while (begun.length < count) {
-    // Few enough that the last of them is not given up, however slow the machine.
+/** Opens `count` TLS connections to a server, and closes them once all are established. */
+async function connectMany(port: number, count: number): Promise<void> {
+  const sockets: TLSSocket[] = [];
+  while (sockets.length < count) {
+    // Connect in batches, so that no handshake times out on a slow machine.
     const next = Array.from({ length: 125 }, () => connect({ port, rejectUnauthorized: false }));
     await Promise.all(next.map((socket) => once(socket, "secureConnect")));
-    begun.push(...next);
+    sockets.push(...next);
   }
-  for (const socket of begun) socket.destroy();
+  for (const socket of sockets) socket.destroy();
 }
 
 test(
-  "[CLI-27] a small heap is seldom collected as a whole (4 times 500 clients over TLS)",
+  "[CLI-27] four floods of 500 TLS connections cause at most four full GCs",
   { skip: noOpenssl() },
   async () => {
     const directory = mkdtempSync(join(tmpdir(), "quorate-process-"));
@@ -89,16 +90,16 @@ test(
       command: "serve",
       flags: () => ["--cert-file", cert, "--key-file", key],
     });
-    const whole = (): number => member.output.split("Mark-Compact").length - 1;
+    const fullGcs = (): number => member.output.split("Mark-Compact").length - 1;
     try {
       await member.start(["sh", "-c", 'node=$1; shift; exec "$node" --trace-gc "$@"', "sh"]);
       const floods: number[] = [];
       for (let flood = 0; flood < 4; flood++) {
-        const before = whole();
-        await visits(port, 500);
-        floods.push(whole() - before);
+        const before = fullGcs();
+        await connectMany(port, 500);
+        floods.push(fullGcs() - before);
       }
-      // Left to V8 of Node 20 there are five to eight.
+      // With the defaults of Node 20, there are five to eight full GCs.
       const sum = floods.reduce((all, each) => all + each, 0);
       assert.ok(sum <= floods.length, `${floods.join(" ")} collections`);
     } finally {

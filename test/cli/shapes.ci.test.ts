@@ -1,6 +1,6 @@
 /**
- * What `--output json` prints, verb by verb: programs are written against these shapes. A field may be added here; one that
- * goes, or changes its type, breaks them.
+ * Tests the shape of each command's JSON output, which other programs depend on. Adding a field is
+ * safe. Removing a field or changing its type is a breaking change.
  */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { Shell } from "./shell.ts";
 
-/** A document with the types of its values in their place; of a list the shape of its first item. */
+/** Replaces each value with the name of its type. Keeps only the first item of an array. */
 function shapeOf(value: unknown): unknown {
   if (Array.isArray(value)) return value.slice(0, 1).map(shapeOf);
   if (typeof value !== "object") return typeof value;
@@ -20,7 +20,7 @@ const n = "number";
 const s = "string";
 const b = "boolean";
 const kv = { key: s, value: s, createRevision: n, modRevision: n, version: n };
-const facts = {
+const snapshotInfo = {
   revision: n,
   compactRevision: n,
   index: n,
@@ -34,11 +34,14 @@ const party = { who: s, service: s, host: s, pid: n, token: n, sinceMs: n };
 const failed = {
   error: { code: s, outcome: s, retry: s, object: s, what: s, remedy: s },
 };
-const refusedOrder = { error: { ...failed.error, details: { reason: s } } };
-const memberShown = { id: s, name: s, peerUrls: [], clientUrls: [s], learner: b };
+const refusedCommand = { error: { ...failed.error, details: { reason: s } } };
+const member = { id: s, name: s, peerUrls: [], clientUrls: [s], learner: b };
 const guarantee = { consistency: s, durability: s, time: s, fencing: s, watch: s };
 
-/** Command, exit code, shape; in order, against one server. `LEASE` stands for the lease that was granted. */
+/**
+ * Each command with its expected exit code and shape. The commands run in order against one server.
+ * `LEASE` is replaced with the granted lease id.
+ */
 const SHAPES: readonly (readonly [string, number, unknown])[] = [
   ["put k v", 0, { revision: n }],
   ["put k w --prev-kv", 0, { revision: n, prevKv: kv }],
@@ -79,16 +82,16 @@ const SHAPES: readonly (readonly [string, number, unknown])[] = [
       roundTripMs: n,
     },
   ],
-  ["cluster members", 0, { members: [memberShown], leader: s, term: n }],
+  ["cluster members", 0, { members: [member], leader: s, term: n }],
   [
     "cluster status",
     0,
     { members: [{ name: s, id: s, role: s, term: n, applied: n, alarms: [], clientUrls: [s] }] },
   ],
-  ["cluster add http://127.0.0.1:1", 2, refusedOrder],
-  ["cluster promote default", 2, refusedOrder],
-  ["cluster remove default", 2, refusedOrder],
-  ["cluster transfer default", 0, { members: [memberShown], leader: s, term: n }],
+  ["cluster add http://127.0.0.1:1", 2, refusedCommand],
+  ["cluster promote default", 2, refusedCommand],
+  ["cluster remove default", 2, refusedCommand],
+  ["cluster transfer default", 0, { members: [member], leader: s, term: n }],
   ["explain k", 1, { name: s, found: [] }],
   ["explain", 0, { found: [] }],
   ["elect e --observe --events 1", 0, { election: s, leader: "null" }],
@@ -96,9 +99,9 @@ const SHAPES: readonly (readonly [string, number, unknown])[] = [
   ["compact --all", 0, { compactRevision: n }],
   ["defrag", 0, { bytes: n, quotaBytes: n, freed: n }],
   ["alarm list", 0, { alarms: [] }],
-  ["snapshot save a.snap", 0, facts],
-  ["snapshot inspect a.snap", 0, facts],
-  ["snapshot restore a.snap --data-dir ./new", 0, facts],
+  ["snapshot save a.snap", 0, snapshotInfo],
+  ["snapshot inspect a.snap", 0, snapshotInfo],
+  ["snapshot restore a.snap --data-dir ./new", 0, snapshotInfo],
   [
     "log inspect ./new",
     0,
@@ -143,7 +146,7 @@ const HISTORY = `{"quorate":"history","version":1}
 {"type":"invoke","at":0,"process":"a","op":1,"call":{"kind":"write","value":"1"}}
 `;
 
-describe("documents", { timeout: 480_000 }, () => {
+describe("JSON output", { timeout: 480_000 }, () => {
   const shell = new Shell();
   before(async () => {
     shell.environment["QUORATE_OUTPUT"] = "table";
@@ -154,7 +157,7 @@ describe("documents", { timeout: 480_000 }, () => {
   });
   after(() => shell.close());
 
-  test("[CLI-19] each verb prints one document of its shape, without colours (one server)", async () => {
+  test("[CLI-19] each command prints one JSON document of the expected shape, without colours", async () => {
     let lease = "";
     for (const [line, code, shape] of SHAPES) {
       const ran = await shell.run(`quorate ${line.replace("LEASE", lease)}`);
@@ -168,7 +171,7 @@ describe("documents", { timeout: 480_000 }, () => {
     }
   });
 
-  test("[CLI-19] what is held, and who waits for it, as documents (one server)", async () => {
+  test("[CLI-19] lock, elect and explain print holders and waiters in the expected shape", async () => {
     const holder = shell.start("quorate lock a");
     const acquired: unknown = JSON.parse(await holder.until(/\n/));
     assert.deepEqual(shapeOf(acquired), { acquired: b, lock: s, token: n });

@@ -1,4 +1,4 @@
-/** Runs the CLI as a person does: as a process, in a directory, with an environment. */
+/** Runs the CLI as a real process, with its own directory and environment. */
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -7,25 +7,25 @@ import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const MAIN = fileURLToPath(new URL("../../package/cli/main.js", import.meta.url));
-const PATIENCE_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 
-/** What a command came to. */
+/** The exit code and output of a finished command. */
 export interface Outcome {
   readonly code: number | null;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-/** A command that runs. */
+/** A running command. */
 export interface Running {
   readonly pid: number;
-  /** Resolves with what was printed so far when it matches. */
+  /** Waits until the output matches `pattern`, then returns the output so far. */
   until(pattern: RegExp): Promise<string>;
   signal(signal: NodeJS.Signals): void;
   readonly ended: Promise<Outcome>;
 }
 
-/** A temporary directory in which `quorate` is a command. */
+/** A temporary directory and an environment with `quorate` on the PATH. */
 export class Shell {
   readonly directory: string;
   readonly environment: Record<string, string>;
@@ -46,8 +46,8 @@ export class Shell {
   }
 
   /**
-   * Starts one command line; a plain one without a shell in between, so that signals reach it
-   * alone.
+   * Starts a command line. Uses `exec` unless the line is a pipeline, so that signals reach the
+   * command directly.
    */
   start(line: string, input = ""): Running {
     const plain = !line.includes("|");
@@ -65,15 +65,15 @@ export class Shell {
     return await this.start(line, input).ended;
   }
 
-  /** Starts a server; its url becomes that of the commands that follow. */
+  /** Starts a server and sets QUORATE_URL for later commands. */
   async serve(flags = ""): Promise<Running> {
     const server = this.start(`quorate serve ${flags}`);
-    const said = await server.until(/serves (\S+), data/);
-    this.environment["QUORATE_URL"] = /serves (\S+), data/.exec(said)?.[1] ?? "";
+    const output = await server.until(/serves (\S+), data/);
+    this.environment["QUORATE_URL"] = /serves (\S+), data/.exec(output)?.[1] ?? "";
     return server;
   }
 
-  /** Ends what still runs and removes the directory. */
+  /** Kills all running commands and removes the directory. */
   async close(): Promise<void> {
     const ending = [...this.#running].map(async (child) => {
       const gone = new Promise((resolve) => child.once("close", resolve));
@@ -98,11 +98,11 @@ function running(child: ChildProcess, line: string, done: () => void): Running {
     for (const listener of listeners) listener();
   });
   const ended = new Promise<Outcome>((resolve, reject) => {
-    const late = setTimeout(() => {
+    const timer = setTimeout(() => {
       reject(new Error(`${line}: did not end; printed ${stdout}${stderr}`));
-    }, PATIENCE_MS);
+    }, TIMEOUT_MS);
     child.once("close", (code) => {
-      clearTimeout(late);
+      clearTimeout(timer);
       done();
       resolve({ code, stdout, stderr });
       for (const listener of listeners) listener();
@@ -111,21 +111,21 @@ function running(child: ChildProcess, line: string, done: () => void): Running {
   ended.catch(() => {});
   const until = async (pattern: RegExp): Promise<string> =>
     await new Promise((resolve, reject) => {
-      const look = (): void => {
+      const check = (): void => {
         const text = stdout + stderr;
         const ended = child.exitCode !== null;
         if (!pattern.test(text) && !ended) return;
-        clearTimeout(late);
-        listeners.delete(look);
+        clearTimeout(timer);
+        listeners.delete(check);
         if (pattern.test(text)) resolve(text);
         else reject(new Error(`${line}: ended with ${child.exitCode} and printed ${text}`));
       };
-      const late = setTimeout(() => {
-        listeners.delete(look);
+      const timer = setTimeout(() => {
+        listeners.delete(check);
         reject(new Error(`${line}: did not print ${pattern}; printed ${stdout}${stderr}`));
-      }, PATIENCE_MS);
-      listeners.add(look);
-      look();
+      }, TIMEOUT_MS);
+      listeners.add(check);
+      check();
     });
   assert.ok(child.pid !== undefined, `${line}: did not start`);
   const { pid } = child;

@@ -1,4 +1,4 @@
-/** `quorate sim`: a story from one seed, figures from many, without a server. */
+/** Tests `quorate sim` with one seed and with many seeds. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
@@ -16,50 +16,50 @@ async function quorate(...words: readonly string[]): Promise<string> {
 }
 
 describe("quorate sim", { timeout: 480_000 }, () => {
-  test("[SIM-SEED-1] tells the same story of a seed each time, line by line in virtual time", async () => {
+  test("[SIM-SEED-1] the same seed always prints the same trace", async () => {
     const [first, second] = await Promise.all([
       quorate("sim", "--seed", "7"),
       quorate("sim", "--seed", "7"),
     ]);
     assert.equal(first, second);
     assert.match(first, /^ +\d+\.\d{3} s {2}server-1 +serves$/m);
-    assert.match(first, /^ +\d+\.\d{3} s {2}\S+ +\* /m, "something goes wrong in it");
+    assert.match(first, /^ +\d+\.\d{3} s {2}\S+ +\* /m, "the trace must contain a fault");
     assert.match(
       first,
       /^seed 7: nothing is wrong; [35] servers, \d+ operations, \d+ faults, .* trace [\da-f]{16}$/m,
     );
-    const told = JSON.parse(await quorate("sim", "--seed", "7", "--output", "json")) as {
+    const output = JSON.parse(await quorate("sim", "--seed", "7", "--output", "json")) as {
       readonly trace: string;
     };
-    assert.ok(first.includes(told.trace));
+    assert.ok(first.includes(output.trace));
   });
 
-  test("[CLI-8] figures of many seeds, also into a file", async () => {
+  test("[CLI-8] --seeds prints statistics, and --json writes them to a file", async () => {
     const folder = mkdtempSync(join(tmpdir(), "quorate-sim-"));
     try {
       const file = join(folder, "figures.json");
-      const told = await quorate("sim", "--seeds", "2", "--json", file, "--output", "json");
-      const figures = JSON.parse(readFileSync(file, "utf8")) as Record<string, number>;
-      assert.deepEqual(JSON.parse(told), figures);
-      assert.deepEqual(Object.keys(figures).toSorted(), [
+      const output = await quorate("sim", "--seeds", "2", "--json", file, "--output", "json");
+      const stats = JSON.parse(readFileSync(file, "utf8")) as Record<string, number>;
+      assert.deepEqual(JSON.parse(output), stats);
+      assert.deepEqual(Object.keys(stats).toSorted(), [
         ...["clusterHours", "eventsPerSecond", "faults", "hits", "leaderChanges"],
         ...["operations", "seeds", "timesRealTime", "trace", "violations"],
       ]);
-      assert.equal(figures["seeds"], 2);
-      assert.equal(figures["violations"], 0);
-      assert.ok((figures["operations"] ?? 0) >= 2 * 500);
+      assert.equal(stats["seeds"], 2);
+      assert.equal(stats["violations"], 0);
+      assert.ok((stats["operations"] ?? 0) >= 2 * 500);
     } finally {
       rmSync(folder, { recursive: true });
     }
   });
 
-  test("[SIM-HIST-1] writes what clients saw, which `quorate check` reads and finds valid", async () => {
+  test("[SIM-HIST-1] --history writes a history that `quorate check` finds valid", async () => {
     const folder = mkdtempSync(join(tmpdir(), "quorate-sim-"));
     try {
       await quorate("sim", "--seed", "7", "--history", folder);
       assert.deepEqual(readdirSync(folder).toSorted(), ["seed-7.html", "seed-7.jsonl"]);
-      const told = await quorate("check", join(folder, "seed-7.jsonl"), "--output", "json");
-      const { result, checks } = JSON.parse(told) as {
+      const output = await quorate("check", join(folder, "seed-7.jsonl"), "--output", "json");
+      const { result, checks } = JSON.parse(output) as {
         readonly result: string;
         readonly checks: readonly unknown[];
       };
@@ -69,7 +69,7 @@ describe("quorate sim", { timeout: 480_000 }, () => {
     }
   });
 
-  test("[CLI-2] what is no seed, what only many seeds have without them, and a file that cannot be written, is a wrong command line", async () => {
+  test("[CLI-2] invalid seeds, invalid flag combinations and an unwritable file exit with 2", async () => {
     for (const words of [
       ["--seed", "x"],
       ["--seed", "7-f1", "--seeds", "2"],

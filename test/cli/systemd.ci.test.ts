@@ -1,4 +1,4 @@
-/** Under systemd: what the service manager is told, and what Debian's unit of etcd passes. */
+/** Tests systemd notifications and compatibility with Debian's etcd unit. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
@@ -12,21 +12,21 @@ import { Shell } from "./shell.ts";
 const UNIT = ["/lib/systemd/system/etcd.service", "/usr/lib/systemd/system/etcd.service"].find(
   (path) => existsSync(path),
 );
-const noUnit = UNIT === undefined && "Debian's etcd-server, whose unit it is, is not installed";
+const noUnit = UNIT === undefined && "Debian's etcd-server package is not installed";
 
 const has = (program: string): boolean => spawnSync(program, ["--version"]).status === 0;
 const python = ["/usr/bin/python3", "python3"].find(has);
 const noManager = !has("systemd-notify")
   ? "systemd-notify is not installed"
-  : python === undefined && "python3, which receives what it sends, is not installed";
+  : python === undefined && "python3 is not installed";
 const receiver = fileURLToPath(new URL("../../../test/cli/receiver.py", import.meta.url));
 
-interface Heard {
-  readonly said: string;
+interface Notification {
+  readonly message: string;
   readonly pid: number;
 }
 
-/** A stand-in for systemd's end of the socket. */
+/** A fake systemd that receives notifications. */
 class Manager {
   readonly #running: Running;
   private constructor(running: Running) {
@@ -39,13 +39,13 @@ class Manager {
     shell.environment["NOTIFY_SOCKET"] = path;
     return new Manager(running);
   }
-  async hears(what: string): Promise<readonly Heard[]> {
-    const text = await this.#running.until(new RegExp(`"said": "${what}"`));
-    const heard = text
+  async waitFor(what: string): Promise<readonly Notification[]> {
+    const text = await this.#running.until(new RegExp(`"message": "${what}"`));
+    const received = text
       .split("\n")
       .slice(1, -1)
-      .map((line) => JSON.parse(line) as Heard);
-    return heard.filter(({ said }) => !said.startsWith("BARRIER"));
+      .map((line) => JSON.parse(line) as Notification);
+    return received.filter(({ message }) => !message.startsWith("BARRIER"));
   }
 }
 
@@ -57,13 +57,13 @@ describe("under systemd", () => {
   afterEach(() => shell.close());
 
   for (const line of ["quorate etcd", "quorate serve --data-dir ./data"])
-    test(`[CLI-21] ${line} says when it answers and when it stops, each once (one server)`, async (t) => {
+    test(`[CLI-21] ${line} sends READY=1 and STOPPING=1 once each`, async (t) => {
       if (noManager !== false) return t.skip(noManager);
       const manager = await Manager.start(shell);
       const server = shell.start(line);
-      const [ready, ...more] = await manager.hears("READY=1");
-      assert.deepEqual([ready?.said, more], ["READY=1", []]);
-      // As root it is the server that speaks, so that NotifyAccess=main hears it.
+      const [ready, ...more] = await manager.waitFor("READY=1");
+      assert.deepEqual([ready?.message, more], ["READY=1", []]);
+      // As root, the notification carries the server's pid, so NotifyAccess=main accepts it.
       if (process.getuid?.() === 0) assert.equal(ready?.pid, server.pid);
       const printed = await server.until(/serves quorate:\/\/\S+|"address":"[^"]+"/);
       const address = /(?:quorate:\/\/|"address":")([\d.:]+)/.exec(printed)?.[1];
@@ -71,28 +71,28 @@ describe("under systemd", () => {
       server.signal("SIGTERM");
       const { code, stderr } = await server.ended;
       assert.equal(code, 0, stderr);
-      const all = await manager.hears("STOPPING=1");
+      const all = await manager.waitFor("STOPPING=1");
       assert.deepEqual(
-        all.map(({ said }) => said),
+        all.map(({ message }) => message),
         ["READY=1", "STOPPING=1"],
       );
       assert.doesNotMatch(stderr, /service manager/);
     });
 
-  test("[CLI-21] a server that does not start says nothing (no server)", async (t) => {
+  test("[CLI-21] a server that fails to start sends no notification", async (t) => {
     if (noManager !== false) return t.skip(noManager);
     const manager = await Manager.start(shell);
     assert.equal((await shell.run("quorate etcd --discovery http://example.com")).code, 2);
     const { NOTIFY_SOCKET } = shell.environment;
     spawnSync("systemd-notify", ["STATUS=over"], { env: { ...process.env, NOTIFY_SOCKET } });
-    const heard = await manager.hears("STATUS=over");
+    const received = await manager.waitFor("STATUS=over");
     assert.deepEqual(
-      heard.map(({ said }) => said),
+      received.map(({ message }) => message),
       ["STATUS=over"],
     );
   });
 
-  test("[CLI-21] a manager that cannot be told is a warning, and the server serves (one server)", async () => {
+  test("[CLI-21] the server logs a warning and keeps running if a notification fails", async () => {
     shell.environment["NOTIFY_SOCKET"] = join(shell.directory, "nobody");
     const without = join(shell.directory, "bin");
     mkdirSync(without);
@@ -102,8 +102,13 @@ describe("under systemd", () => {
     }
     const found = shell.environment["PATH"] ?? "";
     for (const [path, why] of [
-      [`${shell.directory}:${without}`, /not told READY=1: .*systemd-notify is not there/],
-      ...(has("systemd-notify") ? [[found, /not told READY=1: .*No such file/] as const] : []),
+      [
+        `${shell.directory}:${without}`,
+        /could not notify .* READY=1: .*systemd-notify was not found/,
+      ],
+      ...(has("systemd-notify")
+        ? [[found, /could not notify .* READY=1: .*No such file/] as const]
+        : []),
     ] as const) {
       shell.environment["PATH"] = path;
       const server = shell.start("quorate serve --data-dir ./data");
@@ -115,18 +120,18 @@ describe("under systemd", () => {
     }
   });
 
-  test("[ETCD-F8] what Debian's etcd.service passes starts it as it is (one server)", async (t) => {
+  test("[ETCD-F8] the server starts with the arguments and environment of Debian's etcd.service", async (t) => {
     if (noUnit !== false) return t.skip(noUnit);
     const unit = readFileSync(UNIT ?? "", "utf8");
-    const said = (key: string): readonly string[] =>
+    const directive = (key: string): readonly string[] =>
       [...unit.matchAll(new RegExp(`^${key}=(.*)$`, "gm"))].map(([, value = ""]) => value);
-    assert.deepEqual(said("Type"), ["notify"]);
+    assert.deepEqual(directive("Type"), ["notify"]);
     const pairs = (lines: readonly string[]): Record<string, string> =>
       Object.fromEntries(
         lines.map((line) => [line.slice(0, line.indexOf("=")), line.slice(line.indexOf("=") + 1)]),
       );
-    const own = pairs(said("Environment"));
-    const [fileName = ""] = said("EnvironmentFile").map((each) =>
+    const own = pairs(directive("Environment"));
+    const [fileName = ""] = directive("EnvironmentFile").map((each) =>
       each.replace(/^-/, "").replace("%p", "etcd"),
     );
     const file = existsSync(fileName)
@@ -141,7 +146,7 @@ describe("under systemd", () => {
         .replaceAll("%H", hostname())
         .replace(/^\/var\/lib(?=\/)/, join(shell.directory, "var"));
     mkdirSync(join(shell.directory, "var"));
-    // What systemd sets by itself, beside what is the test's: the port and the path of the program.
+    // The variables that systemd itself sets. The port and PATH come from the test shell.
     const systemd = {
       LANG: "C.UTF-8",
       USER: "etcd",
@@ -153,9 +158,9 @@ describe("under systemd", () => {
     };
     Object.assign(shell.environment, passed, systemd);
     const manager = noManager === false ? await Manager.start(shell) : undefined;
-    const [program = "", ...words] = (said("ExecStart")[0] ?? "").split(" ");
+    const [program = "", ...words] = (directive("ExecStart")[0] ?? "").split(" ");
     assert.match(program, /\/etcd$/);
-    // As systemd does: a word that is a variable becomes its words, none if it is empty.
+    // Expand each $VARIABLE into zero or more words, as systemd does.
     const operands = words.flatMap((word) =>
       word.startsWith("$") ? (passed[word.slice(1)] ?? "").split(/\s+/).filter(Boolean) : [word],
     );
@@ -163,8 +168,8 @@ describe("under systemd", () => {
     const log = await server.until(/"serving client traffic/);
     assert.doesNotMatch(log, /unrecognized environment variable/);
     assert.ok(log.includes(`"name":"${hostname()}"`), log);
-    assert.ok(existsSync(passed["ETCD_DATA_DIR"] ?? ""), "the directory that the unit names");
-    await manager?.hears("READY=1");
+    assert.ok(existsSync(passed["ETCD_DATA_DIR"] ?? ""), "the unit's data directory must exist");
+    await manager?.waitFor("READY=1");
     server.signal("SIGTERM");
     assert.equal((await server.ended).code, 0);
   });

@@ -1,4 +1,4 @@
-/** The command line over TLS: a server that asks for certificates, and verbs that show one. */
+/** Tests the CLI against a TLS server that requires client certificates. */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +13,7 @@ describe("quorate over TLS", { skip: noOpenssl() }, () => {
   });
   afterEach(() => shell.close());
 
-  test("[TLS-1] [TLS-3] [CLI-1] flags, variables and the file say which certificates count (one server)", async () => {
+  test("[TLS-1] [TLS-3] [CLI-1] certificates can be set by flag, variable or configuration file", async () => {
     const authority = new Authority(join(shell.directory, "pki"));
     const server = authority.issue("server");
     const client = authority.issue("client");

@@ -1,4 +1,4 @@
-/** The verbs as scripts use them: exit codes, streams, JSON. */
+/** Tests the CLI behaviour that scripts rely on: exit codes, output streams and JSON. */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { Shell } from "./shell.ts";
 
-interface Got {
+interface GetOutput {
   readonly revision: number;
   readonly count: number;
   readonly kvs: readonly {
@@ -16,14 +16,14 @@ interface Got {
   }[];
 }
 
-describe("verbs against a server", () => {
+describe("commands against a server", () => {
   const shell = new Shell();
   before(async () => void (await shell.serve("--data-dir ./data")));
   after(() => shell.close());
-  const get = async (args: string): Promise<Got> =>
-    JSON.parse((await shell.run(`quorate get ${args} --output json`)).stdout) as Got;
+  const get = async (args: string): Promise<GetOutput> =>
+    JSON.parse((await shell.run(`quorate get ${args} --output json`)).stdout) as GetOutput;
 
-  test("[CLI-6] an answer that is no has exit code 1 and no error (one server)", async () => {
+  test("[CLI-6] a missing key or lease exits with 1 and prints no error", async () => {
     for (const line of ["quorate get none", "quorate del none", "quorate lease show 77"]) {
       const { code, stderr } = await shell.run(line);
       assert.equal(code, 1, line);
@@ -31,7 +31,7 @@ describe("verbs against a server", () => {
     }
   });
 
-  test("[CLI-6] a wrong command line has exit code 2 and says what was meant (one server)", async () => {
+  test("[CLI-6] a usage error exits with 2 and explains the problem", async () => {
     const cases: readonly (readonly [string, RegExp])[] = [
       [
         "quorate gett a",
@@ -52,13 +52,13 @@ describe("verbs against a server", () => {
     }
   });
 
-  test("[API-9] without --url and QUORATE_URL a verb lists the forms of a url (no server)", async () => {
+  test("[API-9] without --url or QUORATE_URL, the error lists the supported URL formats", async () => {
     const { code, stderr } = await shell.run("env QUORATE_URL= quorate get a");
     assert.equal(code, 2);
     assert.match(stderr, /CONFIG.*--url.*QUORATE_URL.*quorate:.*file:/s);
   });
 
-  test("[CLI-6] a definite failure has exit code 3, as an object with JSON (one server)", async () => {
+  test("[CLI-6] a definite error exits with 3, and --output json prints it as an object", async () => {
     const { code, stdout, stderr } = await shell.run("quorate put a b --lease 999 --output json");
     assert.equal(code, 3);
     assert.equal(stdout, "");
@@ -69,7 +69,7 @@ describe("verbs against a server", () => {
     assert.notEqual(error.remedy, "");
   });
 
-  test("[CLI-6] a server that is not there is a failure within the timeout (no server)", async () => {
+  test("[CLI-6] a command fails with UNAVAILABLE or TIMEOUT if the server is unreachable", async () => {
     const { code, stderr } = await shell.run(
       "quorate get a --url quorate://127.0.0.1:1 --timeout-ms 300",
     );
@@ -77,25 +77,25 @@ describe("verbs against a server", () => {
     assert.match(stderr, /^(UNAVAILABLE|TIMEOUT) \((in)?definite\)/);
   });
 
-  test("[CLI-28] a time that no timer can wait for is refused with the range, before anything is asked (no server)", async () => {
-    const most = 2 ** 31 - 1;
-    for (const [line, least] of [
-      [`status --timeout-ms ${most + 1}`, 1],
+  test("[CLI-28] a delay above 2^31-1 ms is rejected with the valid range", async () => {
+    const max = 2 ** 31 - 1;
+    for (const [line, min] of [
+      [`status --timeout-ms ${max + 1}`, 1],
       ["status --timeout-ms 99999999999", 1],
-      [`top --every-ms ${most + 1}`, 50],
-      [`up --nodes 1 --every-ms ${most + 1}`, 10],
-      [`lock a --kill-after-ms ${most + 1} -- true`, 0],
+      [`top --every-ms ${max + 1}`, 50],
+      [`up --nodes 1 --every-ms ${max + 1}`, 10],
+      [`lock a --kill-after-ms ${max + 1} -- true`, 0],
     ] as const) {
       const { code, stderr } = await shell.run(`quorate ${line}`);
       assert.equal(code, 2, `${line}: ${stderr}`);
-      assert.match(stderr, new RegExp(`^INVALID .* a whole number from ${least} to ${most}`), line);
+      assert.match(stderr, new RegExp(`^INVALID .* a whole number from ${min} to ${max}`), line);
     }
-    const near = await shell.run(`quorate get nothing --timeout-ms ${most}`);
+    const near = await shell.run(`quorate get nothing --timeout-ms ${max}`);
     assert.equal(near.code, 1, near.stderr);
     assert.doesNotMatch(near.stderr, /Warning/);
   });
 
-  test("[CLI-9] keys and values keep every byte (one server)", async () => {
+  test("[CLI-9] put and get preserve every byte of keys and values", async () => {
     await shell.run(String.raw`quorate put -x 'bin/\xff\x00' '\x80\\'`);
     await shell.run("quorate put bin/pipe -", "line 1\nline 2\n");
     const { kvs } = await get("bin/ --prefix");
@@ -111,11 +111,11 @@ describe("verbs against a server", () => {
     assert.equal((await shell.run("quorate get bin/pipe --raw")).stdout, "line 1\nline 2\n");
   });
 
-  test("[CLI-9] ranges, limits and past revisions (one server)", async () => {
+  test("[CLI-9] get supports ranges, limits and past revisions", async () => {
     for (const key of ["r/a", "r/b", "r/c"]) await shell.run(`quorate put ${key} 1`);
     const first = await get("r/a");
     await shell.run("quorate put r/a 2");
-    const revision = first.kvs[0]?.modRevision ?? assert.fail("r/a is there");
+    const revision = first.kvs[0]?.modRevision ?? assert.fail("r/a is missing");
     assert.equal((await get(`r/a --rev ${revision}`)).kvs[0]?.value, "1");
     assert.equal((await get("r/ --prefix --limit 2")).kvs.length, 2);
     assert.equal((await get("r/a --range-end r/c")).count, 2);
@@ -127,7 +127,7 @@ describe("verbs against a server", () => {
     assert.match((await shell.run("quorate del r/ --prefix")).stdout, /^deleted 3 /);
   });
 
-  test("[CLI-9] watch prints what happens, one JSON document per line, and ends at ^C with 0 (one server)", async () => {
+  test("[CLI-9] watch prints one JSON line per event and exits with 0 on ^C", async () => {
     const watch = shell.start("quorate watch w/ --prefix --prev-kv --output json");
     await watch.until(/watching/);
     await shell.run("quorate put w/a 1");
@@ -151,9 +151,9 @@ describe("verbs against a server", () => {
     );
   });
 
-  test("[CLI-10] quorate --help loads the catalogue, and no verb, backend or server (no server)", async () => {
+  test("[CLI-10] quorate --help loads the catalogue but no command, backend or server code", async () => {
     const coverage = join(shell.directory, "coverage");
-    // Not the bundled program: its modules have no names.
+    // Run the unbundled program, because the bundle hides module names.
     const main = join(import.meta.dirname, "../../src/cli/main.js");
     const env = { ...process.env, NODE_V8_COVERAGE: coverage };
     execFileSync(process.execPath, [main, "--help"], { env });
@@ -171,7 +171,7 @@ describe("verbs against a server", () => {
     );
   });
 
-  test("[CLI-25] a transaction is atomic, and exit code 1 where a condition does not hold (one server)", async () => {
+  test("[CLI-25] txn runs a transaction, and exits with 1 if a condition is false", async () => {
     const txn = 'ver("txn/a") = "0"\n\nput txn/a 1\nput txn/b 2\n\nget txn/ --prefix\n';
     const first = await shell.run("quorate txn", txn);
     assert.equal(first.code, 0, first.stderr);
@@ -189,7 +189,7 @@ describe("verbs against a server", () => {
     assert.match(wrong.stderr, /line 2 of the transaction/);
   });
 
-  test("[CLI-6] range reads between two keys, in any order, and all without them (one server)", async () => {
+  test("[CLI-6] range reads and sorts the keys between two bounds, or all keys without bounds", async () => {
     for (const put of ["c 3", "a 1", "b 2"]) await shell.run(`quorate put order/${put}`);
     const keys = async (line: string): Promise<string> =>
       (await shell.run(`quorate range ${line} --keys-only`)).stdout.trim().replaceAll("\n", " ");
@@ -204,7 +204,7 @@ describe("verbs against a server", () => {
     assert.equal((await shell.run("quorate range zz zzz")).code, 1);
   });
 
-  test("[CLI-29] compact without a revision asks for --all and keeps the history (one server)", async () => {
+  test("[CLI-29] compact deletes nothing unless it is given a revision or --all", async () => {
     assert.equal((await shell.run("quorate put kept old")).code, 0);
     const [before] = (await get("kept")).kvs;
     assert.equal((await shell.run("quorate put kept new")).code, 0);
@@ -218,7 +218,7 @@ describe("verbs against a server", () => {
     assert.match((await shell.run(past)).stderr, /^COMPACTED /);
   });
 
-  test("[CLI-20] top redraws one screen at a terminal and gives the old one back (a pseudo-terminal)", async (t) => {
+  test("[CLI-20] in a terminal, top redraws one screen and restores the previous screen on exit", async (t) => {
     if (spawnSync("script", ["--version"]).error !== undefined)
       return t.skip("script (util-linux) is not installed");
     const { code, stdout } = await shell.run(

@@ -1,8 +1,11 @@
-/** `npm run conformance`: runs the conformance suites on each backend, and writes its row of docs/reference/backends.md. */
+/**
+ * `npm run conformance` runs the conformance suites on each backend and updates that backend's row
+ * in docs/reference/backends.md.
+ */
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { commandLine, refuse } from "../../tools/script.ts";
+import { parseCommandLine, exitWithError } from "../../tools/script.ts";
 import type { Variant } from "./variants.ts";
 import {
   etcdVariant,
@@ -25,10 +28,10 @@ const USAGE = `npm run conformance -- [BACKEND…]
 
 Runs the conformance suites and writes the results into docs/reference/backends.md. Default: ${Object.keys(BACKENDS).join(" ")}`;
 
-const { positionals } = commandLine(USAGE, {}, true);
+const { positionals } = parseCommandLine(USAGE, {}, true);
 for (const name of positionals.length > 0 ? positionals : Object.keys(BACKENDS)) {
-  const variant = BACKENDS[name] ?? refuse(USAGE);
-  if (typeof variant.skip === "string") refuse(variant.skip);
+  const variant = BACKENDS[name] ?? exitWithError(USAGE);
+  if (typeof variant.skip === "string") exitWithError(variant.skip);
   const open = await variant.open();
   const { guarantee } = (await open.client("page")).commitment.keyspace;
   await open.close();

@@ -1,6 +1,6 @@
 /**
- * The backends that a conformance suite runs over. An arm opens one coordination state and gives connections to it, each
- * with a session of its own.
+ * The backends that the conformance suites run on. Each test variant starts one backend and opens
+ * connections to it. Each connection has its own session.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -18,23 +18,23 @@ import { TIER } from "../support/effort.ts";
 import { startServer } from "../../src/server/index.ts";
 
 export interface OpenVariant {
-  /** Another connection to the same state. */
+  /** Opens another connection to the backend. */
   client(service: string, sessionTtlMs?: number): Promise<Quorate>;
   close(): Promise<void>;
 }
 
 export interface Variant {
   readonly name: string;
-  /** Why it cannot run here. */
+  /** The reason why this variant cannot run on this machine, if any. */
   readonly skip?: string | false | undefined;
   open(): Promise<OpenVariant>;
 }
 
-/** Connections over one embedded backend: they share it, so only the arm closes it. */
-async function embedded(
+/** Opens an embedded backend that all clients share. Closing a client leaves the backend open. */
+async function openEmbedded(
   url: string,
   options: ConnectOptions,
-  seen: (keyspace: Keyspace) => Keyspace = (keyspace) => keyspace,
+  wrap: (keyspace: Keyspace) => Keyspace = (keyspace) => keyspace,
 ): Promise<OpenVariant> {
   const owner = await connect(url, options);
   const close = (): Promise<void> => Promise.resolve();
@@ -42,7 +42,7 @@ async function embedded(
   return {
     client: (service, sessionTtlMs = 10_000) => {
       const identity = { service, host: "here", pid: process.pid };
-      const shared = { ...seen(owner.commitment.keyspace), close };
+      const shared = { ...wrap(owner.commitment.keyspace), close };
       const q = new Quorate(shared, { identity, sessionTtlMs });
       clients.push(q);
       return Promise.resolve(q);
@@ -54,17 +54,17 @@ async function embedded(
   };
 }
 
-/** Re-executes procedures at random, which shows those that are not deterministic. */
+/** Re-executes procedures at random to detect nondeterminism. */
 export const strictVariant: Variant = {
   name: "memory: strict",
-  open: () => embedded("memory:", { strict: true }),
+  open: () => openEmbedded("memory:", { strict: true }),
 };
 
 export const fileVariant: Variant = {
   name: "file:",
   open: async () => {
-    const directory = mkdtempSync(join(tmpdir(), "quorate-arm-"));
-    const variant = await embedded(`file:${directory}`, {});
+    const directory = mkdtempSync(join(tmpdir(), "quorate-variant-"));
+    const variant = await openEmbedded(`file:${directory}`, {});
     return {
       client: (service, sessionTtlMs) => variant.client(service, sessionTtlMs),
       close: async () => {
@@ -98,22 +98,26 @@ export const serverVariant: Variant = {
   },
 };
 
-/** A backend without procedures behind a slow wire: each client evaluates for itself. */
+/**
+ * Simulates a slow backend that cannot run procedures. Each client runs them locally as optimistic
+ * transactions.
+ */
 export const optimisticVariant: Variant = {
-  name: "slow twin",
+  name: "optimistic",
   open: () =>
-    embedded("memory:", {}, (keyspace) =>
+    openEmbedded("memory:", {}, (keyspace) =>
       optimisticKeyspace(keyspace, { clock: hostClock, entropy: hostEntropy }),
     ),
 };
 
-/** Connections of the etcd backend to whatever serves etcd's API at `endpoint`. */
+/** Opens `etcd://` connections to the server at `endpoint`. */
 function etcdClients(endpoint: string, stop: () => Promise<void>): OpenVariant {
   const clients: Quorate[] = [];
   return {
     client: async (service, sessionTtlMs = 10_000) => {
       const q = await connect(`etcd://${endpoint}`, { service, sessionTtlMs });
-      // The first client stores the token base beside its first call: the revisions of a test begin after it.
+      // The first client writes the token base during its first call. Trigger that write now, so
+      // that it cannot change the revision during a test.
       await q.counter("arm").reset();
       clients.push(q);
       return q;
@@ -134,7 +138,7 @@ export const etcdVariant: Variant = {
   },
 };
 
-/** The backend for etcd, and our own server in etcd's place. */
+/** The etcd backend, connected to the etcd API of a Quorate server. */
 export const etcdApiVariant: Variant = {
   name: "etcd, served by quorate",
   open: async () => {
@@ -152,24 +156,24 @@ export const postgresVariant: Variant = {
   },
 };
 
-const own = [strictVariant, fileVariant, serverVariant];
-const all = [...own, optimisticVariant, etcdVariant, etcdApiVariant, postgresVariant];
+const builtIn = [strictVariant, fileVariant, serverVariant];
+const all = [...builtIn, optimisticVariant, etcdVariant, etcdApiVariant, postgresVariant];
 const services = [etcdVariant, postgresVariant];
 const byTier: Readonly<Record<string, readonly Variant[]>> = {
-  // This tier starts no service: the optimistic keyspace stands in for etcd and PostgreSQL.
-  short: [...own, optimisticVariant],
+  // This tier starts no external service. The optimistic variant replaces etcd and PostgreSQL.
+  short: [...builtIn, optimisticVariant],
   ci: services,
   long: all,
 };
-const ofTier = byTier[TIER ?? ""] ?? [...own, ...services];
+const tierVariants = byTier[TIER ?? ""] ?? [...builtIn, ...services];
 
-/** QUORATE_BACKEND=postgres:// runs the suites on the backend of that name alone. */
+/** Set QUORATE_BACKEND to a variant's name, such as `postgres://`, to run only that variant. */
 const only = process.env["QUORATE_BACKEND"];
 const named = only === undefined ? undefined : all.filter(({ name }) => name === only);
 
-/** For the suites of the primitives. */
-export const variants: readonly Variant[] = named ?? ofTier;
-/** For the suite of the keyspace, which also checks the server's etcd API in every tier. */
+/** The variants for the primitives' tests. */
+export const variants: readonly Variant[] = named ?? tierVariants;
+/** The variants for the keyspace tests. Every tier includes the server's etcd API. */
 export const keyspaceVariants: readonly Variant[] = named ?? [
-  ...new Set([...ofTier, etcdApiVariant]),
+  ...new Set([...tierVariants, etcdApiVariant]),
 ];

@@ -261,7 +261,7 @@ test("[REM-16] a timeout error names the server that could not be reached", asyn
       const put = keyspace.call({ kind: "put", key: KEY, value: KEY }, { timeoutMs: 3_000 });
       await assert.rejects(settleBy(time, 3_000, put), (error: QuorateError) => {
         assert.equal(error.code, "TIMEOUT");
-        assert.match(error.failure.what, /^had no answer within 3000 ms; server internal:3 /);
+        assert.match(error.failure.what, /^got no reply within 3000 ms; server internal:3 /);
         return QuorateError.is(error.cause);
       });
     },

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { failure, QuorateError } from "../../src/base/errors.ts";
-import type { ClusterAnswer } from "../../src/contract/cluster.ts";
+import type { ClusterResponse } from "../../src/contract/cluster.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
 import { openDriver } from "../../src/store/driver/driver.ts";
 import { sendMemberCommand } from "../../src/backends/remote/member-command.ts";
@@ -15,7 +15,7 @@ import { hostEntropy } from "../../src/host/entropy.ts";
 import type { ServiceConnection } from "../../src/store/service/connection.ts";
 import { flushNetwork, cutNetwork } from "./cut-network.ts";
 
-const REPLY: ClusterAnswer = { members: [], leader: 1, term: 1, added: 0 };
+const REPLY: ClusterResponse = { members: [], leader: 1, term: 1, added: 0 };
 const SHUTDOWN = failure("SHUTDOWN", { object: "server", what: "is shutting down", remedy: "" });
 
 /**

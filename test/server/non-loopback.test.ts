@@ -13,7 +13,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, afterEach, before, describe, test } from "node:test";
 import { QuorateError } from "../../src/base/errors.ts";
-import type { AuthOrder } from "../../src/contract/auth.ts";
+import type { AuthCommand } from "../../src/contract/auth.ts";
 import { SYSTEM } from "../../src/contract/auth.ts";
 import type { Identity } from "../../src/contract/auth.ts";
 import type { Reply } from "../../src/contract/requests.ts";
@@ -60,7 +60,7 @@ describe("non-loopback addresses", { skip: noOpenssl(), timeout: 240_000 }, () =
   }
   const submitAuth = async (
     server: RunningServer,
-    each: AuthOrder,
+    each: AuthCommand,
     identity: Identity = SYSTEM,
   ): Promise<Reply> =>
     await new Promise((done) =>

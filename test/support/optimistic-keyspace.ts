@@ -57,7 +57,7 @@ export function optimisticKeyspace(
   const wrapper: Keyspace = {
     guarantee: { ...keyspace.guarantee, time: "clients" },
     label,
-    foldsCalls: true,
+    batchesCalls: true,
     call,
     watch: (request, given) => keyspace.watch(request, given),
     run: (procedure, args, given) =>

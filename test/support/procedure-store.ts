@@ -3,16 +3,16 @@
  * reference models.
  */
 import type { Bytes } from "../../src/base/bytes.ts";
-import { resultText } from "../../src/contract/commit-revision.ts";
-import { DUE_PREFIX, dueTime, fireDue, prefixed } from "../../src/contract/due.ts";
-import { dataOf } from "../../src/contract/json-data.ts";
+import { encodeResult } from "../../src/contract/commit-revision.ts";
+import { DUE_PREFIX, dueTime, fireDue, withKeyPrefix } from "../../src/contract/due.ts";
+import { decodeData } from "../../src/contract/json-data.ts";
 import type { Procedure } from "../../src/contract/procedure.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
 import type { KeyValue } from "../../src/contract/requests.ts";
 import { ProcedureTx } from "../../src/contract/procedure-tx.ts";
 import { allProcedures } from "../../src/mechanisms/procedures.ts";
 
-const fire = fireDue(procedureSet(allProcedures), prefixed);
+const fire = fireDue(procedureSet(allProcedures), withKeyPrefix);
 
 export class ProcedureStore {
   readonly kvs = new Map<Bytes, KeyValue>();
@@ -51,7 +51,7 @@ export class ProcedureStore {
           version: (before?.version ?? 0) + 1,
         });
     }
-    return dataOf(resultText(result, this.revision, procedure.name)) as R;
+    return decodeData(encodeResult(result, this.revision, procedure.name)) as R;
   }
 
   /** Advances time and fires every due deadline, including deadlines that are set meanwhile. */

@@ -20,9 +20,9 @@ import type {
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Request, ResponseOf, RunResponse } from "../../contract/requests.ts";
 import type { Driver } from "../../store/driver/api.ts";
-import { argsText, dataOf } from "../../contract/json-data.ts";
+import { encodeArgs, decodeData } from "../../contract/json-data.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import { pending } from "../../contract/pending.ts";
+import { awaitReply } from "../../contract/pending.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 
 /** The guarantees of the `file:` backend. */
@@ -71,7 +71,7 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
     callOptions?: CallOptions,
   ): Promise<ResponseOf[R["kind"]]> {
     if (closed !== undefined) return Promise.reject(closedError());
-    return pending(clock, driver.label, request, callOptions, (state, done) => {
+    return awaitReply(clock, driver.label, request, callOptions, (state, done) => {
       state.sent = true;
       driver.submit(request, undefined, done, SYSTEM);
     });
@@ -102,11 +102,11 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
       const request = {
         kind: "run" as const,
         procedure: procedure.name,
-        args: argsText(args, procedure.name),
+        args: encodeArgs(args, procedure.name),
         prefix: runOptions.prefix,
       };
       const response: RunResponse = await call(request, runOptions);
-      return { result: dataOf(response.result) as R, revision: response.revision };
+      return { result: decodeData(response.result) as R, revision: response.revision };
     },
     observe: (listener) => {
       listeners.add(listener);

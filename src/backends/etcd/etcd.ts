@@ -35,7 +35,7 @@ import { METHODS } from "../../wire/etcd/messages.ts";
 import type { Init } from "../../wire/protobuf.ts";
 import type { Evaluate } from "../optimistic/pump.ts";
 import { optimistic } from "../optimistic/pump.ts";
-import { abandoned, changesState, pending } from "../../contract/pending.ts";
+import { connectAbortedError, changesState, awaitReply } from "../../contract/pending.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import * as convert from "./convert.ts";
 import { failureOf, decodeReply } from "./errors.ts";
@@ -75,7 +75,7 @@ export interface EtcdOptions {
 export async function openEtcd(options: EtcdOptions, signal?: AbortSignal): Promise<Keyspace> {
   let stopWaiting = (): void => {};
   const aborted = new Promise<never>((_, reject) => {
-    const abandon = (): void => reject(abandoned(options.label, signal?.reason));
+    const abandon = (): void => reject(connectAbortedError(options.label, signal?.reason));
     if (signal?.aborted === true) abandon();
     else stopWaiting = onAbort(signal, abandon);
   });
@@ -98,7 +98,7 @@ export async function openEtcd(options: EtcdOptions, signal?: AbortSignal): Prom
 
 class Etcd implements Keyspace {
   readonly guarantee: Guarantee = ETCD_GUARANTEE;
-  readonly foldsCalls = true;
+  readonly batchesCalls = true;
   readonly label: string;
   readonly #options: EtcdOptions;
   readonly #evaluate: Evaluate;
@@ -143,7 +143,7 @@ class Etcd implements Keyspace {
   ): Promise<contract.ResponseOf[R["kind"]]> {
     if (this.#state === "closed") return Promise.reject(this.#closedError());
     let wanted = true;
-    return pending(
+    return awaitReply(
       this.#options.clock,
       this.label,
       request,
@@ -191,7 +191,7 @@ class Etcd implements Keyspace {
     return () => this.#listeners.delete(listener);
   }
 
-  trouble(): QuorateError | undefined {
+  connectionError(): QuorateError | undefined {
     return this.#connectionError;
   }
 

@@ -15,8 +15,8 @@
 import type { Bytes } from "../../base/bytes.ts";
 import { asFailure, fail } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
-import { prefixed } from "../../contract/due.ts";
-import { dataOf } from "../../contract/json-data.ts";
+import { withKeyPrefix } from "../../contract/due.ts";
+import { decodeData } from "../../contract/json-data.ts";
 import type { CommitRevision, Procedure } from "../../contract/procedure.ts";
 import type { Compare, KeyValue } from "../../contract/requests.ts";
 import { Suspension } from "../../contract/suspension.ts";
@@ -237,8 +237,8 @@ class Attempt implements ReadSource {
     const tx = new TrackingTx(this, procedure, now);
     let outcome: Outcome;
     try {
-      const given = dataOf(args) as never;
-      const result = procedure.run(prefixed(tx, prefix), given);
+      const given = decodeData(args) as never;
+      const result = procedure.run(withKeyPrefix(tx, prefix), given);
       this.writes = new Map(tx.writes.map((write) => [write.key, write]));
       outcome = { kind: "returned", result, wrote: this.writes.size > 0, overtaken: false };
     } catch (error) {

@@ -22,8 +22,8 @@
 import type { Bytes } from "../../base/bytes.ts";
 import { asFailure, failure, QuorateError } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
-import { resultText } from "../../contract/commit-revision.ts";
-import { argsText, dataOf } from "../../contract/json-data.ts";
+import { encodeResult } from "../../contract/commit-revision.ts";
+import { encodeArgs, decodeData } from "../../contract/json-data.ts";
 import type {
   CallOptions,
   Keyspace,
@@ -38,7 +38,7 @@ import { OPERATIONS_MAX } from "../../contract/validate.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { sleep } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
-import { pending } from "../../contract/pending.ts";
+import { awaitReply } from "../../contract/pending.ts";
 import type { CallState } from "../../contract/pending.ts";
 import type { Call, Evaluation, Outcome, ReadCache } from "./batch.ts";
 import { conditionsOf, evaluate } from "./batch.ts";
@@ -189,10 +189,10 @@ class Pump {
   ): Promise<ProcedureResult<R>> {
     const prefix = options.prefix ?? ("" as Bytes);
     const contention = `${prefix}\n${procedure.contention(args)}`;
-    const text = argsText(args, procedure.name);
+    const text = encodeArgs(args, procedure.name);
     const request = { kind: "run" as const, procedure: procedure.name, args: text, prefix };
     let job: Job | undefined;
-    const result = await pending(
+    const result = await awaitReply(
       this.#options.clock,
       this.#keyspace.label,
       request,
@@ -213,10 +213,10 @@ class Pump {
       },
       () => {
         if (job !== undefined) job.abandoned = true;
-        return this.#keyspace.trouble?.();
+        return this.#keyspace.connectionError?.();
       },
     );
-    return { result: dataOf(result.result) as R, revision: result.revision };
+    return { result: decodeData(result.result) as R, revision: result.revision };
   }
 
   #enqueue(contention: string, job: Job): void {
@@ -502,7 +502,7 @@ function cacheAfterCommit({ used, writes }: Evaluation, revision: number, freshF
 function reply(job: Job, outcome: Outcome, revision: number): Reply {
   if (outcome.kind === "thrown") return { ok: false, failure: outcome.failure };
   try {
-    const result = resultText(outcome.result, revision, job.procedure.name);
+    const result = encodeResult(outcome.result, revision, job.procedure.name);
     // An overtaken call reports the previous revision, so a watch that starts after that revision
     // sees this commit.
     const seen = outcome.overtaken ? revision - 1 : revision;

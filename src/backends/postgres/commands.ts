@@ -13,7 +13,7 @@ import { printable } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import { fail, failure, QuorateError } from "../../base/errors.ts";
 import type { RangeSource } from "../../contract/range.ts";
-import { finish, rangeWork, unreadable } from "../../contract/range.ts";
+import { runToCompletion, rangeWork, checkRevision } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
 import { keyNotFound, leaseNotFound } from "../../contract/validate.ts";
 import { DELETED_MAX, KEY_BYTES_MAX } from "./read-sql.ts";
@@ -85,7 +85,7 @@ export class Command {
   /** Adds the precondition that revision `at` is neither compacted nor in the future. */
   needRevision(key: Bytes, at: number, when?: When): void {
     const unmet = ({ revision, compacted }: Refused): Failure =>
-      unreadable(key, at, {
+      checkRevision(key, at, {
         revision,
         compactRevision: compacted,
       }) as Failure;
@@ -210,7 +210,7 @@ class Branch {
     const toResponse = (
       kvs: readonly contract.KeyValue[],
       done: Executed,
-    ): contract.RangeResponse => finish(rangeWork(sourceOf(kvs), request, done.revision));
+    ): contract.RangeResponse => runToCompletion(rangeWork(sourceOf(kvs), request, done.revision));
     if (request.end === undefined && key !== "") {
       const found = this.#addToSharedStep("get", key, escapeBytes(key), at);
       return (done) => ({ kind: "range", ...toResponse(found(done), done) });

@@ -41,7 +41,8 @@ export function commitSql(schema: string): string {
 }
 
 const writesSql = (schema: string): string => `
--- Puts and deletes distinct keys. Null if nothing changed. Else the rows that were there, of the writes that ask for them.
+-- Puts and deletes distinct keys. Returns the previous rows for the writes that request them,
+-- or null if nothing changed.
 create or replace function ${schema}.write(writes jsonb, next bigint, step_number bigint, now_ms bigint)
 returns json language plpgsql as $$
 declare
@@ -67,7 +68,7 @@ begin
   return result;
 end $$;
 
--- Deletes a lease with its keys. Null if it had none.
+-- Deletes a lease and its keys. Returns null if the lease had no keys.
 create or replace function ${schema}.end_lease(ended bigint, next bigint, now_ms bigint)
 returns json language plpgsql as $$
 declare
@@ -86,7 +87,7 @@ end $$;
 `;
 
 const applySql = (schema: string): string => `
--- Carries out one command. "head" is the revision before and after it.
+-- Executes one command. "head" passes the current revision in and the new revision out.
 create or replace function ${schema}.apply(command jsonb, now_ms bigint, inout head bigint, out result json)
 language plpgsql as $$
 declare
@@ -127,7 +128,7 @@ end $$;
 `;
 
 const recoverSql = (schema: string): string => `
--- The first commit after a restart, a fail-over or a restore.
+-- Runs in the first commit after a restart, a failover or a restore.
 create or replace function ${schema}.recover() returns void language plpgsql as $$
 declare
   head bigint; now_ms bigint;
@@ -140,14 +141,15 @@ begin
     seen := seen || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8)
       || '/' || (select system_identifier from pg_control_system());
   exception when others then
-    -- A server that does not tell its timeline may have a new one after each start.
+    -- The timeline is not readable, so assume that it changes with every server start.
     seen := seen || date_part('epoch', pg_postmaster_start_time());
   end;
   select revision, at into head, now_ms from present;
-  -- Nobody could renew a lease while the server was down.
+  -- Extend the leases, because clients could not renew them while the server was down.
   update leases set expires = greatest(expires, ttl + (date_part('epoch', pg_postmaster_start_time()) * 1000)::bigint);
   if seen <> (select lineage from meta) then
-    -- Commits may have been lost. Their tokens are below the present time in microseconds, so tokens go on from there.
+    -- Commits may have been lost. Their tokens are below the current time in microseconds,
+    -- so new tokens start from that time.
     head := greatest(head + 1, now_ms * 1000 - (select token_base from meta));
     insert into history values (head, 0, now_ms, '');
     perform compact(head);
@@ -157,8 +159,10 @@ end $$;
 `;
 
 const tidySql = (schema: string): string => `
--- Any long transaction on the server keeps dead row versions, and hot keys get slower. A new table has none.
--- To an older snapshot it looks empty. So readers lock it before they take theirs, and a dump prevents the rewrite.
+-- Rewrites the keys table to drop dead row versions. Any long transaction on the server
+-- retains these versions, which slows down hot keys.
+-- The rewritten table looks empty to an older snapshot, so readers lock the table before
+-- they take a snapshot. A running dump prevents the rewrite.
 create or replace function ${schema}.rewrite_keys() returns void language plpgsql as $$
 declare
   size bigint := pg_relation_size('keys');
@@ -199,7 +203,7 @@ end $$;
 `;
 
 const noticeSql = (schema: string): string => `
--- Tells listeners which revisions are new and, if that fits, which keys they changed. Never a value.
+-- Notifies listeners of new revisions. Includes the changed keys if they fit, but never values.
 create or replace function ${schema}.announce(since bigint, head bigint) returns json language plpgsql as $$
 declare
   changed json[] := array(select json_build_array(revision, encode(key, 'escape'), (after).key is null)
@@ -209,14 +213,14 @@ begin
   if cardinality(changed) > ${NOTICE_KEYS_MAX} or octet_length(notice::text) > ${NOTICE_BYTES_MAX} then
     notice := json_build_array(since + 1, head);
   end if;
-  -- Any role may listen and notify. Only one that can read this schema knows the channel.
+  -- Any role may listen and notify, but only roles that can read this schema know the channel.
   perform pg_notify('quorate ' || id, notice::text) from meta;
   return notice;
 end $$;
 `;
 
 const entrySql = (schema: string): string => `
--- Carries out the commands of a message in their order. The transaction must be "read committed".
+-- Executes the commands of a message in order. The transaction must be "read committed".
 create or replace function ${schema}.commit(message jsonb) returns text language plpgsql
 ${settingsSql(schema)} as $$
 declare
@@ -239,7 +243,7 @@ begin
       if end_lease(due, head + 1, now_ms) is not null then head := head + 1; end if;
     end if;
   end loop;
-  -- If the caller has sent a later message, nobody waits for the answer to this one.
+  -- Skip duplicates. Also skip this message if the caller has moved on to a later one.
   select results into reply from replies where caller = sender and sequence >= number order by sequence limit 1;
   if not found then
     if now_ms > (message->>'repeatUntil')::bigint then raise 'the commit was repeated too late to know its outcome'; end if;
@@ -249,7 +253,7 @@ begin
       done := done || applied.result;
     end loop;
     reply := to_json(done);
-    -- A repetition is recorded even if it changed nothing: the first copy may still be on its way.
+    -- Record a retry even if it changed nothing, because the original may still arrive.
     if pg_current_xact_id_if_assigned() is not null or message ? 'repeatUntil' then
       insert into replies values (sender, number, now_ms, reply);
     end if;

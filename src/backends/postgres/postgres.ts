@@ -17,13 +17,13 @@
 import type { Failure } from "../../base/errors.ts";
 import { asFailure, failure, QuorateError } from "../../base/errors.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
-import type { Joined, JoinOptions, SqlSupport } from "../../contract/sql.ts";
+import type { JoinedTransaction, JoinOptions, SqlSupport } from "../../contract/sql.ts";
 import type * as keyspace from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
-import { abandoned, pending } from "../../contract/pending.ts";
+import { connectAbortedError, awaitReply } from "../../contract/pending.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
-import { invalid, requestBytes } from "../../contract/validate.ts";
+import { validateRequest, requestBytes } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { idle, sleep } from "../../base/ports/clock.ts";
@@ -117,12 +117,12 @@ export async function openPostgres(
 
 async function openOnce(options: PostgresOptions, signal?: AbortSignal): Promise<PostgresKeyspace> {
   const { connect, clock, schema, label } = options;
-  if (signal?.aborted === true) throw abandoned(label, signal.reason);
+  if (signal?.aborted === true) throw connectAbortedError(label, signal.reason);
   const reading = new Connection(connect, clock);
   let opened: Postgres | undefined;
   let stopWaiting = (): void => {};
   const aborted = new Promise<never>((_, reject) => {
-    stopWaiting = onAbort(signal, () => reject(abandoned(label, signal?.reason)));
+    stopWaiting = onAbort(signal, () => reject(connectAbortedError(label, signal?.reason)));
   });
   try {
     const store = await Promise.race([ensureStore(reading, schema, label), aborted]);
@@ -222,7 +222,7 @@ class Postgres implements PostgresKeyspace {
     request: R,
     options?: keyspace.CallOptions,
   ): Promise<contract.ResponseOf[R["kind"]]> {
-    const refused = invalid(request as contract.Command);
+    const refused = validateRequest(request as contract.Command);
     if (refused !== undefined) throw new QuorateError(refused);
     const command = new Command();
     const read = addRequest(command, request, this.#options.entropy);
@@ -263,7 +263,7 @@ class Postgres implements PostgresKeyspace {
     });
   }
 
-  #join(tx: unknown, options: JoinOptions): Promise<Joined> {
+  #join(tx: unknown, options: JoinOptions): Promise<JoinedTransaction> {
     if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closedError()));
     const { entropy } = this.#options;
     return join({ keyspace: this, store: this.#store, mover: this.#mover, entropy }, tx, options);
@@ -275,7 +275,7 @@ class Postgres implements PostgresKeyspace {
     return () => this.#observers.delete(listener);
   }
 
-  trouble(): QuorateError | undefined {
+  connectionError(): QuorateError | undefined {
     return this.#connectionError;
   }
 
@@ -308,7 +308,7 @@ class Postgres implements PostgresKeyspace {
       if (entry !== undefined) entry.isWanted = false;
       return this.#connectionError;
     };
-    const send: Parameters<typeof pending>[4] = (state, done) => {
+    const send: Parameters<typeof awaitReply>[4] = (state, done) => {
       const onError = (reason: Failure): void => done({ ok: false, failure: reason });
       const onResult = (result: Result): void => {
         try {
@@ -320,7 +320,7 @@ class Postgres implements PostgresKeyspace {
       entry = { command, bytes, state, isWanted: true, onResult, onError };
       (command.changes ? this.#commits : this.#reads).add(entry, place);
     };
-    return pending(this.#options.clock, this.label, request, options, send, onAbandon);
+    return awaitReply(this.#options.clock, this.label, request, options, send, onAbandon);
   }
 
   async #transact(...[request, options]: Parameters<Transact>): ReturnType<Transact> {

@@ -42,7 +42,7 @@ create or replace function ${schema}.bytes(escaped text) returns bytea language 
   select decode(escaped, 'escape')
 $$;
 
--- The end of a range. Null stands for one above every key.
+-- Decodes the end of a range. Null becomes a bound above every key.
 create or replace function ${schema}.bound(escaped text) returns bytea language sql immutable as $$
   select coalesce(decode(escaped, 'escape'), decode(repeat('ff', ${KEY_BYTES_MAX + 1}), 'hex'))
 $$;
@@ -54,7 +54,7 @@ returns json language sql stable as $$
     k.created, k.modified, k.version, k.lease::text) end
 $$;
 
--- The present revision and time. Time never goes back behind the last change.
+-- The current revision and time. The time is never earlier than the last change.
 create or replace view ${schema}.present as
   select revision, greatest(at, floor(date_part('epoch', clock_timestamp()) * 1000)::bigint) as at,
     (select expires from ${schema}.leases order by expires limit 1) as next_expiry
@@ -62,7 +62,7 @@ create or replace view ${schema}.present as
 `;
 
 const conditionsSql = (schema: string): string => `
--- Whether each group of conditions holds, by its number.
+-- Evaluates each group of conditions. Returns the results by group number.
 create or replace function ${schema}.decide(groups jsonb) returns jsonb language plpgsql stable as $$
 declare
   held jsonb := '{}';
@@ -83,7 +83,7 @@ begin
   return held;
 end $$;
 
--- The result of a command that lacks something that it needs. Null if it has everything.
+-- Checks the preconditions of a command. Returns the refusal, or null if all are met.
 create or replace function ${schema}.refusal(needs jsonb, held jsonb, head bigint)
 returns json language plpgsql stable as $$
 declare
@@ -112,7 +112,8 @@ end $$;
 `;
 
 const rangesSql = (schema: string): string => `
--- The first rows of a range as it was at a revision, and maybe more. The client sorts them and cuts.
+-- Returns the first rows of a range at a revision, possibly with extra rows.
+-- The client sorts them and applies the limit.
 create or replace function ${schema}.scan(step jsonb, pinned bigint, head bigint)
 returns json language plpgsql stable as $$
 declare
@@ -143,7 +144,7 @@ begin
   return json_build_object('rows', kept || changed, 'count', total + cardinality(changed));
 end $$;
 
--- What happened to a range after a revision.
+-- Returns the changes to a range after a revision.
 create or replace function ${schema}.changes(step jsonb, head bigint) returns json language plpgsql stable as $$
 declare
   low bytea := bytes(step->>'key');
@@ -161,7 +162,7 @@ end $$;
 `;
 
 const answerSql = (schema: string): string => `
--- Carries out a step that only reads.
+-- Executes a read-only step.
 create or replace function ${schema}.answer(step jsonb, head bigint, now_ms bigint)
 returns json language plpgsql stable as $$
 declare
@@ -203,7 +204,7 @@ end $$;
 `;
 
 const entrySql = (schema: string): string => `
--- Carries out commands that only read. Lock the table of keys in an earlier statement: see rewrite_keys.
+-- Executes read-only commands. Lock the keys table in an earlier statement (see rewrite_keys).
 create or replace function ${schema}.read(commands jsonb) returns text language plpgsql stable
 ${settingsSql(schema)} as $$
 declare

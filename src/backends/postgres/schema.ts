@@ -22,7 +22,7 @@ export function schemaSql(schema: string): string {
   return `-- The tables and functions of Quorate, layout ${LAYOUT}. Run this in one transaction.
 select ${lockSql(schema)};
 do $$ begin
-  -- "if not exists" would need the right to create schemas, even if this one is there.
+  -- "create schema if not exists" needs the CREATE privilege even if the schema exists.
   if not exists (select from pg_namespace where nspname = '${schema}') then create schema ${schema}; end if;
 end $$;
 ${tablesSql(schema)}${transactionsSql(schema)}${readSql(schema)}${commitSql(schema)}`;
@@ -30,7 +30,7 @@ ${tablesSql(schema)}${transactionsSql(schema)}${readSql(schema)}${commitSql(sche
 
 function tablesSql(schema: string): string {
   return `
--- One row. Times are ms since 1970, in all tables.
+-- This table has one row. In all tables, integer times are milliseconds since 1970.
 create table if not exists ${schema}.meta (
   layout integer primary key,
   id uuid not null default gen_random_uuid(),
@@ -51,7 +51,7 @@ create table if not exists ${schema}.keys (
 );
 create index if not exists keys_lease on ${schema}.keys (lease) where lease <> 0;
 
--- Each change with the row before and after it. Null: the key did not exist.
+-- One row per change. "before" or "after" is null if the key did not exist at that point.
 create table if not exists ${schema}.history (
   revision bigint,
   ordinal bigint,
@@ -69,7 +69,7 @@ create table if not exists ${schema}.leases (
 );
 create index if not exists leases_expires on ${schema}.leases (expires);
 
--- What recent commits answered, for a client that lost the answer and asks again.
+-- The results of recent commits, kept for clients that retry after losing the reply.
 create table if not exists ${schema}.replies (
   caller bigint,
   sequence bigint,
@@ -79,7 +79,7 @@ create table if not exists ${schema}.replies (
 );
 create index if not exists replies_at on ${schema}.replies (at);
 
--- No client can name the empty key. A copy of the table that lacks it is incomplete.
+-- The empty key is a marker that clients cannot use. A copy of the table without it is incomplete.
 with made as (
   insert into ${schema}.meta (layout) select ${LAYOUT} where not exists (select from ${schema}.meta) returning 1
 ), marked as (

@@ -32,7 +32,7 @@ import {
   REQUEST_FRAME_BYTES_MAX,
   serverCodec,
 } from "../../wire/native/messages.ts";
-import { abandoned } from "../../contract/pending.ts";
+import { connectAbortedError } from "../../contract/pending.ts";
 import { Endpoints } from "./endpoints.ts";
 import {
   wrongProtocolError,
@@ -144,7 +144,7 @@ export class Link {
   }
 
   /** The known reason, if any, why requests get no reply. */
-  get trouble(): QuorateError | undefined {
+  get connectionError(): QuorateError | undefined {
     if (this.#current === undefined || !this.#pingSent) return this.#lastError;
     const silentMs = Math.round(this.#options.clock.monotonicMs() - this.#lastReceivedMs);
     return unavailableError(this.#current, `has not answered for ${silentMs} ms`);
@@ -241,7 +241,7 @@ export class Link {
         this.#lastError = unreachableError(address, reason);
         reject(this.#lastError);
       };
-      const abandon = (): void => stop(abandoned(label, signal?.reason));
+      const abandon = (): void => stop(connectAbortedError(label, signal?.reason));
       const handshakeMs = this.#endpoints.hasMultiple ? FAILOVER_HANDSHAKE_MS : HANDSHAKE_MS;
       const onTimeout = (): void => stop(new Error(`no handshake within ${handshakeMs} ms`));
       const cancelTimer = clock.after(handshakeMs, onTimeout, { idle: !this.#keepsAlive });

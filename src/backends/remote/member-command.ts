@@ -3,7 +3,7 @@ import { toArray } from "../../base/bytes.ts";
 import { Malformed } from "../../base/codec.ts";
 import type { ErrorCode, Failure } from "../../base/errors.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
-import type { ClusterAnswer, ClusterOrder } from "../../contract/cluster.ts";
+import type { ClusterResponse, ClusterCommand } from "../../contract/cluster.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Address, ByteStream, Network, StreamHandler } from "../../base/ports/network.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
@@ -33,7 +33,7 @@ export interface MemberCommandOptions {
 export interface MemberCommandResult {
   /** The cluster id, in decimal. */
   readonly cluster: string;
-  readonly answer: ClusterAnswer;
+  readonly answer: ClusterResponse;
 }
 
 /**
@@ -44,7 +44,7 @@ export interface MemberCommandResult {
  */
 export async function sendMemberCommand(
   options: MemberCommandOptions,
-  command: ClusterOrder,
+  command: ClusterCommand,
 ): Promise<MemberCommandResult> {
   let last: unknown;
   for (const address of options.addresses) {
@@ -61,7 +61,7 @@ export async function sendMemberCommand(
 
 class CommandConnection implements StreamHandler {
   readonly #options: MemberCommandOptions;
-  readonly #command: ClusterOrder;
+  readonly #command: ClusterCommand;
   readonly #reader = new FrameReader<ServerMessage>(serverCodec, REPLY_FRAME_BYTES_MAX);
   readonly #finished = new AbortController();
   #stream: ByteStream | undefined;
@@ -71,7 +71,7 @@ class CommandConnection implements StreamHandler {
   #resolve: (outcome: MemberCommandResult) => void = () => {};
   #reject: (error: unknown) => void = () => {};
 
-  constructor(options: MemberCommandOptions, command: ClusterOrder) {
+  constructor(options: MemberCommandOptions, command: ClusterCommand) {
     this.#options = options;
     this.#command = command;
   }

@@ -31,11 +31,11 @@ import type {
 } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Reply, Request, ResponseOf, RunResponse } from "../../contract/requests.ts";
-import { argsText, dataOf } from "../../contract/json-data.ts";
+import { encodeArgs, decodeData } from "../../contract/json-data.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Address, Network } from "../../base/ports/network.ts";
-import { changesState, pending } from "../../contract/pending.ts";
+import { changesState, awaitReply } from "../../contract/pending.ts";
 import type { CallState } from "../../contract/pending.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { REQUEST_FRAME_BYTES_MAX } from "../../wire/native/messages.ts";
@@ -170,7 +170,7 @@ class Remote implements Keyspace {
     if (this.#waiting.size >= PENDING_MAX || this.#link.full)
       return Promise.reject(overloaded(this.label, this.#waiting.size));
     let waiting: PendingRequest | undefined;
-    return pending(
+    return awaitReply(
       this.#options.clock,
       this.label,
       request,
@@ -180,7 +180,7 @@ class Remote implements Keyspace {
       },
       () => {
         if (waiting !== undefined) this.#abandon(waiting);
-        return this.#link.trouble;
+        return this.#link.connectionError;
       },
     );
   }
@@ -207,12 +207,12 @@ class Remote implements Keyspace {
     const request = {
       kind: "run" as const,
       procedure: procedure.name,
-      args: argsText(args, procedure.name),
+      args: encodeArgs(args, procedure.name),
       prefix: options.prefix,
     };
     try {
       const response: RunResponse = await this.call(request, options);
-      return { result: dataOf(response.result) as R, revision: response.revision };
+      return { result: decodeData(response.result) as R, revision: response.revision };
     } catch (error) {
       // After a reconnect, the request may have reached a server of another version that lacks the
       // procedure.
@@ -225,8 +225,8 @@ class Remote implements Keyspace {
     return this.#link.observe(listener);
   }
 
-  trouble(): QuorateError | undefined {
-    return this.#link.trouble;
+  connectionError(): QuorateError | undefined {
+    return this.#link.connectionError;
   }
 
   close(): Promise<void> {

@@ -1,25 +1,25 @@
-/** The commands about users and roles. */
+/** The commands that manage users and roles. */
 import type { CommandSpec, FlagSpec } from "./catalogue.ts";
-import type * as verbs from "../commands/auth.ts";
-import type { Verb } from "../context.ts";
+import type * as handlers from "../commands/auth.ts";
+import type { CommandHandler } from "../context.ts";
 
-type Verbs = typeof verbs;
+type Handlers = typeof handlers;
 
-const load = (name: keyof Verbs) => async (): Promise<Verb> =>
+const load = (name: keyof Handlers) => async (): Promise<CommandHandler> =>
   (await import("../commands/auth.ts"))[name];
 
 const RANGE: readonly FlagSpec[] = [
   { usage: "-p, --prefix", meaning: "all keys that begin with KEY" },
   {
     usage: "--range-end <key>",
-    meaning: "all keys from KEY up to this one, which is not included",
+    meaning: "all keys from KEY up to, but not including, this key",
   },
   { usage: "--from-key", meaning: "all keys from KEY on" },
   { usage: "-x, --escapes", meaning: "read \\xNN in arguments as a byte and \\\\ as a backslash" },
 ];
 
-const verb = (
-  path: keyof Verbs,
+const command = (
+  path: keyof Handlers,
   words: string,
   operands: string,
   summary: string,
@@ -39,7 +39,7 @@ const user = "<user>";
 const role = "<role>";
 
 export const AUTH: readonly CommandSpec[] = [
-  verb(
+  command(
     "userAdd",
     "user add",
     user,
@@ -58,11 +58,11 @@ export const AUTH: readonly CommandSpec[] = [
       ],
     },
   ),
-  verb("roleAdd", "role add", role, "Add a role without permissions", [
+  command("roleAdd", "role add", role, "Add a role without permissions", [
     "quorate auth role add reader",
     "quorate auth role grant reader read config/ --prefix",
   ]),
-  verb(
+  command(
     "roleGrant",
     "role grant",
     "<role> <access> <key>",
@@ -73,28 +73,28 @@ export const AUTH: readonly CommandSpec[] = [
       flags: RANGE,
     },
   ),
-  verb("roleShow", "role show", role, "Show the permissions of a role", [
+  command("roleShow", "role show", role, "Show the permissions of a role", [
     "quorate auth role add auditor",
     "quorate auth role show auditor",
   ]),
-  verb("roleList", "role list", "", "List all roles", [
+  command("roleList", "role list", "", "List all roles", [
     "quorate auth role list",
     "quorate auth role list --output json",
   ]),
-  verb("userGrant", "user grant", "<user> <role>", "Give a role to a user", [
+  command("userGrant", "user grant", "<user> <role>", "Give a role to a user", [
     "quorate auth role add operator",
     "quorate auth user add bob --without-password",
     "quorate auth user grant bob operator",
   ]),
-  verb("userShow", "user show", user, "Show the roles of a user", [
+  command("userShow", "user show", user, "Show the roles of a user", [
     "quorate auth user add carol --without-password",
     "quorate auth user show carol",
   ]),
-  verb("userList", "user list", "", "List all users", [
+  command("userList", "user list", "", "List all users", [
     "quorate auth user list",
     "quorate auth user list --output json",
   ]),
-  verb(
+  command(
     "userPassword",
     "user password",
     user,
@@ -102,7 +102,7 @@ export const AUTH: readonly CommandSpec[] = [
     ['echo "old" | quorate auth user add dave', 'echo "new" | quorate auth user password dave'],
     { details: "The password is read from the first line of standard input." },
   ),
-  verb(
+  command(
     "enable",
     "enable",
     "",
@@ -118,21 +118,21 @@ export const AUTH: readonly CommandSpec[] = [
 do everything. Without TLS, passwords are sent in plain text: then enable authentication only for clients on this machine.`,
     },
   ),
-  verb("disable", "disable", "", "Disable authentication; users and roles are kept", [
+  command("disable", "disable", "", "Disable authentication; users and roles are kept", [
     "quorate auth disable",
     "quorate auth status",
   ]),
-  verb("status", "status", "", "Show whether authentication is enabled", [
+  command("status", "status", "", "Show whether authentication is enabled", [
     "quorate auth status",
     "quorate auth status --output json",
   ]),
-  verb("userRevoke", "user revoke", "<user> <role>", "Remove a role from a user", [
+  command("userRevoke", "user revoke", "<user> <role>", "Remove a role from a user", [
     "quorate auth role add guest",
     "quorate auth user add erin --without-password",
     "quorate auth user grant erin guest",
     "quorate auth user revoke erin guest",
   ]),
-  verb(
+  command(
     "roleRevoke",
     "role revoke",
     "<role> <key>",
@@ -144,11 +144,11 @@ do everything. Without TLS, passwords are sent in plain text: then enable authen
     ],
     { details: "KEY and the flags must be the same as in quorate auth role grant.", flags: RANGE },
   ),
-  verb("roleDelete", "role delete", role, "Delete a role and remove it from its users", [
+  command("roleDelete", "role delete", role, "Delete a role and remove it from its users", [
     "quorate auth role add old",
     "quorate auth role delete old",
   ]),
-  verb("userDelete", "user delete", user, "Delete a user", [
+  command("userDelete", "user delete", user, "Delete a user", [
     "quorate auth user add frank --without-password",
     "quorate auth user delete frank",
   ]),

@@ -1,17 +1,20 @@
 /**
- * Every command of the CLI as data: its arguments, its help, and where its code is loaded from.
+ * The catalogue of CLI commands: the arguments and help of each, and a function that loads its
+ * code.
  *
- * Invariants: I1 the code of a command is loaded when it runs, so that `quorate --help` stays fast. I2 the examples of a
- * command work when they are pasted in their order, with a server that was started with `quorate serve` or `quorate up`.
+ * Invariants:
+ * - I1 A command's code is loaded only when the command runs, so that `quorate --help` stays fast.
+ * - I2 A command's examples work when pasted in order, given a server started by `quorate serve` or
+ *   `quorate up`.
  */
-import type { Verb } from "../context.ts";
+import type { CommandHandler } from "../context.ts";
 import { AUTH } from "./auth.ts";
 import { CLUSTER, UP } from "./cluster.ts";
 import { POSTGRES } from "./postgres.ts";
 import { PRIMITIVE_COMMANDS } from "./primitives.ts";
 import { SERVING } from "./serving.ts";
 
-/** One flag: how it is written, what it does, and whether it is required. */
+/** The syntax and help text of a flag. */
 export interface FlagSpec {
   readonly usage: string;
   readonly meaning: string;
@@ -20,18 +23,18 @@ export interface FlagSpec {
   readonly repeatable?: boolean | undefined;
 }
 
-/** One command. */
+/** The syntax, help text and handler of a command. */
 export interface CommandSpec {
-  /** Its words: `log inspect`. */
+  /** The full command name, such as `log inspect`. */
   readonly path: string;
-  /** Its arguments, as commander writes them: `<key> [value]`. */
+  /** The arguments in commander's syntax, such as `<key> [value]`. */
   readonly operands: string;
   readonly summary: string;
-  /** What a person must know beyond the summary. */
+  /** Help text that follows the summary. */
   readonly details?: string | undefined;
   readonly flags: readonly FlagSpec[];
   readonly examples: readonly string[];
-  readonly load: () => Promise<Verb>;
+  readonly load: () => Promise<CommandHandler>;
 }
 
 const ESCAPES: FlagSpec = {
@@ -41,32 +44,32 @@ const ESCAPES: FlagSpec = {
 const PREFIX: FlagSpec = { usage: "-p, --prefix", meaning: "all keys that begin with KEY" };
 const RANGE_END: FlagSpec = {
   usage: "--range-end <key>",
-  meaning: "all keys from KEY up to this one, which is not included",
+  meaning: "all keys from KEY up to, but not including, this key",
 };
 const PREV_KV: FlagSpec = { usage: "--prev-kv", meaning: "also print the previous value" };
 
-const READING: readonly FlagSpec[] = [
+const READ_FLAGS: readonly FlagSpec[] = [
   { usage: "--rev <revision>", meaning: "read the keys as they were at this revision" },
   { usage: "--limit <n>", meaning: "print at most this many keys" },
   { usage: "--keys-only", meaning: "print keys without values" },
   { usage: "--count-only", meaning: "print only the number of keys" },
   { usage: "--raw", meaning: "print only the values, byte for byte" },
-  { usage: "--serializable", meaning: "read from any member, which may return old data" },
+  { usage: "--serializable", meaning: "read from any member, which may return stale data" },
 ];
 
 const TTL: FlagSpec = {
   usage: "--ttl-ms <ms>",
-  meaning: "release it if this process stops responding for this long (default 10000)",
+  meaning: "session TTL: how long this process may be unresponsive (default 10000)",
 };
 
-const WAITING: readonly FlagSpec[] = [
+const WAIT_FLAGS: readonly FlagSpec[] = [
   {
     usage: "--wait-ms <ms>",
     meaning: "wait at most this long; 0 does not wait (default: no limit)",
   },
   {
     usage: "--kill-after-ms <ms>",
-    meaning: "time between SIGTERM and SIGKILL if it is lost (default 1000)",
+    meaning: "time between SIGTERM and SIGKILL if the lock or permit is lost (default 1000)",
   },
   { usage: "--label <text>", meaning: "a description that others see in quorate explain" },
 ];
@@ -103,7 +106,7 @@ const KEYS: readonly CommandSpec[] = [
     operands: "<key>",
     summary: "Read one key, or several",
     details: "Exit code 1 if there is no such key.",
-    flags: [PREFIX, RANGE_END, ...READING, ESCAPES],
+    flags: [PREFIX, RANGE_END, ...READ_FLAGS, ESCAPES],
     examples: [
       "quorate put greeting hello",
       "quorate get greeting",
@@ -124,7 +127,7 @@ FROM it is all keys. Exit code 1 if there are none.`,
       { usage: "--max-mod-rev <revision>", meaning: "only keys last changed at or before this" },
       { usage: "--min-create-rev <revision>", meaning: "only keys created at or after this" },
       { usage: "--max-create-rev <revision>", meaning: "only keys created at or before this" },
-      ...READING,
+      ...READ_FLAGS,
       ESCAPES,
     ],
     examples: [
@@ -137,7 +140,7 @@ FROM it is all keys. Exit code 1 if there are none.`,
   {
     path: "txn",
     operands: "[file]",
-    summary: "Run an atomic transaction, written as for etcdctl txn",
+    summary: "Run an atomic transaction, in the syntax of etcdctl txn",
     details: `The transaction is read from FILE or standard input. It has three parts, separated by an empty line: conditions,
 commands that run if all conditions are true, and commands that run otherwise. A condition compares value, version, create, mod
 or lease of a key, with =, !=, < or >: mod("k") = "3". A command is put KEY VALUE, get KEY or del KEY, with the flags --prefix,
@@ -234,7 +237,7 @@ there. COMMAND finds the token in the variable QUORATE_TOKEN and the name of the
 
 quorate lock NAME explain shows the holder and the waiters, and acquires nothing. To run a program
 called explain, put -- in front of it.`,
-    flags: [...WAITING, HOLD, TTL],
+    flags: [...WAIT_FLAGS, HOLD, TTL],
     examples: [
       "quorate lock deploy -- echo deploying",
       "quorate lock nightly-report --hold 1h -- echo 'runs on one host only'",
@@ -251,7 +254,7 @@ exit codes.`,
     flags: [
       { usage: "--permits <n>", meaning: "the number of permits (required, except for explain)" },
       { usage: "--weight <n>", meaning: "hold this many permits (default 1)" },
-      ...WAITING,
+      ...WAIT_FLAGS,
       TTL,
     ],
     examples: [
@@ -280,10 +283,10 @@ leadership is lost.`,
   {
     path: "explain",
     operands: "[name]",
-    summary: "Show who holds a lock and who waits, or what else is stored under a name",
-    details: `Without NAME it lists everything: first what is held, the longest first, then counters, limits and the like. NAME finds
-locks, semaphores, counters and all other kinds of that name. To see one kind, put it in front, as in lock/NAME or counter/NAME.
-Exit code 1 if there is nothing of that name.`,
+    summary: "Show the holders and waiters of a lock, or the state of any other object",
+    details: `Without NAME it lists all objects: first the held ones, longest held first, then counters, limits and so on. NAME matches
+objects of every kind. To select one kind, use a prefix, as in lock/NAME or counter/NAME.
+Exit code 1 if no object has that name.`,
     flags: [],
     examples: [
       "quorate lock backup --hold 1m -- echo saving",
@@ -316,7 +319,7 @@ Exit code 1 if there is nothing of that name.`,
   },
 ];
 
-/** Every command, in the order of the help. */
+/** All commands, in the order in which the help lists them. */
 export const COMMANDS: readonly CommandSpec[] = [
   ...SERVING.start,
   UP,
@@ -326,10 +329,10 @@ export const COMMANDS: readonly CommandSpec[] = [
   ...AUTH,
   ...CLUSTER,
   ...POSTGRES,
-  ...SERVING.care,
+  ...SERVING.maintenance,
 ];
 
-/** Help of the words before a command: `auth user`. */
+/** The help text of each command group, keyed by its last word: `user` for `auth user`. */
 export const GROUPS: Readonly<Record<string, string>> = {
   lease: "Create, show and end leases",
   alarm: "List and clear alarms",

@@ -1,7 +1,7 @@
-/** The commands about clusters: start one on this machine, and manage its members. */
+/** The commands that start a local cluster and manage cluster members. */
 import type { CommandSpec } from "./catalogue.ts";
 
-const NAMED = `MEMBER is its name, its id or one of its URLs, as quorate cluster members prints them.`;
+const MEMBER_HELP = `MEMBER is a member's name, id or URL, as printed by quorate cluster members.`;
 
 export const UP: CommandSpec = {
   path: "up",
@@ -36,12 +36,12 @@ export const CLUSTER: readonly CommandSpec[] = [
     path: "cluster add",
     operands: "<urls>",
     summary: "Add a member that you start afterwards",
-    details: `URLS are the addresses at which the other members will reach it. Start it with quorate etcd
---initial-cluster-state existing. For quorate serve --join this command is not needed: it adds the member itself. The new member
-first copies the data, then it votes.`,
+    details: `URLS are the addresses at which the other members will reach the new member. Start it with quorate etcd
+--initial-cluster-state existing. quorate serve --join does not need this command, because it adds the member itself. The new member
+becomes a voter after it has copied the data.`,
     flags: [
       { usage: "--name <name>", meaning: "a name to show until the member has started" },
-      { usage: "--learner", meaning: "add it without a vote" },
+      { usage: "--learner", meaning: "add the member as a non-voting learner" },
     ],
     examples: ["quorate cluster add http://127.0.0.1:12380 --learner", "quorate cluster members"],
     load: async () => (await import("../commands/cluster.ts")).add,
@@ -49,8 +49,8 @@ first copies the data, then it votes.`,
   {
     path: "cluster promote",
     operands: "<member>",
-    summary: "Give a learner a vote",
-    details: `${NAMED} Exit code 1 if the learner has not copied all data yet.`,
+    summary: "Promote a learner to a voter",
+    details: `${MEMBER_HELP} Exit code 1 if the learner has not copied all data yet.`,
     flags: [],
     examples: [
       "quorate cluster add http://127.0.0.1:12381 --learner",
@@ -61,8 +61,8 @@ first copies the data, then it votes.`,
   {
     path: "cluster remove",
     operands: "<member>",
-    summary: "Remove a member for good",
-    details: `${NAMED} Its data directory cannot be used again. The command is refused if the remaining members could not form a
+    summary: "Remove a member permanently",
+    details: `${MEMBER_HELP} Its data directory cannot be used again. The command is refused if the remaining members could not form a
 majority.`,
     flags: [],
     examples: [
@@ -75,7 +75,7 @@ majority.`,
     path: "cluster transfer",
     operands: "<member>",
     summary: "Make another member the leader",
-    details: NAMED,
+    details: MEMBER_HELP,
     flags: [],
     examples: ["quorate cluster transfer m1", "quorate cluster transfer m1 --output json"],
     load: async () => (await import("../commands/cluster.ts")).transfer,

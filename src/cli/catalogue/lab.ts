@@ -8,7 +8,7 @@ export const LAB: CommandSpec = {
   path: "lab",
   operands: "[algorithm]",
   summary: "Run a classic algorithm under faults, check it and draw it",
-  details: `It needs no server. Without ALGORITHM it lists them. With ALGORITHM alone it draws a run that shows the point.
+  details: `It needs no server. Without ALGORITHM it lists the algorithms. With only ALGORITHM it draws an example run.
 Add --unsafe to see that run go wrong. Exit code 1 if the invariant was violated, 6 if --exhaustive gave up.
 
 Faults:
@@ -17,12 +17,12 @@ ${faults.join("\n")}`,
     { usage: "--nodes <n>", meaning: "the number of nodes, from 2 to 100" },
     {
       usage: "--seed <n>",
-      meaning: "decides all delays and faults; with --check or --all, the first seed",
+      meaning: "determines all delays and faults; with --check or --all, the first seed",
     },
     {
       usage: "--fault <names>",
       meaning:
-        "faults with commas between them, or none (default: the seed picks among the tolerated ones)",
+        "comma-separated faults, or none (default: the seed picks from the tolerated faults)",
       repeatable: true,
     },
     {
@@ -35,7 +35,7 @@ ${faults.join("\n")}`,
     { usage: "--seeds <n>", meaning: "with --check or --all: the number of seeds (default 500)" },
     {
       usage: "--exhaustive",
-      meaning: "with --check: try all orders within bounds instead of seeds",
+      meaning: "with --check: try all interleavings within bounds instead of seeds",
     },
     {
       usage: "--timers-max <n>",

@@ -3,7 +3,7 @@ import type { CommandSpec, FlagSpec } from "./catalogue.ts";
 
 const SCHEMA: FlagSpec = {
   usage: "--schema <name>",
-  meaning: "the schema that holds everything (default quorate)",
+  meaning: "the schema for Quorate's tables and functions (default quorate)",
 };
 const URL = "--url postgres://localhost/postgres";
 
@@ -12,8 +12,8 @@ export const POSTGRES: readonly CommandSpec[] = [
     path: "postgres init",
     operands: "",
     summary: "Create the schema in PostgreSQL, or print its SQL",
-    details: `It changes nothing if the schema exists. connect() creates it too, if its role may. It needs the package pg, unless
-you give --print.`,
+    details: `It changes nothing if the schema exists. connect() also creates the schema if its database role is allowed to. The pg
+package is required, except with --print.`,
     flags: [
       SCHEMA,
       { usage: "--print", meaning: "print the SQL for your own migrations, and do not connect" },
@@ -24,9 +24,9 @@ you give --print.`,
   {
     path: "postgres doctor",
     operands: "",
-    summary: "Check whether a PostgreSQL is fit to be the backend",
+    summary: "Check whether a PostgreSQL server is fit to be the backend",
     details:
-      "It checks settings, the schema, rights and notifications. It changes nothing. Exit code 1 if a check fails.",
+      "It checks settings, the schema, privileges and notifications. It changes nothing. Exit code 1 if a check fails.",
     flags: [SCHEMA],
     examples: [`quorate postgres doctor ${URL}`, `quorate postgres doctor ${URL} --output json`],
     load: async () => (await import("../commands/postgres.ts")).doctor,

@@ -1,39 +1,37 @@
 /**
- * The commands of primitives, made from their descriptors: `quorate counter NAME add 5`. Those that hold something with a
- * session have commands of their own.
+ * Generates a command from each primitive's descriptor, such as `quorate counter NAME add 5`.
+ * Methods that need a session, such as acquiring a lock, have hand-written commands.
  */
 import { descriptors } from "../../mechanisms/descriptors.ts";
-import { type Descriptor, type Method, reads } from "../../mechanisms/kit/descriptor.ts";
+import { type Descriptor, type Method, readMethod } from "../../mechanisms/kit/descriptor.ts";
 import type { Schema } from "../../mechanisms/kit/schema.ts";
 import { flag, integer, json } from "../../mechanisms/kit/schema.ts";
 import type { CommandSpec, FlagSpec } from "./catalogue.ts";
 
-/** The method that the command of every primitive has. */
-export const EXPLAIN: Method = reads("show its present state", json);
+/** The `explain` method, which every generated command has. */
+export const EXPLAIN: Method = readMethod("show its current state", json);
 
 /** These primitives have a hand-written command of the same name. */
 const HAND_WRITTEN: ReadonlySet<string> = new Set(["lock", "semaphore"]);
 
-/** `countDown` as a word of a command line: `count-down`. */
-export function wordOf(name: string): string {
+/** Converts a name such as `countDown` to `count-down`. */
+export function kebabCase(name: string): string {
   return name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 }
 
-/** The flag of an option. `--key` is taken: it names the private key for TLS. */
+/** Returns the flag name for an option. `--key` is reserved for the TLS private key. */
 export function flagOf(name: string): string {
-  return name === "key" ? "idempotency-key" : wordOf(name);
+  return name === "key" ? "idempotency-key" : kebabCase(name);
 }
 
-/** What a method takes as flags: its options, those of the handle, and `--wait-ms`. */
+/** Returns a method's flags: its own options, the handle's options, and `--wait-ms`. */
 export function flagsOf(
   { options }: Descriptor,
   { input, positional = [], waits }: Method,
 ): ReadonlyMap<string, Schema<unknown>> {
   const own = Object.entries(input.fields).filter(([name]) => !positional.includes(name));
-  const shared = Object.entries(options?.fields ?? {}).filter(
-    ([, { means }]) => means !== undefined,
-  );
-  const waiting = { ...integer, means: "wait at most this long (default: no limit)" };
+  const shared = Object.entries(options?.fields ?? {}).filter(([, { help }]) => help !== undefined);
+  const waiting = { ...integer, help: "wait at most this long (default: no limit)" };
   return new Map([...shared, ...own, ...(waits === true ? [["waitMs", waiting] as const] : [])]);
 }
 
@@ -43,26 +41,26 @@ function usageOf(descriptor: Descriptor): readonly FlagSpec[] {
   // If several methods share a flag, the help describes it for the first one.
   for (const [name, schema] of methods.flatMap((method) => [...flagsOf(descriptor, method)]))
     if (!all.has(name)) all.set(name, schema);
-  const flags = [...all].map(([name, { accepts, means }]) => {
+  const flags = [...all].map(([name, { accepts, help }]) => {
     const isSwitch = accepts === flag.accepts;
-    const about = isSwitch || accepts === "text" ? [means] : [means, accepts];
+    const about = isSwitch || accepts === "text" ? [help] : [help, accepts];
     const usage = `--${flagOf(name)}${isSwitch ? "" : " <value>"}`;
     return { usage, meaning: about.filter((each) => each !== undefined).join(": ") };
   });
-  return methods.some(asksFirst) ? [...flags, ...ASKING_FLAGS] : flags;
+  return methods.some(needsConfirmation) ? [...flags, ...CONFIRMATION_FLAGS] : flags;
 }
 
-const ASKING_FLAGS: readonly FlagSpec[] = [
-  { usage: "--yes", meaning: "do not ask" },
-  { usage: "--dry-run", meaning: "show what a method that asks would change, and change nothing" },
+const CONFIRMATION_FLAGS: readonly FlagSpec[] = [
+  { usage: "--yes", meaning: "do not ask for confirmation" },
+  { usage: "--dry-run", meaning: "only show what would change (for methods that ask first)" },
 ];
 
-/** Whether the command asks before it calls the method. */
-export function asksFirst({ deletes, preview }: Method): boolean {
+/** Reports whether the command asks for confirmation before it calls the method. */
+export function needsConfirmation({ deletes, preview }: Method): boolean {
   return deletes === true || preview !== undefined;
 }
 
-/** One line for each method: how it is called and what it does. */
+/** Returns one help line per method, with its usage and description. */
 function methodLines({ methods }: Descriptor): string {
   const own = Object.entries(methods);
   const hasExplain = own.some(
@@ -70,16 +68,19 @@ function methodLines({ methods }: Descriptor): string {
   );
   const all = (hasExplain ? own : [...own, ["explain", EXPLAIN] as const]).map(([name, method]) => {
     const { positional = [], needs = [] } = method;
-    const does = asksFirst(method) ? `${method.does} (asks first)` : method.does;
-    const values = positional.map((each) => ` <${wordOf(each)}>`);
+    const summary = needsConfirmation(method) ? `${method.summary} (asks first)` : method.summary;
+    const values = positional.map((each) => ` <${kebabCase(each)}>`);
     const flags = needs.map((each) => ` --${flagOf(each)} <value>`);
-    return [`${wordOf(name)}${[...values, ...flags].join("")}`, does] as const;
+    return [`${kebabCase(name)}${[...values, ...flags].join("")}`, summary] as const;
   });
   const width = Math.max(...all.map(([usage]) => usage.length));
-  return all.map(([usage, does]) => `  ${usage.padEnd(width)}  ${does}`).join("\n");
+  return all.map(([usage, summary]) => `  ${usage.padEnd(width)}  ${summary}`).join("\n");
 }
 
-/** A primitive without examples has no method that works from a shell, apart from `explain`. */
+/**
+ * Removes all methods except `explain`. Used for primitives without examples, whose other methods
+ * do not work from a shell.
+ */
 function onlyExplain(descriptor: Descriptor): Descriptor {
   const examples = ["jobs explain", "jobs explain --output json"];
   return { ...descriptor, methods: {}, examples };
@@ -92,8 +93,8 @@ export const PRIMITIVE_COMMANDS: readonly CommandSpec[] = descriptors
     path: descriptor.name,
     operands: `<name> ${descriptor.lists === true ? "[method]" : "<method>"} [values...]`,
     summary: descriptor.summary,
-    details: `${descriptor.lists === true ? `quorate ${descriptor.name} list shows all of them. ` : ""}Exit code 1 if the answer is no, or there is nothing of that name.\n\nMethods:\n${methodLines(descriptor)}`,
+    details: `${descriptor.lists === true ? `quorate ${descriptor.name} list shows all of them. ` : ""}Exit code 1 if the call is refused or no object has that name.\n\nMethods:\n${methodLines(descriptor)}`,
     flags: usageOf(descriptor),
     examples: (descriptor.examples ?? []).map((each) => `quorate ${descriptor.name} ${each}`),
-    load: async () => (await import("../commands/primitive.ts")).verbOf(descriptor),
+    load: async () => (await import("../commands/primitive.ts")).createHandler(descriptor),
   }));

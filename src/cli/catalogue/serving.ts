@@ -8,7 +8,7 @@ import { flagOf, SETTINGS, variableOf } from "../settings.ts";
 const serveFlags: readonly FlagSpec[] = [
   ...SETTINGS.map((setting) => ({
     usage: `${flagOf(setting.key)}${setting.operand === undefined ? "" : ` <${setting.operand}>`}`,
-    meaning: `${setting.meaning} (default ${setting.usual}; ${variableOf(setting.key)}; file: ${setting.key})`,
+    meaning: `${setting.meaning} (default ${setting.defaultValue}; ${variableOf(setting.key)}; file: ${setting.key})`,
   })),
   { usage: "--config <FILE>", meaning: "a JSON file with these settings (QUORATE_CONFIG)" },
 ];
@@ -19,11 +19,11 @@ const etcdFlags: readonly FlagSpec[] = [
   { usage: "--version", meaning: "print the versions and exit" },
 ];
 
-function etcdFlag({ name, operand, usual, rule }: EtcdFlag): FlagSpec {
+function etcdFlag({ name, operand, defaultValue, rule }: EtcdFlag): FlagSpec {
   const what = {
-    setting: `default ${usual}`,
+    setting: `default ${defaultValue}`,
     ignored: "accepted and ignored",
-    only: usual === "" ? "cannot be set" : `can only be ${usual}`,
+    only: defaultValue === "" ? "cannot be set" : `can only be ${defaultValue}`,
   }[rule.kind];
   const why = rule.kind === "setting" ? "" : `: ${rule.why}`;
   return {
@@ -41,7 +41,7 @@ const UNDER_SYSTEMD = `Under systemd, use Type=notify, and NotifyAccess=all if t
 
 export const SERVING: {
   readonly start: readonly CommandSpec[];
-  readonly care: readonly CommandSpec[];
+  readonly maintenance: readonly CommandSpec[];
 } = {
   start: [
     {
@@ -82,7 +82,7 @@ It cannot read etcd's data directory. To copy data from etcd, use etcdctl make-m
       load: async () => (await import("../commands/etcd.ts")).run,
     },
   ],
-  care: [
+  maintenance: [
     {
       path: "compact",
       operands: "[revision]",
@@ -169,9 +169,9 @@ running server may be writing one. It contains no confirmed writes.`,
       path: "check",
       operands: "<file>",
       summary: "Check a recorded history for violations of consistency",
-      details: `FILE contains what clients asked and what they were told, one event per line. docs/internals/spec/history.md describes the
-format. Logs of Jepsen and porcupine are read too. If FILE is -, standard input is read. Exit code 1 if the history is invalid, 6
-if --steps were not enough to decide.`,
+      details: `FILE contains the calls of clients and their results, one event per line. docs/internals/spec/history.md describes the
+format. Jepsen and porcupine logs are also accepted. If FILE is -, standard input is read. Exit code 1 if the history is invalid, 6
+if the check reached the --steps limit.`,
       flags: [
         {
           usage: "--format <format>",
@@ -230,13 +230,13 @@ code 1 if a guarantee was violated.`,
         },
         {
           usage: "--jobs <n>",
-          meaning: "with --seeds: runs at the same time (default: one per core)",
+          meaning: "with --seeds: the number of parallel runs (default: one per core)",
         },
         { usage: "--json <file>", meaning: "with --seeds: write the summary to this file" },
         {
           usage: "--history <folder>",
           meaning:
-            "write the history for quorate check, and a timeline, to this folder; with --seeds only of runs that fail",
+            "write a timeline and the history for quorate check to this folder; with --seeds, only for failed runs",
         },
       ],
       examples: ["quorate sim --seed 7", "quorate sim --seeds 5 --output json"],

@@ -1,8 +1,11 @@
 /**
- * `quorate check FILE`: checks a recorded history and says what cannot be.
+ * `quorate check FILE` checks a recorded history and reports violations.
  *
- * Invariants: I1 asks no server. I2 valid is exit code 0, invalid 1, undecided 6, a file that cannot be read as a history
- * 2. I3 the file is read line by line: its length is bounded by the memory that its operations take.
+ * Invariants:
+ * - I1 The command contacts no server.
+ * - I2 The exit code is 0 for a valid history, 1 for an invalid history, 6 if undecided, and 2 if
+ *   the file cannot be parsed.
+ * - I3 The file is read line by line, so only the parsed operations must fit in memory.
  */
 import { createReadStream } from "node:fs";
 import { writeFile } from "node:fs/promises";
@@ -42,12 +45,12 @@ export async function run(
   flags: Flags,
 ): Promise<ExitCode> {
   const file = operand(operands, 0, "file");
-  const { only, keyed } = modelOf(flags.text("model"));
+  const { only, keyed } = parseModel(flags.text("model"));
   const stepsMax = flags.integer("steps", 1);
-  const { history, format } = await read(file, formatGiven(flags.text("format")), keyed);
+  const { history, format } = await read(file, parseFormat(flags.text("format")), keyed);
   const report = check(history, { only, stepsMax });
   const html = flags.text("html");
-  if (html !== undefined) await draw(html, timeline(history, report, nameOf(file)));
+  if (html !== undefined) await writeTimeline(html, timeline(history, report, nameOf(file)));
   await print(context, { file, format, html, history, report });
   return CODES[report.result];
 }
@@ -56,14 +59,14 @@ function nameOf(file: string): string {
   return file === "-" ? "standard input" : basename(file);
 }
 
-function formatGiven(given: string | undefined): HistoryFormat | undefined {
+function parseFormat(given: string | undefined): HistoryFormat | undefined {
   if (given === undefined) return undefined;
   const found = FORMATS.find((format) => format === given);
   if (found !== undefined) return found;
-  throw wrong("--format", given, FORMATS.join(", "));
+  throw invalidChoice("--format", given, FORMATS.join(", "));
 }
 
-function modelOf(given: string | undefined): {
+function parseModel(given: string | undefined): {
   readonly only: readonly CheckName[] | undefined;
   readonly keyed: boolean;
 } {
@@ -72,12 +75,12 @@ function modelOf(given: string | undefined): {
   const only = names.map((name): CheckName => {
     const found = CHECKS.find((each) => each === (name === "kv" ? "register" : name));
     if (found !== undefined) return found;
-    throw wrong("--model", name, [...CHECKS, "kv"].join(", "));
+    throw invalidChoice("--model", name, [...CHECKS, "kv"].join(", "));
   });
   return { only, keyed: names.includes("kv") };
 }
 
-function wrong(flag: string, given: string, known: string): QuorateError {
+function invalidChoice(flag: string, given: string, known: string): QuorateError {
   const what = `${JSON.stringify(given)} is not one of ${known}`;
   return fail("INVALID", { object: flag, what, remedy: "Give one of these." });
 }
@@ -87,14 +90,14 @@ async function read(
   given: HistoryFormat | undefined,
   keyed: boolean,
 ): Promise<{ readonly history: History; readonly format: HistoryFormat }> {
-  // A character for each byte: what is not UTF-8 must be seen line by line, not read as something else.
+  // latin1 preserves every byte, so invalid UTF-8 can be reported with its line number.
   const input = (file === "-" ? process.stdin : createReadStream(file)).setEncoding("latin1");
   let format = given;
   let reader: HistoryReader | undefined;
   let number = 0;
   try {
     for await (const bytes of createInterface({ input, crlfDelay: Infinity })) {
-      const line = decoded(bytes, ++number);
+      const line = decodeLine(bytes, ++number);
       if (reader === undefined && line.trim() !== "") {
         format ??= formatOf(line);
         reader = historyReader(format, keyed);
@@ -116,8 +119,8 @@ async function read(
 
 const UTF_8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** The text of a line that has a character for each byte. */
-function decoded(bytes: string, number: number): string {
+/** Decodes a line that was read as latin1. Throws INVALID if its bytes are not UTF-8. */
+function decodeLine(bytes: string, number: number): string {
   try {
     return /[\x80-\xff]/.test(bytes) ? UTF_8.decode(Buffer.from(bytes, "latin1")) : bytes;
   } catch (error) {
@@ -126,7 +129,7 @@ function decoded(bytes: string, number: number): string {
   }
 }
 
-async function draw(path: string, page: string): Promise<void> {
+async function writeTimeline(path: string, page: string): Promise<void> {
   try {
     await writeFile(path, page);
   } catch (error) {
@@ -139,7 +142,7 @@ async function draw(path: string, page: string): Promise<void> {
   }
 }
 
-interface Checked {
+interface CheckOutput {
   readonly file: string;
   readonly format: HistoryFormat;
   readonly html: string | undefined;
@@ -147,12 +150,12 @@ interface Checked {
   readonly report: Report;
 }
 
-/** Names in a history are anybody's: nothing of them may steer a terminal. */
-function visible(what: string): string {
+/** Replaces control characters, because names in a history are untrusted input. */
+function sanitize(what: string): string {
   return what.replaceAll(/[\0-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]/g, "\u00b7");
 }
 
-async function print(context: Context, checked: Checked): Promise<void> {
+async function print(context: Context, checked: CheckOutput): Promise<void> {
   const { terminal } = context;
   const { file, format, html, history, report } = checked;
   const { result, verdicts } = report;
@@ -169,10 +172,10 @@ async function print(context: Context, checked: Checked): Promise<void> {
       .map(([what, count]) => `${count} ${what}`)
       .join(", "),
   ]);
-  terminal.line(await table(["CHECK", "RESULT", "LOOKED AT"], rows));
+  terminal.line(await table(["CHECK", "RESULT", "CHECKED"], rows));
   for (const { violations } of verdicts)
     for (const { rule, what, place } of violations)
-      terminal.line(`\n${rule} at event ${place + 1}: ${visible(what)}.`);
+      terminal.line(`\n${rule} at event ${place + 1}: ${sanitize(what)}.`);
   terminal.line(`\n${nameOf(file)}: ${RESULTS[result]}`);
   if (html !== undefined) terminal.note(`timeline: ${html}`);
 }

@@ -1,52 +1,52 @@
 /**
- * `quorate cluster`: the members of a cluster, who leads, and changes of that.
+ * `quorate cluster` shows and changes the members and the leader of a cluster.
  *
- * A member is named by its name, its id in hex as it is printed, or one of its urls.
+ * The user identifies a member by its name, its hexadecimal id, or one of its URLs.
  */
 import { fail, QuorateError } from "../../base/errors.ts";
-import type { ClusterAnswer, ClusterOrder, MemberShown } from "../../contract/cluster.ts";
+import type { ClusterResponse, ClusterCommand, ClusterMember } from "../../contract/cluster.ts";
 import type { StatusResponse } from "../../contract/requests.ts";
 import { sendMemberCommand } from "../../backends/remote/member-command.ts";
 import { hostClock } from "../../host/clock.ts";
-import { parseServerUrl, shownUrl } from "../../sdk/address.ts";
+import { parseServerUrl, redactUrl } from "../../sdk/address.ts";
 import { networkOf } from "../../sdk/connect.ts";
 import { connect } from "../../sdk/index.ts";
 import type { Address } from "../../base/ports/network.ts";
-import { type Context, operand, type Verb } from "../context.ts";
+import { type Context, operand, type CommandHandler } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { memberUrls } from "../member-urls.ts";
 
-/** How long one member may take to say how it is. */
-const STATUS_MS = 2_000;
+/** The timeout of a status request to one member. */
+const STATUS_TIMEOUT_MS = 2_000;
 
 export async function members(context: Context): Promise<ExitCode> {
-  const answer = await ordered(context, { kind: "list" });
-  return print(context, answer);
+  const reply = await sendCommand(context, { kind: "list" });
+  return print(context, reply);
 }
 
-export const add: Verb = async (context, operands, flags: Flags) => {
+export const add: CommandHandler = async (context, operands, flags: Flags) => {
   const peerUrls = operand(operands, 0, "URL").split(",");
   const name = flags.text("name") ?? "";
-  const answer = await ordered(context, {
+  const reply = await sendCommand(context, {
     kind: "add",
     name,
     peerUrls,
     learner: flags.on("learner"),
   });
   const { terminal } = context;
-  if (terminal.format === "json") return print(context, answer);
-  terminal.line(`member ${idOf(answer.added)} added at ${peerUrls.join(",")}`);
+  if (terminal.format === "json") return print(context, reply);
+  terminal.line(`member ${formatId(reply.added)} added at ${peerUrls.join(",")}`);
   terminal.line(
     "Start it now: quorate serve --peer-listen HOST:PORT --join URL, or quorate etcd --initial-cluster-state existing",
   );
   return EXIT.ok;
 };
 
-export const promote: Verb = async (context, operands) => {
-  const id = await idNamed(context, operand(operands, 0, "member"));
+export const promote: CommandHandler = async (context, operands) => {
+  const id = await resolveMemberId(context, operand(operands, 0, "member"));
   try {
-    return print(context, await ordered(context, { kind: "promote", id }));
+    return print(context, await sendCommand(context, { kind: "promote", id }));
   } catch (error) {
     if (!QuorateError.is(error, "CONTENTION")) throw error;
     context.terminal.note(`not yet: ${error.failure.what}`);
@@ -55,19 +55,19 @@ export const promote: Verb = async (context, operands) => {
   }
 };
 
-export const remove: Verb = async (context, operands) => {
-  const id = await idNamed(context, operand(operands, 0, "member"));
-  return print(context, await ordered(context, { kind: "remove", id }));
+export const remove: CommandHandler = async (context, operands) => {
+  const id = await resolveMemberId(context, operand(operands, 0, "member"));
+  return print(context, await sendCommand(context, { kind: "remove", id }));
 };
 
-export const transfer: Verb = async (context, operands) => {
-  const to = await idNamed(context, operand(operands, 0, "member"));
-  return print(context, await ordered(context, { kind: "transfer", to }));
+export const transfer: CommandHandler = async (context, operands) => {
+  const to = await resolveMemberId(context, operand(operands, 0, "member"));
+  return print(context, await sendCommand(context, { kind: "transfer", to }));
 };
 
-/** What each member says of itself; exit code 1 if nobody leads, or one does not answer. */
+/** Prints each member's status. Exits with 1 if there is no leader or a member does not respond. */
 export async function status(context: Context): Promise<ExitCode> {
-  const { rows, isLed } = await look(context);
+  const { rows, hasLeader } = await fetchRows(context);
   const { terminal } = context;
   const last = Math.max(0, ...rows.map(({ applied }) => applied ?? 0));
   if (terminal.format === "json") terminal.json({ members: rows });
@@ -87,50 +87,57 @@ export async function status(context: Context): Promise<ExitCode> {
       terminal.line(columns([...cells, clientUrls.join(",")]));
     }
   }
-  const isWell = rows.every(({ role }) => role !== "unreachable" && role !== "unstarted");
-  return isLed && isWell && rows.some(({ role }) => role === "leader") ? EXIT.ok : EXIT.no;
+  const isHealthy = rows.every(({ role }) => role !== "unreachable" && role !== "unstarted");
+  return hasLeader && isHealthy && rows.some(({ role }) => role === "leader") ? EXIT.ok : EXIT.no;
 }
 
 interface Row {
-  /** Empty where it is not known. */
+  /** Empty if unknown. */
   readonly name: string;
   readonly id: string;
   readonly role: "leader" | "follower" | "learner" | "unreachable" | "unstarted";
   readonly term?: number | undefined;
   readonly applied?: number | undefined;
-  /** `CORRUPT` of one member alone: it is being repaired from the others. */
+  /** If only one member reports `CORRUPT`, that member is being repaired from the others. */
   readonly alarms?: readonly string[] | undefined;
   readonly clientUrls: readonly string[];
 }
 
-/** Of all members that whoever leads knows; if nobody does, of those that any of them can name. */
-async function look(
+/**
+ * Fetches the status of all members. The member list comes from the leader, or from any member if
+ * there is no leader.
+ */
+async function fetchRows(
   context: Context,
-): Promise<{ readonly rows: readonly Row[]; readonly isLed: boolean }> {
+): Promise<{ readonly rows: readonly Row[]; readonly hasLeader: boolean }> {
   try {
-    const { members: all, leader } = await ordered(context, { kind: "list" });
-    const rows = await Promise.all(all.map((member) => rowOf(context, member, leader)));
-    return { rows, isLed: true };
+    const { members: all, leader } = await sendCommand(context, { kind: "list" });
+    const rows = await Promise.all(all.map((member) => fetchRow(context, member, leader)));
+    return { rows, hasLeader: true };
   } catch (error) {
     if (!QuorateError.is(error, "NOT_LEADER") && !QuorateError.is(error, "TIMEOUT")) throw error;
-    const rows = await leaderless(context);
+    const rows = await fetchRowsWithoutLeader(context);
     if (rows.every(({ role }) => role === "unreachable")) throw error;
     context.terminal.note(`no leader answers: ${error.failure.what}`);
-    return { rows, isLed: false };
+    return { rows, hasLeader: false };
   }
 }
 
-/** Without names, which only a leader knows for sure; a member that does not answer is known by its url alone. */
-async function leaderless(context: Context): Promise<readonly Row[]> {
+/**
+ * Fetches the status of all members without a leader. Names are omitted, because only a leader
+ * knows them reliably. An unreachable member is identified only by its URL.
+ */
+async function fetchRowsWithoutLeader(context: Context): Promise<readonly Row[]> {
   const { url, tls, interrupt } = context;
   const { addresses } = parseServerUrl(url);
   const network = await networkOf(url, { tls });
-  const within = (): AbortSignal => AbortSignal.any([interrupt, AbortSignal.timeout(STATUS_MS)]);
-  const told = await memberUrls(addresses, network, within);
+  const newSignal = (): AbortSignal =>
+    AbortSignal.any([interrupt, AbortSignal.timeout(STATUS_TIMEOUT_MS)]);
+  const discovered = await memberUrls(addresses, network, newSignal);
   const given = addresses.flatMap(urlOf);
-  const rows = (told.length > 0 ? told : given).map(async (at): Promise<Row> => {
+  const rows = (discovered.length > 0 ? discovered : given).map(async (at): Promise<Row> => {
     const shown = { name: "", clientUrls: [at] };
-    const found = await statusAt(context, at);
+    const found = await fetchStatus(context, at);
     if (found === undefined) return { ...shown, id: "", role: "unreachable" };
     const { memberId, leader, term, commitIndex: applied, alarms } = found;
     const role = leader === memberId ? "leader" : "follower";
@@ -147,12 +154,12 @@ function urlOf(address: Address): readonly string[] {
   return [`quorate://${host}:${address.port}`];
 }
 
-async function rowOf(context: Context, member: MemberShown, leader: number): Promise<Row> {
+async function fetchRow(context: Context, member: ClusterMember, leader: number): Promise<Row> {
   const { id, name, clientUrls, learner } = member;
-  const shown = { name, id: idOf(id), clientUrls };
+  const shown = { name, id: formatId(id), clientUrls };
   if (name === "") return { ...shown, role: "unstarted" };
   for (const url of clientUrls) {
-    const found = await statusAt(context, url);
+    const found = await fetchStatus(context, url);
     if (found?.memberId !== BigInt(id)) continue;
     const role = id === leader ? "leader" : learner ? "learner" : "follower";
     const { term, commitIndex: applied, alarms } = found;
@@ -161,9 +168,9 @@ async function rowOf(context: Context, member: MemberShown, leader: number): Pro
   return { ...shown, role: "unreachable" };
 }
 
-async function statusAt(context: Context, url: string): Promise<StatusResponse | undefined> {
+async function fetchStatus(context: Context, url: string): Promise<StatusResponse | undefined> {
   const { tls, credentials, interrupt } = context;
-  const signal = AbortSignal.any([interrupt, AbortSignal.timeout(STATUS_MS)]);
+  const signal = AbortSignal.any([interrupt, AbortSignal.timeout(STATUS_TIMEOUT_MS)]);
   const native = url.replace(/^http/, "quorate");
   try {
     await using q = await connect(native, { tls, credentials, signal });
@@ -174,11 +181,11 @@ async function statusAt(context: Context, url: string): Promise<StatusResponse |
   }
 }
 
-async function ordered(context: Context, order: ClusterOrder): Promise<ClusterAnswer> {
+async function sendCommand(context: Context, command: ClusterCommand): Promise<ClusterResponse> {
   const { url, tls, credentials, timeoutMs, interrupt } = context;
   if (!/^quorates?:/.test(url))
     throw fail("CONFIG", {
-      object: shownUrl(url),
+      object: redactUrl(url),
       what: "is not the address of a server",
       remedy: "Give --url with the address of any member, such as quorate://HOST:PORT.",
     });
@@ -189,23 +196,23 @@ async function ordered(context: Context, order: ClusterOrder): Promise<ClusterAn
       addresses,
       network,
       clock: hostClock,
-      label: shownUrl(url),
+      label: redactUrl(url),
       program: "quorate-cli",
       credentials: credentials ?? inUrl,
       timeoutMs,
       signal: interrupt,
     },
-    order,
+    command,
   );
   return answer;
 }
 
-/** The member that a person means. */
-async function idNamed(context: Context, word: string): Promise<number> {
-  const { members: all } = await ordered(context, { kind: "list" });
+/** Returns the id of the member with the given name, id or URL. */
+async function resolveMemberId(context: Context, word: string): Promise<number> {
+  const { members: all } = await sendCommand(context, { kind: "list" });
   const found = all.filter(
     ({ id, name, peerUrls, clientUrls }) =>
-      idOf(id) === word.toLowerCase() ||
+      formatId(id) === word.toLowerCase() ||
       name === word ||
       [...peerUrls, ...clientUrls].includes(word),
   );
@@ -218,17 +225,17 @@ async function idNamed(context: Context, word: string): Promise<number> {
   });
 }
 
-function print(context: Context, { members: all, leader, term }: ClusterAnswer): ExitCode {
+function print(context: Context, { members: all, leader, term }: ClusterResponse): ExitCode {
   const { terminal } = context;
   if (terminal.format === "json") {
-    const shown = all.map((each) => ({ ...each, id: idOf(each.id) }));
-    terminal.json({ members: shown, leader: idOf(leader), term });
+    const shown = all.map((each) => ({ ...each, id: formatId(each.id) }));
+    terminal.json({ members: shown, leader: formatId(leader), term });
     return EXIT.ok;
   }
   terminal.line(columns(["member", "id", "role", "peers at", "clients at"]));
   for (const { id, name, peerUrls, clientUrls, learner } of all) {
     const role = id === leader ? "leader" : learner ? "learner" : "voter";
-    const cells = [name === "" ? "(not started)" : name, idOf(id), role];
+    const cells = [name === "" ? "(not started)" : name, formatId(id), role];
     terminal.line(columns([...cells, peerUrls.join(",") || "-", clientUrls.join(",") || "-"]));
   }
   return EXIT.ok;
@@ -243,6 +250,6 @@ function columns(cells: readonly string[]): string {
     .trimEnd();
 }
 
-function idOf(id: number): string {
+function formatId(id: number): string {
   return id.toString(16);
 }

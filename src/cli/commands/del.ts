@@ -1,8 +1,8 @@
-/** `quorate del`: deletes keys. One command; nothing deleted is the answer "no" (exit 1). */
+/** `quorate del` deletes keys in one request. Exits with 1 if no key was deleted. */
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { keyRange } from "../key-range.ts";
-import { jsonKeyValue, shown } from "../output.ts";
+import { jsonKeyValue, escapeBytes } from "../output.ts";
 import { callOptions, type Context, operand, withKeyspace } from "../context.ts";
 
 export async function run(
@@ -21,7 +21,7 @@ export async function run(
     } else {
       context.terminal.line(`deleted ${deleted} at revision ${revision}`);
       for (const kv of prevKvs)
-        context.terminal.line(`before: ${shown(kv.key)} = ${shown(kv.value)}`);
+        context.terminal.line(`before: ${escapeBytes(kv.key)} = ${escapeBytes(kv.value)}`);
     }
     return deleted === 0 ? EXIT.no : EXIT.ok;
   });

@@ -1,14 +1,21 @@
 /**
- * `quorate doctor`: measures this machine and says what to change before a server runs on it.
+ * `quorate doctor` checks whether this machine is fit to run a server, and suggests fixes.
  *
- * Invariants: I1 it leaves nothing behind and changes nothing. I2 checks that measure time run one
- * after another, so that they do not disturb each other.
+ * Invariants:
+ * - I1 The command leaves no files behind and changes nothing.
+ * - I2 Timing checks run sequentially, so that they do not disturb each other.
  */
 import type { Check } from "../doctor/check.ts";
 import { printChecks } from "../doctor/check.ts";
-import { port } from "../doctor/port-check.ts";
-import { clock, eventLoop, heap, nodeVersion, openFiles } from "../doctor/process-checks.ts";
-import { filesystem, flushLatency, measurable } from "../doctor/storage-checks.ts";
+import { checkPort } from "../doctor/port-check.ts";
+import {
+  checkClock,
+  checkEventLoop,
+  checkHeap,
+  checkNodeVersion,
+  checkOpenFiles,
+} from "../doctor/process-checks.ts";
+import { checkFilesystem, checkFlushLatency, nearestExisting } from "../doctor/storage-checks.ts";
 import type { Context } from "../context.ts";
 import type { ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
@@ -21,16 +28,16 @@ export async function run(
   const { environment, terminal } = context;
   const directory = flags.text("data-dir") ?? environment["QUORATE_DATA_DIR"] ?? "./.quorate";
   const listen = flags.text("listen") ?? environment["QUORATE_LISTEN"] ?? "127.0.0.1:2379";
-  const place = measurable(directory);
+  const place = nearestExisting(directory);
   const checks: readonly Check[] = [
-    nodeVersion(process.version),
-    heap(),
-    await openFiles(),
-    await filesystem(place),
-    await flushLatency(place),
-    await clock(),
-    await eventLoop(),
-    await port(listen),
+    checkNodeVersion(process.version),
+    checkHeap(),
+    await checkOpenFiles(),
+    await checkFilesystem(place),
+    await checkFlushLatency(place),
+    await checkClock(),
+    await checkEventLoop(),
+    await checkPort(listen),
   ];
   return await printChecks(terminal, checks);
 }

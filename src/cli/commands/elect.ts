@@ -1,13 +1,16 @@
 /**
- * `quorate elect NAME [VALUE]`: campaigns and leads until it is interrupted, or follows who leads.
+ * `quorate elect NAME [VALUE]` campaigns and then leads until interrupted. With `--observe`, it
+ * prints each leader instead.
  *
- * Invariants: I1 leadership is resigned before the command ends. I2 lost leadership is exit code 5.
+ * Invariants:
+ * - I1 The command resigns before it exits.
+ * - I2 The exit code is 5 if leadership is lost.
  */
-import { connected, type Context, operand, sessionTtl } from "../context.ts";
+import { withConnection, type Context, operand, sessionTtl } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
-import { clean } from "../explained.ts";
-import { holding } from "../holding.ts";
+import { escapeText } from "../explained.ts";
+import { holdUntilInterrupted } from "../holding.ts";
 import type { Party } from "../../mechanisms/selection/contention/explain.ts";
 import type { Quorate } from "../../sdk/index.ts";
 
@@ -19,9 +22,13 @@ export async function run(
   const name = operand(operands, 0, "name");
   if (flags.on("observe")) {
     const events = flags.integer("events", 1) ?? Infinity;
-    return await connected(context, (q) => observe(context, q, name, events));
+    return await withConnection(context, (q) => observe(context, q, name, events));
   }
-  return await connected(context, (q) => lead(context, q, name, operands[1]), sessionTtl(flags));
+  return await withConnection(
+    context,
+    (q) => lead(context, q, name, operands[1]),
+    sessionTtl(flags),
+  );
 }
 
 async function lead(
@@ -36,7 +43,7 @@ async function lead(
     if (context.terminal.format === "json")
       context.terminal.json({ leads: true, election: name, token });
     else context.terminal.line(`leading ${name}, token ${token}; ^C resigns`);
-    return await holding(context, leadership.signal);
+    return await holdUntilInterrupted(context, leadership.signal);
   } finally {
     await leadership.resign();
   }
@@ -52,7 +59,7 @@ async function observe(
   try {
     context.terminal.note(`observing ${name}; ^C ends`);
     const leaders = q.election(name).observe({ signal: context.interrupt });
-    // An interrupt ends the command also while the first answer is on its way.
+    // An interrupt must stop the command even before the first reply arrives.
     const interrupted = new Promise<undefined>((resolve) => {
       if (context.interrupt.aborted) resolve(undefined);
       context.interrupt.addEventListener("abort", () => resolve(undefined), { once: true });
@@ -74,7 +81,7 @@ function print(context: Context, name: string, leader: Party | undefined): void 
   else if (leader === undefined) context.terminal.line(`${name} has no leader`);
   else {
     const { who, token, value } = leader;
-    const says = value === undefined ? "" : `, value ${clean(value)}`;
-    context.terminal.line(`${name} is led by ${clean(who)}, token ${token}${says}`);
+    const suffix = value === undefined ? "" : `, value ${escapeText(value)}`;
+    context.terminal.line(`${name} is led by ${escapeText(who)}, token ${token}${suffix}`);
   }
 }

@@ -1,8 +1,10 @@
 /**
- * `quorate etcd`: the server under etcd's flags, variables and log, for what starts an etcd of its own.
+ * `quorate etcd` runs the server with etcd's flags, environment variables and log format. It is
+ * meant for programs that start their own etcd.
  *
- * Invariants: I1 "ready to serve client requests" is logged once it is. I2 the first signal drains, the second ends the
- * process at once.
+ * Invariants:
+ * - I1 "ready to serve client requests" is logged only after the server is ready.
+ * - I2 The first signal drains the server. The second exits immediately.
  */
 import { QuorateError } from "../../base/errors.ts";
 import { VERSION } from "../../store/driver/driver.ts";
@@ -10,19 +12,19 @@ import type { RunningServer, ServerEvent } from "../../server/index.ts";
 import { ETCD_VERSION, startServer } from "../../server/index.ts";
 import type { Context } from "../context.ts";
 import { ETCD_FLAGS } from "../etcd/flags.ts";
-import type { Say } from "../etcd/log.ts";
+import type { EtcdLogger } from "../etcd/log.ts";
 import { etcdLog } from "../etcd/log.ts";
 import type { EtcdSettings } from "../etcd/settings.ts";
 import {
   etcdSettings,
-  memberOf,
+  memberOptions,
   minLeaseTtlS,
   retentionOf,
   unknownVariables,
 } from "../etcd/settings.ts";
 import { EXIT, type ExitCode, exitCodeOf } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
-import { tellManager } from "../service-manager.ts";
+import { notifyManager } from "../service-manager.ts";
 import { prepareProcess } from "../serving-process.ts";
 
 export async function run(
@@ -36,33 +38,33 @@ export async function run(
     ({ name }) => [name, flags.text(name) ?? (flags.on(name) ? true : undefined)] as const,
   );
   const settings = etcdSettings({ flags: Object.fromEntries(given), environment });
-  const say = etcdLog(settings.logOutputs, settings.logLevel);
+  const logger = etcdLog(settings.logOutputs, settings.logLevel);
   for (const name of unknownVariables(environment))
-    say("warn", "unrecognized environment variable", { "environment-variable": name });
+    logger("warn", "unrecognized environment variable", { "environment-variable": name });
   if (!settings.listen.secure && settings.certFile !== undefined)
-    say("warn", "the scheme of the client urls is http: the certificate files are not used");
-  const warn = (message: string): void => say("warn", message);
+    logger("warn", "the certificate files are ignored because the client URLs use http");
+  const warn = (message: string): void => logger("warn", message);
   prepareProcess();
-  const log = ({ level, message, details }: ServerEvent): void => say(level, message, details);
+  const log = ({ level, message, details }: ServerEvent): void => logger(level, message, details);
   const server = await start(settings, warn, log);
   const stopped = new Promise<ExitCode>((resolve) => {
     server.onStopped((failure) => {
-      say("fatal", "the server has stopped", { error: new QuorateError(failure).message });
+      logger("fatal", "the server has stopped", { error: new QuorateError(failure).message });
       // As in etcd: a supervisor that restarts after failures must not restart a removed member.
       resolve(failure.details?.["reason"] === "removed" ? EXIT.ok : exitCodeOf(failure));
     });
   });
-  announce(say, settings, server);
-  const told = tellManager("READY=1", environment, warn);
-  const asked = new Promise<undefined>((resolve) => {
+  logStartup(logger, settings, server);
+  const notified = notifyManager("READY=1", environment, warn);
+  const interrupted = new Promise<undefined>((resolve) => {
     if (interrupt.aborted) resolve(undefined);
     interrupt.addEventListener("abort", () => resolve(undefined), { once: true });
   });
-  const code = await Promise.race([stopped, asked]);
-  if (code === undefined) say("info", "received signal; shutting down");
-  const stopping = told.then(() => tellManager("STOPPING=1", environment, warn));
+  const code = await Promise.race([stopped, interrupted]);
+  if (code === undefined) logger("info", "received signal; shutting down");
+  const stopping = notified.then(() => notifyManager("STOPPING=1", environment, warn));
   await Promise.all([stopping, server.close()]);
-  say("info", "closed etcd server", { name: settings.name, "data-dir": settings.dataDir });
+  logger("info", "closed etcd server", { name: settings.name, "data-dir": settings.dataDir });
   return code ?? EXIT.ok;
 }
 
@@ -81,7 +83,7 @@ function start(
 ): Promise<RunningServer> {
   const { listen, dataDir, quotaBytes, insecureBind, watchProgressMs } = settings;
   const { certFile, keyFile, trustedCaFile, clientCrlFile, clientCertAuth } = settings;
-  // As etcd does: over TLS it listens anywhere, whether or not anybody says who they are.
+  // As in etcd, a TLS server may listen on any address, even without authentication.
   const anywhere = insecureBind || listen.secure;
   const tls = { certFile, keyFile, trustedCaFile, clientCrlFile, clientCertAuth };
   return startServer({
@@ -97,32 +99,36 @@ function start(
     watchProgressMs,
     ...retentionOf(settings),
     minLeaseTtlS: minLeaseTtlS(settings),
-    ...memberOf(settings),
+    ...memberOptions(settings),
     memberName: settings.name,
     advertise: settings.advertise,
     reportVersion: settings.reportVersion,
   });
 }
 
-/** What tools wait for, in etcd's words. */
-function announce(say: Say, settings: EtcdSettings, { driver, clientUrls }: RunningServer): void {
+/** Logs etcd's startup messages, which tools wait for. */
+function logStartup(
+  logger: EtcdLogger,
+  settings: EtcdSettings,
+  { driver, clientUrls }: RunningServer,
+): void {
   const { clusterId, memberId } = driver.status();
   const ids = { "cluster-id": hex(clusterId), "local-member-id": hex(memberId) };
   const version = (settings.reportVersion ?? ETCD_VERSION).replace(/\.\d+$/, "");
-  say("info", "starting etcd server", {
+  logger("info", "starting etcd server", {
     "quorate-version": VERSION,
     name: settings.name,
     "data-dir": settings.dataDir,
     ...ids,
   });
-  say("info", "set initial cluster version", { ...ids, "cluster-version": version });
-  say("info", "enabled capabilities for version", { "cluster-version": version });
-  say("info", "published local member to cluster through raft", ids);
-  say("info", "ready to serve client requests");
+  logger("info", "set initial cluster version", { ...ids, "cluster-version": version });
+  logger("info", "enabled capabilities for version", { "cluster-version": version });
+  logger("info", "published local member to cluster through raft", ids);
+  logger("info", "ready to serve client requests");
   const how = settings.listen.secure
     ? "serving client traffic securely"
     : "serving client traffic insecurely; this is strongly discouraged!";
-  for (const url of clientUrls) say("info", how, { address: url.replace(/^.*:\/\//, "") });
+  for (const url of clientUrls) logger("info", how, { address: url.replace(/^.*:\/\//, "") });
 }
 
 function hex(id: bigint): string {

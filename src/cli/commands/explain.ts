@@ -1,78 +1,86 @@
 /**
- * `quorate explain [[KIND/]NAME]`: who holds it, who waits, and why, or what is stored; without a name everything. Reads only;
- * changes and holds nothing.
+ * `quorate explain [[KIND/]NAME]` shows an object's holders and waiters, or its stored state.
+ * Without a name, it lists all objects. The command is read-only.
  */
 import { explainAll } from "../../mechanisms/explain-all.ts";
 import type { Explained, Primitive } from "../../mechanisms/explain.ts";
 import { PRIMITIVES } from "../../mechanisms/explain.ts";
 import type { Quorate } from "../../sdk/index.ts";
-import { callOptions, connected, type Context } from "../context.ts";
+import { callOptions, withConnection, type Context } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import {
-  filled,
+  dropEmptyColumns,
   HELD_HEADING,
   heldRows,
   PARTY_HEADING,
   partyRows,
-  sentenceOf,
+  summarize,
 } from "../explained.ts";
 import { table } from "../output.ts";
 
 export async function run(context: Context, operands: readonly string[]): Promise<ExitCode> {
   const [subject] = operands;
-  return await connected(context, (q) =>
-    subject === undefined ? everything(context, q) : named(context, q, wanted(subject)),
+  return await withConnection(context, (q) =>
+    subject === undefined ? printAll(context, q) : printByName(context, q, parseSubject(subject)),
   );
 }
 
-/** `quorate KIND NAME explain`. What `q.locks` holds shows as the lock of each name. */
-export function one(context: Context, kind: string, name: string): Promise<ExitCode> {
+/**
+ * Runs `quorate KIND NAME explain`. The kind `locks` maps to `lock`, because `q.locks` holds one
+ * ordinary lock per name.
+ */
+export function explainObject(context: Context, kind: string, name: string): Promise<ExitCode> {
   const primitive = (kind === "locks" ? "lock" : kind) as Primitive;
-  return connected(context, (q) => named(context, q, { primitive, name }));
+  return withConnection(context, (q) => printByName(context, q, { primitive, name }));
 }
 
-/** Every object of one primitive. */
+/** Lists all objects of one primitive. */
 export function list(context: Context, primitive: string): Promise<ExitCode> {
-  return connected(context, (q) => everything(context, q, primitive));
+  return withConnection(context, (q) => printAll(context, q, primitive));
 }
 
-async function everything(context: Context, q: Quorate, primitive?: string): Promise<ExitCode> {
+async function printAll(context: Context, q: Quorate, primitive?: string): Promise<ExitCode> {
   const { terminal } = context;
   const all = await explainAll(q, callOptions(context), primitive);
   if (terminal.format === "json") {
-    terminal.json({ found: all.map(document) });
+    terminal.json({ found: all.map(toJson) });
     return EXIT.ok;
   }
-  const { heading, rows } = filled(HELD_HEADING, heldRows(all, await timeOf(context, q)));
+  const { heading, rows } = dropEmptyColumns(
+    HELD_HEADING,
+    heldRows(all, await backendTime(context, q)),
+  );
   if (rows.length === 0)
     terminal.note(primitive === undefined ? "nothing is held or stored" : "there are none");
   else terminal.line(await table(heading, rows));
   return EXIT.ok;
 }
 
-async function named(
+async function printByName(
   context: Context,
   q: Quorate,
-  subject: ReturnType<typeof wanted>,
+  subject: ReturnType<typeof parseSubject>,
 ): Promise<ExitCode> {
   const { terminal } = context;
   const { primitive, name } = subject;
   const found = await q.explain(name, { primitive, ...callOptions(context) });
-  if (terminal.format === "json") terminal.json({ name, found: found.map(document) });
+  if (terminal.format === "json") terminal.json({ name, found: found.map(toJson) });
   else if (found.length === 0) terminal.note(`${name}: there is nothing of that name`);
   else {
-    const now = await timeOf(context, q);
+    const now = await backendTime(context, q);
     for (const explained of found) {
-      terminal.line(sentenceOf(explained));
-      const { heading, rows } = filled(PARTY_HEADING, partyRows(explained, now));
+      terminal.line(summarize(explained));
+      const { heading, rows } = dropEmptyColumns(PARTY_HEADING, partyRows(explained, now));
       if (rows.length > 0) terminal.line(await table(heading, rows));
     }
   }
   return found.length === 0 ? EXIT.no : EXIT.ok;
 }
 
-/** `orders/42` is every kind of that name; `lock/orders/42` the lock alone. */
-export function wanted(subject: string): {
+/**
+ * Parses `[KIND/]NAME`. `orders/42` matches every kind, and `lock/orders/42` matches only the lock.
+ */
+export function parseSubject(subject: string): {
   readonly primitive: Primitive | undefined;
   readonly name: string;
 } {
@@ -81,11 +89,11 @@ export function wanted(subject: string): {
   return { primitive, name: primitive === undefined ? subject : subject.slice(cut + 1) };
 }
 
-function document({ primitive: kind, ...rest }: Explained): Readonly<Record<string, unknown>> {
+function toJson({ primitive: kind, ...rest }: Explained): Readonly<Record<string, unknown>> {
   return { kind, ...rest };
 }
 
-/** The backend's, by which deadlines are measured. */
-async function timeOf(context: Context, q: Quorate): Promise<number> {
+/** Returns the backend's current time, against which deadlines are measured. */
+async function backendTime(context: Context, q: Quorate): Promise<number> {
   return (await q.commitment.keyspace.call({ kind: "status" }, callOptions(context))).time;
 }

@@ -1,6 +1,6 @@
 /**
- * `quorate get` and `quorate range`: read keys. One linearizable range request; nothing found is the answer "no" (exit
- * 1).
+ * `quorate get` and `quorate range` read keys with one range request, which is linearizable by
+ * default. They exit with 1 if no key matches.
  */
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
@@ -9,7 +9,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import type { RangeRequest, RangeResponse, SortTarget } from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
-import { argumentBytes, hex, jsonBytes, jsonKeyValue, shown, table } from "../output.ts";
+import { argumentBytes, hex, jsonBytes, jsonKeyValue, escapeBytes, table } from "../output.ts";
 import { callOptions, type Context, operand, withKeyspace } from "../context.ts";
 
 export async function run(
@@ -20,14 +20,16 @@ export async function run(
   return await read(context, keyRange(operand(operands, 0, "key"), flags), flags, undefined);
 }
 
-/** From a key up to, not including, another, or to the end; in any order. */
+/**
+ * Reads the keys in [FROM, TO) in the requested order. Without TO, the range has no upper bound.
+ */
 export async function range(
   context: Context,
   operands: readonly string[],
   flags: Flags,
 ): Promise<ExitCode> {
   const bytes = (at: number): Bytes => argumentBytes(operands[at] ?? "", flags.on("escapes"));
-  // No key is empty: the least one is a single zero byte.
+  // Keys cannot be empty, so the smallest key is a single zero byte.
   const key = operands[0] === undefined || operands[0] === "" ? OPEN_END : bytes(0);
   const end = operands[1] === undefined ? OPEN_END : bytes(1);
   return await read(context, { key, end }, flags, sortOf(flags));
@@ -53,7 +55,7 @@ async function read(
   const revision = flags.integer("rev", 1);
   const limit = flags.integer("limit", 1);
   return await withKeyspace(context, async (keyspace) => {
-    const answer = await keyspace.call(
+    const reply = await keyspace.call(
       {
         kind: "range",
         ...range,
@@ -70,38 +72,38 @@ async function read(
       },
       callOptions(context),
     );
-    await print(context, answer, flags);
-    return answer.count === 0 ? EXIT.no : EXIT.ok;
+    await print(context, reply, flags);
+    return reply.count === 0 ? EXIT.no : EXIT.ok;
   });
 }
 
-async function print(context: Context, answer: RangeResponse, flags: Flags): Promise<void> {
+async function print(context: Context, reply: RangeResponse, flags: Flags): Promise<void> {
   const { terminal } = context;
   if (flags.on("raw")) {
-    for (const kv of answer.kvs) terminal.raw(kv.value);
+    for (const kv of reply.kvs) terminal.raw(kv.value);
     return;
   }
   if (terminal.format === "json") {
-    const { revision, count, more } = answer;
+    const { revision, count, more } = reply;
     const keysOnly = flags.on("keys-only");
-    const kvs = answer.kvs.map((kv) => (keysOnly ? { key: jsonBytes(kv.key) } : jsonKeyValue(kv)));
+    const kvs = reply.kvs.map((kv) => (keysOnly ? { key: jsonBytes(kv.key) } : jsonKeyValue(kv)));
     terminal.json({ revision, count, more, kvs });
     return;
   }
-  if (flags.on("count-only")) return terminal.line(String(answer.count));
+  if (flags.on("count-only")) return terminal.line(String(reply.count));
   if (flags.on("keys-only")) {
-    for (const kv of answer.kvs) terminal.line(shown(kv.key));
-  } else if (answer.kvs.length > 0) {
-    const rows = answer.kvs.map((kv) => [
-      shown(kv.key),
-      shown(kv.value),
+    for (const kv of reply.kvs) terminal.line(escapeBytes(kv.key));
+  } else if (reply.kvs.length > 0) {
+    const rows = reply.kvs.map((kv) => [
+      escapeBytes(kv.key),
+      escapeBytes(kv.value),
       String(kv.modRevision),
       String(kv.version),
       kv.lease === 0n ? "-" : hex(kv.lease),
     ]);
     terminal.line(await table(["KEY", "VALUE", "REVISION", "VERSION", "LEASE"], rows));
   } else {
-    terminal.note(`not found (revision ${answer.revision})`);
+    terminal.note(`not found (revision ${reply.revision})`);
   }
-  if (answer.more) terminal.note(`${answer.count} keys in all; raise --limit to see more`);
+  if (reply.more) terminal.note(`${reply.count} keys in total; raise --limit to see more`);
 }

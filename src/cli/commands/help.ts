@@ -1,4 +1,7 @@
-/** `quorate help [TOPIC]`: a command, an error code, or everything. No connection. */
+/**
+ * `quorate help [TOPIC]` prints help for a command, an error code, or the whole program. It opens
+ * no connection.
+ */
 import { ERROR_CODES, type ErrorCode, fail } from "../../base/errors.ts";
 import { COMMANDS } from "../catalogue/catalogue.ts";
 import type { Context } from "../context.ts";
@@ -17,7 +20,7 @@ export async function run(context: Context, operands: readonly string[]): Promis
     return EXIT.ok;
   }
   const text = helpOf(operands, context.environment);
-  if (text === undefined) throw unknown(subject);
+  if (text === undefined) throw unknownSubject(subject);
   if (context.terminal.format === "json") context.terminal.json({ help: text });
   else context.terminal.line(text);
   return EXIT.ok;
@@ -27,11 +30,11 @@ function isCode(word: string): word is ErrorCode {
   return Object.hasOwn(ERROR_CODES, word);
 }
 
-function unknown(subject: string): unknown {
+function unknownSubject(subject: string): unknown {
   const known = [...COMMANDS.map((spec) => spec.path), ...Object.keys(ERROR_CODES)];
-  const meant = suggest(subject, known);
+  const suggestion = suggest(subject, known);
   const remedy =
-    meant === undefined ? "quorate --help lists all commands." : `Did you mean ${meant}?`;
+    suggestion === undefined ? "quorate --help lists all commands." : `Did you mean ${suggestion}?`;
   return fail("INVALID", {
     object: `subject ${subject}`,
     what: "is neither a command nor an error code",

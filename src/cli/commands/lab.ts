@@ -7,14 +7,14 @@ import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { table } from "../output.ts";
 
-const SYSTEM = ["nodes", "fault", "timing", "unsafe"];
-/** The flags that each use of the command takes, besides `--json`. */
-const USES = {
+const SYSTEM_FLAGS = ["nodes", "fault", "timing", "unsafe"];
+/** The flags that each form of the command accepts, besides `--json`. */
+const FLAGS_BY_FORM = {
   "quorate lab": [],
-  "quorate lab ALGORITHM": [...SYSTEM, "svg", "seed"],
-  "quorate lab ALGORITHM --check": [...SYSTEM, "svg", "check", "seed", "seeds"],
+  "quorate lab ALGORITHM": [...SYSTEM_FLAGS, "svg", "seed"],
+  "quorate lab ALGORITHM --check": [...SYSTEM_FLAGS, "svg", "check", "seed", "seeds"],
   "quorate lab ALGORITHM --check --exhaustive": [
-    ...SYSTEM,
+    ...SYSTEM_FLAGS,
     "svg",
     "check",
     "exhaustive",
@@ -62,7 +62,7 @@ async function reportOf(name: string | undefined, flags: Flags): Promise<Report>
 }
 
 async function list(flags: Flags): Promise<Report> {
-  requireUse("quorate lab", flags);
+  rejectUnusedFlags("quorate lab", flags);
   const algorithms = lab.algorithms.map(
     ({ name, title, source, invariant, safeguard, faults }) => ({
       name,
@@ -84,7 +84,7 @@ async function list(flags: Flags): Promise<Report> {
 }
 
 function draw(algorithm: lab.Algorithm, flags: Flags): Report {
-  requireUse("quorate lab ALGORITHM", flags);
+  rejectUnusedFlags("quorate lab ALGORITHM", flags);
   const { scenario, safeguard, source } = algorithm;
   const diagram = lab.run(algorithm, {
     ...optionsOf(flags),
@@ -106,10 +106,10 @@ function draw(algorithm: lab.Algorithm, flags: Flags): Report {
 }
 
 function check(algorithm: lab.Algorithm, flags: Flags): Report {
-  requireUse("quorate lab ALGORITHM --check", flags);
+  rejectUnusedFlags("quorate lab ALGORITHM --check", flags);
   const document = lab.check(algorithm, { ...optionsOf(flags), ...seedsOf(flags) });
   const { runs, violations, unfinished, shortest } = document;
-  const given = SYSTEM.filter((flag) => isGiven(flags, flag)).map((flag) =>
+  const given = SYSTEM_FLAGS.filter((flag) => isGiven(flags, flag)).map((flag) =>
     `--${flag} ${flags.text(flag) ?? ""}`.trim(),
   );
   const replay = ["quorate lab", algorithm.name, ...given, "--seed"].join(" ");
@@ -126,7 +126,7 @@ function check(algorithm: lab.Algorithm, flags: Flags): Report {
 }
 
 function explore(algorithm: lab.Algorithm, flags: Flags): Report {
-  requireUse("quorate lab ALGORITHM --check --exhaustive", flags);
+  rejectUnusedFlags("quorate lab ALGORITHM --check --exhaustive", flags);
   const document = lab.explore(algorithm, {
     ...optionsOf(flags),
     timersMax: flags.integer("timers-max"),
@@ -160,7 +160,7 @@ function explore(algorithm: lab.Algorithm, flags: Flags): Report {
 }
 
 async function checkAll(flags: Flags): Promise<Report> {
-  requireUse("quorate lab --all", flags);
+  rejectUnusedFlags("quorate lab --all", flags);
   const algorithms = lab.algorithms.map((algorithm) => {
     const { violations } = lab.check(algorithm, seedsOf(flags));
     const { shortest } = lab.check(algorithm, { ...seedsOf(flags), unsafe: true });
@@ -183,7 +183,7 @@ async function checkAll(flags: Flags): Promise<Report> {
   return { document: { algorithms }, lines, code: isExpected ? EXIT.ok : EXIT.no };
 }
 
-/** The lab validates the names. */
+/** Converts flags to lab options. The lab itself validates the fault and timing names. */
 function optionsOf(flags: Flags): lab.Options {
   return {
     nodes: flags.integer("nodes"),
@@ -213,15 +213,15 @@ function isGiven(flags: Flags, name: string): boolean {
   return flags.on(name) || flags.text(name) !== undefined;
 }
 
-/** Refuses a flag that this use would ignore. */
-function requireUse(use: keyof typeof USES, flags: Flags): void {
-  const taken: readonly string[] = USES[use];
-  for (const [other, names] of Object.entries(USES)) {
+/** Rejects any flag that this form of the command would ignore. */
+function rejectUnusedFlags(form: keyof typeof FLAGS_BY_FORM, flags: Flags): void {
+  const taken: readonly string[] = FLAGS_BY_FORM[form];
+  for (const [other, names] of Object.entries(FLAGS_BY_FORM)) {
     const stray = names.find((name) => isGiven(flags, name) && !taken.includes(name));
     if (stray !== undefined)
       throw fail("INVALID", {
         object: `--${stray}`,
-        what: `has no effect in "${use}"`,
+        what: `has no effect in "${form}"`,
         remedy: `Leave it out, or use it with "${other}".`,
       });
   }

@@ -1,10 +1,9 @@
 /**
- * `quorate lease grant|revoke|show|list`: leases by hand, for `put --lease` and for looking at what
- * exists.
+ * `quorate lease grant|revoke|show|list` manages leases manually, for example for `put --lease`.
  */
 import { EXIT, type ExitCode } from "../exit-codes.ts";
-import { type Flags, idOf, integerOf } from "../flags.ts";
-import { hex, jsonBytes, shown } from "../output.ts";
+import { type Flags, parseId, parseInteger } from "../flags.ts";
+import { hex, jsonBytes, escapeBytes } from "../output.ts";
 import { callOptions, type Context, operand, withKeyspace } from "../context.ts";
 
 export async function grant(
@@ -12,39 +11,39 @@ export async function grant(
   operands: readonly string[],
   flags: Flags,
 ): Promise<ExitCode> {
-  const ttlMs = integerOf("ttl", operand(operands, 0, "ttl"), 1) * 1000;
+  const ttlMs = parseInteger("ttl", operand(operands, 0, "ttl"), 1) * 1000;
   const id = flags.id("id") ?? 0n;
   return await withKeyspace(context, async (keyspace) => {
-    const answer = await keyspace.call({ kind: "leaseGrant", id, ttlMs }, callOptions(context));
-    const said = `lease ${hex(answer.id)} granted for ${answer.ttlMs / 1000} s`;
-    say(context, said, { lease: hex(answer.id), ttlMs: answer.ttlMs });
+    const reply = await keyspace.call({ kind: "leaseGrant", id, ttlMs }, callOptions(context));
+    const message = `lease ${hex(reply.id)} granted for ${reply.ttlMs / 1000} s`;
+    print(context, message, { lease: hex(reply.id), ttlMs: reply.ttlMs });
     return EXIT.ok;
   });
 }
 
 export async function revoke(context: Context, operands: readonly string[]): Promise<ExitCode> {
-  const id = idOf("lease", operand(operands, 0, "lease"));
+  const id = parseId("lease", operand(operands, 0, "lease"));
   return await withKeyspace(context, async (keyspace) => {
     const { revision } = await keyspace.call({ kind: "leaseRevoke", id }, callOptions(context));
-    say(context, `lease ${hex(id)} revoked`, { lease: hex(id), revision });
+    print(context, `lease ${hex(id)} revoked`, { lease: hex(id), revision });
     return EXIT.ok;
   });
 }
 
 export async function show(context: Context, operands: readonly string[]): Promise<ExitCode> {
-  const id = idOf("lease", operand(operands, 0, "lease"));
+  const id = parseId("lease", operand(operands, 0, "lease"));
   return await withKeyspace(context, async (keyspace) => {
     const request = { kind: "leaseTimeToLive", id, keys: true } as const;
-    const answer = await keyspace.call(request, callOptions(context));
-    if (answer.ttlMs < 0) {
-      say(context, `lease ${hex(id)} does not exist`, { lease: hex(id), ttlMs: -1 });
+    const reply = await keyspace.call(request, callOptions(context));
+    if (reply.ttlMs < 0) {
+      print(context, `lease ${hex(id)} does not exist`, { lease: hex(id), ttlMs: -1 });
       return EXIT.no;
     }
-    const { ttlMs, grantedTtlMs, keys } = answer;
+    const { ttlMs, grantedTtlMs, keys } = reply;
     const left = `${(ttlMs / 1000).toFixed(1)} s left of ${grantedTtlMs / 1000} s`;
-    const held = keys.length === 0 ? "no keys" : `keys ${keys.map(shown).join(", ")}`;
+    const held = keys.length === 0 ? "no keys" : `keys ${keys.map(escapeBytes).join(", ")}`;
     const document = { lease: hex(id), ttlMs, grantedTtlMs, keys: keys.map(jsonBytes) };
-    say(context, `lease ${hex(id)}: ${left}, ${held}`, document);
+    print(context, `lease ${hex(id)}: ${left}, ${held}`, document);
     return EXIT.ok;
   });
 }
@@ -58,7 +57,7 @@ export async function list(context: Context): Promise<ExitCode> {
   });
 }
 
-function say(context: Context, line: string, document: unknown): void {
+function print(context: Context, line: string, document: unknown): void {
   if (context.terminal.format === "json") context.terminal.json(document);
   else context.terminal.line(line);
 }

@@ -1,24 +1,27 @@
 /**
- * `quorate lock NAME [-- COMMAND…]` and `quorate semaphore`: hold while a command runs, or until interrupted.
+ * `quorate lock NAME [-- COMMAND…]` and `quorate semaphore` hold a lock or permit while COMMAND
+ * runs, or until interrupted.
  *
- * Invariants: I1 the command never starts before it is held. I2 it is released only after the command has ended.
+ * Invariants:
+ * - I1 COMMAND starts only after the lock or permit is acquired.
+ * - I2 The lock or permit is released only after COMMAND has exited.
  */
 import { fail } from "../../base/errors.ts";
 import type { AcquireOptions } from "../../mechanisms/selection/contention/api.ts";
 import type { Held as Acquired } from "../../mechanisms/kit/session-hold.ts";
 import type { NotHeld } from "../../mechanisms/selection/contention/api.ts";
-import { connected, type Context, operand, sessionTtl } from "../context.ts";
+import { withConnection, type Context, operand, sessionTtl } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { type Held, runHolding } from "../held-command.ts";
-import { holding } from "../holding.ts";
+import { holdUntilInterrupted } from "../holding.ts";
 import type { Quorate } from "../../sdk/index.ts";
 
 const KILL_AFTER_MS = 1000;
 const HOLDING_FLAGS = ["hold", "wait-ms", "ttl-ms", "kill-after-ms", "label", "permits", "weight"];
 
-/** What is acquired: its primitive and how. */
-interface Wanted {
+/** The lock or semaphore to acquire. */
+interface Target {
   readonly primitive: "lock" | "semaphore";
   acquire(
     q: Quorate,
@@ -34,10 +37,10 @@ export async function run(
 ): Promise<ExitCode> {
   const name = operand(operands, 0, "name");
   if (wantsExplain(operands, flags))
-    return await (await import("./explain.ts")).one(context, "lock", name);
+    return await (await import("./explain.ts")).explainObject(context, "lock", name);
   const holdMs = flags.durationMs("hold");
   if (holdMs !== undefined) return await holdFor(context, operands, flags, holdMs);
-  return await under(context, operands, flags, {
+  return await acquireAndRun(context, operands, flags, {
     primitive: "lock",
     acquire: (q, label, options) => q.lock(name, { label }).tryAcquire(options),
   });
@@ -50,7 +53,7 @@ export async function semaphore(
 ): Promise<ExitCode> {
   const name = operand(operands, 0, "name");
   if (wantsExplain(operands, flags))
-    return await (await import("./explain.ts")).one(context, "semaphore", name);
+    return await (await import("./explain.ts")).explainObject(context, "semaphore", name);
   const permits = flags.integer("permits", 1);
   if (permits === undefined)
     throw fail("INVALID", {
@@ -59,49 +62,49 @@ export async function semaphore(
       remedy: "Give the number of permits, as --permits 4.",
     });
   const weight = flags.integer("weight", 1);
-  return await under(context, operands, flags, {
+  return await acquireAndRun(context, operands, flags, {
     primitive: "semaphore",
     acquire: (q, label, options) =>
       q.semaphore(name, { permits, label }).tryAcquire({ ...options, weight }),
   });
 }
 
-/** Whether the command line is `NAME explain`. After `--`, the word names a program to run. */
+/** Reports whether the operands are `NAME explain`. After `--`, `explain` is a program to run. */
 function wantsExplain([, word, ...rest]: readonly string[], flags: Flags): boolean {
   if (word !== "explain" || flags.on("separator")) return false;
   if (rest.length === 0 && HOLDING_FLAGS.every((name) => flags.text(name) === undefined))
     return true;
   throw fail("INVALID", {
     object: "explain",
-    what: "takes no values, and no flags for holding",
+    what: "takes no values and no flags for acquiring",
     remedy: "Leave them out. To run a program called explain, put -- in front of it.",
   });
 }
 
-async function under(
+async function acquireAndRun(
   context: Context,
   operands: readonly string[],
   flags: Flags,
-  wanted: Wanted,
+  target: Target,
 ): Promise<ExitCode> {
   const [name = "", ...command] = operands;
   const waitMs = flags.integer("wait-ms");
   const killAfterMs = flags.delayMs("kill-after-ms") ?? KILL_AFTER_MS;
   const label = labelOf(command, flags);
-  return await connected(
+  return await withConnection(
     context,
     async (q) => {
-      const answer = await wanted.acquire(q, label, {
+      const result = await target.acquire(q, label, {
         waitMs: waitMs ?? Infinity,
         signal: context.interrupt,
       });
-      if (!answer.ok) return notAcquired(context, answer);
+      if (!result.ok) return notAcquired(context, result);
       try {
         return command.length === 0
-          ? await hold(context, wanted.primitive, name, answer)
-          : await runHolding(context, name, answer, command, killAfterMs);
+          ? await hold(context, target.primitive, name, result)
+          : await runHolding(context, name, result, command, killAfterMs);
       } finally {
-        await answer.release();
+        await result.release();
       }
     },
     sessionTtl(flags),
@@ -109,8 +112,9 @@ async function under(
 }
 
 /**
- * Holds a lock for a fixed time, however short the command runs: another host that comes later in that time does not run it
- * again. The command is stopped when the time is over.
+ * Holds a lock for a fixed time, even if the command exits earlier. This keeps a host that starts
+ * late from running the command again. A command that is still running when the time expires is
+ * stopped.
  */
 async function holdFor(
   context: Context,
@@ -126,7 +130,7 @@ async function holdFor(
     });
   const killAfterMs = flags.delayMs("kill-after-ms") ?? KILL_AFTER_MS;
   const [name = "", ...command] = operands;
-  return await connected(context, async (q) => {
+  return await withConnection(context, async (q) => {
     const { interrupt: signal, timeoutMs } = context;
     const sentAt = performance.now();
     const lock = q.lock(name, { label: labelOf(command, flags) });
@@ -140,14 +144,20 @@ async function holdFor(
       else context.terminal.line(`${name} is locked until ${until}, token ${token}`);
       return EXIT.ok;
     }
-    const over = new AbortController();
-    // Counted from before the request, so that it is never later than the end of the lease.
+    const expiry = new AbortController();
+    // Measured from before the request was sent, so the timer is never due after the lease expires.
     const leftMs = sentAt + holdMs - performance.now();
-    const timer = setTimeout(() => over.abort(outlasted(name)), leftMs);
+    const timer = setTimeout(() => expiry.abort(holdExpiredError(name)), leftMs);
     try {
-      return await runHolding(context, name, { token, signal: over.signal }, command, killAfterMs);
+      return await runHolding(
+        context,
+        name,
+        { token, signal: expiry.signal },
+        command,
+        killAfterMs,
+      );
     } catch (error) {
-      // The command never started: another host may run it.
+      // The command never started, so let another host run it.
       await lock.releaseLease(lease.id, { timeoutMs });
       throw error;
     } finally {
@@ -156,10 +166,10 @@ async function holdFor(
   });
 }
 
-function outlasted(name: string): Error {
+function holdExpiredError(name: string): Error {
   return fail("EXPIRED", {
     object: `lock ${name}`,
-    what: "the time of --hold is over and the command was still running",
+    what: "the --hold time expired while the command was still running",
     remedy: "Give a longer --hold.",
   });
 }
@@ -177,12 +187,12 @@ function notAcquired({ terminal }: Context, { reason, why }: NotHeld): ExitCode 
 
 async function hold(
   context: Context,
-  primitive: Wanted["primitive"],
+  primitive: Target["primitive"],
   name: string,
   held: Held,
 ): Promise<ExitCode> {
   if (context.terminal.format === "json")
     context.terminal.json({ acquired: true, [primitive]: name, token: held.token });
   else context.terminal.line(`holding ${name}, token ${held.token}; ^C releases`);
-  return await holding(context, held.signal);
+  return await holdUntilInterrupted(context, held.signal);
 }

@@ -1,9 +1,11 @@
 /**
- * `quorate log inspect DIR`: reads the log of a data directory as recovery would, and reports what
- * it finds.
+ * `quorate log inspect DIR` reads the log of a data directory as recovery would, and reports the
+ * state of each segment.
  *
- * Invariants: I1 opens files for reading only and takes no lock: nothing is cut, removed or
- * created. I2 goes on after damage in one segment to the next, so that the report is whole.
+ * Invariants:
+ * - I1 The command opens files read-only and takes no lock. It never truncates, removes or creates
+ *   a file.
+ * - I2 The command continues after a corrupt segment, so that the report is complete.
  */
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -15,7 +17,7 @@ import { type Context, operand } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { hex, table } from "../output.ts";
 
-/** What one segment holds. */
+/** The result of inspecting one segment. */
 interface SegmentReport {
   readonly segment: string;
   readonly batches: number;
@@ -23,7 +25,7 @@ interface SegmentReport {
   readonly lastBatch: number | undefined;
   readonly usedBytes: number;
   readonly state: "empty" | "sound" | "torn" | "damaged";
-  /** For `torn` and `damaged`: where, and what is wrong there. */
+  /** The offset and description of the problem, if the state is `torn` or `damaged`. */
   readonly at?: { readonly byte: number; readonly what: string } | undefined;
 }
 
@@ -38,8 +40,8 @@ const UNKNOWN: Position = { nextNumber: undefined, checksum: undefined };
 
 export async function inspect(context: Context, operands: readonly string[]): Promise<ExitCode> {
   const directory = operand(operands, 0, "dir");
-  const names = await namesOf(directory);
-  const identity = await identityOf(directory);
+  const names = await listFiles(directory);
+  const identity = await readIdentity(directory);
   const segments = await inspectSegments(directory, names, identity);
   const snapshots = snapshotNames(names);
   const damaged = segments.some((segment) => segment.state === "damaged");
@@ -65,14 +67,19 @@ async function inspectSegments(
     const name = segmentName(number);
     const missing = before !== undefined && number !== before + 1;
     before = number;
-    const wrong = misplaced(bytes, segmentLength(number, identity.segmentBytes), ended, missing);
-    if (wrong !== undefined) {
-      reports.push(reportOf(name, 0, undefined, position, 0, "damaged", wrong));
+    const problem = checkSegmentFile(
+      bytes,
+      segmentLength(number, identity.segmentBytes),
+      ended,
+      missing,
+    );
+    if (problem !== undefined) {
+      reports.push(reportOf(name, 0, undefined, position, 0, "damaged", problem));
       continue;
     }
     const read = readSegment(bytes, { logId: identity.logId, segment: number }, name, position);
     const { batches, state } = read.report;
-    // After damage the next segment is read for itself: what it follows is not known.
+    // After a corrupt segment, the next batch number and the previous checksum are unknown.
     position = state === "damaged" ? UNKNOWN : read.position;
     ended ||= state === "torn" || (batches === 0 && position.nextNumber !== undefined);
     reports.push(read.report);
@@ -80,13 +87,13 @@ async function inspectSegments(
   return reports;
 }
 
-function misplaced(
+function checkSegmentFile(
   bytes: Uint8Array,
   length: number,
   ended: boolean,
   missing: boolean,
 ): SegmentReport["at"] {
-  if (missing) return { byte: 0, what: "a segment is missing before it" };
+  if (missing) return { byte: 0, what: "the preceding segment is missing" };
   if (bytes.length !== length) {
     return { byte: 0, what: `its length is ${bytes.length} bytes and must be ${length}` };
   }
@@ -145,7 +152,7 @@ function reportOf(
   return { segment, batches, firstBatch, lastBatch, usedBytes, state, at };
 }
 
-async function namesOf(directory: string): Promise<readonly string[]> {
+async function listFiles(directory: string): Promise<readonly string[]> {
   try {
     return await readdir(directory);
   } catch (error) {
@@ -158,7 +165,7 @@ async function namesOf(directory: string): Promise<readonly string[]> {
   }
 }
 
-async function identityOf(directory: string): Promise<Identity> {
+async function readIdentity(directory: string): Promise<Identity> {
   try {
     const text = await readFile(join(directory, "identity.json"), "utf8");
     const { clusterId, memberId, ...rest } = JSON.parse(text) as Identity;

@@ -1,11 +1,12 @@
 /**
- * `quorate compact`, `quorate defrag` and `quorate alarm list|clear`: what a person does with a store that is full, on a running server.
+ * `quorate compact`, `quorate defrag` and `quorate alarm list|clear`: the commands for recovering a
+ * running server whose store is full.
  */
 import type { AlarmKind } from "../../contract/requests.ts";
 import { ALARM_KINDS } from "../../contract/requests.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
-import { type Flags, integerOf } from "../flags.ts";
+import { type Flags, parseInteger } from "../flags.ts";
 import { callOptions, type Context, operand, withKeyspace } from "../context.ts";
 
 export async function compact(
@@ -13,7 +14,7 @@ export async function compact(
   operands: readonly string[],
   flags: Flags,
 ): Promise<ExitCode> {
-  const given = operands[0] === undefined ? undefined : integerOf("revision", operands[0], 1);
+  const given = operands[0] === undefined ? undefined : parseInteger("revision", operands[0], 1);
   if ((given === undefined) !== flags.on("all"))
     throw fail("INVALID", {
       object: "compact",
@@ -26,7 +27,7 @@ export async function compact(
     try {
       await keyspace.call({ kind: "compact", revision, physical: true }, options);
     } catch (error) {
-      // Nothing has been written since the last time: what was asked for is so.
+      // With --all, COMPACTED only means that nothing was written since the last compaction.
       if (given !== undefined || !QuorateError.is(error, "COMPACTED")) throw error;
     }
     if (context.terminal.format === "json") context.terminal.json({ compactRevision: revision });
@@ -35,7 +36,10 @@ export async function compact(
   });
 }
 
-/** What etcd needs after a compaction and this store does not: it says how much is used and that nothing is lost to holes. */
+/**
+ * Prints the space in use and changes nothing. Unlike etcd, this store needs no defragmentation
+ * after a compaction.
+ */
 export async function defrag(context: Context): Promise<ExitCode> {
   return await withKeyspace(context, async (keyspace) => {
     const { bytes, quotaBytes } = await keyspace.call({ kind: "status" }, callOptions(context));

@@ -5,15 +5,15 @@ import { ensureStore, findStore } from "../../backends/postgres/install.ts";
 import { schemaSql } from "../../backends/postgres/schema.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { hostClock } from "../../host/clock.ts";
-import { shownUrl } from "../../sdk/address.ts";
+import { redactUrl } from "../../sdk/address.ts";
 import { isPostgresUrl, postgresTarget, schemaName } from "../../sdk/postgres-options.ts";
-import type { Context, Verb } from "../context.ts";
+import type { Context, CommandHandler } from "../context.ts";
 import { printChecks } from "../doctor/check.ts";
 import type { Database } from "../doctor/postgres-checks.ts";
 import { postgresChecks } from "../doctor/postgres-checks.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 
-export const init: Verb = async (context, _operands, flags) => {
+export const init: CommandHandler = async (context, _operands, flags) => {
   const { terminal } = context;
   const given = flags.text("schema");
   if (flags.on("print")) {
@@ -31,7 +31,7 @@ export const init: Verb = async (context, _operands, flags) => {
   });
 };
 
-export const doctor: Verb = (context, _operands, flags) =>
+export const doctor: CommandHandler = (context, _operands, flags) =>
   withDatabase(context, flags.text("schema"), async (database) =>
     printChecks(context.terminal, await postgresChecks(database)),
   );
@@ -43,7 +43,11 @@ async function withDatabase(
 ): Promise<ExitCode> {
   if (!isPostgresUrl(url)) {
     const remedy = "Give --url postgres://USER@HOST/DATABASE, or set QUORATE_URL.";
-    throw fail("CONFIG", { object: `url ${shownUrl(url)}`, what: "is not PostgreSQL", remedy });
+    throw fail("CONFIG", {
+      object: `url ${redactUrl(url)}`,
+      what: "is not a PostgreSQL URL",
+      remedy,
+    });
   }
   const { label, schema, driver } = postgresTarget({ url, schema: givenSchema });
   const connect = await driver();

@@ -1,4 +1,4 @@
-/** The commands that are made from descriptors, without a shell, on a data directory. */
+/** Tests the commands generated from descriptors. They run in this process, on a data directory. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -13,11 +13,11 @@ import { Flags } from "../flags.ts";
 import type { Format } from "../output.ts";
 import { descriptors } from "../../mechanisms/descriptors.ts";
 
-describe("commands of primitives", { timeout: 60_000 }, () => {
+describe("generated commands for primitives", { timeout: 60_000 }, () => {
   const directory = mkdtempSync(join(tmpdir(), "quorate-"));
   after(() => rmSync(directory, { recursive: true }));
 
-  /** Runs `limit api allow ann`; gives the exit code and what was printed. */
+  /** Runs a command line such as `limit api allow ann`. Returns the exit code and the output. */
   async function run(
     line: string,
     flags: Readonly<Record<string, unknown>> = {},
@@ -41,11 +41,11 @@ describe("commands of primitives", { timeout: 60_000 }, () => {
       interrupt: new AbortController().signal,
       environment: {},
     };
-    const verb = await spec.load();
-    return [await verb(context, operands, new Flags(flags)), printed];
+    const handler = await spec.load();
+    return [await handler(context, operands, new Flags(flags)), printed];
   }
 
-  test("[SCH-24] schedules are listed, paused, backfilled, resumed and deleted (a data directory)", async () => {
+  test("[SCH-24] schedules can be listed, paused, backfilled, resumed and deleted", async () => {
     await using q = await connect(`file:${directory}`);
     await q.schedule("report", { cron: "0 2 * * *" }).addTo("reports", null);
     await q.counter("no-schedule").add(1);
@@ -63,7 +63,7 @@ describe("commands of primitives", { timeout: 60_000 }, () => {
     assert.deepEqual(await run("schedule list"), [0, "there are none"]);
   });
 
-  test("[CLI-32] a method is called with its values and flags (a data directory)", async () => {
+  test("[CLI-32] a command passes its values and flags to the method", async () => {
     assert.deepEqual(await run("counter seats add 5", { max: "6" }), [0, "5"]);
     const [code, why] = await run("counter seats add 5", { max: "6" });
     assert.equal(code, 1);
@@ -77,7 +77,7 @@ describe("commands of primitives", { timeout: 60_000 }, () => {
     assert.equal((await run("once pay resolve key rerun"))[0], 1);
   });
 
-  test("[CLI-33] KIND NAME explain works for every kind (a data directory)", async () => {
+  test("[CLI-33] KIND NAME explain works for every kind", async () => {
     await using q = await connect(`file:${directory}`);
     const create: Readonly<Record<string, (name: string) => Promise<unknown>>> = {
       lock: (name) => q.lock(name).acquire(),
@@ -109,7 +109,7 @@ describe("commands of primitives", { timeout: 60_000 }, () => {
     }
   });
 
-  test("[API-20] a full page says how to continue the listing (a data directory)", async () => {
+  test("[API-20] a full page prints the --after cursor for the next page", async () => {
     await run("inventory hall stock A1,A2");
     const [, page] = await run("inventory hall units", { state: "free", limit: "1" });
     const [, cursor] = /--after (\S+)/.exec(page) ?? [];
@@ -117,7 +117,7 @@ describe("commands of primitives", { timeout: 60_000 }, () => {
     assert.deepEqual(rest.match(/A\d/g), ["A2"]);
   });
 
-  test("[CLI-32] a dry run shows the object and changes nothing, also with --yes (a data directory)", async () => {
+  test("[CLI-32] a dry run shows the object and changes nothing, even with --yes", async () => {
     await run("counter visits add 7");
     const [code, printed] = await run("counter visits reset", { dryRun: true, yes: true });
     assert.equal(code, 0);
@@ -126,7 +126,7 @@ describe("commands of primitives", { timeout: 60_000 }, () => {
     assert.deepEqual(await run("counter visits get"), [0, "7"]);
   });
 
-  test("[CLI-32] jobs are added, listed, followed, queued again and cancelled (a data directory)", async () => {
+  test("[CLI-32] jobs can be added, listed, followed, retried and cancelled", async () => {
     const children = '[{"queue":"parts","payload":1}]';
     assert.deepEqual(await run('queue mail add {"to":"ann"}', { id: "it", children }), [
       0,
@@ -155,8 +155,8 @@ describe("commands of primitives", { timeout: 60_000 }, () => {
       assert.equal((await run(`queue mail ${method} it`))[0], 1);
   });
 
-  test("[CLI-32] what does not fit is refused, with what is accepted (no server)", async () => {
-    const refused = async (
+  test("[CLI-32] invalid arguments are rejected with an error that lists the accepted ones", async () => {
+    const assertInvalid = async (
       line: string,
       accepted: RegExp,
       flags: Readonly<Record<string, unknown>> = {},
@@ -166,13 +166,13 @@ describe("commands of primitives", { timeout: 60_000 }, () => {
         assert.match(error.message, accepted);
         return true;
       });
-    await refused("counter seats ad 5", /add, get, reset/);
-    await refused("counter seats add", /<by>/);
-    await refused("counter seats add five", /a whole number/);
-    await refused("limit api allow ann", /--rate/);
-    await refused("limit api reset ann", /--cost/, { cost: "2", yes: true });
-    await refused("once pay list", /running or unknown or done/, { state: "lost" });
-    if (!process.stdin.isTTY) await refused("counter seats reset", /--yes/);
+    await assertInvalid("counter seats ad 5", /add, get, reset/);
+    await assertInvalid("counter seats add", /<by>/);
+    await assertInvalid("counter seats add five", /a whole number/);
+    await assertInvalid("limit api allow ann", /--rate/);
+    await assertInvalid("limit api reset ann", /--cost/, { cost: "2", yes: true });
+    await assertInvalid("once pay list", /running or unknown or done/, { state: "lost" });
+    if (!process.stdin.isTTY) await assertInvalid("counter seats reset", /--yes/);
     assert.deepEqual(await run("counter seats reset", { yes: true }), [0, "3"]);
   });
 });

@@ -1,9 +1,10 @@
 /**
- * `quorate serve`: runs a durable server until it is told to end.
+ * `quorate serve` runs a durable server until it is stopped.
  *
- * Invariants: I1 the first signal drains, the second ends the process at once (the entry point sees
- * to it). I2 nothing is printed on standard output before the server answers. I3 a replica that
- * stops by itself ends the process with its failure.
+ * Invariants:
+ * - I1 The first signal drains the server. The second exits immediately (see `main.ts`).
+ * - I2 Nothing is printed on standard output before the server is ready.
+ * - I3 If the replica stops by itself, the process reports the error and exits.
  */
 import { readFile } from "node:fs/promises";
 import { QuorateError, fail } from "../../base/errors.ts";
@@ -11,12 +12,17 @@ import { startServer } from "../../server/index.ts";
 import { type Context, report } from "../context.ts";
 import { EXIT, type ExitCode, exitCodeOf } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
-import { tellManager } from "../service-manager.ts";
+import { notifyManager } from "../service-manager.ts";
 import { prepareProcess } from "../serving-process.ts";
 import { serverLog } from "../server-log.ts";
-import { misspelt, resolveServeSettings, type ServeSettings, SETTINGS } from "../settings.ts";
+import {
+  findMisspeltVariables,
+  resolveServeSettings,
+  type ServeSettings,
+  SETTINGS,
+} from "../settings.ts";
 
-/** A recovery that takes longer than this says that it goes on. */
+/** The interval between progress messages during recovery. */
 const PROGRESS_MS = 2000;
 
 export async function run(
@@ -27,28 +33,29 @@ export async function run(
   const { environment, interrupt, terminal } = context;
   const log = serverLog(terminal);
   const warn = (message: string): void => log({ level: "warn", message });
-  for (const { name, meant } of misspelt(environment))
-    warn(`the environment variable ${name} is not known; did you mean ${meant}?`);
-  const settings = await settle(flags, environment);
+  for (const { name, suggestion } of findMisspeltVariables(environment))
+    warn(`the environment variable ${name} is not known; did you mean ${suggestion}?`);
+  const settings = await loadSettings(flags, environment);
   prepareProcess();
-  const server = await starting(context, settings);
+  const server = await startWithProgress(context, settings);
   const stopped = new Promise<"stopped">((resolve) => {
     server.onStopped((failure) => {
       void report(context, new QuorateError(failure)).then(() => resolve("stopped"));
       process.exitCode = exitCodeOf(failure);
     });
   });
-  say(context, settings, server.url);
-  const told = tellManager("READY=1", environment, warn);
-  const asked = new Promise<"asked">((resolve) => {
-    if (environment["QUORATE_UNTIL_STDIN_ENDS"] === "1") whenStdinEnds(() => resolve("asked"));
-    if (interrupt.aborted) resolve("asked");
-    interrupt.addEventListener("abort", () => resolve("asked"), { once: true });
+  printBanner(context, settings, server.url);
+  const notified = notifyManager("READY=1", environment, warn);
+  const stopRequested = new Promise<"requested">((resolve) => {
+    if (environment["QUORATE_UNTIL_STDIN_ENDS"] === "1") whenStdinEnds(() => resolve("requested"));
+    if (interrupt.aborted) resolve("requested");
+    interrupt.addEventListener("abort", () => resolve("requested"), { once: true });
   });
-  const why = await Promise.race([stopped, asked]);
-  if (why === "asked") log({ level: "info", message: "draining; a second signal ends at once" });
-  // A replica that stops while it closes says so once, as any that stops.
-  const stopping = told.then(() => tellManager("STOPPING=1", environment, warn));
+  const why = await Promise.race([stopped, stopRequested]);
+  if (why === "requested")
+    log({ level: "info", message: "draining; a second signal exits immediately" });
+  // If the replica fails during close(), onStopped reports the error. Do not report it twice.
+  const stopping = notified.then(() => notifyManager("STOPPING=1", environment, warn));
   const ended = await server.close().then(
     () => why,
     (error: unknown) => {
@@ -57,20 +64,27 @@ export async function run(
     },
   );
   await stopping;
-  if (ended === "asked") return EXIT.ok;
+  if (ended === "requested") return EXIT.ok;
   await stopped;
   return Number(process.exitCode ?? EXIT.indefinite);
 }
 
-/** Whoever has started this process is gone, however it ended. Waiting for that does not keep the process alive. */
+/**
+ * Calls `ended` when standard input closes, which means that the parent process has exited. The
+ * listener does not keep this process alive.
+ */
 function whenStdinEnds(ended: () => void): void {
   process.stdin.resume().once("end", ended).once("error", ended);
   if ("unref" in process.stdin) process.stdin.unref();
 }
 
-async function settle(flags: Flags, environment: Context["environment"]): Promise<ServeSettings> {
+async function loadSettings(
+  flags: Flags,
+  environment: Context["environment"],
+): Promise<ServeSettings> {
   const path = flags.text("config") ?? environment["QUORATE_CONFIG"];
-  const file = path === undefined || path === "" ? undefined : { path, text: await fileText(path) };
+  const file =
+    path === undefined || path === "" ? undefined : { path, text: await readConfigFile(path) };
   return resolveServeSettings({
     flags: flags.only(SETTINGS.map((each) => each.key)),
     environment,
@@ -78,7 +92,7 @@ async function settle(flags: Flags, environment: Context["environment"]): Promis
   });
 }
 
-async function fileText(path: string): Promise<string> {
+async function readConfigFile(path: string): Promise<string> {
   try {
     return await readFile(path, "utf8");
   } catch (error) {
@@ -91,7 +105,7 @@ async function fileText(path: string): Promise<string> {
   }
 }
 
-async function starting(
+async function startWithProgress(
   context: Context,
   settings: ServeSettings,
 ): Promise<Awaited<ReturnType<typeof startServer>>> {
@@ -110,11 +124,11 @@ async function starting(
   }
 }
 
-function say(context: Context, settings: ServeSettings, url: string): void {
+function printBanner(context: Context, settings: ServeSettings, url: string): void {
   const { terminal } = context;
   if (terminal.format === "json")
     return terminal.json({ url, dataDir: settings.dataDir, pid: process.pid });
-  // From a checkout the program is not on the path.
+  // In a source checkout, `quorate` is not on the PATH.
   const program =
     context.environment["npm_lifecycle_event"] === "start" ? "npx quorate" : "quorate";
   const at = `--url ${url}`;

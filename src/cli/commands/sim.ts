@@ -1,6 +1,7 @@
 /**
- * `quorate sim`: the simulator's own workload (locks, elections, keys, leases, watches) against simulated servers, with
- * what a seed says going wrong. One seed prints its story, many print figures. No connection.
+ * `quorate sim` runs the simulator's built-in workload (locks, elections, keys, leases, watches)
+ * against simulated servers. The seed determines the faults. The command prints a trace for one
+ * seed, or statistics for many. It opens no connection.
  */
 import { closeSync, openSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
@@ -11,8 +12,8 @@ import type { Context } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 
-/** Between two lines that tell how far it is, ms. */
-const TOLD_EACH_MS = 5_000;
+/** The minimum time between progress lines. */
+const PROGRESS_INTERVAL_MS = 5_000;
 
 export async function run(
   context: Context,
@@ -26,24 +27,21 @@ export async function run(
   const servers = flags.integer("servers", 1);
   const common = { servers, history: flags.text("history") };
   if (servers !== undefined && servers > SERVERS_MAX)
-    throw wrong(`--servers ${servers}`, `1 to ${SERVERS_MAX}`);
+    throw invalidFlag(`--servers ${servers}`, `1 to ${SERVERS_MAX}`);
   const jobs = flags.integer("jobs", 1);
   const file = flags.text("json");
   if (seeds === undefined) {
     if (jobs !== undefined || file !== undefined)
-      throw wrong(jobs === undefined ? "--json" : "--jobs", "--seeds with it: it is for many");
-    return await one(context, seed, common);
+      throw invalidFlag(jobs === undefined ? "--json" : "--jobs", "--seeds as well");
+    return await runOne(context, seed, common);
   }
   if (!/^\d{1,9}$/.test(seed))
-    throw wrong(
-      `--seed ${seed}`,
-      "a whole number with --seeds, or no --seeds to see this one again",
-    );
+    throw invalidFlag(`--seed ${seed}`, "a whole number, or leave out --seeds to replay this seed");
   const shared = { seeds, jobs: jobs ?? availableParallelism(), ...common };
-  return await many(context, { first: Number(seed), ...shared }, file);
+  return await runMany(context, { first: Number(seed), ...shared }, file);
 }
 
-async function one(
+async function runOne(
   { terminal }: Context,
   seed: string,
   options: { readonly servers: number | undefined; readonly history: string | undefined },
@@ -67,7 +65,7 @@ async function one(
   return violation === undefined ? EXIT.ok : EXIT.no;
 }
 
-async function many(
+async function runMany(
   { terminal, interrupt }: Context,
   options: SwarmOptions & { readonly jobs: number },
   file: string | undefined,
@@ -76,31 +74,31 @@ async function many(
   const { aggregateStats } = await import("../../testing/swarm.ts");
   let count = 0;
   let found = 0;
-  let toldAt = performance.now();
+  let reportedAt = performance.now();
   const done = ({ violation }: SeedResult): void => {
     count++;
     if (violation !== undefined) {
       found++;
       terminal.note(violation);
     }
-    if (performance.now() - toldAt < TOLD_EACH_MS) return;
-    toldAt = performance.now();
+    if (performance.now() - reportedAt < PROGRESS_INTERVAL_MS) return;
+    reportedAt = performance.now();
     terminal.note(`${count} of ${options.seeds} seeds, ${found} violations`);
   };
-  if (file !== undefined) begin(file);
+  if (file !== undefined) checkWritable(file);
   const program = process.argv[1] ?? "";
-  const figures = aggregateStats(await runSeeds({ ...options, program, signal: interrupt, done }));
-  if (terminal.format === "json") terminal.json(figures);
+  const stats = aggregateStats(await runSeeds({ ...options, program, signal: interrupt, done }));
+  if (terminal.format === "json") terminal.json(stats);
   else
-    for (const [name, value] of Object.entries(figures))
+    for (const [name, value] of Object.entries(stats))
       terminal.line(`${name} ${typeof value === "object" ? hitsText(value) : value}`);
-  if (file !== undefined) writeFileSync(file, `${JSON.stringify(figures)}\n`);
+  if (file !== undefined) writeFileSync(file, `${JSON.stringify(stats)}\n`);
   if (interrupt.aborted) return EXIT.interrupted;
-  return figures.violations === 0 ? EXIT.ok : EXIT.no;
+  return stats.violations === 0 ? EXIT.ok : EXIT.no;
 }
 
-/** Before hours of work: that `file` can be written. What it holds stays until then. */
-function begin(file: string): void {
+/** Checks that `file` is writable before a run that may take hours. Does not truncate the file. */
+function checkWritable(file: string): void {
   try {
     closeSync(openSync(file, "a"));
   } catch (error) {
@@ -116,6 +114,6 @@ function hitsText(hits: Readonly<Record<string, number>>): string {
     .join(", ");
 }
 
-function wrong(object: string, wanted: string): Error {
+function invalidFlag(object: string, wanted: string): Error {
   return fail("INVALID", { object, what: "cannot be simulated", remedy: `Give ${wanted}.` });
 }

@@ -1,5 +1,8 @@
-/** `quorate snapshot save|inspect|restore`: backups, of a running server or of a directory that nobody has open. */
-import { shownUrl } from "../../sdk/address.ts";
+/**
+ * `quorate snapshot save|inspect|restore` manages backups of a running server or of a closed data
+ * directory.
+ */
+import { redactUrl } from "../../sdk/address.ts";
 import { type Context, operand } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
@@ -9,7 +12,7 @@ import {
   inspectSnapshot,
   restoreSnapshot,
   saveSnapshot,
-  type SnapshotFacts,
+  type SnapshotInfo,
 } from "../snapshot-store.ts";
 
 export async function save(
@@ -18,19 +21,19 @@ export async function save(
   flags: Flags,
 ): Promise<ExitCode> {
   const file = operand(operands, 0, "file");
-  // Never from the environment: without a flag it is the server that is asked.
+  // Ignore QUORATE_DATA_DIR. Without the flag, the snapshot comes from the server.
   const directory = flags.text("data-dir");
   const { url, interrupt: signal, timeoutMs, tls, credentials } = context;
-  const facts =
+  const info =
     directory === undefined
       ? await downloadSnapshot(url, file, { signal, timeoutMs, tls, credentials })
       : await saveSnapshot(directory, file);
-  return await say(context, `saved ${directory ?? shownUrl(url)} to ${file}`, facts);
+  return await print(context, `saved ${directory ?? redactUrl(url)} to ${file}`, info);
 }
 
 export async function inspect(context: Context, operands: readonly string[]): Promise<ExitCode> {
   const file = operand(operands, 0, "file");
-  return await say(context, `${file} is whole`, await inspectSnapshot(file));
+  return await print(context, `${file} is intact`, await inspectSnapshot(file));
 }
 
 export async function restore(
@@ -39,27 +42,27 @@ export async function restore(
   flags: Flags,
 ): Promise<ExitCode> {
   const file = operand(operands, 0, "file");
-  // Never from the environment: what makes a directory should name it.
+  // Ignore QUORATE_DATA_DIR. The user must name the new directory explicitly.
   const directory = flags.text("data-dir") ?? "";
-  return await say(
+  return await print(
     context,
     `restored ${file} to ${directory}`,
     await restoreSnapshot(file, directory),
   );
 }
 
-async function say(context: Context, headline: string, facts: SnapshotFacts): Promise<ExitCode> {
+async function print(context: Context, headline: string, info: SnapshotInfo): Promise<ExitCode> {
   if (context.terminal.format === "json") {
-    context.terminal.json(facts);
+    context.terminal.json(info);
     return EXIT.ok;
   }
   const rows = [
-    ["revision", `${facts.revision}, compacted to ${facts.compactRevision}`],
-    ["log", `index ${facts.index}, term ${facts.term}`],
-    ["time", new Date(facts.time).toISOString()],
-    ["keys", String(facts.keys)],
-    ["leases", String(facts.leases)],
-    ["bytes", String(facts.bytes)],
+    ["revision", `${info.revision}, compacted to ${info.compactRevision}`],
+    ["log", `index ${info.index}, term ${info.term}`],
+    ["time", new Date(info.time).toISOString()],
+    ["keys", String(info.keys)],
+    ["leases", String(info.leases)],
+    ["bytes", String(info.bytes)],
   ];
   context.terminal.line(headline);
   context.terminal.line(await table(["", ""], rows));

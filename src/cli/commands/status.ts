@@ -1,5 +1,5 @@
-/** `quorate status`: what the server says of itself. One request. */
-import { shownUrl } from "../../sdk/address.ts";
+/** `quorate status` sends one status request and prints the reply. */
+import { redactUrl } from "../../sdk/address.ts";
 import type { StatusResponse } from "../../contract/requests.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { hex, table } from "../output.ts";
@@ -7,26 +7,29 @@ import { callOptions, type Context, withKeyspace } from "../context.ts";
 
 export async function run(context: Context): Promise<ExitCode> {
   return await withKeyspace(context, async (keyspace) => {
-    const asked = performance.now();
+    const sentAt = performance.now();
     const status = await keyspace.call({ kind: "status" }, callOptions(context));
-    const roundTripMs = performance.now() - asked;
+    const roundTripMs = performance.now() - sentAt;
     if (context.terminal.format === "json") {
       context.terminal.json({
-        ...plain(status),
-        url: shownUrl(context.url),
+        ...toJson(status),
+        url: redactUrl(context.url),
         guarantee: keyspace.guarantee,
         roundTripMs,
       });
     } else {
       context.terminal.line(
-        await table(["", ""], rows(shownUrl(context.url), status, keyspace.guarantee, roundTripMs)),
+        await table(
+          ["", ""],
+          rows(redactUrl(context.url), status, keyspace.guarantee, roundTripMs),
+        ),
       );
     }
     return status.alarms.length === 0 ? EXIT.ok : EXIT.no;
   });
 }
 
-function plain(status: StatusResponse): Readonly<Record<string, unknown>> {
+function toJson(status: StatusResponse): Readonly<Record<string, unknown>> {
   const { clusterId, memberId, leader } = status;
   return { ...status, clusterId: hex(clusterId), memberId: hex(memberId), leader: hex(leader) };
 }
@@ -46,7 +49,7 @@ function rows(
     ["leader", `${hex(status.leader)}, term ${status.term}, commit index ${status.commitIndex}`],
     ["revision", `${status.revision}, compacted to ${status.compactRevision}`],
     ["keys", String(status.keys)],
-    ["bytes", `${size(status.bytes)} of ${size(status.quotaBytes)}${used}`],
+    ["bytes", `${formatSize(status.bytes)} of ${formatSize(status.quotaBytes)}${used}`],
     ["leases", String(status.leases)],
     ["watchers", String(status.watchers)],
     ["alarms", status.alarms.length === 0 ? "none" : status.alarms.join(", ")],
@@ -55,7 +58,7 @@ function rows(
   ];
 }
 
-export function size(bytes: number): string {
+export function formatSize(bytes: number): string {
   if (bytes < 1024) return `${bytes} B`;
   const power = Math.min(4, Math.floor(Math.log2(bytes) / 10));
   return `${(bytes / 1024 ** power).toFixed(1)} ${["B", "KiB", "MiB", "GiB", "TiB"][power] ?? ""}`;

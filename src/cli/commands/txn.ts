@@ -1,21 +1,21 @@
-/** `quorate txn`: one atomic transaction, written as etcdctl's. One request. */
+/** `quorate txn` reads a transaction in etcdctl's syntax and runs it atomically in one request. */
 import { readFile } from "node:fs/promises";
 import { text } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import type { TxnOperationResponse, TxnResponse } from "../../contract/requests.ts";
 import { callOptions, type Context, withKeyspace } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
-import { jsonKeyValue, shown, standardInput } from "../output.ts";
-import { readTxn } from "../txn-text.ts";
+import { jsonKeyValue, escapeBytes, readStdin } from "../output.ts";
+import { parseTxn } from "../txn-text.ts";
 
 export async function run(context: Context, operands: readonly string[]): Promise<ExitCode> {
   const [file = "-"] = operands;
-  const request = readTxn(file === "-" ? text(await standardInput()) : await fileText(file));
+  const request = parseTxn(file === "-" ? text(await readStdin()) : await fileText(file));
   return await withKeyspace(context, async (keyspace) => {
-    const answer = await keyspace.call(request, callOptions(context));
-    if (context.terminal.format === "json") context.terminal.json(jsonOf(answer));
-    else print(context, answer);
-    return answer.succeeded ? EXIT.ok : EXIT.no;
+    const reply = await keyspace.call(request, callOptions(context));
+    if (context.terminal.format === "json") context.terminal.json(jsonOf(reply));
+    else print(context, reply);
+    return reply.succeeded ? EXIT.ok : EXIT.no;
   });
 }
 
@@ -59,13 +59,14 @@ function print({ terminal }: Context, { revision, succeeded, responses }: TxnRes
   for (const response of responses) {
     if (response.kind === "put") {
       const before =
-        response.prevKv === undefined ? "" : `, before: ${shown(response.prevKv.value)}`;
+        response.prevKv === undefined ? "" : `, before: ${escapeBytes(response.prevKv.value)}`;
       terminal.line(`put${before}`);
     } else if (response.kind === "deleteRange") {
       terminal.line(`deleted ${response.deleted}`);
     } else if (response.kind === "range") {
       if (response.kvs.length === 0) terminal.line(`${response.count} keys`);
-      for (const kv of response.kvs) terminal.line(`${shown(kv.key)} = ${shown(kv.value)}`);
+      for (const kv of response.kvs)
+        terminal.line(`${escapeBytes(kv.key)} = ${escapeBytes(kv.value)}`);
     }
   }
 }

@@ -1,46 +1,50 @@
 /**
- * `quorate up`: a cluster of processes on this machine, shown live until it is told to end.
+ * `quorate up` runs a local cluster and shows its status until stopped.
  *
- * Invariants: I1 every process that was started has ended when this one ends by itself. I2 what the terminal was before
- * is given back.
+ * Invariants:
+ * - I1 On a normal exit, all member processes exit before this process does.
+ * - I2 The terminal is restored on exit.
  */
 import { resolve } from "node:path";
 import { fail } from "../../base/errors.ts";
 import { lockDirectory } from "../../host/directory-lock.ts";
 import type { DirectoryLock } from "../../base/ports/disk.ts";
-import type { Context, Verb } from "../context.ts";
+import type { Context, CommandHandler } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { MemberProcess } from "../up/processes.ts";
-import type { Told } from "../up/status.ts";
-import { line, looksOf, screen } from "../up/status.ts";
-import type { Planned } from "../up/plan.ts";
-import { NODES_MAX, planOf, urlOf } from "../up/plan.ts";
+import type { MemberMetrics } from "../up/status.ts";
+import { formatLine, computeStatuses, formatScreen } from "../up/status.ts";
+import type { MemberPlan } from "../up/plan.ts";
+import { NODES_MAX, loadOrCreatePlan, urlOf } from "../up/plan.ts";
 
 const EVERY_MS = 500;
-/** How long one member may take to say how it is. */
-const ANSWER_MS = 400;
-/** A cluster that does not elect in this time says why. */
-const READY_MS = 20_000;
+/** The timeout for fetching one member's metrics. */
+const METRICS_TIMEOUT_MS = 400;
+/** The command fails if no leader is elected within this time. */
+const READY_TIMEOUT_MS = 20_000;
 
-export const run: Verb = async (context, _operands, flags) => {
+export const run: CommandHandler = async (context, _operands, flags) => {
   const everyMs = flags.delayMs("every-ms", 10) ?? EVERY_MS;
   const looks = flags.integer("looks", 1) ?? Infinity;
   const nodes = flags.integer("nodes", 1, NODES_MAX);
   const directory = resolve(flags.text("data-dir") ?? ".quorate/up");
-  const lock = await takeCluster(directory);
+  const lock = await lockCluster(directory);
   try {
-    const plan = await planOf(directory, nodes);
-    const crew = plan.map((each) => new MemberProcess(each, plan));
-    await lock.announce(all(crew));
-    await runCluster(context, crew, { everyMs, looks });
+    const plan = await loadOrCreatePlan(directory, nodes);
+    const members = plan.map((each) => new MemberProcess(each, plan));
+    await lock.announce(clusterUrl(members));
+    await runCluster(context, members, { everyMs, looks });
   } finally {
     await lock.release();
   }
   return EXIT.ok;
 };
 
-/** Takes the cluster in `directory` for this process. Throws DATA_DIR_IN_USE (definite) if it is running already. */
-async function takeCluster(directory: string): Promise<DirectoryLock> {
+/**
+ * Locks the cluster's directory. Throws DATA_DIR_IN_USE (definite) if the cluster is already
+ * running.
+ */
+async function lockCluster(directory: string): Promise<DirectoryLock> {
   const lock = await lockDirectory(directory);
   if ("release" in lock) return lock;
   const { pid, url } = lock;
@@ -55,108 +59,119 @@ async function takeCluster(directory: string): Promise<DirectoryLock> {
 
 async function runCluster(
   context: Context,
-  crew: readonly MemberProcess[],
-  showing: Showing,
+  members: readonly MemberProcess[],
+  options: DisplayOptions,
 ): Promise<void> {
-  const keys = new Keys(crew);
+  const keyboard = new Keyboard(members);
   try {
-    for (const member of crew) member.start();
-    await show(context, crew, keys, showing);
+    for (const member of members) member.start();
+    await show(context, members, keyboard, options);
   } finally {
-    keys.close();
-    await Promise.all(crew.map((member) => member.end()));
+    keyboard.close();
+    await Promise.all(members.map((member) => member.end()));
   }
 }
 
-interface Showing {
+interface DisplayOptions {
   readonly everyMs: number;
   readonly looks: number;
 }
 
 async function show(
   context: Context,
-  crew: readonly MemberProcess[],
-  keys: Keys,
-  { everyMs, looks }: Showing,
+  members: readonly MemberProcess[],
+  keyboard: Keyboard,
+  { everyMs, looks }: DisplayOptions,
 ): Promise<void> {
   const { terminal, interrupt } = context;
   const isScreen =
     terminal.format === "table" && process.stdout.isTTY === true && looks === Infinity;
-  const stop = AbortSignal.any([interrupt, keys.quit]);
+  const stop = AbortSignal.any([interrupt, keyboard.quit]);
   const began = performance.now();
-  let before: ReadonlyMap<string, Told> = new Map();
+  let before: ReadonlyMap<string, MemberMetrics> = new Map();
   let isReady = false;
   let shown = 0;
   let last = "";
-  if (isScreen) keys.listen();
+  if (isScreen) keyboard.listen();
   while (!stop.aborted && shown < looks) {
-    const told = await look(crew);
-    const found = looksOf(crew, told, before);
-    before = told;
-    const isLed = found.some(({ role }) => role === "leader");
-    if (!isReady && isLed && !isScreen)
-      terminal.note(`a cluster of ${crew.length} serves ${all(crew)}; ^C stops`);
-    if (!isReady && !isLed && performance.now() - began > READY_MS) throw notReady(crew);
-    isReady ||= isLed;
+    const reported = await pollMembers(members);
+    const found = computeStatuses(members, reported, before);
+    before = reported;
+    const hasLeader = found.some(({ role }) => role === "leader");
+    if (!isReady && hasLeader && !isScreen)
+      terminal.note(`a cluster of ${members.length} serves ${clusterUrl(members)}; ^C stops`);
+    if (!isReady && !hasLeader && performance.now() - began > READY_TIMEOUT_MS)
+      throw notReady(members);
+    isReady ||= hasLeader;
     if (isReady || isScreen) {
       shown++;
       if (terminal.format === "json") terminal.json({ members: found });
-      else if (isScreen) process.stdout.write(`\x1b[H\x1b[2J${screen(found, keys.chosen)}`);
+      else if (isScreen)
+        process.stdout.write(`\x1b[H\x1b[2J${formatScreen(found, keyboard.selected)}`);
       else {
-        const now = line(found);
-        // Who watches for ever reads what changes.
+        const now = formatLine(found);
+        // Without --looks, print only changes.
         if (now !== last || looks !== Infinity) terminal.line(now);
         last = now;
       }
     }
-    if (shown < looks) await pause(everyMs, stop, keys);
+    if (shown < looks) await pause(everyMs, stop, keyboard);
   }
 }
 
-function all(crew: readonly MemberProcess[]): string {
-  return `quorate://${crew.map(({ plan }) => urlOf(plan).replace("quorate://", "")).join(",")}`;
+function clusterUrl(members: readonly MemberProcess[]): string {
+  return `quorate://${members.map(({ plan }) => urlOf(plan).replace("quorate://", "")).join(",")}`;
 }
 
-function notReady(crew: readonly MemberProcess[]): Error {
-  const said = crew.map(({ plan, condition, said: last }) => `${plan.name} ${condition} ${last}`);
+function notReady(members: readonly MemberProcess[]): Error {
+  const details = members.map(
+    ({ plan, condition, stderr: last }) => `${plan.name} ${condition} ${last}`,
+  );
   return fail("UNAVAILABLE", {
     object: "cluster",
-    what: `has no leader after ${READY_MS / 1_000} s: ${said.join("; ")}`,
-    remedy: "Read what its members report, or start a new cluster with another --data-dir.",
+    what: `has no leader after ${READY_TIMEOUT_MS / 1_000} s: ${details.join("; ")}`,
+    remedy: "Check the members' messages, or start a new cluster with another --data-dir.",
     outcome: "definite",
   });
 }
 
-function pause(ms: number, stop: AbortSignal, keys: Keys): Promise<void> {
+function pause(ms: number, stop: AbortSignal, keyboard: Keyboard): Promise<void> {
   return new Promise((done) => {
-    const over = (): void => {
+    const finish = (): void => {
       clearTimeout(timer);
-      stop.removeEventListener("abort", over);
-      keys.onKey = (): void => {};
+      stop.removeEventListener("abort", finish);
+      keyboard.onKey = (): void => {};
       done();
     };
-    const timer = setTimeout(over, ms);
-    stop.addEventListener("abort", over, { once: true });
-    keys.onKey = over;
-    if (stop.aborted) over();
+    const timer = setTimeout(finish, ms);
+    stop.addEventListener("abort", finish, { once: true });
+    keyboard.onKey = finish;
+    if (stop.aborted) finish();
   });
 }
 
-/** How the members are, by their pages: nothing of a look outlives it, so that one that is gone is not another's. */
-async function look(crew: readonly MemberProcess[]): Promise<ReadonlyMap<string, Told>> {
-  const found = new Map<string, Told>();
-  const asked = crew.map(async ({ plan, condition }) => {
+/**
+ * Fetches the metrics of all live members. Keeps no state between polls, so a member that has
+ * exited is never confused with another.
+ */
+async function pollMembers(
+  members: readonly MemberProcess[],
+): Promise<ReadonlyMap<string, MemberMetrics>> {
+  const found = new Map<string, MemberMetrics>();
+  const requests = members.map(async ({ plan, condition }) => {
     if (condition === "ended" || condition === "stopped") return;
-    const told = await ask(plan).catch(() => undefined);
-    if (told !== undefined) found.set(plan.name, told);
+    const reported = await fetchMetrics(plan).catch(() => undefined);
+    if (reported !== undefined) found.set(plan.name, reported);
   });
-  await Promise.all(asked);
+  await Promise.all(requests);
   return found;
 }
 
-/** By the page that is for everybody: users may be enabled. */
-async function ask(plan: Planned): Promise<Told> {
-  const signal = AbortSignal.timeout(ANSWER_MS);
+/**
+ * Reads a member's `/metrics` page, which needs no credentials even if authentication is enabled.
+ */
+async function fetchMetrics(plan: MemberPlan): Promise<MemberMetrics> {
+  const signal = AbortSignal.timeout(METRICS_TIMEOUT_MS);
   const page = await fetch(`${urlOf(plan).replace("quorate", "http")}/metrics`, { signal });
   const metrics = await page.text();
   return {
@@ -168,22 +183,22 @@ async function ask(plan: Planned): Promise<Told> {
   };
 }
 
-/** Of a metric under all its labels. */
+/** Sums a metric over all its labels. */
 function sumOf(metrics: string, name: string): number {
   const values = metrics.matchAll(new RegExp(`^(?:${name})(?:\\{.*\\})? (\\d+)$`, "gm"));
   return [...values].reduce((sum, [, value]) => sum + Number(value), 0);
 }
 
-/** What a person types. */
-class Keys {
-  readonly #crew: readonly MemberProcess[];
+/** Handles the user's key presses. */
+class Keyboard {
+  readonly #members: readonly MemberProcess[];
   readonly #quit = new AbortController();
   #isListening = false;
-  chosen = 0;
+  selected = 0;
   onKey: () => void = () => {};
 
-  constructor(crew: readonly MemberProcess[]) {
-    this.#crew = crew;
+  constructor(members: readonly MemberProcess[]) {
+    this.#members = members;
   }
 
   get quit(): AbortSignal {
@@ -194,28 +209,28 @@ class Keys {
     if (process.stdin.isTTY !== true) return;
     this.#isListening = true;
     process.stdout.write("\x1b[?1049h\x1b[?25l");
-    process.stdin.setRawMode(true).resume().on("data", this.#typed);
+    process.stdin.setRawMode(true).resume().on("data", this.#onData);
   }
 
   close(): void {
     if (!this.#isListening) return;
     this.#isListening = false;
-    process.stdin.off("data", this.#typed).setRawMode(false).pause();
+    process.stdin.off("data", this.#onData).setRawMode(false).pause();
     process.stdout.write("\x1b[?25h\x1b[?1049l");
   }
 
-  readonly #typed = (bytes: Buffer): void => {
-    for (const key of bytes.toString()) this.#heed(key);
+  readonly #onData = (bytes: Buffer): void => {
+    for (const key of bytes.toString()) this.#handleKey(key);
     this.onKey();
   };
 
-  #heed(key: string): void {
-    const member = this.#crew[this.chosen];
+  #handleKey(key: string): void {
+    const member = this.#members[this.selected];
     const digit = Number(key);
     if (key === "q" || key === "\x03") this.#quit.abort();
-    else if (digit >= 1 && digit <= this.#crew.length) this.chosen = digit - 1;
+    else if (digit >= 1 && digit <= this.#members.length) this.selected = digit - 1;
     else if (key === "k" && member?.condition === "ended") member.start();
     else if (key === "k") member?.kill();
-    else if (key === "s") member?.pause();
+    else if (key === "s") member?.togglePause();
   }
 }

@@ -1,9 +1,9 @@
-/** `quorate version`: this program, the Node that runs it. No connection. */
+/** `quorate version` prints the versions of Quorate and Node. It opens no connection. */
 import { readFileSync } from "node:fs";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Context } from "../context.ts";
 
-/** The version of the package. */
+/** Reads the version from package.json. */
 export function packageVersion(): string {
   const near = new URL("../../../../package.json", import.meta.url);
   const read = JSON.parse(readFileSync(near, "utf8")) as { readonly version: string };

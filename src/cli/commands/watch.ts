@@ -1,14 +1,16 @@
 /**
- * `quorate watch`: prints each change of a range until it is interrupted (exit 0).
+ * `quorate watch` prints each change to a key range until interrupted, then exits with 0.
  *
- * Invariants: I1 no gap: the watch resumes over a reconnect, or the command fails with the revision
- * to go on from. I2 with JSON, one document per event and line.
+ * Invariants:
+ * - I1 No event is skipped. The watch resumes after a reconnect, or the command fails and reports
+ *   the revision to resume from.
+ * - I2 With JSON output, each event is one document on one line.
  */
 import type { WatchEvent } from "../../contract/keyspace.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { keyRange } from "../key-range.ts";
-import { jsonBytes, jsonKeyValue, shown } from "../output.ts";
+import { jsonBytes, jsonKeyValue, escapeBytes } from "../output.ts";
 import { type Context, operand, withKeyspace } from "../context.ts";
 
 export async function run(
@@ -38,7 +40,7 @@ export async function run(
       }
       return EXIT.ok;
     } finally {
-      // An idle connection does not keep the process alive; the person who watches does.
+      // The interval kept the process alive, which an idle connection does not do.
       clearInterval(alive);
     }
   });
@@ -59,7 +61,7 @@ function print(context: Context, event: WatchEvent): void {
     terminal.json({ kind, ...after, ...before });
     return;
   }
-  const before = prevKv === undefined ? "" : `  (was ${shown(prevKv.value)})`;
-  const value = kind === "put" ? ` = ${shown(kv.value)}` : "";
-  terminal.line(`${kv.modRevision} ${kind} ${shown(kv.key)}${value}${before}`);
+  const before = prevKv === undefined ? "" : `  (was ${escapeBytes(prevKv.value)})`;
+  const value = kind === "put" ? ` = ${escapeBytes(kv.value)}` : "";
+  terminal.line(`${kv.modRevision} ${kind} ${escapeBytes(kv.key)}${value}${before}`);
 }

@@ -1,4 +1,4 @@
-/** What one check of `doctor` says. */
+/** The result of a `doctor` check, and the report that lists all results. */
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Terminal } from "../output.ts";
 import { table } from "../output.ts";
@@ -11,22 +11,22 @@ export interface Check {
   readonly verdict: Verdict;
   readonly found: string;
   readonly remedy: string;
-  /** The figures behind `found`. */
+  /** The raw values that `found` describes. */
   readonly figures?: Readonly<Record<string, number | string>> | undefined;
 }
 
-/** A check that found nothing wrong. */
-export function good(name: string, found: string, figures?: Check["figures"]): Check {
+/** Returns the result of a check that passed. */
+export function pass(name: string, found: string, figures?: Check["figures"]): Check {
   return { name, verdict: "ok", found, remedy: "", figures };
 }
 
-/** The value below which the share `at` of the samples lies. */
+/** Returns a quantile of the samples. `at` is between 0 and 1. */
 export function quantile(samples: readonly number[], at: number): number {
   const sorted = [...samples].sort((left, right) => left - right);
   return sorted[Math.min(sorted.length - 1, Math.floor(at * sorted.length))] ?? 0;
 }
 
-/** Prints the report, and gives its exit code. */
+/** Prints the report and returns the exit code. */
 export async function printChecks(terminal: Terminal, checks: readonly Check[]): Promise<ExitCode> {
   if (terminal.format === "json") {
     terminal.json({ checks });

@@ -1,21 +1,21 @@
-/** Whether the address to serve on is free, and if not, who has it. */
+/** Checks whether the listen address is free, and tries to identify the program that uses it. */
 import { createServer } from "node:net";
-import { type Check, good } from "./check.ts";
+import { type Check, pass } from "./check.ts";
 
-const ASK_MS = 1000;
+const PROBE_TIMEOUT_MS = 1000;
 
-/** Tries to listen on `listen`, then lets go. */
-export async function port(listen: string): Promise<Check> {
+/** Tries to listen on the address, then closes the socket. */
+export async function checkPort(listen: string): Promise<Check> {
   const cut = listen.lastIndexOf(":");
   const host = listen.slice(0, cut).replace(/^\[|\]$/g, "");
   const number = Number(listen.slice(cut + 1));
   const failed = await tryListen(host, number);
-  if (failed === undefined) return good("port", `${listen} is free`);
+  if (failed === undefined) return pass("port", `${listen} is free`);
   if (failed !== "EADDRINUSE") {
     const remedy = "Give --listen an address of this machine and a port that this user may open.";
     return { name: "port", verdict: "fail", found: `${listen}: ${failed}`, remedy };
   }
-  const who = await owner(listen);
+  const who = await identifyOwner(listen);
   if (who === undefined) {
     const remedy = `Stop the program that uses it, or choose another address: --listen ${host}:0.`;
     return {
@@ -39,11 +39,13 @@ async function tryListen(host: string, number: number): Promise<string | undefin
   });
 }
 
-async function owner(listen: string): Promise<string | undefined> {
+async function identifyOwner(listen: string): Promise<string | undefined> {
   try {
-    const answer = await fetch(`http://${listen}/version`, { signal: AbortSignal.timeout(ASK_MS) });
-    const text = (await answer.text()).slice(0, 200);
-    return answer.ok && /quorate/i.test(text) ? `a Quorate server (${text.trim()})` : undefined;
+    const response = await fetch(`http://${listen}/version`, {
+      signal: AbortSignal.timeout(PROBE_TIMEOUT_MS),
+    });
+    const text = (await response.text()).slice(0, 200);
+    return response.ok && /quorate/i.test(text) ? `a Quorate server (${text.trim()})` : undefined;
   } catch {
     return undefined;
   }

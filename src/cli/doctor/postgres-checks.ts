@@ -1,4 +1,4 @@
-/** Whether a PostgreSQL is fit to be the backend. The checks change nothing. */
+/** Checks whether a PostgreSQL server is fit to be the backend. The checks change nothing. */
 import type { Connection } from "../../backends/postgres/connection.ts";
 import { failureOf } from "../../backends/postgres/errors.ts";
 import { findStore } from "../../backends/postgres/install.ts";
@@ -9,9 +9,12 @@ import { QuorateError } from "../../base/errors.ts";
 import { hostClock } from "../../host/clock.ts";
 import type { SqlConnect } from "../../base/ports/sql.ts";
 import type { Check, Verdict } from "./check.ts";
-import { good } from "./check.ts";
+import { pass } from "./check.ts";
 
-/** A connected client moves a row within a second, except during an upgrade. */
+/**
+ * Older staged rows cause a warning. A connected client normally moves a staged row within a
+ * second, except during an upgrade.
+ */
 const STAGED_SECONDS_MAX = 60;
 
 export interface Database {
@@ -21,8 +24,8 @@ export interface Database {
   readonly label: string;
 }
 
-/** Each selects whether all is well, and what it found. */
-const OF_SERVER: readonly (readonly [
+/** Each query selects two columns: whether the check passed, and the value found. */
+const SERVER_CHECKS: readonly (readonly [
   name: string,
   bad: Verdict,
   select: string,
@@ -50,30 +53,30 @@ const OF_SERVER: readonly (readonly [
     "standbys",
     "warn",
     "count(*) = 0 or current_setting('synchronous_standby_names') <> '', count(*)::text from pg_stat_replication",
-    "None is synchronous, so a fail-over can lose acknowledged writes. Set synchronous_standby_names.",
+    "No standby is synchronous, so a failover can lose acknowledged writes. Set synchronous_standby_names.",
   ],
   [
     "oldest transaction",
     "warn",
     "s < 60, s || ' s' from (select coalesce(max(extract(epoch from now() - xact_start)), 0)::integer s from pg_stat_activity) oldest",
-    "End it. It keeps dead rows, and keys that change often get slower.",
+    "End that transaction. It keeps vacuum from removing dead rows, which slows down keys that change often.",
   ],
   [
     "connections",
     "warn",
     "n >= 12, n || ' free' from (select current_setting('max_connections')::integer - count(datid) n from pg_stat_activity) free",
-    "Each process keeps 3. Raise max_connections, or use a pooler.",
+    "Each client process uses 3 connections. Raise max_connections, or use a pooler.",
   ],
 ];
 
 export async function postgresChecks(database: Database): Promise<readonly Check[]> {
   const checks: Check[] = [];
-  for (const [name, verdict, select, remedy] of OF_SERVER) {
+  for (const [name, verdict, select, remedy] of SERVER_CHECKS) {
     const [row] = await database.connection.query(`select * from (select ${select}) c (ok, found)`);
     const found = row?.["found"] as string;
-    checks.push(row?.["ok"] === true ? good(name, found) : { name, verdict, found, remedy });
+    checks.push(row?.["ok"] === true ? pass(name, found) : { name, verdict, found, remedy });
   }
-  const schema = await schemaCheck(database).catch((error: unknown) => {
+  const schema = await checkSchema(database).catch((error: unknown) => {
     const { what, remedy } = QuorateError.is(error)
       ? error.failure
       : failureOf(error, database.label, "definite");
@@ -81,31 +84,32 @@ export async function postgresChecks(database: Database): Promise<readonly Check
   });
   checks.push(schema);
   if (schema.verdict === "ok")
-    checks.push(await stagedRows(database), await oldestStaged(database));
-  return [...checks, await notifications(database)];
+    checks.push(await checkStagedRows(database), await checkOldestStagedRow(database));
+  return [...checks, await checkNotifications(database)];
 }
 
-async function stagedRows({ connection, schema }: Database): Promise<Check> {
+async function checkStagedRows({ connection, schema }: Database): Promise<Check> {
   const rows = `${schema}.staged where error is not null`;
   const [row] = await connection.query(`select count(*) from ${rows}`);
   const count = Number(row?.["count"]);
   const [name, found] = ["staged rows", `${count} set aside`];
   const remedy = `Your transactions committed them, but they could not be moved. See why: select * from ${rows}`;
-  return count === 0 ? good(name, found) : { name, verdict: "warn", found, remedy };
+  return count === 0 ? pass(name, found) : { name, verdict: "warn", found, remedy };
 }
 
-async function oldestStaged({ connection, schema }: Database): Promise<Check> {
+async function checkOldestStagedRow({ connection, schema }: Database): Promise<Check> {
   const [row] = await connection.query(
     `select coalesce(${NOW_MS} - min(at), 0) / 1000 as seconds from ${schema}.staged where error is null`,
   );
   const seconds = Number(row?.["seconds"]);
   const [name, found] = ["oldest staged row", `${seconds} s`];
-  if (seconds <= STAGED_SECONDS_MAX) return good(name, found);
-  const remedy = "No client has moved it. Keep one connected, with { logger } to see its errors.";
+  if (seconds <= STAGED_SECONDS_MAX) return pass(name, found);
+  const remedy =
+    "No client has moved the row. Keep a client connected, and pass { logger } to see its errors.";
   return { name, verdict: "warn", found, remedy };
 }
 
-async function schemaCheck({ connection, schema, label }: Database): Promise<Check> {
+async function checkSchema({ connection, schema, label }: Database): Promise<Check> {
   if ((await findStore(connection, schema, label)) === undefined)
     return badSchema(`${schema} does not exist`, "Run quorate postgres init.");
   const rows = await connection.query(
@@ -122,15 +126,15 @@ async function schemaCheck({ connection, schema, label }: Database): Promise<Che
   if (missing !== "")
     return badSchema(`lacks ${missing}`, "Run the script of quorate postgres init --print.");
   const denied = names.filter((name) => allowed.get(name) !== true).join(", ");
-  if (denied === "") return good("schema", `${schema}, layout ${LAYOUT}`);
-  return badSchema(`rights are missing on ${denied}`, "Grant this role all on them.");
+  if (denied === "") return pass("schema", `${schema}, layout ${LAYOUT}`);
+  return badSchema(`rights are missing on ${denied}`, "Grant this role all privileges on them.");
 }
 
 function badSchema(found: string, remedy: string): Check {
   return { name: "schema", verdict: "fail", found, remedy };
 }
 
-async function notifications({ connect, connection }: Database): Promise<Check> {
+async function checkNotifications({ connect, connection }: Database): Promise<Check> {
   const listener = new Listener({
     connect,
     clock: hostClock,
@@ -142,7 +146,7 @@ async function notifications({ connect, connection }: Database): Promise<Check> 
   });
   const arrive = await listener.probe(hostClock).catch(() => false);
   listener.connection.close();
-  if (arrive) return good("notifications", "arrive");
+  if (arrive) return pass("notifications", "arrive");
   const remedy =
     "This is usual behind a transaction pooler. Everything works, but a process that waits polls every 20 ms. Connect directly to avoid that.";
   return { name: "notifications", verdict: "warn", found: "do not arrive", remedy };

@@ -1,22 +1,23 @@
 /**
- * Checks of the place where the data directory is or will be: filesystem, space, flush latency.
+ * Checks the filesystem type, free space and flush latency of the data directory.
  *
- * Invariants: I1 the probe file is removed whatever happens, and a missing directory is not
- * created: the nearest existing parent is measured instead. I2 nothing that exists is opened for
- * writing.
+ * Invariants:
+ * - I1 The probe file is always removed. A missing directory is not created; its nearest existing
+ *   parent is measured instead.
+ * - I2 No existing file is opened for writing.
  */
 import { constants, existsSync } from "node:fs";
 import { open, rm, statfs } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { performance } from "node:perf_hooks";
-import { type Check, good, quantile } from "./check.ts";
+import { type Check, pass, quantile } from "./check.ts";
 
 const FLUSHES = 60;
-const WARM = 5;
+const WARMUP_FLUSHES = 5;
 const BATCH_BYTES = 4096;
 const GIB = 2 ** 30;
 
-/** The numbers of statfs(2) for filesystems that matter here. */
+/** Filesystem names by their statfs(2) magic number. */
 const FILESYSTEMS: ReadonlyMap<number, string> = new Map([
   [0xef53, "ext4"],
   [0x58465342, "xfs"],
@@ -33,27 +34,27 @@ const FILESYSTEMS: ReadonlyMap<number, string> = new Map([
   [0x1a, "apfs"],
 ]);
 const VOLATILE: ReadonlySet<string> = new Set(["tmpfs", "ramfs"]);
-const DISTANT: ReadonlySet<string> = new Set(["nfs", "cifs", "smb2", "fuse", "9p"]);
+const REMOTE: ReadonlySet<string> = new Set(["nfs", "cifs", "smb2", "fuse", "9p"]);
 
-/** The directory itself, or its nearest parent that exists. */
-export function measurable(directory: string): string {
+/** Returns `directory` if it exists, or else its nearest existing parent. */
+export function nearestExisting(directory: string): string {
   let at = resolve(directory);
   while (!existsSync(at) && dirname(at) !== at) at = dirname(at);
   return at;
 }
 
-export async function filesystem(place: string): Promise<Check> {
-  const facts = await statfs(place);
-  const type = FILESYSTEMS.get(facts.type) ?? `type 0x${facts.type.toString(16)}`;
-  const freeBytes = facts.bavail * facts.bsize;
-  const found = `${type} at ${place}, ${(freeBytes / GIB).toFixed(1)} GiB free`;
+export async function checkFilesystem(directory: string): Promise<Check> {
+  const stats = await statfs(directory);
+  const type = FILESYSTEMS.get(stats.type) ?? `type 0x${stats.type.toString(16)}`;
+  const freeBytes = stats.bavail * stats.bsize;
+  const found = `${type} at ${directory}, ${(freeBytes / GIB).toFixed(1)} GiB free`;
   const figures = { type, freeBytes };
   const problem = filesystemProblem(type, freeBytes);
-  if (problem === undefined) return good("filesystem", found, figures);
+  if (problem === undefined) return pass("filesystem", found, figures);
   return { name: "filesystem", found, figures, ...problem };
 }
 
-/** What is wrong with a filesystem, if anything. */
+/** Returns a verdict and remedy if the filesystem is unsuitable. */
 export function filesystemProblem(
   type: string,
   freeBytes: number,
@@ -65,7 +66,7 @@ export function filesystemProblem(
         "This directory is in memory, and its data is lost at a restart. Use a directory on a disk.",
     };
   }
-  if (DISTANT.has(type)) {
+  if (REMOTE.has(type)) {
     return {
       verdict: "warn",
       remedy:
@@ -77,11 +78,13 @@ export function filesystemProblem(
   return undefined;
 }
 
-/** How long one durable write takes: the floor under every acknowledged command. */
-export async function flushLatency(place: string): Promise<Check> {
+/**
+ * Measures the time of one durable write, which is the minimum latency of any acknowledged command.
+ */
+export async function checkFlushLatency(directory: string): Promise<Check> {
   const synchronous = constants.O_DSYNC !== undefined;
   const method = synchronous ? "O_DSYNC" : "write + fdatasync";
-  const path = join(place, `.quorate-doctor-${process.pid}`);
+  const path = join(directory, `.quorate-doctor-${process.pid}`);
   let times: readonly number[];
   try {
     times = await timedFlushes(path, synchronous);
@@ -105,7 +108,7 @@ export async function flushLatency(place: string): Promise<Check> {
     const remedy = "This is too fast for a disk. Check that written data survives a power failure.";
     return { name: "flush", verdict: "warn", found, remedy, figures };
   }
-  return good("flush", found, figures);
+  return pass("flush", found, figures);
 }
 
 async function timedFlushes(path: string, synchronous: boolean): Promise<readonly number[]> {
@@ -113,7 +116,7 @@ async function timedFlushes(path: string, synchronous: boolean): Promise<readonl
   const flags = constants.O_RDWR | constants.O_CREAT | constants.O_EXCL | durable;
   const file = await open(path, flags, 0o600);
   try {
-    // The log writes into space that exists already: so does the probe.
+    // Preallocate the file, as the log does.
     await file.write(new Uint8Array(BATCH_BYTES * FLUSHES), 0, BATCH_BYTES * FLUSHES, 0);
     await file.sync();
     const batch = new Uint8Array(BATCH_BYTES).fill(0x51);
@@ -122,7 +125,7 @@ async function timedFlushes(path: string, synchronous: boolean): Promise<readonl
       const began = performance.now();
       await file.write(batch, 0, BATCH_BYTES, at * BATCH_BYTES);
       if (!synchronous) await file.datasync();
-      if (at >= WARM) times.push(performance.now() - began);
+      if (at >= WARMUP_FLUSHES) times.push(performance.now() - began);
     }
     return times;
   } finally {

@@ -1,71 +1,79 @@
 /**
- * etcd's flags as data: what each does here.
+ * The table of etcd's flags and how `quorate etcd` handles each.
  *
- * Invariants: I1 every flag of etcd 3.4 and 3.5 is known. I2 what would change behaviour and cannot be given is refused
- * by name, with what to do; what only tunes a part that is not there is taken and ignored. I3 flag > `ETCD_*` variable >
- * default, as in etcd.
+ * Invariants:
+ * - I1 Every flag of etcd 3.4 and 3.5 is recognized.
+ * - I2 A flag that requests unsupported behaviour is rejected with its name and a remedy. A flag
+ *   that only tunes etcd's internals is accepted and ignored.
+ * - I3 As in etcd, a flag overrides its `ETCD_*` variable, which overrides the default.
+ *
  * Source: etcd 3.5 `etcdmain/help.go`.
  */
 import type { EtcdSettings } from "./settings.ts";
 import {
-  advertised,
-  cluster,
-  file,
-  level,
-  listened,
+  parseAdvertiseUrls,
+  parseCluster,
+  parseOptionalString,
+  parseLogLevel,
+  parseListenUrls,
   oneOf,
-  outputs,
-  progressInterval,
-  quota,
-  text,
-  tokens,
-  truth,
-  version,
-  whole,
+  parseLogOutputs,
+  parseProgressInterval,
+  parseQuota,
+  parseString,
+  parseAuthToken,
+  parseBoolean,
+  parseVersion,
+  parseInteger,
 } from "./values.ts";
 
-/** What becomes of a flag. */
+/** How a flag is handled. */
 export type Rule =
-  /** It is a setting. `read` throws `Unreadable`. */
+  /** The flag maps to a setting. `read` throws `ParseError` for an invalid value. */
   | {
       readonly kind: "setting";
       readonly key: keyof EtcdSettings;
       readonly read: (value: string) => unknown;
     }
-  /** It tunes what is not there, or what is not tuned. */
+  /** The flag tunes a component that Quorate lacks or does not make configurable. */
   | { readonly kind: "ignored"; readonly why: string }
-  /** Only these values mean what is done here. */
+  /** The flag accepts only these values, which match Quorate's behaviour. */
   | { readonly kind: "only"; readonly values: readonly string[]; readonly why: string };
 
 export interface EtcdFlag {
   readonly name: string;
-  /** What stands behind it; absent for a switch. */
+  /** The placeholder for the flag's value. Absent for a boolean flag. */
   readonly operand?: string | undefined;
-  readonly usual: string;
+  readonly defaultValue: string;
   readonly rule: Rule;
 }
 
 function setting(
   name: string,
   operand: string,
-  usual: string,
+  defaultValue: string,
   key: keyof EtcdSettings,
   read: (value: string) => unknown,
 ): EtcdFlag {
-  return { name, operand, usual, rule: { kind: "setting", key, read } };
+  return { name, operand, defaultValue, rule: { kind: "setting", key, read } };
 }
 
 function all(
   rule: Rule,
-  flags: Readonly<Record<string, readonly [operand: string | undefined, usual: string]>>,
+  flags: Readonly<Record<string, readonly [operand: string | undefined, defaultValue: string]>>,
 ): readonly EtcdFlag[] {
-  return Object.entries(flags).map(([name, [operand, usual]]) => ({ name, operand, usual, rule }));
+  return Object.entries(flags).map(([name, [operand, defaultValue]]) => ({
+    name,
+    operand,
+    defaultValue,
+    rule,
+  }));
 }
 
-const STORAGE = "log, snapshots and state are kept in another way";
-const CONNECTIONS = "connections are bounded by fixed limits";
-const CLUSTER = "the cluster does so, or has no need of it";
-const LOG = "the log has one form";
+const STORAGE = "Quorate stores its log, snapshots and state differently";
+const CONNECTIONS = "connection limits are fixed";
+const CLUSTER = "this behaviour is built in or not needed";
+const LOG = "the log format is fixed";
 
 const IGNORED: readonly EtcdFlag[] = [
   ...all(
@@ -120,11 +128,11 @@ const IGNORED: readonly EtcdFlag[] = [
     },
   ),
   ...all(
-    { kind: "ignored", why: "the server is no client of its own" },
+    { kind: "ignored", why: "the server does not connect to itself" },
     { "client-cert-file": ["FILE", ""], "client-key-file": ["FILE", ""] },
   ),
   ...all(
-    { kind: "ignored", why: "it is no proxy" },
+    { kind: "ignored", why: "proxy mode is not supported" },
     {
       "proxy-failure-wait": ["MS", "5000"],
       "proxy-refresh-interval": ["MS", "30000"],
@@ -143,7 +151,7 @@ const IGNORED: readonly EtcdFlag[] = [
     },
   ),
   ...all(
-    { kind: "ignored", why: "passwords are hashed by scrypt" },
+    { kind: "ignored", why: "passwords are hashed with scrypt" },
     { "bcrypt-cost": ["N", "10"] },
   ),
   ...all(
@@ -165,93 +173,114 @@ function only(
   values: readonly string[],
   why: string,
 ): EtcdFlag {
-  return { name, operand, usual: values[0] ?? "", rule: { kind: "only", values, why } };
+  return { name, operand, defaultValue: values[0] ?? "", rule: { kind: "only", values, why } };
 }
 
-const NO_DISCOVERY = "a cluster is not discovered";
-const NO_V2 = "version 2 of the interface is not served";
+const NO_DISCOVERY = "cluster discovery is not supported";
+const NO_V2 = "the v2 API is not supported";
 
-const NO_CERTIFICATES = "certificates are not made here: give --cert-file and --key-file";
+const NO_CERTIFICATES = "certificates are not generated; use --cert-file and --key-file";
 
 const ONLY: readonly EtcdFlag[] = [
-  only("wal-dir", "DIR", [""], "log and state lie in one directory: give --data-dir"),
+  only("wal-dir", "DIR", [""], "the log and the state share one directory; use --data-dir"),
   only("discovery", "URL", [""], NO_DISCOVERY),
   only("discovery-srv", "DOMAIN", [""], NO_DISCOVERY),
   only("discovery-srv-name", "NAME", [""], NO_DISCOVERY),
   only("discovery-proxy", "URL", [""], NO_DISCOVERY),
   only("discovery-fallback", "MODE", ["proxy", "exit"], NO_DISCOVERY),
-  only("proxy", "MODE", ["off"], "it is no proxy"),
+  only("proxy", "MODE", ["off"], "proxy mode is not supported"),
   only("enable-v2", undefined, ["false"], NO_V2),
   only("v2-deprecation", "PHASE", ["not-yet", "write-only"], NO_V2),
   only("experimental-enable-v2v3", "PREFIX", [""], NO_V2),
-  only("max-txn-ops", "N", ["128"], "a transaction takes 128 operations"),
-  only("max-request-bytes", "BYTES", ["1572864"], "a request takes 1572864 bytes"),
+  only("max-txn-ops", "N", ["128"], "the limit is fixed at 128 operations per transaction"),
+  only(
+    "max-request-bytes",
+    "BYTES",
+    ["1572864"],
+    "the limit is fixed at 1572864 bytes per request",
+  ),
   only(
     "force-new-cluster",
     undefined,
     ["false"],
-    "a directory of one member is a cluster of its own: restore a snapshot instead",
+    "to form a new cluster from existing data, restore a snapshot",
   ),
-  only("unsafe-no-fsync", undefined, ["false"], "what is acknowledged has been flushed"),
-  only("enable-pprof", undefined, ["false"], "profiles are taken with node --cpu-prof"),
+  only(
+    "unsafe-no-fsync",
+    undefined,
+    ["false"],
+    "writes are always flushed before they are acknowledged",
+  ),
+  only("enable-pprof", undefined, ["false"], "use node --cpu-prof for profiling"),
   only("enable-grpc-gateway", undefined, ["true"], "the JSON gateway is always served"),
-  only("cors", "ORIGINS", ["*"], "browsers of every origin are served"),
-  only("host-whitelist", "HOSTS", ["*"], "every host name is served"),
-  only("socket-reuse-port", undefined, ["false"], "a port belongs to one server"),
+  only("cors", "ORIGINS", ["*"], "all origins are allowed"),
+  only("host-whitelist", "HOSTS", ["*"], "all host names are allowed"),
+  only("socket-reuse-port", undefined, ["false"], "servers cannot share a port"),
   only("experimental-enable-distributed-tracing", undefined, ["false"], "traces are not exported"),
-  only("experimental-stop-grpc-service-on-defrag", undefined, ["false"], "nothing stops for it"),
-  only("logger", "NAME", ["zap"], "the log has zap's form"),
+  only(
+    "experimental-stop-grpc-service-on-defrag",
+    undefined,
+    ["false"],
+    "defragmentation never stops the service",
+  ),
+  only("logger", "NAME", ["zap"], "the log always uses zap's format"),
   only(
     "client-cert-allowed-hostname",
     "NAME",
     [""],
-    "names in clients' certificates are not compared",
+    "host names in client certificates are not checked",
   ),
   only("auto-tls", undefined, ["false"], NO_CERTIFICATES),
   only(
     "peer-auto-tls",
     undefined,
     ["false"],
-    "certificates are not made here: give --peer-cert-file",
+    "certificates are not generated; use --peer-cert-file",
   ),
   only(
     "peer-cert-allowed-hostname",
     "NAME",
     [""],
-    "names of hosts in members' certificates are not compared: give --peer-cert-allowed-cn",
+    "host names in peer certificates are not checked; use --peer-cert-allowed-cn",
   ),
   only(
     "peer-client-cert-file",
     "FILE",
     [""],
-    "a member shows one certificate, also where it dials: give --peer-cert-file",
+    "incoming and outgoing peer connections share one certificate; use --peer-cert-file",
   ),
   only(
     "peer-client-key-file",
     "FILE",
     [""],
-    "a member shows one certificate, also where it dials: give --peer-key-file",
+    "incoming and outgoing peer connections share one key; use --peer-key-file",
   ),
   only("self-signed-cert-validity", "YEARS", ["1"], NO_CERTIFICATES),
+  only("cipher-suites", "NAMES", [""], "Node's cipher suites are used; see node --tls-cipher-list"),
+  only("tls-min-version", "VERSION", ["TLS1.2", ""], "the minimum version is always TLS 1.2"),
+  only("tls-max-version", "VERSION", ["", "TLS1.3"], "the newest version is always enabled"),
+  only("listen-client-http-urls", "URLS", [""], "HTTP is served at the client URLs"),
+  only("listen-metrics-urls", "URLS", [""], "metrics are served at the client URLs"),
   only(
-    "cipher-suites",
-    "NAMES",
+    "config-file",
+    "FILE",
     [""],
-    "the cipher suites are those of Node: see node --tls-cipher-list",
+    "etcd's YAML file is not supported; use flags or ETCD_ variables",
   ),
-  only("tls-min-version", "VERSION", ["TLS1.2", ""], "TLS 1.2 is the oldest version served"),
-  only("tls-max-version", "VERSION", ["", "TLS1.3"], "the newest version is always served"),
-  only("listen-client-http-urls", "URLS", [""], "HTTP is served at the client urls"),
-  only("listen-metrics-urls", "URLS", [""], "metrics are served at the client urls"),
-  only("config-file", "FILE", [""], "etcd's YAML is not read: give flags or ETCD_ variables"),
 ];
 
 const SETTINGS: readonly EtcdFlag[] = [
-  setting("name", "NAME", "default", "name", text),
-  setting("data-dir", "DIR", "${name}.etcd", "dataDir", text),
-  setting("listen-client-urls", "URLS", "http://localhost:2379", "listen", listened),
-  setting("advertise-client-urls", "URLS", "those listened on", "advertise", advertised),
-  setting("initial-cluster", "NAME=URL", "this member alone", "initialCluster", cluster),
+  setting("name", "NAME", "default", "name", parseString),
+  setting("data-dir", "DIR", "${name}.etcd", "dataDir", parseString),
+  setting("listen-client-urls", "URLS", "http://localhost:2379", "listen", parseListenUrls),
+  setting(
+    "advertise-client-urls",
+    "URLS",
+    "same as --listen-client-urls",
+    "advertise",
+    parseAdvertiseUrls,
+  ),
+  setting("initial-cluster", "NAME=URL", "only this member", "initialCluster", parseCluster),
   setting(
     "initial-cluster-state",
     "STATE",
@@ -259,19 +288,19 @@ const SETTINGS: readonly EtcdFlag[] = [
     "initialClusterState",
     oneOf(["new", "existing"]),
   ),
-  setting("initial-cluster-token", "TOKEN", "etcd-cluster", "initialClusterToken", text),
-  setting("listen-peer-urls", "URLS", "http://localhost:2380", "peerListen", listened),
+  setting("initial-cluster-token", "TOKEN", "etcd-cluster", "initialClusterToken", parseString),
+  setting("listen-peer-urls", "URLS", "http://localhost:2380", "peerListen", parseListenUrls),
   setting(
     "initial-advertise-peer-urls",
     "URLS",
     "http://localhost:2380",
     "peerAdvertise",
-    advertised,
+    parseAdvertiseUrls,
   ),
-  setting("heartbeat-interval", "MS", "100", "heartbeatMs", whole),
-  setting("quota-backend-bytes", "BYTES", "0", "quotaBytes", quota),
-  setting("election-timeout", "MS", "1000", "electionMs", whole),
-  setting("auto-compaction-retention", "RETENTION", "0", "retention", text),
+  setting("heartbeat-interval", "MS", "100", "heartbeatMs", parseInteger),
+  setting("quota-backend-bytes", "BYTES", "0", "quotaBytes", parseQuota),
+  setting("election-timeout", "MS", "1000", "electionMs", parseInteger),
+  setting("auto-compaction-retention", "RETENTION", "0", "retention", parseString),
   setting(
     "auto-compaction-mode",
     "MODE",
@@ -284,43 +313,43 @@ const SETTINGS: readonly EtcdFlag[] = [
     "DURATION",
     "10m",
     "watchProgressMs",
-    progressInterval,
+    parseProgressInterval,
   ),
-  setting("report-version", "VERSION", "3.5.16", "reportVersion", version),
-  setting("log-level", "LEVEL", "info", "logLevel", level),
-  setting("log-outputs", "OUTPUTS", "default", "logOutputs", outputs),
-  setting("auth-token", "KIND", "simple", "authToken", tokens),
-  setting("auth-token-ttl", "SECONDS", "300", "authTokenTtlS", whole),
-  setting("cert-file", "FILE", "", "certFile", file),
-  setting("key-file", "FILE", "", "keyFile", file),
-  setting("trusted-ca-file", "FILE", "", "trustedCaFile", file),
-  setting("client-crl-file", "FILE", "", "clientCrlFile", file),
-  setting("peer-cert-file", "FILE", "", "peerCertFile", file),
-  setting("peer-key-file", "FILE", "", "peerKeyFile", file),
-  setting("peer-trusted-ca-file", "FILE", "", "peerTrustedCaFile", file),
-  setting("peer-crl-file", "FILE", "", "peerCrlFile", file),
-  setting("peer-cert-allowed-cn", "NAME", "", "peerCertAllowedCn", file),
+  setting("report-version", "VERSION", "3.5.16", "reportVersion", parseVersion),
+  setting("log-level", "LEVEL", "info", "logLevel", parseLogLevel),
+  setting("log-outputs", "OUTPUTS", "default", "logOutputs", parseLogOutputs),
+  setting("auth-token", "KIND", "simple", "authToken", parseAuthToken),
+  setting("auth-token-ttl", "SECONDS", "300", "authTokenTtlS", parseInteger),
+  setting("cert-file", "FILE", "", "certFile", parseOptionalString),
+  setting("key-file", "FILE", "", "keyFile", parseOptionalString),
+  setting("trusted-ca-file", "FILE", "", "trustedCaFile", parseOptionalString),
+  setting("client-crl-file", "FILE", "", "clientCrlFile", parseOptionalString),
+  setting("peer-cert-file", "FILE", "", "peerCertFile", parseOptionalString),
+  setting("peer-key-file", "FILE", "", "peerKeyFile", parseOptionalString),
+  setting("peer-trusted-ca-file", "FILE", "", "peerTrustedCaFile", parseOptionalString),
+  setting("peer-crl-file", "FILE", "", "peerCrlFile", parseOptionalString),
+  setting("peer-cert-allowed-cn", "NAME", "", "peerCertAllowedCn", parseOptionalString),
   {
     name: "client-cert-auth",
-    usual: "false",
-    rule: { kind: "setting", key: "clientCertAuth", read: truth },
+    defaultValue: "false",
+    rule: { kind: "setting", key: "clientCertAuth", read: parseBoolean },
   },
   {
     name: "peer-client-cert-auth",
-    usual: "false",
-    rule: { kind: "setting", key: "peerClientCertAuth", read: truth },
+    defaultValue: "false",
+    rule: { kind: "setting", key: "peerClientCertAuth", read: parseBoolean },
   },
   {
     name: "insecure-bind",
-    usual: "false",
-    rule: { kind: "setting", key: "insecureBind", read: truth },
+    defaultValue: "false",
+    rule: { kind: "setting", key: "insecureBind", read: parseBoolean },
   },
 ];
 
-/** All flags, those that do something first. */
+/** All flags, starting with those that have an effect. */
 export const ETCD_FLAGS: readonly EtcdFlag[] = [...SETTINGS, ...ONLY, ...IGNORED];
 
-/** `data-dir` → `ETCD_DATA_DIR`. */
+/** Returns a flag's environment variable: `ETCD_DATA_DIR` for `data-dir`. */
 export function variableOf(name: string): string {
   return `ETCD_${name.replaceAll("-", "_").toUpperCase()}`;
 }

@@ -1,18 +1,21 @@
-/** The log of `quorate etcd`: one JSON object a line, in the form of etcd's (zap), which tools wait for and read. */
+/**
+ * The log of `quorate etcd`. It has one JSON object per line in etcd's zap format, because tools
+ * parse it.
+ */
 import { appendFileSync } from "node:fs";
 
 const LEVELS = ["debug", "info", "warn", "error", "panic", "fatal"] as const;
 export type Level = (typeof LEVELS)[number];
 
-export type Say = (
+export type EtcdLogger = (
   level: Level,
   message: string,
   fields?: Readonly<Record<string, unknown>>,
 ) => void;
 
-/** `outputs`: `stderr`, `stdout`, or paths of files that are appended to. */
-export function etcdLog(outputs: readonly string[], least: string): Say {
-  const from = LEVELS.findIndex((level) => level === least);
+/** Creates a logger. Each output is `stderr`, `stdout`, or the path of a file to append to. */
+export function etcdLog(outputs: readonly string[], minLevel: string): EtcdLogger {
+  const from = LEVELS.findIndex((level) => level === minLevel);
   return (level, msg, fields = {}) => {
     if (LEVELS.indexOf(level) < from) return;
     const ts = new Date().toISOString();

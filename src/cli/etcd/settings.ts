@@ -1,27 +1,28 @@
 /**
- * What `quorate etcd` runs with, settled from flags and `ETCD_*` variables.
+ * Resolves the settings of `quorate etcd` from flags and `ETCD_*` variables.
  *
- * Invariants: I1 nothing is started with a flag that would not have its effect: it is CONFIG and says why. I2 an unknown
- * variable is told, as etcd does, not refused.
+ * Invariants:
+ * - I1 An unsupported flag value fails with CONFIG and a reason before anything starts.
+ * - I2 An unknown variable only causes a warning, as in etcd.
  */
 import type { QuorateError } from "../../base/errors.ts";
 import { fail } from "../../base/errors.ts";
 import type { EtcdFlag } from "./flags.ts";
 import { ETCD_FLAGS, variableOf } from "./flags.ts";
 import type { InitialMember, MemberOptions } from "../../server/cluster/membership.ts";
-import type { Listening } from "./values.ts";
-import { duration, Unreadable, whole } from "./values.ts";
+import type { ListenConfig } from "./values.ts";
+import { parseDuration, ParseError, parseInteger } from "./values.ts";
 
 export interface EtcdSettings {
   readonly name: string;
   readonly dataDir: string;
-  readonly listen: Listening;
-  /** Urls; absent: those listened on. */
+  readonly listen: ListenConfig;
+  /** The advertised client URLs. Defaults to the listen URLs. */
   readonly advertise: readonly string[] | undefined;
   readonly initialCluster: readonly InitialMember[] | undefined;
   readonly initialClusterState: "new" | "existing";
   readonly initialClusterToken: string;
-  readonly peerListen: Listening;
+  readonly peerListen: ListenConfig;
   readonly peerAdvertise: readonly string[];
   readonly heartbeatMs: number;
   readonly peerCertFile: string | undefined;
@@ -30,7 +31,7 @@ export interface EtcdSettings {
   readonly peerCrlFile: string | undefined;
   readonly peerCertAllowedCn: string | undefined;
   readonly peerClientCertAuth: boolean;
-  /** Absent: the server's default. */
+  /** Undefined selects the server's default. */
   readonly quotaBytes: number | undefined;
   readonly electionMs: number;
   readonly compaction: string;
@@ -49,31 +50,31 @@ export interface EtcdSettings {
   readonly clientCertAuth: boolean;
 }
 
-/** How much of the past is kept. */
+/** How much history is kept. */
 export interface Retention {
-  /** 0: all. */
+  /** In seconds. 0 means no time limit. */
   readonly historyKeep: number;
   readonly historyRevisions: number | undefined;
 }
 
 export interface EtcdSources {
-  /** By flag name; a switch that was given without a value is `true`. */
+  /** Values by flag name. A boolean flag given without a value is `true`. */
   readonly flags: Readonly<Record<string, string | true | undefined>>;
   readonly environment: Readonly<Record<string, string | undefined>>;
 }
 
-/** Throws CONFIG (definite). */
+/** Resolves and validates the settings. Throws CONFIG (definite). */
 export function etcdSettings(sources: EtcdSources): EtcdSettings {
-  const settled: Record<string, unknown> = {};
+  const resolved: Record<string, unknown> = {};
   for (const flag of ETCD_FLAGS) {
-    const given = givenTo(flag, sources);
+    const given = lookUp(flag, sources);
     if (given === undefined) continue;
     const { rule } = flag;
     if (rule.kind === "only" && !rule.values.includes(given.value))
-      throw refused(given, flag, rule.why);
-    if (rule.kind === "setting") settled[rule.key] = read(given, rule.read);
+      throw unsupportedError(given, flag, rule.why);
+    if (rule.kind === "setting") resolved[rule.key] = read(given, rule.read);
   }
-  const name = (settled["name"] as string | undefined) ?? "default";
+  const name = (resolved["name"] as string | undefined) ?? "default";
   const settings: EtcdSettings = {
     name,
     dataDir: `${name}.etcd`,
@@ -107,44 +108,44 @@ export function etcdSettings(sources: EtcdSources): EtcdSettings {
     trustedCaFile: undefined,
     clientCrlFile: undefined,
     clientCertAuth: false,
-    ...settled,
+    ...resolved,
   };
-  refuseStrange(settings);
-  refuseBare(settings);
-  refuseHasty(settings);
+  checkInitialCluster(settings);
+  checkTls(settings);
+  checkElectionTimeout(settings);
   return settings;
 }
 
-/** Variables that look like a flag's and are none. */
+/** Returns the `ETCD_*` variables that match no flag. */
 export function unknownVariables(environment: EtcdSources["environment"]): readonly string[] {
   const known = new Set(ETCD_FLAGS.map(({ name }) => variableOf(name)));
   return Object.keys(environment).filter((name) => /^ETCD_[A-Z]/.test(name) && !known.has(name));
 }
 
-/** etcd grants no lease shorter than one and a half elections. */
+/** Returns the minimum lease TTL, which is 1.5 election timeouts as in etcd. */
 export function minLeaseTtlS({ electionMs }: EtcdSettings): number {
   return Math.ceil((1.5 * electionMs) / 1_000);
 }
 
-/** Throws CONFIG. */
+/** Parses the auto-compaction settings. Throws CONFIG if they are invalid. */
 export function retentionOf({ compaction, retention }: EtcdSettings): Retention {
   const given = { place: "flag --auto-compaction-retention", value: retention };
   if (compaction === "revision") {
-    const revisions = read(given, whole) as number;
+    const revisions = read(given, parseInteger) as number;
     return { historyKeep: 0, historyRevisions: revisions === 0 ? undefined : revisions };
   }
   const hours = /^\d+$/.test(retention);
-  const keepMs = hours ? Number(retention) * 3_600_000 : (read(given, duration) as number);
+  const keepMs = hours ? Number(retention) * 3_600_000 : (read(given, parseDuration) as number);
   return { historyKeep: Math.ceil(keepMs / 1_000), historyRevisions: undefined };
 }
 
-interface Given {
-  /** Where it was found, for messages. */
+interface RawValue {
+  /** The flag or variable that supplied the value, for error messages. */
   readonly place: string;
   readonly value: string;
 }
 
-function givenTo({ name }: EtcdFlag, { flags, environment }: EtcdSources): Given | undefined {
+function lookUp({ name }: EtcdFlag, { flags, environment }: EtcdSources): RawValue | undefined {
   const flag = flags[name];
   if (flag !== undefined) return { place: `flag --${name}`, value: flag === true ? "true" : flag };
   const variable = environment[variableOf(name)];
@@ -152,12 +153,12 @@ function givenTo({ name }: EtcdFlag, { flags, environment }: EtcdSources): Given
   return { place: `environment variable ${variableOf(name)}`, value: variable };
 }
 
-function read({ place, value }: Given, reader: (value: string) => unknown): unknown {
+function read({ place, value }: RawValue, reader: (value: string) => unknown): unknown {
   try {
     return reader(value);
   } catch (error) {
-    if (!(error instanceof Unreadable)) throw error;
-    throw config(
+    if (!(error instanceof ParseError)) throw error;
+    throw configError(
       place,
       `${JSON.stringify(value)} is not ${error.message}`,
       `Give ${error.message}.`,
@@ -165,70 +166,80 @@ function read({ place, value }: Given, reader: (value: string) => unknown): unkn
   }
 }
 
-function refused({ place, value }: Given, flag: EtcdFlag, why: string): QuorateError {
-  const usual = flag.usual === "" ? "" : ` (its value here is ${flag.usual})`;
-  return config(
+function unsupportedError({ place, value }: RawValue, flag: EtcdFlag, why: string): QuorateError {
+  const hint = flag.defaultValue === "" ? "" : ` (Quorate always uses ${flag.defaultValue})`;
+  return configError(
     place,
     `${JSON.stringify(value)} has no effect here: ${why}`,
-    `Leave it out${usual}.`,
+    `Leave it out${hint}.`,
   );
 }
 
-/** An https url without a certificate would not be encrypted. */
-function refuseBare(settings: EtcdSettings): void {
+/** Rejects https URLs without a certificate, and peer authentication without a CA. */
+function checkTls(settings: EtcdSettings): void {
   const { listen, certFile, keyFile, peerListen, peerCertFile, peerKeyFile } = settings;
-  const bare = (prefix: string, url: string): QuorateError =>
-    config(
+  const missingCertificate = (prefix: string, url: string): QuorateError =>
+    configError(
       `flag --listen-${url}-urls`,
-      "has https urls, and there is no certificate to show",
+      "has https URLs, but no certificate is configured",
       `Give --${prefix}cert-file and --${prefix}key-file.`,
     );
-  if (listen.secure && (certFile === undefined || keyFile === undefined)) throw bare("", "client");
+  if (listen.secure && (certFile === undefined || keyFile === undefined))
+    throw missingCertificate("", "client");
   if (peerListen.secure && (peerCertFile === undefined || peerKeyFile === undefined))
-    throw bare("peer-", "peer");
+    throw missingCertificate("peer-", "peer");
   if (!settings.peerClientCertAuth || settings.peerTrustedCaFile !== undefined) return;
-  throw config(
+  throw configError(
     "flag --peer-client-cert-auth",
-    "is given without an authority",
+    "requires a CA certificate",
     "Give --peer-trusted-ca-file.",
   );
 }
 
-/** As in etcd: the others would not find a member that is not named, or named elsewhere. */
-function refuseStrange({ initialCluster, name, peerAdvertise }: EtcdSettings): void {
+/**
+ * Checks that `--initial-cluster` lists this member with its advertised URLs, as etcd does.
+ * Otherwise the other members could not reach it.
+ */
+function checkInitialCluster({ initialCluster, name, peerAdvertise }: EtcdSettings): void {
   if (initialCluster === undefined) return;
   const own = initialCluster.find((each) => each.name === name);
   if (own === undefined)
-    throw config(
+    throw configError(
       "flag --initial-cluster",
       `does not name this member, ${name}`,
-      "Name every member with its urls, this one too.",
+      "List every member with its URLs, including this member.",
     );
-  const asOne = (urls: readonly string[]): string =>
+  const normalize = (urls: readonly string[]): string =>
     urls
       .map((url) => url.replace("//localhost:", "//127.0.0.1:"))
       .toSorted()
       .join();
-  if (asOne(own.peerUrls) === asOne(peerAdvertise)) return;
-  throw config(
+  if (normalize(own.peerUrls) === normalize(peerAdvertise)) return;
+  throw configError(
     "flag --initial-cluster",
-    `has ${name} at ${own.peerUrls.join(",")}, and --initial-advertise-peer-urls is ${peerAdvertise.join(",")}`,
-    "Give the same urls in both.",
+    `lists ${name} at ${own.peerUrls.join(",")}, but --initial-advertise-peer-urls is ${peerAdvertise.join(",")}`,
+    "Give the same URLs in both.",
   );
 }
 
-/** As in etcd: a heartbeat that is lost is no reason for an election. */
-function refuseHasty({ heartbeatMs, electionMs }: EtcdSettings): void {
+/**
+ * Requires an election timeout of at least five heartbeats, as etcd does. One lost heartbeat must
+ * not trigger an election.
+ */
+function checkElectionTimeout({ heartbeatMs, electionMs }: EtcdSettings): void {
   if (heartbeatMs > 0 && electionMs >= 5 * heartbeatMs) return;
-  throw config(
+  throw configError(
     "flag --election-timeout",
     `is ${electionMs} ms, less than five heartbeats of ${heartbeatMs} ms`,
-    "Give more, or less to --heartbeat-interval.",
+    "Raise it, or lower --heartbeat-interval.",
   );
 }
 
-/** How the server is a member of a cluster: not at all, unless a cluster is named or its directory is a member's. */
-export function memberOf(settings: EtcdSettings): MemberOptions {
+/**
+ * Returns the server's cluster options. The server runs standalone unless an initial cluster is
+ * given or its data directory belongs to a member.
+ */
+export function memberOptions(settings: EtcdSettings): MemberOptions {
   const { peerCertFile, peerKeyFile, peerTrustedCaFile, peerCrlFile, peerCertAllowedCn } = settings;
   const tls = { peerCertFile, peerKeyFile, peerTrustedCaFile, peerCrlFile, peerCertAllowedCn };
   const { peerListen } = settings;
@@ -245,6 +256,6 @@ export function memberOf(settings: EtcdSettings): MemberOptions {
   };
 }
 
-function config(object: string, what: string, remedy: string): QuorateError {
+function configError(object: string, what: string, remedy: string): QuorateError {
   return fail("CONFIG", { object, what, remedy });
 }

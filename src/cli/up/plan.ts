@@ -1,6 +1,6 @@
 /**
- * Which members a cluster on this machine has, and where: remembered in the data directory, because members know each
- * other by their urls.
+ * Chooses the names and ports of a local cluster's members. The plan is saved in the data
+ * directory, because the members' URLs must not change between runs.
  */
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
@@ -9,7 +9,7 @@ import { fail } from "../../base/errors.ts";
 import { makeDirectory } from "../../host/make-directory.ts";
 
 /** One member of the cluster. */
-export interface Planned {
+export interface MemberPlan {
   readonly name: string;
   readonly clientPort: number;
   readonly peerPort: number;
@@ -18,16 +18,19 @@ export interface Planned {
 
 const FILE = "up.json";
 const HOST = "127.0.0.1";
-/** As etcd's own local cluster: 2379, 22379, 32379; beyond them, free ones. */
-const USUAL_PORTS = [2_379, 22_379, 32_379];
-/** The most members that `quorate up` starts. */
+/** The client ports of etcd's own local cluster. Further members get any free port. */
+const DEFAULT_PORTS = [2_379, 22_379, 32_379];
+/** The maximum number of members that `quorate up` starts. */
 export const NODES_MAX = 9;
 
-/** The plan of `directory`; a fresh one has `nodes` members. Throws CONFIG (definite). */
-export async function planOf(
+/**
+ * Loads the plan from `directory`, or creates a plan with `nodes` members. Throws CONFIG
+ * (definite).
+ */
+export async function loadOrCreatePlan(
   directory: string,
   nodes: number | undefined,
-): Promise<readonly Planned[]> {
+): Promise<readonly MemberPlan[]> {
   const before = read(directory);
   if (before !== undefined && (nodes ?? before.length) !== before.length)
     throw fail("CONFIG", {
@@ -38,10 +41,13 @@ export async function planOf(
   if (before !== undefined)
     return before.map((each) => ({ ...each, dataDir: join(directory, each.name) }));
   const count = nodes ?? 3;
-  const plan: Planned[] = [];
+  const plan: MemberPlan[] = [];
   for (let at = 0; at < count; at++) {
-    const usual = USUAL_PORTS[at];
-    const [clientPort, peerPort] = [await free(usual, plan), await free(usual && usual + 1, plan)];
+    const preferred = DEFAULT_PORTS[at];
+    const [clientPort, peerPort] = [
+      await findFreePort(preferred, plan),
+      await findFreePort(preferred && preferred + 1, plan),
+    ];
     const name = `m${at + 1}`;
     plan.push({ name, clientPort, peerPort, dataDir: join(directory, name) });
   }
@@ -52,24 +58,24 @@ export async function planOf(
   return plan;
 }
 
-/** The arguments of `quorate serve` for one of them. */
-export function argumentsOf(one: Planned, all: readonly Planned[]): readonly string[] {
+/** Returns the `quorate serve` arguments for one member. */
+export function argumentsOf(member: MemberPlan, all: readonly MemberPlan[]): readonly string[] {
   const cluster = all.map(({ name, peerPort }) => `${name}=http://${HOST}:${peerPort}`);
   return [
     "serve",
-    ...["--name", one.name],
-    ...["--listen", `${HOST}:${one.clientPort}`],
-    ...["--peer-listen", `${HOST}:${one.peerPort}`],
-    ...["--data-dir", one.dataDir],
+    ...["--name", member.name],
+    ...["--listen", `${HOST}:${member.clientPort}`],
+    ...["--peer-listen", `${HOST}:${member.peerPort}`],
+    ...["--data-dir", member.dataDir],
     ...["--initial-cluster", cluster.join(",")],
   ];
 }
 
-export function urlOf({ clientPort }: Planned): string {
+export function urlOf({ clientPort }: MemberPlan): string {
   return `quorate://${HOST}:${clientPort}`;
 }
 
-function read(directory: string): readonly Omit<Planned, "dataDir">[] | undefined {
+function read(directory: string): readonly Omit<MemberPlan, "dataDir">[] | undefined {
   let text: string;
   try {
     text = readFileSync(join(directory, FILE), "utf8");
@@ -77,27 +83,30 @@ function read(directory: string): readonly Omit<Planned, "dataDir">[] | undefine
     return undefined;
   }
   try {
-    return JSON.parse(text) as readonly Omit<Planned, "dataDir">[];
+    return JSON.parse(text) as readonly Omit<MemberPlan, "dataDir">[];
   } catch (error) {
-    const remedy = "Put it back, or give another --data-dir.";
+    const remedy = "Restore the file, or give another --data-dir.";
     const what = "cannot be read";
     throw fail("CONFIG", { object: join(directory, FILE), what, remedy }, error);
   }
 }
 
-/** The wanted port if nobody has it, else any. */
-async function free(wanted: number | undefined, taken: readonly Planned[]): Promise<number> {
+/** Returns the preferred port if it is free, or else any free port. */
+async function findFreePort(
+  wanted: number | undefined,
+  taken: readonly MemberPlan[],
+): Promise<number> {
   const isTaken = (port: number): boolean =>
     taken.some(({ clientPort, peerPort }) => clientPort === port || peerPort === port);
-  const usual = wanted === undefined ? undefined : await listenable(wanted);
-  if (usual !== undefined && !isTaken(usual)) return usual;
+  const preferred = wanted === undefined ? undefined : await tryListen(wanted);
+  if (preferred !== undefined && !isTaken(preferred)) return preferred;
   for (;;) {
-    const port = await listenable(0);
+    const port = await tryListen(0);
     if (port !== undefined && !isTaken(port)) return port;
   }
 }
 
-function listenable(port: number): Promise<number | undefined> {
+function tryListen(port: number): Promise<number | undefined> {
   return new Promise((resolve) => {
     const server = createServer();
     server.once("error", () => resolve(undefined));

@@ -1,48 +1,49 @@
 /**
- * The processes of a cluster on this machine.
+ * Manages the member processes of a local cluster.
  *
- * Invariant: none outlives this one, however it ends. Each has a pipe as its standard input and drains when that ends,
- * which it does with this process; one that is stopped then is let go on first, here or by the kernel.
+ * No member outlives this process, even after a crash. A member drains when its standard input
+ * closes, which happens when this process exits. A paused member is resumed first, by this module
+ * or by the kernel.
  */
 import type { ChildProcess } from "node:child_process";
 import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import type { Planned } from "./plan.ts";
+import type { MemberPlan } from "./plan.ts";
 import { argumentsOf } from "./plan.ts";
 
 /** How long a member may take to drain. */
 const DRAIN_MS = 8_000;
-/** Of what a member says, what is kept to explain its end. */
-const SAID_BYTES_MAX = 4_096;
+/** How much of a member's stderr is kept to explain why it exited. */
+const STDERR_BYTES_MAX = 4_096;
 
-export type Condition = "starting" | "running" | "stopped" | "ended";
+export type ProcessState = "starting" | "running" | "stopped" | "ended";
 
 export class MemberProcess {
-  readonly plan: Planned;
-  readonly #all: readonly Planned[];
+  readonly plan: MemberPlan;
+  readonly #all: readonly MemberPlan[];
   #child: ChildProcess | undefined;
-  #isStopped = false;
+  #isPaused = false;
   #hasServed = false;
-  #said = "";
-  /** The exit of its last process. */
+  #stderr = "";
+  /** Resolves when the most recently started process has exited. */
   #exited: Promise<void> = Promise.resolve();
 
-  constructor(plan: Planned, all: readonly Planned[]) {
+  constructor(plan: MemberPlan, all: readonly MemberPlan[]) {
     this.plan = plan;
     this.#all = all;
   }
 
-  get condition(): Condition {
+  get condition(): ProcessState {
     if (this.#child === undefined) return "ended";
-    if (this.#isStopped) return "stopped";
+    if (this.#isPaused) return "stopped";
     return this.#hasServed ? "running" : "starting";
   }
   get pid(): number | undefined {
     return this.#child?.pid;
   }
-  /** The last that it said of itself. */
-  get said(): string {
-    return this.#said.trim();
+  /** The most recent output on the member's stderr. */
+  get stderr(): string {
+    return this.#stderr.trim();
   }
 
   start(): void {
@@ -57,14 +58,14 @@ export class MemberProcess {
       },
     );
     this.#child = child;
-    this.#isStopped = false;
+    this.#isPaused = false;
     this.#hasServed = false;
-    this.#said = "";
-    // Its end is told by `close`.
+    this.#stderr = "";
+    // Ignore pipe errors. The `close` event reports the exit.
     child.stdin.on("error", () => {});
     child.stdout.on("data", () => (this.#hasServed = true));
     child.stderr.on("data", (text: Buffer) => {
-      this.#said = (this.#said + text.toString()).slice(-SAID_BYTES_MAX);
+      this.#stderr = (this.#stderr + text.toString()).slice(-STDERR_BYTES_MAX);
     });
     this.#exited = new Promise((resolve) => {
       const gone = (): void => {
@@ -72,7 +73,7 @@ export class MemberProcess {
         resolve();
       };
       child.once("error", (error) => {
-        this.#said = error.message;
+        this.#stderr = error.message;
         gone();
       });
       child.once("close", gone);
@@ -83,20 +84,20 @@ export class MemberProcess {
     this.#child?.kill("SIGKILL");
   }
 
-  /** Stops it where it is, or lets it go on. */
-  pause(): void {
-    this.#isStopped = !this.#isStopped;
-    this.#child?.kill(this.#isStopped ? "SIGSTOP" : "SIGCONT");
+  /** Pauses the process, or resumes it if it is paused. */
+  togglePause(): void {
+    this.#isPaused = !this.#isPaused;
+    this.#child?.kill(this.#isPaused ? "SIGSTOP" : "SIGCONT");
   }
 
-  /** Has it drain and end, or kills it when that takes too long. */
+  /** Asks the member to drain and exit. Kills it after `DRAIN_MS`. */
   async end(): Promise<void> {
     const child = this.#child;
     if (child === undefined) return;
-    if (this.#isStopped) child.kill("SIGCONT");
+    if (this.#isPaused) child.kill("SIGCONT");
     child.stdin?.end();
-    const late = setTimeout(() => child.kill("SIGKILL"), DRAIN_MS);
+    const killTimer = setTimeout(() => child.kill("SIGKILL"), DRAIN_MS);
     await this.#exited;
-    clearTimeout(late);
+    clearTimeout(killTimer);
   }
 }

@@ -1,43 +1,43 @@
-/** What a look at a cluster on this machine finds, and how it is shown. */
-import type { Condition, MemberProcess } from "./processes.ts";
+/** Computes and formats the status of a local cluster. */
+import type { ProcessState, MemberProcess } from "./processes.ts";
 import { urlOf } from "./plan.ts";
 
-/** One member at one look. Figures are absent where it does not answer. */
-export interface Look {
+/** The status of one member. The metrics are absent if the member did not respond. */
+export interface MemberStatus {
   readonly name: string;
   readonly url: string;
   readonly pid: number | undefined;
-  readonly condition: Condition;
+  readonly condition: ProcessState;
   readonly role?: "leader" | "follower" | undefined;
   readonly term?: number | undefined;
   readonly applied?: number | undefined;
-  /** Entries behind the one that is ahead. */
+  /** The number of entries by which this member trails the most advanced member. */
   readonly behind?: number | undefined;
   readonly requestsPerS?: number | undefined;
   readonly said?: string | undefined;
 }
 
-/** What one member told. */
-export interface Told {
+/** The metrics that one member reported. */
+export interface MemberMetrics {
   readonly isLeader: boolean;
   readonly term: number;
   readonly applied: number;
-  /** Since it was started. */
+  /** The number of requests since the member started. */
   readonly requests: number;
   readonly atMs: number;
 }
 
-export function looksOf(
-  crew: readonly MemberProcess[],
-  told: ReadonlyMap<string, Told>,
-  before: ReadonlyMap<string, Told>,
-): readonly Look[] {
-  const last = Math.max(0, ...[...told.values()].map(({ applied }) => applied));
-  return crew.map(({ plan, pid, condition, said }) => {
+export function computeStatuses(
+  members: readonly MemberProcess[],
+  metrics: ReadonlyMap<string, MemberMetrics>,
+  before: ReadonlyMap<string, MemberMetrics>,
+): readonly MemberStatus[] {
+  const last = Math.max(0, ...[...metrics.values()].map(({ applied }) => applied));
+  return members.map(({ plan, pid, condition, stderr }) => {
     const { name } = plan;
     const shown = { name, url: urlOf(plan), pid, condition };
-    const now = told.get(name);
-    if (now === undefined) return { ...shown, said: condition === "ended" ? said : undefined };
+    const now = metrics.get(name);
+    if (now === undefined) return { ...shown, said: condition === "ended" ? stderr : undefined };
     const { isLeader, term, applied } = now;
     const role = isLeader ? "leader" : "follower";
     return {
@@ -51,16 +51,16 @@ export function looksOf(
   });
 }
 
-function rateOf(now: Told, before: Told | undefined): number | undefined {
-  // Fewer than before: it has been started anew.
+function rateOf(now: MemberMetrics, before: MemberMetrics | undefined): number | undefined {
+  // A lower count means that the member has restarted.
   if (before === undefined || now.requests < before.requests) return undefined;
   const seconds = (now.atMs - before.atMs) / 1_000;
   return seconds > 0 ? Math.round((now.requests - before.requests) / seconds) : undefined;
 }
 
-/** As one line. */
-export function line(looks: readonly Look[]): string {
-  return looks
+/** Formats the status of all members as one line. */
+export function formatLine(statuses: readonly MemberStatus[]): string {
+  return statuses
     .map(({ name, condition, role, term, applied }) =>
       role === undefined
         ? `${name}=${condition}`
@@ -72,13 +72,13 @@ export function line(looks: readonly Look[]): string {
 const HEAD = ["", "member", "url", "pid", "state", "term", "applied", "behind", "requests/s"];
 const WIDTHS = [2, 8, 28, 8, 10, 6, 12, 8, 12];
 
-/** As a screen, on which one member is chosen. */
-export function screen(looks: readonly Look[], chosen: number): string {
-  const rows = looks.map((look, at) => {
-    const { name, url, pid, condition, role, term, applied, behind, requestsPerS } = look;
-    const state = condition === "running" ? (role ?? "no answer") : condition;
+/** Formats the full-screen view and marks the selected member. */
+export function formatScreen(statuses: readonly MemberStatus[], selected: number): string {
+  const rows = statuses.map((status, at) => {
+    const { name, url, pid, condition, role, term, applied, behind, requestsPerS } = status;
+    const state = condition === "running" ? (role ?? "no reply") : condition;
     const figures = [term, applied, behind, requestsPerS].map((each) => String(each ?? ""));
-    return [at === chosen ? ">" : "", name, url, String(pid ?? ""), state, ...figures];
+    return [at === selected ? ">" : "", name, url, String(pid ?? ""), state, ...figures];
   });
   const text = [HEAD, ...rows].map((cells) =>
     cells
@@ -86,16 +86,16 @@ export function screen(looks: readonly Look[], chosen: number): string {
       .join("")
       .trimEnd(),
   );
-  const said = looks.flatMap((look) =>
-    look.said ? [`${look.name}: ${look.said.split("\n").at(-1)}`] : [],
+  const messages = statuses.flatMap((status) =>
+    status.said ? [`${status.name}: ${status.said.split("\n").at(-1)}`] : [],
   );
-  const all = looks.map(({ url }) => url.replace("quorate://", "")).join(",");
+  const all = statuses.map(({ url }) => url.replace("quorate://", "")).join(",");
   return `${[
     ...text,
     "",
-    ...said,
+    ...messages,
     `  quorate status --url quorate://${all}`,
     "",
-    `  1-${looks.length} choose   k kill or start   s stop or go on   q or ^C end all`,
+    `  1-${statuses.length} select   k kill or start   s pause or resume   q or ^C quit`,
   ].join("\n")}\n`;
 }

@@ -1,5 +1,5 @@
-/** Checks of arguments that become part of a key. Each throws INVALID (definite). */
-import { shownValue } from "../../contract/call-options.ts";
+/** Validates arguments that become part of a key. Each function throws INVALID (definite). */
+import { formatValue } from "../../contract/call-options.ts";
 import type { PrimitiveObject } from "./object.ts";
 
 const ID_LENGTH_MAX = 256;
@@ -8,14 +8,14 @@ const YEAR_MS = 365 * 86_400_000;
 /** Requires text of 1 to 256 characters. Ids often come from a request, so their length is limited. */
 export function requireId(on: PrimitiveObject, what: string, id: unknown): void {
   const remedy = `Give text of 1 to ${ID_LENGTH_MAX} characters.`;
-  // Half a surrogate pair has no UTF-8 form: two such ids would share a key.
+  // A lone surrogate has no UTF-8 encoding, so two different ids could map to the same key.
   if (typeof id !== "string" || id === "" || /\p{Surrogate}/u.test(id))
-    throw on.invalid(`${what} is ${shownValue(id)}`, remedy);
+    throw on.invalid(`${what} is ${formatValue(id)}`, remedy);
   if (id.length > ID_LENGTH_MAX) throw on.invalid(`${what} has ${id.length} characters`, remedy);
 }
 
-/** Requires the time until a deadline: whole milliseconds, at most a year. */
+/** Requires a whole number of milliseconds between 1 ms and one year. */
 export function requireDuration(on: PrimitiveObject, what: string, ms: unknown): void {
   if (typeof ms === "number" && Number.isInteger(ms) && ms >= 1 && ms <= YEAR_MS) return;
-  throw on.invalid(`${what} is ${shownValue(ms)}`, "Give whole milliseconds, from 1 to a year.");
+  throw on.invalid(`${what} is ${formatValue(ms)}`, "Give whole milliseconds, from 1 to a year.");
 }

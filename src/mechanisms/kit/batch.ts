@@ -1,12 +1,14 @@
 /**
- * Batch procedures: one call in flight for each process carries the steps of all its callers.
+ * Combines concurrent calls to a procedure into one request. Each caller contributes one step. At
+ * most one request per procedure, connection and namespace is in flight.
  *
  * Invariants:
- * I1 steps run in the order in which they were given.
- * I2 a step whose call was not sent yet has certainly not happened.
- * I3 a step that throws changes nothing, and the others of its call count. So a step throws before its first write.
+ * - I1 Steps run in the order in which they were submitted.
+ * - I2 A step that has not been sent has certainly not run.
+ * - I3 A step that throws changes nothing, and the other steps of its batch still commit. A step
+ *   must therefore throw before its first write.
  *
- * Cost: one round trip and one flush for all callers that wait meanwhile.
+ * Cost: one round trip and one flush per batch.
  */
 import { asFailure, fail, QuorateError } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -15,7 +17,7 @@ import type { CommitmentLayer } from "../../contract/layer.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import type { Procedure, Tx } from "../../contract/procedure.ts";
 
-/** Steps that one call carries at most. */
+/** The maximum number of steps in one batch. */
 const STEPS_MAX = 128;
 const TIMEOUT_MS = 10_000;
 
@@ -23,7 +25,10 @@ type StepResult<R> = { readonly result: R } | { readonly failure: Failure };
 
 export type BatchProcedure<S, R> = Procedure<readonly S[], readonly StepResult<R>[]>;
 
-/** A procedure whose arguments are a list of steps. `run` does one of them; it must not write before it throws. */
+/**
+ * Declares a procedure that takes a list of steps. `run` executes one step, and must not throw
+ * after it has written.
+ */
 export function batchProcedure<S, R>(
   name: string,
   run: (tx: Tx, step: S) => R,
@@ -37,7 +42,8 @@ export function batchProcedure<S, R>(
         try {
           return { result: run(tx, step) };
         } catch (error) {
-          // A step that runs into the limit has been done by half: the whole call fails, and is sent again in parts.
+          // A step that exceeds the operation limit may be half done. Fail the whole batch, so that
+          // the client resends it in smaller parts.
           if (!QuorateError.is(error) || error.code === "TOO_MANY_OPERATIONS") throw error;
           return { failure: asFailure(error, name) };
         }
@@ -45,128 +51,133 @@ export function batchProcedure<S, R>(
   };
 }
 
-/** The result of one step. Throws what the step threw. */
-export function resultOf<R>(outcome: StepResult<R> | undefined): R {
+/** Returns the result of a step, or throws the step's error. */
+export function unwrapStep<R>(outcome: StepResult<R> | undefined): R {
   if (outcome === undefined) throw new Error("a batch procedure has a result for each step");
   if ("failure" in outcome) throw new QuorateError(outcome.failure);
   return outcome.result;
 }
 
-interface Waiting<S, R> {
+interface PendingStep<S, R> {
   readonly step: S;
   readonly timeoutMs: number;
   readonly endsAt: number;
   readonly resolve: (result: R) => void;
   readonly reject: (error: unknown) => void;
-  /** Ends the listener of the caller's signal, if there is one. */
+  /** Removes the abort listener from the caller's signal. */
   stopListening?: () => void;
-  /** Whether a call that carries it has been sent. */
+  /** True once the step's batch has been sent. */
   sent: boolean;
-  /** Whether its caller knows the end; what comes later is ignored. */
-  isOver: boolean;
+  /** True once the caller's promise has settled. Later outcomes are ignored. */
+  isSettled: boolean;
 }
 
-class Batches<S, R> {
+class Batcher<S, R> {
   readonly #layer: Pick<CommitmentLayer, "keyspace" | "prefix" | "clock">;
   readonly #procedure: BatchProcedure<S, R>;
-  #waiting: Waiting<S, R>[] = [];
-  #sent: readonly Waiting<S, R>[] = [];
-  /** One timer for all steps: it fires when the first of them has waited too long. */
-  #alarmAt = Infinity;
-  #cancelAlarm = (): void => {};
+  #waiting: PendingStep<S, R>[] = [];
+  #sent: readonly PendingStep<S, R>[] = [];
+  /** All steps share one timer, which fires at the earliest timeout. */
+  #timerAt = Infinity;
+  #cancelTimer = (): void => {};
   #isBusy = false;
-  #most = STEPS_MAX;
+  #batchSize = STEPS_MAX;
 
   constructor({ keyspace, prefix, clock }: CommitmentLayer, procedure: BatchProcedure<S, R>) {
     this.#layer = { keyspace, prefix, clock };
     this.#procedure = procedure;
   }
 
-  /** Errors: what the step throws; ABORTED, TIMEOUT: definite unless the step had been sent. */
+  /**
+   * Runs `step` in the next batch. Throws the step's error, ABORTED or TIMEOUT. The last two are
+   * definite unless the step has been sent.
+   */
   async call(step: S, options: CallOptions): Promise<R> {
     const { keyspace, prefix } = this.#layer;
-    if (keyspace.foldsCalls !== true) return await this.#collected(step, options);
+    if (keyspace.batchesCalls !== true) return await this.#enqueue(step, options);
     const { result } = await keyspace.run(this.#procedure, [step], { ...options, prefix });
-    return resultOf(result[0]);
+    return unwrapStep(result[0]);
   }
 
-  #collected(step: S, { signal, timeoutMs = TIMEOUT_MS }: CallOptions): Promise<R> {
+  #enqueue(step: S, { signal, timeoutMs = TIMEOUT_MS }: CallOptions): Promise<R> {
     return new Promise((resolve, reject) => {
       const endsAt = this.#layer.clock.monotonicMs() + timeoutMs;
-      const waiting: Waiting<S, R> = {
+      const waiting: PendingStep<S, R> = {
         step,
         timeoutMs,
         endsAt,
         resolve,
         reject,
         sent: false,
-        isOver: false,
+        isSettled: false,
       };
-      const abort = (): void => this.#giveUp(waiting, "ABORTED", "was aborted", signal?.reason);
+      const abort = (): void => this.#abandon(waiting, "ABORTED", "was aborted", signal?.reason);
       if (signal?.aborted === true) return abort();
       if (signal !== undefined) waiting.stopListening = onAbort(signal, abort);
       this.#waiting.push(waiting);
-      this.#wakeAt(endsAt);
+      this.#setTimer(endsAt);
       if (!this.#isBusy) void this.#sendAll();
     });
   }
 
-  #settle(waiting: Waiting<S, R>, outcome: StepResult<R> | { readonly error: unknown }): void {
-    if (waiting.isOver) return;
-    waiting.isOver = true;
+  #settle(waiting: PendingStep<S, R>, outcome: StepResult<R> | { readonly error: unknown }): void {
+    if (waiting.isSettled) return;
+    waiting.isSettled = true;
     waiting.stopListening?.();
     if ("result" in outcome) waiting.resolve(outcome.result);
     else waiting.reject("error" in outcome ? outcome.error : new QuorateError(outcome.failure));
   }
 
-  #giveUp(
-    waiting: Waiting<S, R>,
+  #abandon(
+    waiting: PendingStep<S, R>,
     code: "ABORTED" | "TIMEOUT",
     what: string,
     reason?: unknown,
   ): void {
     const outcome = waiting.sent ? "indefinite" : "definite";
-    const remedy = waiting.sent ? "It may have happened: look before you repeat it." : "Try again.";
-    const about = { object: this.#procedure.name, what, remedy, outcome } as const;
-    this.#settle(waiting, { error: fail(code, about, reason) });
+    const remedy = waiting.sent
+      ? "It may have happened. Read the state before repeating it."
+      : "Try again.";
+    const description = { object: this.#procedure.name, what, remedy, outcome } as const;
+    this.#settle(waiting, { error: fail(code, description, reason) });
   }
 
-  #wakeAt(instant: number): void {
-    if (instant >= this.#alarmAt) return;
+  #setTimer(instant: number): void {
+    if (instant >= this.#timerAt) return;
     const { clock } = this.#layer;
-    this.#cancelAlarm();
-    this.#alarmAt = instant;
-    this.#cancelAlarm = clock.after(instant - clock.monotonicMs(), () => this.#endLate());
+    this.#cancelTimer();
+    this.#timerAt = instant;
+    this.#cancelTimer = clock.after(instant - clock.monotonicMs(), () => this.#rejectTimedOut());
   }
 
-  #endLate(): void {
-    this.#alarmAt = Infinity;
+  #rejectTimedOut(): void {
+    this.#timerAt = Infinity;
     const now = this.#layer.clock.monotonicMs();
     let next = Infinity;
     for (const each of [...this.#sent, ...this.#waiting]) {
-      if (each.isOver) continue;
+      if (each.isSettled) continue;
       if (each.endsAt <= now)
-        this.#giveUp(each, "TIMEOUT", `had no reply within ${each.timeoutMs} ms`);
+        this.#abandon(each, "TIMEOUT", `had no reply within ${each.timeoutMs} ms`);
       else next = Math.min(next, each.endsAt);
     }
-    this.#wakeAt(next);
+    this.#setTimer(next);
   }
 
   async #sendAll(): Promise<void> {
     this.#isBusy = true;
-    // Callers of the same moment share the first call, too.
+    // Wait one microtask, so that calls made in the same tick share the first batch.
     await Promise.resolve();
     while (this.#waiting.length > 0) {
-      const steps = this.#waiting.splice(0, this.#most).filter((each) => !each.isOver);
+      const steps = this.#waiting.splice(0, this.#batchSize).filter((each) => !each.isSettled);
       if (steps.length > 0) await this.#send(steps);
     }
     this.#isBusy = false;
     this.#sent = [];
-    this.#cancelAlarm();
-    this.#alarmAt = Infinity;
+    this.#cancelTimer();
+    this.#timerAt = Infinity;
   }
 
-  async #send(steps: Waiting<S, R>[]): Promise<void> {
+  async #send(steps: PendingStep<S, R>[]): Promise<void> {
     const { keyspace, prefix, clock } = this.#layer;
     this.#sent = steps;
     for (const each of steps) each.sent = true;
@@ -174,15 +185,15 @@ class Batches<S, R> {
     try {
       const args = steps.map(({ step }) => step);
       const { result } = await keyspace.run(this.#procedure, args, { timeoutMs, prefix });
-      this.#most = Math.min(2 * this.#most, STEPS_MAX);
+      this.#batchSize = Math.min(2 * this.#batchSize, STEPS_MAX);
       for (const [i, each] of steps.entries()) {
         const outcome = result[i];
         if (outcome !== undefined) this.#settle(each, outcome);
       }
     } catch (error) {
-      if (steps.length > 1 && isTooMuch(error)) {
-        // Nothing has happened. Smaller calls find the step that cannot be sent, and the others pass.
-        this.#most = Math.ceil(steps.length / 2);
+      if (steps.length > 1 && shouldSplit(error)) {
+        // No step was applied. Halve the batch until it fits or the offending step is isolated.
+        this.#batchSize = Math.ceil(steps.length / 2);
         for (const each of steps) each.sent = false;
         this.#waiting.unshift(...steps);
         return;
@@ -192,28 +203,28 @@ class Batches<S, R> {
   }
 }
 
-/** Whether a call was refused for what its steps are together, or for one of them. */
-function isTooMuch(error: unknown): boolean {
+/** Reports whether the batch was refused because it is too large or contains an invalid step. */
+function shouldSplit(error: unknown): boolean {
   const codes = ["TOO_MANY_OPERATIONS", "TOO_LARGE", "INVALID"] as const;
   return codes.some((code) => QuorateError.is(error, code));
 }
 
-type AnyBatches = Batches<never, unknown>;
-const ALL = new WeakMap<Keyspace, Map<string, AnyBatches>>();
+type AnyBatcher = Batcher<never, unknown>;
+const BATCHERS = new WeakMap<Keyspace, Map<string, AnyBatcher>>();
 
-/** What carries the steps of `procedure` for all callers of this connection and namespace. */
-export function batched<S, R>(
+/** Returns the batcher for `procedure` that all callers on this connection and namespace share. */
+export function batcherFor<S, R>(
   layer: CommitmentLayer,
   procedure: BatchProcedure<S, R>,
-): Batches<S, R> {
+): Batcher<S, R> {
   const { keyspace, prefix } = layer;
-  let ofConnection = ALL.get(keyspace);
-  if (ofConnection === undefined) ALL.set(keyspace, (ofConnection = new Map()));
+  let ofConnection = BATCHERS.get(keyspace);
+  if (ofConnection === undefined) BATCHERS.set(keyspace, (ofConnection = new Map()));
   const name = `${procedure.name} ${prefix}`;
   let found = ofConnection.get(name);
   if (found === undefined) {
-    found = new Batches(layer, procedure) as unknown as AnyBatches;
+    found = new Batcher(layer, procedure) as unknown as AnyBatcher;
     ofConnection.set(name, found);
   }
-  return found as unknown as Batches<S, R>;
+  return found as unknown as Batcher<S, R>;
 }

@@ -1,6 +1,6 @@
 /**
- * The time of one call that waits for others: `waitMs` for waiting, whose end is a result, and `timeoutMs` for the whole call, whose
- * end is an error.
+ * Tracks the two time limits of a waiting call. When `waitMs` elapses, the call returns a result.
+ * When `timeoutMs` elapses, the call throws.
  */
 import type { QuorateError } from "../../base/errors.ts";
 import { fail } from "../../base/errors.ts";
@@ -19,7 +19,7 @@ export class CallTime {
   readonly #waitEndsAt: number;
   readonly #callEndsAt: number;
 
-  /** The time begins now. `waitMs`: if the options have none. */
+  /** Starts both time limits now. The parameter `waitMs` is the default for `options.waitMs`. */
   constructor(clock: Clock, options: TimeOptions, waitMs: number) {
     const now = clock.monotonicMs();
     this.#clock = clock;
@@ -28,30 +28,33 @@ export class CallTime {
     this.#callEndsAt = now + (options.timeoutMs ?? Infinity);
   }
 
-  /** How long the call may still wait; 0 or less: no longer. */
+  /** The remaining wait time. It is 0 or negative once either limit has elapsed. */
   get waitMs(): number {
     return Math.min(this.#waitEndsAt, this.#callEndsAt) - this.#clock.monotonicMs();
   }
 
-  /** How long the backend may take for the next request. Without `timeoutMs` as long as the call may wait, at least 10 s. */
-  get answerMs(): number {
+  /**
+   * The timeout for the next request to the backend. Without `timeoutMs`, this is the remaining
+   * wait time, but at least 10 s.
+   */
+  get requestTimeoutMs(): number {
     const now = this.#clock.monotonicMs();
     return this.#timeoutMs === undefined
       ? Math.max(TIMEOUT_MS, this.#waitEndsAt - now)
       : Math.max(1, Math.ceil(this.#callEndsAt - now));
   }
 
-  /** Whether `timeoutMs` is over: the call has to end with an error, unless `waitMs` was over first. */
-  get isOver(): boolean {
+  /** True if `timeoutMs` has elapsed and is shorter than `waitMs`. The call must then throw. */
+  get hasTimedOut(): boolean {
     return this.#callEndsAt < this.#waitEndsAt && this.#clock.monotonicMs() >= this.#callEndsAt;
   }
 
-  /** The error of a call that still waited when `timeoutMs` was over. `why`: what it waited for. */
-  timeout(object: string, why: string, keyspace: Keyspace): QuorateError {
-    const trouble = keyspace.trouble?.();
-    const cause = trouble === undefined ? "" : `; ${trouble.object} ${trouble.failure.what}`;
+  /** Returns the TIMEOUT error for a call that is still waiting. `why` explains the wait. */
+  timeoutError(object: string, why: string, keyspace: Keyspace): QuorateError {
+    const error = keyspace.connectionError?.();
+    const cause = error === undefined ? "" : `; ${error.object} ${error.failure.what}`;
     const what = `was still waiting after ${this.#timeoutMs} ms: ${why}${cause}`;
     const remedy = "Try again, or raise timeoutMs.";
-    return fail("TIMEOUT", { object, what, remedy, outcome: "definite" }, trouble);
+    return fail("TIMEOUT", { object, what, remedy, outcome: "definite" }, error);
   }
 }

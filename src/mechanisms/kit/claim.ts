@@ -1,10 +1,12 @@
 /**
- * Keeps a claim while work runs: a claim has a deadline, so that another process can take over from one that died.
+ * Renews a claim while work runs. A claim expires unless it is renewed, so another process can take
+ * over after a crash.
  *
  * Invariants:
- * I1 the signal of the work aborts before another process can have the claim, also if the backend is silent.
- * I2 work does not begin under a claim whose time may be over.
- * I3 closing the connection aborts the signal. The claim is kept until the work has ended.
+ * - I1 The work's signal aborts before another process can take the claim, even if the backend is
+ *   unreachable.
+ * - I2 Work never starts under a claim that may have expired.
+ * - I3 Closing the connection aborts the signal. The claim is still renewed until the work ends.
  */
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
@@ -12,22 +14,25 @@ import { onAbort } from "../../base/ports/on-abort.ts";
 import { liveSignal } from "./live-signal.ts";
 import type { PrimitiveObject } from "./object.ts";
 
-/** Share of its time after which a claim is extended, and share in which the work may still rely on it. */
+/**
+ * Fractions of `claimMs`: the interval between extensions, and how long the work may rely on the
+ * claim.
+ */
 const EXTEND_SHARE = 1 / 3;
 const SAFE_SHARE = 0.9;
 
 export interface Claim {
-  /** How long it lasts after each extension, ms. */
+  /** How long the claim lasts after each extension, in ms. */
   readonly claimMs: number;
-  /** When the request that took it was sent, ms of the monotonic clock. */
+  /** The monotonic time at which the request for the claim was sent, in ms. */
   readonly takenAt: number;
-  /** Extends it; false if another process has it now. */
+  /** Extends the claim. Returns false if another process has taken it over. */
   readonly extend: () => Promise<boolean>;
 }
 
 /**
- * Does `work` under a claim. Its signal aborts with LOST when the claim is lost, and is made only when it is asked for. Returns
- * undefined if the claim was lost before the work could begin.
+ * Runs `work` while renewing the claim. The work's signal is created on first use, and aborts with
+ * LOST if the claim is lost. Returns undefined if the claim was lost before the work could start.
  */
 export async function whileClaimed<T>(
   on: PrimitiveObject,
@@ -70,25 +75,27 @@ export async function whileClaimed<T>(
       if (!(await extend())) lose("its claim was taken over");
       else if (safeUntil !== -Infinity) safeUntil = sentAt + claimMs * SAFE_SHARE;
     } catch (error) {
-      // It is tried again until the deadline; other errors cannot be helped by that.
+      // After a retryable error, the timer tries again until the deadline. Any other error loses
+      // the claim.
       if (!QuorateError.is(error) || error.retry === "never") lose("its claim cannot be extended");
     } finally {
       isExtending = false;
     }
   };
-  const attend = (): void => {
+  const onTimer = (): void => {
     if (isLost()) return;
     if (!isExtending) void renew();
     const leftMs = safeUntil - clock.monotonicMs();
-    cancel = clock.after(Math.min(leftMs, claimMs * EXTEND_SHARE), attend);
+    cancel = clock.after(Math.min(leftMs, claimMs * EXTEND_SHARE), onTimer);
   };
-  // The reply that gave the claim may have come late.
+  // If the claim's reply arrived late, the claim may have expired already. Renew it before
+  // starting.
   if (safeUntil <= clock.monotonicMs()) {
     safeUntil = Infinity;
     await renew();
     if (isLost() || safeUntil === Infinity) return undefined;
   }
-  cancel = clock.after(claimMs * EXTEND_SHARE, attend);
+  cancel = clock.after(claimMs * EXTEND_SHARE, onTimer);
   const stopClosing = onAbort(closing, () => abort(closing.reason));
   try {
     return await work(signal);

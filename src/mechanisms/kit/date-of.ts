@@ -1,6 +1,6 @@
-/** Instants as results show them. */
+/** Converts timestamps to the `Date` values used in results. */
 
-/** The instant `ms` after 1970. */
+/** Returns the `Date` for a time in ms since 1970. */
 export function dateOf(ms: number): Date {
   // oxlint-disable-next-line no-restricted-globals -- this converts a known instant and reads no clock
   return new Date(ms);

@@ -1,7 +1,12 @@
-/** The arguments of a primitive that has definitions: a definition, or a name with options. */
+/**
+ * Distinguishes the two ways to create a handle: from a definition, or from a name with options.
+ */
 import { fail } from "../../base/errors.ts";
 
-/** Whether `given` is a definition of this kind. Throws INVALID if options come with it. */
+/**
+ * Reports whether `given` is a definition of this kind. Throws INVALID if a definition is combined
+ * with `options`.
+ */
 export function isDefinition(kind: string, given: unknown, options: unknown): boolean {
   const definition = given as { readonly kind?: unknown; readonly name: string } | undefined;
   if (definition?.kind !== kind) return false;

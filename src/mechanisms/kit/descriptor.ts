@@ -1,11 +1,12 @@
 /**
- * What a primitive is, as data: read by the docs, the command line and `explain`. The SDK loads it only for `explain`.
+ * A descriptor holds a primitive's metadata for the docs, the CLI and `explain`. The SDK loads
+ * descriptors only for `explain`.
  */
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
 import type { Name } from "./name.ts";
 import type { Kind } from "./object.ts";
-import { flag, integer, means, oneOf, optional, type Schema, shape, text } from "./schema.ts";
+import { flag, integer, withHelp, oneOf, optional, type Schema, shape, text } from "./schema.ts";
 
 export type Mechanism =
   | "membership"
@@ -20,66 +21,82 @@ export type Mechanism =
 type Fields = ReturnType<typeof shape>;
 
 export interface Method {
-  /** What it does, as a phrase: `add to the value`. */
-  readonly does: string;
-  /** All arguments by name; those of `positional` come first in the SDK, the others in its options. */
+  /** A short phrase for the help text, such as `add to the value`. */
+  readonly summary: string;
+  /**
+   * All arguments by name. The SDK method takes those listed in `positional` as parameters, and the
+   * rest as options.
+   */
   readonly input: Fields;
   readonly positional?: readonly string[] | undefined;
-  /** Options of the handle that matter to it and have no default. */
+  /** The handle options that this method requires, because they have no default. */
   readonly needs?: readonly string[] | undefined;
   readonly result: Schema<unknown>;
-  /** It waits for others: it has `waitMs` and no default timeout. */
+  /** True if the method waits for other processes. It then has `waitMs` and no default timeout. */
   readonly waits?: true | undefined;
-  /** What it returns is held with the session of this process. */
+  /** True if the method returns a hold that is tied to this process's session. */
   readonly holds?: true | undefined;
-  /** It deletes what cannot be restored: the command line asks first, and has `--yes` and `--dry-run`. */
+  /**
+   * True if the method deletes data irreversibly. The CLI then asks for confirmation, and accepts
+   * `--yes` and `--dry-run`.
+   */
   readonly deletes?: true | undefined;
   /**
-   * The method of the handle that shows what this one would change. It gets the same positional values. The command line shows its
-   * result and asks first, as for `deletes`. Default for a method that deletes: `explain`, without values.
+   * The name of a handle method that previews the change. The CLI calls it with the same positional
+   * arguments, prints the result and asks for confirmation. If `deletes` is set, the default is
+   * `explain` without arguments.
    */
   readonly preview?: string | undefined;
-  /** It returns a stream of changes: the command line prints each one at once, until it ends or is interrupted. */
+  /**
+   * True if the method returns a stream. The CLI prints each item as it arrives, until the stream
+   * ends or the user interrupts.
+   */
   readonly streams?: true | undefined;
-  /** In round trips and flushes. */
+  /** The cost in round trips and flushes. */
   readonly cost: string;
 }
 
-/** A method that costs one round trip. */
-export function reads(
-  does: string,
+/** Describes a method that costs one round trip. */
+export function readMethod(
+  summary: string,
   result: Schema<unknown>,
   input: Fields["fields"] = {},
   more: Partial<Method> = {},
 ): Method {
-  return { does, result, input: shape(input), cost: "1 round trip", ...more };
+  return { summary, result, input: shape(input), cost: "1 round trip", ...more };
 }
 
-/** A method that costs one round trip and one flush. */
-export function writes(...given: Parameters<typeof reads>): Method {
-  return { ...reads(...given), cost: "1 round trip, 1 flush", ...given[3] };
+/** Describes a method that costs one round trip and one flush. */
+export function writeMethod(...given: Parameters<typeof readMethod>): Method {
+  return { ...readMethod(...given), cost: "1 round trip, 1 flush", ...given[3] };
 }
 
-/** The result of a change that returns no data. */
-export const changed: Fields = shape({ ok: flag, duplicate: optional(flag) });
+/** The result schema of a write that returns no data. */
+export const changeResult: Fields = shape({ ok: flag, duplicate: optional(flag) });
 
-/** The input of a method that lists items with these states. */
-export function listing(...states: readonly string[]): Fields["fields"] {
+/** Returns the input fields of a list method whose items have the given states. */
+export function listInput(...states: readonly string[]): Fields["fields"] {
   return {
-    state: means("list only items in this state", optional(oneOf(...states))),
-    limit: means("list at most this many items", optional(integer)),
-    after: means("continue a listing after this cursor", optional(text)),
+    state: withHelp("list only items in this state", optional(oneOf(...states))),
+    limit: withHelp("list at most this many items", optional(integer)),
+    after: withHelp("continue a listing after this cursor", optional(text)),
   };
 }
 
 export interface Descriptor extends Kind {
   readonly mechanism: Mechanism;
   readonly layer: "commitment" | "intent";
-  /** It needs a session: the keys of holders and waiters end with its lease. */
+  /**
+   * True if the primitive needs a session. The keys of its holders and waiters then end with the
+   * session's lease id.
+   */
   readonly session?: true | undefined;
-  /** What it is, in one line. */
+  /** A one-line description of the primitive. */
   readonly summary: string;
-  /** Who participates, what is the structure, what needs resolving, how, what if it fails, how fast. */
+  /**
+   * Answers to six design questions, for the reference page: who participates, in what structure,
+   * what is decided, how it is decided, what happens on failure, and how fast it is.
+   */
   readonly answers: {
     readonly who: string;
     readonly shape: string;
@@ -90,19 +107,27 @@ export interface Descriptor extends Kind {
   };
   readonly guarantee: string;
   readonly failureModes: readonly string[];
-  /** Keys and values as any client of the backend can read them. */
+  /** Describes the stored keys and values, as any client of the backend sees them. */
   readonly layout: readonly string[];
-  /** What the handle is made with, beside its name. */
+  /** The options for creating a handle. */
   readonly options?: Fields | undefined;
   readonly methods: Readonly<Record<string, Method>>;
-  /** Command lines that work one after the other, without `quorate` and the name of the primitive. */
+  /**
+   * Example CLI commands that can be run in order. Each omits the leading `quorate <primitive>`.
+   */
   readonly examples?: readonly string[] | undefined;
-  /** `list` in place of a name shows all objects of this primitive. */
+  /** True if `quorate <primitive> list` lists all objects of this primitive. */
   readonly lists?: true | undefined;
-  /** Makes the handle that has these methods. */
+  /** Creates a handle that implements `methods`. */
   readonly handle: (on: OnCommitment, name: never, options: never) => object;
-  /** Options of a handle that only looks. Absent: another primitive explains the same keys. */
-  readonly looking?: object | undefined;
-  /** Whether `explain` has something to show. Default: whether the object has a key. */
+  /**
+   * Placeholder options for a handle that only inspects an object. If omitted, `explain` skips this
+   * primitive, because another primitive covers the same keys.
+   */
+  readonly inspectOptions?: object | undefined;
+  /**
+   * Reports whether the object exists, for `explain`. By default, an object exists if it has any
+   * key.
+   */
   readonly exists?: (on: OnCommitment, name: Name, options: CallOptions) => Promise<boolean>;
 }

@@ -1,10 +1,13 @@
-/** What the code of a user has thrown, as text for records and logs. */
+/** Formats values thrown by user code, for stored records and logs. */
 import type { PrimitiveObject } from "./object.ts";
 
 const LINE_LENGTH_MAX = 1_000;
 const CAUSES_MAX = 4;
 
-/** Any value in at most 1,000 characters: an error with its causes, a plain object as JSON. Never throws. */
+/**
+ * Formats any value in at most 1,000 characters. Errors include their causes, and plain objects
+ * become JSON. Never throws.
+ */
 export function errorText(value: unknown, causesLeft: number = CAUSES_MAX): string {
   try {
     // A refused connection to a host with several addresses is an AggregateError without a message.
@@ -19,7 +22,7 @@ export function errorText(value: unknown, causesLeft: number = CAUSES_MAX): stri
   }
 }
 
-/** Tells the logger of the connection, if there is one, with the stack of `thrown`. Never throws. */
+/** Logs a warning with the stack of `thrown`, if the connection has a logger. Never throws. */
 export function warn(on: PrimitiveObject, what: string, thrown: unknown): void {
   try {
     on.layer.logger?.warn(`${on.object}: ${what}: ${errorText(thrown)}${framesOf(thrown)}`);

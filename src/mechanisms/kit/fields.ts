@@ -1,10 +1,12 @@
-/** Reading JSON that others may have written: a field that is not what it should be is as good as absent. */
+/**
+ * Reads JSON that other programs may have written. A field of the wrong type is treated as missing.
+ */
 import type { Bytes } from "../../base/bytes.ts";
 import { text } from "../../base/bytes.ts";
 
 export type Fields = ReadonlyMap<string, unknown>;
 
-/** The fields of a stored object; none of anything else. */
+/** Parses a stored JSON object. Returns an empty map for any other value. */
 export function fieldsOf(value: Bytes): Map<string, unknown> {
   try {
     return fieldsIn(JSON.parse(text(value)));
@@ -13,7 +15,7 @@ export function fieldsOf(value: Bytes): Map<string, unknown> {
   }
 }
 
-/** The fields of an object within an object; none of anything else. */
+/** Returns the fields of a parsed JSON object, or an empty map for any other value. */
 export function fieldsIn(read: unknown): Map<string, unknown> {
   if (typeof read !== "object" || read === null || Array.isArray(read)) return new Map();
   return new Map(Object.entries(read));
@@ -34,7 +36,7 @@ export function integerIn(fields: Fields, name: string): number | undefined {
   return Number.isSafeInteger(value) ? (value as number) : undefined;
 }
 
-/** True, or absent. */
+/** Returns true if the field is `true`, and undefined otherwise. */
 export function flagIn(fields: Fields, name: string): true | undefined {
   return fields.get(name) === true ? true : undefined;
 }

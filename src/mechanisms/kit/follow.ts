@@ -1,9 +1,10 @@
 /**
- * Following one key: its current value, then every change.
+ * Follows a key: reads its current value, then watches for changes.
  *
  * Invariants:
- * I1 no state is skipped in silence: after a watch that ended the key is read again.
- * I2 who follows survives restarts of the backend. Only the first read can fail.
+ * - I1 If the watch ends, the key is read again, so the latest state is never missed.
+ * - I2 Following continues across backend restarts. A retryable error is thrown only by the first
+ *   read.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
@@ -20,17 +21,23 @@ const RETRY_MS = 100;
 const RETRY_MS_MAX = 5_000;
 
 export interface Change {
-  /** Undefined: the key does not exist. */
+  /** Undefined if the key does not exist. */
   readonly kv: KeyValue | undefined;
   readonly revision: number;
 }
 
 export interface FollowOptions extends CallOptions {
-  /** The revision at which the caller has read the key. It begins with the changes after that and saves a round trip. */
+  /**
+   * The revision at which the caller has already read the key. Skips the initial read and yields
+   * only later changes.
+   */
   readonly after?: number | undefined;
 }
 
-/** The value of `key` now and at each change, until `signal` aborts. Cost: one round trip and one watch. */
+/**
+ * Yields the current value of `key` and then each change, until `signal` aborts. Cost: one round
+ * trip and one watch.
+ */
 export async function* follow(
   on: PrimitiveObject,
   key: Bytes,
@@ -49,7 +56,7 @@ export async function* follow(
         from = revision;
         isFirst = false;
       }
-      const request = { key: on.inStore(key), startRevision: from + 1 };
+      const request = { key: on.withNamespace(key), startRevision: from + 1 };
       from = undefined;
       for await (const batch of keyspace.watch(request, { signal })) {
         retryMs = RETRY_MS;
@@ -67,26 +74,26 @@ export async function* follow(
   }
 }
 
-/** The value of `key` now and at each change, as `show` makes it. Keeps the process alive. */
-export async function* changes<T>(
+/** Like `follow`, but maps each change with `transform` and keeps the process alive. */
+export async function* watchKey<T>(
   on: PrimitiveObject,
   key: Bytes,
   options: CallOptions | undefined,
-  show: (change: Change) => T,
+  transform: (change: Change) => T,
 ): AsyncGenerator<T, void> {
   requireCallOptions(on.object, options, {});
   const following = follow(on, key, options);
-  for await (const change of keepingAlive(on.layer, following)) yield show(change);
+  for await (const change of keepingAlive(on.layer, following)) yield transform(change);
 }
 
-/** `changes`, for a loop that awaits them: the process stays alive while it waits for the next one. */
+/** Yields the items of `changes`, and keeps the process alive while waiting for the next item. */
 export async function* keepingAlive<T>(
-  layer: Pick<CommitmentLayer, "busy">,
+  layer: Pick<CommitmentLayer, "keepProcessAlive">,
   changes: AsyncGenerator<T, void>,
 ): AsyncGenerator<T, void> {
   try {
     for (;;) {
-      const done = layer.busy();
+      const done = layer.keepProcessAlive();
       const next = await changes.next().finally(done);
       if (next.done === true) return;
       yield next.value;
@@ -96,83 +103,91 @@ export async function* keepingAlive<T>(
   }
 }
 
-const LOOK_MS = 1_000;
+const POLL_MS = 1_000;
 
 /**
- * What `read` returns, now and when `shown` of it has changed, at most once a second, until `signal` aborts. While the backend is
- * away it looks again.
+ * Polls `read` once a second until `signal` aborts. Yields the first value, and then each value
+ * whose `fingerprint` has changed. Polling continues after retryable errors.
  */
-export async function* summaries<T>(
+export async function* pollChanges<T>(
   on: PrimitiveObject,
   signal: AbortSignal | undefined,
   read: () => Promise<T>,
-  shown: (found: T) => string,
+  fingerprint: (found: T) => string,
 ): AsyncGenerator<T, void> {
-  const isOver = (): boolean => signal?.aborted === true;
-  for (let last: string | undefined; !isOver(); await sleep(on.layer.clock, LOOK_MS, signal)) {
+  const isAborted = (): boolean => signal?.aborted === true;
+  for (let last: string | undefined; !isAborted(); await sleep(on.layer.clock, POLL_MS, signal)) {
     const found = await read().catch((error: unknown) => {
-      if (isOver() || (QuorateError.is(error) && error.retry !== "never")) return undefined;
+      if (isAborted() || (QuorateError.is(error) && error.retry !== "never")) return undefined;
       throw error;
     });
-    if (isOver()) return;
-    if (found === undefined || shown(found) === last) continue;
-    last = shown(found);
+    if (isAborted()) return;
+    if (found === undefined || fingerprint(found) === last) continue;
+    last = fingerprint(found);
     yield found;
   }
 }
 
 /** Options of a call that waits. */
 export interface WaitOptions extends CallOptions {
-  /** How long to wait, ms; default: for ever. Its end is a result. That of `timeoutMs`, which limits the whole call, is an error. */
+  /**
+   * How long to wait, in ms. Default: no limit. When `waitMs` elapses, the call returns a result.
+   * When `timeoutMs` elapses, the call throws.
+   */
   readonly waitMs?: number | undefined;
 }
 
 /**
- * Waits until `says` returns something for the value of `key`, and returns that; undefined when `waitMs` is over. `after`: as in
- * `FollowOptions`.
- * Throws ABORTED (definite) when `signal` aborts, TIMEOUT (definite) when `timeoutMs` is over, and what the first read throws.
+ * Follows `key` until `check` returns a value, and returns that value. Returns undefined when
+ * `waitMs` elapses. See `FollowOptions` for `after`.
+ *
+ * Throws ABORTED (definite) when `signal` aborts, TIMEOUT (definite) when `timeoutMs` elapses, and
+ * any error of the first read.
  */
-export async function until<T>(
+export async function waitForKey<T>(
   on: PrimitiveObject,
   key: Bytes,
   options: WaitOptions | undefined,
-  says: (kv: KeyValue | undefined) => T | undefined,
+  check: (kv: KeyValue | undefined) => T | undefined,
   after?: number | undefined,
 ): Promise<T | undefined> {
   requireCallOptions(on.object, options, { waitMs: true });
   const { layer } = on;
   const { signal, timeoutMs } = options ?? {};
   const time = new CallTime(layer.clock, options ?? {}, Infinity);
-  const over = new AbortController();
-  const following = layer.follow([signal, layer.closing, over.signal]);
+  const waitElapsed = new AbortController();
+  const following = layer.anySignal([signal, layer.closing, waitElapsed.signal]);
   let cancel = (): void => {};
-  const endLater = (): void => {
+  const restartTimer = (): void => {
     cancel();
     const leftMs = Math.max(0, time.waitMs);
-    if (leftMs < Infinity) cancel = layer.clock.after(leftMs, () => over.abort());
+    if (leftMs < Infinity) cancel = layer.clock.after(leftMs, () => waitElapsed.abort());
   };
-  const done = layer.busy();
+  const done = layer.keepProcessAlive();
   try {
-    if (after !== undefined) endLater();
+    if (after !== undefined) restartTimer();
     for await (const { kv } of follow(on, key, { signal: following.signal, timeoutMs, after })) {
-      const said = says(kv);
-      if (said !== undefined) return said;
+      const result = check(kv);
+      if (result !== undefined) return result;
       if (time.waitMs <= 0) break;
-      endLater();
+      restartTimer();
     }
   } finally {
     done();
     cancel();
     following.stop();
   }
-  if (layer.closing.aborted || signal?.aborted === true) throw whyStopped(on, signal);
-  if (time.isOver)
-    throw time.timeout(on.object, "what it waits for has not happened", layer.keyspace);
+  if (layer.closing.aborted || signal?.aborted === true) throw interruptionError(on, signal);
+  if (time.hasTimedOut)
+    throw time.timeoutError(on.object, "the awaited change has not happened", layer.keyspace);
   return undefined;
 }
 
-/** Why a wait was stopped: the connection was closed, or `signal` aborted (ABORTED, definite). */
-export function whyStopped(on: PrimitiveObject, signal: AbortSignal | undefined): unknown {
+/**
+ * Returns the error for an interrupted wait: CLOSED if the connection was closed, otherwise ABORTED
+ * (definite).
+ */
+export function interruptionError(on: PrimitiveObject, signal: AbortSignal | undefined): unknown {
   if (on.layer.closing.aborted) return on.layer.closing.reason;
   const what = "was aborted while it waited";
   const given = { object: on.object, what, remedy: "Nothing is held." } as const;

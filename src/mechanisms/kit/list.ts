@@ -1,17 +1,17 @@
 /** Lists the items of an object, with the same options for every primitive. */
 import { type Bytes, text } from "../../base/bytes.ts";
-import { requireCallOptions, shownValue } from "../../contract/call-options.ts";
+import { requireCallOptions, formatValue } from "../../contract/call-options.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { PrimitiveObject } from "./object.ts";
-import { pages, type Paging } from "./pages.ts";
+import { readPages, type Paging } from "./pages.ts";
 
 export interface ListOptions<S extends string = string> extends CallOptions {
   /** Lists only items in this state. Default: all states. */
   readonly state?: S | undefined;
   /** Lists at most this many items. Default: all. */
   readonly limit?: number | undefined;
-  /** Continues a listing: the `cursor` of its last item. Give the same `state` as before. */
+  /** To continue a listing, pass the `cursor` of its last item. Use the same `state` as before. */
   readonly after?: string | undefined;
 }
 
@@ -20,7 +20,7 @@ export type Listed<T> = T & { readonly cursor: string };
 
 interface Source<T> {
   readonly states: readonly string[];
-  /** What the keys begin with, after the prefix of the object. */
+  /** The prefix of the items' keys, relative to the object's prefix. */
   readonly part: string;
   readonly paging?: Paging;
   /** Returns one item for each key of a page, or undefined to skip that key. */
@@ -29,7 +29,10 @@ interface Source<T> {
 
 type Page<T> = readonly (T | undefined)[];
 
-/** Throws INVALID unless these are options of a listing whose items have these states. */
+/**
+ * Validates list options. Throws INVALID for an unknown option, an invalid `limit`, or a `state`
+ * that is not in `states`.
+ */
 export function requireListOptions(
   on: PrimitiveObject,
   options: ListOptions,
@@ -39,7 +42,7 @@ export function requireListOptions(
   const { state, limit = 1 } = options;
   on.requireCount("limit", limit);
   if (state !== undefined && !states.includes(state))
-    throw on.invalid(`state is ${shownValue(state)}`, `Use ${states.join(", ")}.`);
+    throw on.invalid(`state is ${formatValue(state)}`, `Use ${states.join(", ")}.`);
 }
 
 /** Yields the items in the order of their keys. */
@@ -54,12 +57,12 @@ export async function* listItems<T extends { readonly state: string }>(
   const call = { signal, timeoutMs };
   if (typeof after !== "string" || !after.startsWith(part))
     throw on.invalid(
-      `after is ${shownValue(after)}`,
+      `after is ${formatValue(after)}`,
       "Give the cursor of an item of the same listing.",
     );
-  const { length } = on.inStore(on.prefix);
+  const { length } = on.withNamespace(on.prefix);
   let count = 0;
-  for await (const { kvs } of pages(on, part, call, paging, after)) {
+  for await (const { kvs } of readPages(on, part, call, paging, after)) {
     const items = await source.read(kvs, call);
     for (const [index, { key }] of kvs.entries()) {
       const item = items[index];

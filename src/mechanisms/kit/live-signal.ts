@@ -1,14 +1,20 @@
 /**
- * A signal that is right whenever it is read, also by the first line that runs after the process was paused.
+ * An abort signal that is up to date whenever it is read, even immediately after the process was
+ * paused.
  *
- * The signal is a real one, so it can be passed to `fetch` or `AbortSignal.any`. What was combined with it earlier reads
- * the state inside the runtime and learns of the loss by the event: see `Clock.eachTurn`.
+ * It is a real `AbortSignal`, so it can be passed to `fetch` or `AbortSignal.any`. Derived signals
+ * bypass its getters and only change on the abort event. See `Clock.eachTurn` for how that event
+ * fires in time.
  */
 
-/** Makes `signal` call `check`, which may abort it, before it says whether it is aborted. Returns the same signal. */
+/**
+ * Makes `signal` call `check` before it reports its state. `check` may abort the signal. Returns
+ * the same signal.
+ */
 export function liveSignal(signal: AbortSignal, check: () => void): AbortSignal {
-  const kept: unknown = Object.getPrototypeOf(signal);
-  const read = (name: "aborted" | "reason"): unknown => Reflect.get(kept as object, name, signal);
+  const prototype: unknown = Object.getPrototypeOf(signal);
+  const read = (name: "aborted" | "reason"): unknown =>
+    Reflect.get(prototype as object, name, signal);
   const checked = (name: "aborted" | "reason"): unknown => {
     if (read("aborted") !== true) check();
     return read(name);

@@ -1,18 +1,23 @@
-/** What a process remembers of a connection for many keys: a hint, never the only copy. */
+/**
+ * An LRU cache for each connection. Entries may be evicted at any time, so use it only for hints.
+ */
 import type { Keyspace } from "../../contract/keyspace.ts";
 
-/** The key that was used least lately is forgotten. */
+/** Above this size, the least recently used key is evicted. */
 const KEYS_MAX = 10_000;
-const ALL = new WeakMap<Keyspace, Map<string, unknown>>();
+const CACHES = new WeakMap<Keyspace, Map<string, unknown>>();
 
-/** What is remembered for `key`; `fresh` at first. A key begins with the name of its primitive. */
+/**
+ * Returns the cached value for `key`. On a miss, stores and returns `fresh`. Start each key with
+ * the name of its primitive.
+ */
 export function lru<T>(keyspace: Keyspace, key: string, fresh: T): T {
-  const all = ALL.get(keyspace) ?? new Map<string, unknown>();
-  ALL.set(keyspace, all);
-  const found = (all.get(key) ?? fresh) as T;
-  all.delete(key);
-  all.set(key, found);
-  const [oldest] = all.keys();
-  if (all.size > KEYS_MAX && oldest !== undefined) all.delete(oldest);
+  const cache = CACHES.get(keyspace) ?? new Map<string, unknown>();
+  CACHES.set(keyspace, cache);
+  const found = (cache.get(key) ?? fresh) as T;
+  cache.delete(key);
+  cache.set(key, found);
+  const [oldest] = cache.keys();
+  if (cache.size > KEYS_MAX && oldest !== undefined) cache.delete(oldest);
   return found;
 }

@@ -1,47 +1,56 @@
-/** Names of objects. */
+/** Validates object names and encodes them in keys. */
 import type { Bytes } from "../../base/bytes.ts";
 import { utf8 } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
-import { shownValue } from "../../contract/call-options.ts";
+import { formatValue } from "../../contract/call-options.ts";
 
-/** A name: a path as text, or its parts, each of which is encoded. */
+/**
+ * An object's name: a string such as `"orders/42"`, or parts such as `["orders", 42]`. Parts are
+ * percent-encoded and joined with `/`.
+ */
 export type Name = string | readonly (string | number)[];
 
-/** The name as text. Throws INVALID unless each part is a non-empty string or a finite number. */
+/**
+ * Returns the name as a string. Throws INVALID unless each part is a non-empty string or a finite
+ * number.
+ */
 export function nameText(name: Name, kind: string): string {
   if (typeof name === "string" && isPart(name)) return name;
   const parts: readonly unknown[] = Array.isArray(name) ? name : [name];
-  const wrong = Array.isArray(name) ? parts.findIndex((part) => !isPart(part)) : 0;
-  if (wrong < 0 && parts.length > 0)
+  const invalidIndex = Array.isArray(name) ? parts.findIndex((part) => !isPart(part)) : 0;
+  if (invalidIndex < 0 && parts.length > 0)
     return parts.map((part) => encodeURIComponent(String(part))).join("/");
-  const what = parts.length === 0 ? "has no name" : `has ${shownValue(parts[wrong])} in its name`;
-  const remedy =
-    'Give text or finite numbers, none of them empty, as "orders/42" or ["orders", 42].';
+  const what =
+    parts.length === 0 ? "has no name" : `has ${formatValue(parts[invalidIndex])} in its name`;
+  const remedy = 'Give non-empty text or finite numbers, such as "orders/42" or ["orders", 42].';
   throw fail("INVALID", { object: kind, what, remedy });
 }
 
 function isPart(part: unknown): boolean {
   if (typeof part !== "string") return Number.isFinite(part);
-  // Half a surrogate pair has no UTF-8 form: two such names would be one.
+  // A lone surrogate has no UTF-8 encoding, so two different names could map to the same key.
   return part !== "" && !/\p{Surrogate}/u.test(part);
 }
 
-/** A name as one part of a key: without `/`, so that no object's keys lie under another's. */
+/**
+ * Encodes a name as one key segment. Escaping `/` keeps one object's keys out of another object's
+ * prefix.
+ */
 export function keyPart(name: string): string {
   return name.replaceAll("%", "%25").replaceAll("/", "%2F");
 }
 
-/** The name that a part of a key stands for. */
-export function nameIn(part: string): string {
+/** Decodes a key segment that `keyPart` encoded. */
+export function decodeKeyPart(part: string): string {
   return part.replaceAll("%2F", "/").replaceAll("%25", "%");
 }
 
-/** What all keys of an object begin with; `under`: as in its `Kind`. */
-export function prefixOf(under: string, name: string): Bytes {
-  return utf8(`${under}/${keyPart(name)}/`);
+/** Returns the prefix of all keys of an object. See `Kind.keyPrefix`. */
+export function prefixOf(keyPrefix: string, name: string): Bytes {
+  return utf8(`${keyPrefix}/${keyPart(name)}/`);
 }
 
-/** The first key after every key with `prefix`. */
+/** Returns the smallest key that is greater than every key with `prefix`. */
 export function prefixEnd(prefix: Bytes): Bytes {
   const last = prefix.charCodeAt(prefix.length - 1);
   return (prefix.slice(0, -1) + String.fromCharCode(last + 1)) as Bytes;

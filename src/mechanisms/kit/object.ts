@@ -1,61 +1,68 @@
 /**
- * One named object of a primitive: its keys, its backend, and errors that name it.
+ * `PrimitiveObject` represents one named instance of a primitive, such as the latch "deploy". It
+ * builds the object's keys, sends requests, and adds the object's name to errors.
  *
- * Every primitive begins here. The object does no I/O until one of its methods is called, and holds nothing.
+ * Every primitive builds on this class. Creating an instance does no I/O and acquires nothing.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { utf8 } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
-import { requireCallOptions, shownValue } from "../../contract/call-options.ts";
+import { requireCallOptions, formatValue } from "../../contract/call-options.ts";
 import type { Requirement } from "../../contract/guarantee.ts";
-import { shortfall } from "../../contract/guarantee.ts";
+import { unmetRequirements } from "../../contract/guarantee.ts";
 import type { CallOptions, ProcedureResult } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { BatchProcedure } from "./batch.ts";
-import { batched } from "./batch.ts";
+import { batcherFor } from "./batch.ts";
 import type { Name } from "./name.ts";
 import { nameText, prefixOf } from "./name.ts";
 
-/** What a handle needs to know of its primitive. */
+/** The static properties of a primitive that its handles need. */
 export interface Kind {
-  /** As in messages and commands: `latch`. */
+  /** The name used in messages and CLI commands, such as `latch`. */
   readonly name: string;
-  /** What its keys begin with; default `name`. One letter where keys are written often. */
-  readonly under?: string | undefined;
+  /**
+   * The first segment of the primitive's keys. Default: `name`. Primitives that write often use a
+   * single letter.
+   */
+  readonly keyPrefix?: string | undefined;
   readonly requires: Requirement;
 }
 
-/** Why something was not done, as a result. */
+/** The result of a request that was refused. */
 export interface Refused<R extends string> {
   readonly ok: false;
   readonly reason: R;
-  /** One line for a log. */
+  /** A one-line explanation, suitable for a log. */
   readonly why: string;
 }
 
-/** The object of that kind and name. No I/O. Throws INVALID for a bad name, GUARANTEE for a backend that is too weak. */
+/**
+ * Creates a `PrimitiveObject` without any I/O. Throws INVALID for an invalid name, and GUARANTEE if
+ * the backend is too weak.
+ */
 export function objectOf(on: OnCommitment, kind: Kind, name: Name): PrimitiveObject {
   return new PrimitiveObject(on, kind, name);
 }
 
 export class PrimitiveObject {
   readonly name: string;
-  /** For messages: `latch deploy`. */
+  /** The kind and name for use in messages, such as `latch deploy`. */
   readonly object: string;
   readonly layer: CommitmentLayer;
-  /** What all its keys begin with, without the namespace. */
+  /** The prefix of the object's keys, without the namespace. */
   readonly prefix: Bytes;
 
-  constructor(on: OnCommitment, { name: kind, under = kind, requires }: Kind, name: Name) {
+  constructor(on: OnCommitment, { name: kind, keyPrefix = kind, requires }: Kind, name: Name) {
     this.name = nameText(name, kind);
     this.object = `${kind} ${this.name}`;
-    this.layer = strongEnough(on.commitment, requires, this.object);
-    this.prefix = prefixOf(under, this.name);
+    this.layer = requireGuarantee(on.commitment, requires, this.object);
+    this.prefix = prefixOf(keyPrefix, this.name);
   }
 
-  /** The key of one part of it. */
+  /** Returns the object's prefix followed by `part`. */
   key(part: string): Bytes {
     return (this.prefix + utf8(part)) as Bytes;
   }
@@ -65,24 +72,24 @@ export class PrimitiveObject {
     return (await runProcedure(this, procedure, args, options)).result;
   }
 
-  /** Runs one step of a batch procedure, together with those of all other callers of this process. */
+  /** Runs one step of a batch procedure. Concurrent steps on this connection share one request. */
   async step<S, R>(
     procedure: BatchProcedure<S, R>,
     step: S,
     options: CallOptions = {},
   ): Promise<R> {
     requireCallOptions(this.object, options, {});
-    return await withObjectName(this, batched(this.layer, procedure).call(step, options));
+    return await withObjectName(this, batcherFor(this.layer, procedure).call(step, options));
   }
 
-  /** The value of one of its keys, and the revision at which it was read. */
+  /** Reads a key. Returns its entry and the revision of the read. */
   async read(
     key: Bytes,
     options: CallOptions = {},
   ): Promise<{ readonly kv: KeyValue | undefined; readonly revision: number }> {
     requireCallOptions(this.object, options, {});
     const { signal, timeoutMs } = options;
-    const request = { kind: "range", key: this.inStore(key) } as const;
+    const request = { kind: "range", key: this.withNamespace(key) } as const;
     const { kvs, revision } = await withObjectName(
       this,
       this.layer.keyspace.call(request, { signal, timeoutMs }),
@@ -90,37 +97,37 @@ export class PrimitiveObject {
     return { kv: kvs[0], revision };
   }
 
-  /** How many of its keys are from `key` up to `end`. Cost: one round trip. */
+  /** Counts the keys in [key, end). Cost: one round trip. */
   async count(key: Bytes, end: Bytes, options: CallOptions = {}): Promise<number> {
     requireCallOptions(this.object, options, {});
     const { signal, timeoutMs } = options;
-    const range = { key: this.inStore(key), end: this.inStore(end) };
+    const range = { key: this.withNamespace(key), end: this.withNamespace(end) };
     const request = { kind: "range", ...range, countOnly: true } as const;
     return (await withObjectName(this, this.layer.keyspace.call(request, { signal, timeoutMs })))
       .count;
   }
 
-  /** Deletes one of its keys; whether there was one. Cost: one round trip and flush. */
+  /** Deletes a key and reports whether it existed. Cost: one round trip and one flush. */
   async delete(key: Bytes, options: CallOptions = {}): Promise<boolean> {
     requireCallOptions(this.object, options, {});
     const { signal, timeoutMs } = options;
-    const request = { kind: "deleteRange", key: this.inStore(key) } as const;
-    const answer = this.layer.keyspace.call(request, { signal, timeoutMs });
-    return (await withObjectName(this, answer)).deleted > 0;
+    const request = { kind: "deleteRange", key: this.withNamespace(key) } as const;
+    const reply = this.layer.keyspace.call(request, { signal, timeoutMs });
+    return (await withObjectName(this, reply)).deleted > 0;
   }
 
-  /** A key with the namespace of the connection in front: what requests and watches take. */
-  inStore(key: Bytes): Bytes {
+  /** Prepends the namespace to `key`, as requests and watches require. */
+  withNamespace(key: Bytes): Bytes {
     return (this.layer.prefix + key) as Bytes;
   }
 
-  /** Throws INVALID unless `given` is a whole number from 1 on. */
+  /** Throws INVALID unless `given` is a positive integer. */
   requireCount(what: string, given: unknown): void {
     if (Number.isSafeInteger(given) && (given as number) >= 1) return;
-    throw this.invalid(`${what} is ${shownValue(given)}`, "Give a positive whole number.");
+    throw this.invalid(`${what} is ${formatValue(given)}`, "Give a positive whole number.");
   }
 
-  /** An error for arguments that can never be right. */
+  /** Returns an INVALID error that names this object. */
   invalid(what: string, remedy: string): QuorateError {
     return fail("INVALID", { object: this.object, what, remedy });
   }
@@ -128,7 +135,7 @@ export class PrimitiveObject {
 
 type Named = Pick<PrimitiveObject, "object">;
 
-/** Runs a procedure; says at which revision. Errors name the object. */
+/** Runs a procedure and returns its result and revision. Errors name the object. */
 export async function runProcedure<A, R>(
   on: Named & Pick<PrimitiveObject, "layer">,
   procedure: Procedure<A, R>,
@@ -141,32 +148,35 @@ export async function runProcedure<A, R>(
   return await withObjectName(on, keyspace.run(procedure, args, { signal, timeoutMs, prefix }));
 }
 
-/** Makes an error on the way to the backend name this object. */
-export function withObjectName<T>(on: Named, answer: Promise<T>): Promise<T> {
-  return answer.catch((error: unknown) => Promise.reject(about(on, error)));
+/** Applies `attachObjectName` to the error if `promise` rejects. */
+export function withObjectName<T>(on: Named, promise: Promise<T>): Promise<T> {
+  return promise.catch((error: unknown) => Promise.reject(attachObjectName(on, error)));
 }
 
-/** `error` with the object that it concerns. Errors of a closed connection stay as they are. */
-export function about({ object }: Named, error: unknown): unknown {
+/**
+ * Returns a copy of a `QuorateError` that names `object`. CLOSED, SHUTDOWN and errors of other
+ * types are returned unchanged.
+ */
+export function attachObjectName({ object }: Named, error: unknown): unknown {
   if (!QuorateError.is(error) || error.code === "CLOSED" || error.code === "SHUTDOWN") return error;
   return new QuorateError({ ...error.failure, object }, error.cause);
 }
 
 /**
- * `layer`, if its backend gives what is required. Throws GUARANTEE (definite) otherwise. A weaker consistency can be accepted by
- * name when connecting; missing fencing cannot.
+ * Returns `layer` if its backend meets `requires`, and throws GUARANTEE (definite) otherwise. The
+ * `accept` option of `connect` can allow weaker consistency, but never missing fencing.
  */
-export function strongEnough(
+export function requireGuarantee(
   layer: CommitmentLayer,
   requires: Requirement,
   object: string,
 ): CommitmentLayer {
   const { guarantee, label } = layer.keyspace;
-  const weak = shortfall(guarantee, requires);
+  const weak = unmetRequirements(guarantee, requires);
   const accepted = weak.join() === "consistency" && guarantee.consistency === layer.accept;
   if (weak.length === 0 || accepted) return layer;
   const needs = weak.map(
-    (each) => `${label} gives ${guarantee[each]}, it needs ${requires[each] ?? ""}`,
+    (each) => `${label} provides ${guarantee[each]}, but ${requires[each] ?? ""} is required`,
   );
   throw fail("GUARANTEE", {
     object,

@@ -6,22 +6,25 @@ import { prefixEnd } from "./name.ts";
 import { type PrimitiveObject, withObjectName } from "./object.ts";
 
 export interface Paging {
-  /** Keys in one page. */
+  /** The maximum number of keys per page. */
   readonly limit: number;
-  /** Reads all pages at the revision of the first. A slow reader may then find it compacted. */
+  /** Reads all pages at the revision of the first page. A slow reader may then get COMPACTED. */
   readonly isSnapshot: boolean;
 }
 
-/** The keys below `part` that follow `afterPart`. Cost: one round trip for each page. */
-export async function* pages(
+/**
+ * Yields pages of the keys that start with `part` and sort after `afterPart`. Cost: one round trip
+ * per page.
+ */
+export async function* readPages(
   on: PrimitiveObject,
   part: string,
   options: CallOptions,
   { limit, isSnapshot }: Paging = { limit: 1_000, isSnapshot: true },
   afterPart: string = part,
 ): AsyncGenerator<{ readonly kvs: readonly KeyValue[]; readonly revision: number }, void> {
-  let last = on.inStore(on.key(afterPart));
-  const end = prefixEnd(on.inStore(on.key(part)));
+  let last = on.withNamespace(on.key(afterPart));
+  const end = prefixEnd(on.withNamespace(on.key(part)));
   let revision: number | undefined;
   for (let more = true; more;) {
     const request: RangeRequest = { kind: "range", key: after(last), end, limit, revision };

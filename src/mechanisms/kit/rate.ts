@@ -1,11 +1,11 @@
-/** Rates as users write them. */
+/** Parses rates such as `100/min`. */
 
-/** How many in a second, a minute, an hour or a day: `100/min`. */
+/** A count per second, minute, hour or day, such as `100/min`. */
 export type Rate = `${number}/${"s" | "min" | "h" | "d"}`;
 
 const PERIOD_MS = { s: 1_000, min: 60_000, h: 3_600_000, d: 86_400_000 } as const;
 
-/** Undefined unless `rate` is a rate with a positive whole number. */
+/** Parses a rate. Returns undefined if it is malformed or its count is not a positive integer. */
 export function parseRate(
   rate: unknown,
 ): { readonly count: number; readonly periodMs: number } | undefined {

@@ -1,8 +1,8 @@
 /**
- * Stored records: JSON with a layout number.
+ * Encodes stored records as JSON with a layout version.
  *
- * - A record of a later layout is refused with LAYOUT, so that an old program does not damage it.
- * - Fields that this version does not know survive when it writes the record again.
+ * - A record with a newer layout is refused with LAYOUT, so that an old release cannot corrupt it.
+ * - Unknown fields are preserved when a record is rewritten.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { text, utf8 } from "../../base/bytes.ts";
@@ -12,16 +12,19 @@ import type { Schema } from "./schema.ts";
 
 export interface StoredRecord<T extends object> {
   encode(value: T): Bytes;
-  /** Reads a stored value. Throws LAYOUT (definite) if a later version wrote it, or another program. */
+  /**
+   * Decodes a stored value. Throws LAYOUT (definite) if a newer release or another program wrote
+   * it.
+   */
   decode(kv: Pick<KeyValue, "key" | "value">): T;
 }
 
-/** A record of the primitive `kind`, with the fields of `schema`. */
+/** Returns a codec for records that match `schema`. `kind` names the primitive in errors. */
 export function record<T extends object>(kind: string, schema: Schema<T>): StoredRecord<T> {
   return {
     encode: (value) => utf8(JSON.stringify({ layout: 1, ...value })),
     decode: ({ key, value }) => {
-      const stored = parsed(value);
+      const stored = parseObject(value);
       const known = stored["layout"] === 1 ? schema.read(stored) : undefined;
       if (known !== undefined) return Object.assign(stored, known);
       throw fail("LAYOUT", {
@@ -33,8 +36,8 @@ export function record<T extends object>(kind: string, schema: Schema<T>): Store
   };
 }
 
-/** A fresh object. */
-function parsed(value: Bytes): Record<string, unknown> {
+/** Parses a JSON object. Returns an empty object if `value` is not one. */
+function parseObject(value: Bytes): Record<string, unknown> {
   try {
     const read: unknown = JSON.parse(text(value));
     return typeof read === "object" && read !== null ? (read as Record<string, unknown>) : {};

@@ -18,7 +18,7 @@ export interface RetryPolicy {
   readonly clock: Clock;
   /** Stops the retries. Abort it when the key no longer needs to be released. */
   readonly signal: AbortSignal;
-  /** The longest time between two attempts, ms. */
+  /** The longest time between two attempts, in ms. */
   readonly delayMsMax: number;
 }
 
@@ -27,8 +27,8 @@ function sessionPolicy({ clock }: CommitmentLayer, { signal, ttlMs }: Session): 
 }
 
 /**
- * Retries a release until the backend confirms it or the session has ended. Resolves after the first attempt, or after a second if that
- * takes longer. Never throws.
+ * Retries a release until the backend confirms it or the session has ended. Waits only for the
+ * first attempt, and for at most 1 s. Never throws.
  */
 export function retryRelease(
   layer: CommitmentLayer,
@@ -56,7 +56,10 @@ export function waitBounded(clock: Clock, promise: Promise<unknown>): Promise<vo
   });
 }
 
-/** Undoes a join with an unknown outcome, in the background. See `undoLateRequest`. */
+/**
+ * Undoes a request to join a wait queue when its outcome is unknown. Runs in the background. See
+ * `undoLateRequest`.
+ */
 export function undoLateJoin(
   layer: CommitmentLayer,
   session: Session,

@@ -1,21 +1,20 @@
 /**
- * What values must look like: stored records, arguments and results of methods.
- *
- * A schema reads a value that anybody may have written and builds a fresh one of the right type, or nothing.
+ * Schemas for stored records, and for the arguments and results of methods. A schema validates an
+ * untrusted value and returns a typed copy.
  */
 
 import { dateOf } from "./date-of.ts";
 import type { Name } from "./name.ts";
 
 export interface Schema<T> {
-  /** What is accepted, for messages: `a whole number`. */
+  /** Describes the accepted values in messages, such as `a whole number`. */
   readonly accepts: string;
-  /** A fresh value; undefined if `value` does not fit. */
+  /** Returns a typed copy of `value`, or undefined if `value` does not match. */
   read(value: unknown): T | undefined;
-  /** Whether it may be absent from an object. */
+  /** True if an object may omit this field. */
   readonly optional?: true | undefined;
-  /** What it stands for, for help. An option of a handle without it is for programs only, and no flag. */
-  readonly means?: string | undefined;
+  /** The help text. A handle option without help text gets no CLI flag. */
+  readonly help?: string | undefined;
 }
 
 export type Read<S> = S extends Schema<infer T> ? T : never;
@@ -42,18 +41,21 @@ export const number: Schema<number> = schema("a number", (value): value is numbe
 export const integer: Schema<number> = schema("a whole number", (value): value is number =>
   Number.isSafeInteger(value),
 );
-/** Anything that JSON can carry. */
+/** Accepts any JSON value. */
 export const json: Schema<unknown> = schema(
   "JSON data",
   (value): value is unknown => value !== undefined,
 );
 
-/** A time of day needs its offset: otherwise the time zone of the machine would decide. */
+/**
+ * A time of day must include its UTC offset. Otherwise the result would depend on the machine's
+ * time zone.
+ */
 const ISO_8601 = /^\d{4}-\d\d-\d\d(T\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d))?$/;
 export const date: Schema<Date> = {
-  accepts: "an instant, as 2026-03-01 (00:00 UTC) or 2026-03-01T02:00+01:00",
+  accepts: "an instant, such as 2026-03-01 (00:00 UTC) or 2026-03-01T02:00+01:00",
   read: (value) => {
-    // oxlint-disable-next-line no-restricted-globals -- an instant that is known, not the time
+    // oxlint-disable-next-line no-restricted-globals -- this parses a given date and reads no clock
     const ms = typeof value === "string" && ISO_8601.test(value) ? Date.parse(value) : NaN;
     return Number.isNaN(ms) ? undefined : dateOf(ms);
   },
@@ -75,22 +77,22 @@ export function list<T>(of: Schema<T>): Schema<readonly T[]> {
   };
 }
 
-/** The name of an object or key: text, or its parts. */
+/** Accepts the name of an object or key, as a string or an array of parts. */
 export const name: Schema<Name> = schema(
   "text",
   (value): value is Name => typeof value === "string" || Array.isArray(value),
 );
 
-/** A schema with what its value stands for. */
-export function means<S extends Schema<unknown>>(what: string, of: S): S {
-  return { ...of, means: what };
+/** Returns a copy of a schema with a help text. */
+export function withHelp<S extends Schema<unknown>>(what: string, of: S): S {
+  return { ...of, help: what };
 }
 
 export function optional<T>(of: Schema<T>): Schema<T> & { readonly optional: true } {
   return { ...of, optional: true };
 }
 
-/** An object with these fields. Others are left out. */
+/** Returns a schema for an object with these fields. Unknown fields are dropped. */
 export function shape<const F extends Fields>(
   fields: F,
 ): Schema<Shape<F>> & { readonly fields: F } {

@@ -52,7 +52,7 @@ export class Held implements AsyncDisposable {
     this.key = init.keys[0];
     this.keys = init.keys;
     this.created = init.created;
-    this.#done = init.layer.busy();
+    this.#done = init.layer.keepProcessAlive();
   }
 
   /**
@@ -156,7 +156,7 @@ export class Held implements AsyncDisposable {
       return { signal, stop: () => {}, abort };
     }
     const { layer } = this.#init;
-    const { signal: end, stop } = layer.follow([session, layer.closing]);
+    const { signal: end, stop } = layer.anySignal([session, layer.closing]);
     const onEnd = (): void => {
       if (session.aborted) return abort(this.#lostError(session.reason));
       this.#stopReason ??= this.#shutdownError(end.reason);
@@ -184,7 +184,7 @@ export class Held implements AsyncDisposable {
   }
 
   #endedError(what: string): QuorateError {
-    const remedy = "Acquire it again to go on.";
+    const remedy = "Acquire it again to continue.";
     return fail("CANCELLED", { object: this.#init.object, what, remedy });
   }
 

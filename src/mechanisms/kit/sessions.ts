@@ -33,7 +33,7 @@ export function shouldRejoin(
 }
 
 /** Calls `attempt` with the connection's session. Repeats it with a new session while `shouldRejoin` is true. */
-export async function inSessions<T>(
+export async function retryAcrossSessions<T>(
   on: Pick<PrimitiveObject, "layer" | "object">,
   options: QueueingOptions,
   attempt: (session: Session, time: CallTime) => Promise<T>,
@@ -43,7 +43,7 @@ export async function inSessions<T>(
   const { signal } = options;
   const time = new CallTime(layer.clock, options, defaultWaitMs);
   for (;;) {
-    const session = await withObjectName(on, layer.session(signal, time.answerMs));
+    const session = await withObjectName(on, layer.session(signal, time.requestTimeoutMs));
     try {
       return await attempt(session, time);
     } catch (error) {

@@ -1,29 +1,37 @@
-/** How a primitive takes part in a user's SQL transaction. */
+/** Lets a primitive take part in a user's SQL transaction. */
 import { fail } from "../../base/errors.ts";
-import type { Joined, SqlTransaction } from "../../contract/sql.ts";
+import type { JoinedTransaction, SqlTransaction } from "../../contract/sql.ts";
 import { type CallOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
 import { type PrimitiveObject, withObjectName } from "./object.ts";
 
 export interface TxOptions extends CallOptions {
   /**
-   * Your open transaction: the call takes effect if and only if it commits. Needs the PostgreSQL backend, in the same database;
-   * otherwise the call throws TX_ELSEWHERE (definite). It cannot be combined with `timeoutMs`, and `signal` is only checked
-   * at the start. `tx: undefined` is INVALID: leave it out to run without a transaction.
+   * Your open transaction. The call takes effect if and only if the transaction commits.
+   *
+   * This requires the PostgreSQL backend in the same database. Otherwise the call throws
+   * TX_ELSEWHERE (definite). `tx` cannot be combined with `timeoutMs`, and `signal` is only checked
+   * at the start. `tx: undefined` throws INVALID, so omit the option to run without a transaction.
    */
   readonly tx?: SqlTransaction;
 }
 
-/** Joins `options.tx`. Throws INVALID for what is no open transaction, TX_ELSEWHERE on a backend without SQL; both are definite. */
-export async function join(on: PrimitiveObject, options: TxOptions): Promise<Joined> {
+/**
+ * Joins `options.tx`. Throws INVALID if it is not an open transaction, and TX_ELSEWHERE on a
+ * backend without SQL. Both errors are definite.
+ */
+export async function joinTransaction(
+  on: PrimitiveObject,
+  options: TxOptions,
+): Promise<JoinedTransaction> {
   const { object, layer } = on;
   const { keyspace, prefix } = layer;
   const { tx, signal, timeoutMs } = options;
   if (timeoutMs !== undefined)
-    throw on.invalid("timeoutMs cannot end a statement of tx", "Set statement_timeout in tx.");
+    throw on.invalid("timeoutMs cannot be combined with tx", "Set statement_timeout in tx.");
   if (signal?.aborted === true) {
     const remedy = "Roll the transaction back.";
-    const about = { object, what: "was aborted", remedy, outcome: "definite" } as const;
-    throw fail("ABORTED", about, signal.reason);
+    const description = { object, what: "was aborted", remedy, outcome: "definite" } as const;
+    throw fail("ABORTED", description, signal.reason);
   }
   const sql = await keyspace.sql?.();
   if (sql !== undefined) return await sql.join(tx, { prefix, object });
@@ -34,8 +42,11 @@ export async function join(on: PrimitiveObject, options: TxOptions): Promise<Joi
   });
 }
 
-/** Waits for the calls that committed transactions have staged. Returns the options for the next call, with the time that is left. */
-export async function afterStaged(on: PrimitiveObject, call: CallOptions): Promise<CallOptions> {
+/**
+ * Waits for the calls that committed transactions have staged. Returns `call` with its timeout
+ * reduced by the time spent.
+ */
+export async function waitForStaged(on: PrimitiveObject, call: CallOptions): Promise<CallOptions> {
   const { keyspace, clock } = on.layer;
   if (keyspace.sql === undefined) return call;
   const endsAt = clock.monotonicMs() + (call.timeoutMs ?? TIMEOUT_MS);
@@ -44,16 +55,19 @@ export async function afterStaged(on: PrimitiveObject, call: CallOptions): Promi
   return { ...call, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
 }
 
-/** Asks again after the answer "none": a committed transaction may have staged what is missing. */
-export async function includingStaged<A extends { readonly is: string }>(
+/**
+ * Calls `attempt`. If it finds nothing, waits for staged calls and tries once more, because a
+ * committed transaction may have staged the missing item.
+ */
+export async function retryAfterStaged<A extends { readonly is: string }>(
   on: PrimitiveObject,
-  ask: () => Promise<A>,
+  attempt: () => Promise<A>,
   options: CallOptions | undefined,
 ): Promise<A> {
-  const answer = await ask();
-  if (answer.is !== "none") return answer;
+  const result = await attempt();
+  if (result.is !== "none") return result;
   const sql = await on.layer.keyspace.sql?.();
-  if (sql === undefined) return answer;
+  if (sql === undefined) return result;
   await sql.awaitStaged(options);
-  return await ask();
+  return await attempt();
 }

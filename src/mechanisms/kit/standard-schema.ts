@@ -1,4 +1,7 @@
-/** Schemas of users: any library that follows Standard Schema 1, such as zod, valibot and arktype. */
+/**
+ * Validates values with a user's schema. Supports any library that implements Standard Schema 1,
+ * such as zod, valibot and arktype.
+ */
 
 type Issue = {
   readonly message: string;
@@ -18,17 +21,20 @@ export interface StandardSchema<In = unknown, Out = In> {
   };
 }
 
-/** What `schema` makes of `value`, or what is wrong with it. Without a schema everything is right. */
-export async function validated<Out>(
+/**
+ * Validates `value`. Returns the schema's output, or a description of the issues. Without a schema,
+ * every value is valid.
+ */
+export async function validateWithSchema<Out>(
   schema: StandardSchema<unknown, Out> | undefined,
   value: unknown,
-): Promise<{ readonly value: Out } | { readonly wrong: string }> {
+): Promise<{ readonly value: Out } | { readonly problem: string }> {
   if (schema === undefined) return { value: value as Out };
   const outcome = await schema["~standard"].validate(value);
   if (outcome.issues === undefined) return { value: outcome.value };
-  const shown = outcome.issues.map(({ message, path = [] }) => {
+  const messages = outcome.issues.map(({ message, path = [] }) => {
     const at = path.map((part) => String(typeof part === "object" ? part.key : part)).join(".");
     return at === "" ? message : `${at}: ${message}`;
   });
-  return { wrong: shown.join("; ") };
+  return { problem: messages.join("; ") };
 }

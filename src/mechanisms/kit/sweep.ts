@@ -1,40 +1,50 @@
 /**
- * Entries that end, below one prefix: deleted in pages by one deadline, not by a deadline for each.
+ * Deletes the expired entries under a prefix, page by page. All entries share one deadline in the
+ * due index.
  *
  * Invariants:
- * I1 while there is an entry that ends, a deadline is set. The key of the prefix itself says so.
- * I2 when the last entry has gone, nothing is left.
- * Cost: each walk reads every entry. The next one starts after the average time that is left to the entries.
+ * - I1 While any entry has an expiry time, a sweep is scheduled. A marker key, equal to the prefix,
+ *   records this.
+ * - I2 After the last entry is deleted, neither the marker nor a deadline remains.
+ *
+ * Cost: each sweep reads every entry. The next sweep starts after the entries' average remaining
+ * lifetime.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Procedure, Tx } from "../../contract/procedure.ts";
 import { procedure } from "../../contract/procedure.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 
-interface Walk {
+interface SweepState {
   readonly prefix: string;
-  /** The last key that was looked at. */
+  /** The last key that the sweep has visited. */
   readonly from: string;
-  /** How many entries were kept, and how long they last together, ms. */
+  /** The number of entries kept so far. `leftMs` is the sum of their remaining lifetimes. */
   readonly kept: number;
   readonly leftMs: number;
 }
 
 const PAGE = 64;
 const PAUSE_MS_MIN = 1_000;
-/** Until the next walk if entries came behind the last one. */
+/**
+ * The delay before the next sweep if entries were inserted behind the cursor of the current sweep.
+ */
 const PAUSE_MS = 60_000;
 
 /**
- * The procedure that deletes entries after `endsAt`, ms; Infinity: not yet known. The step that sets an end calls `sweepLater`.
- * `prefix` ends with `/`.
+ * Declares a procedure that deletes expired entries. `endsAt` returns an entry's expiry time in ms,
+ * or Infinity if it has none yet. Call `sweepLater` whenever you set an expiry time. The swept
+ * prefix must end with `/`.
  */
-export function sweepOf(name: string, endsAt: (kv: KeyValue) => number): Procedure<Walk, void> {
-  const sweep: Procedure<Walk, void> = procedure(
+export function sweepProcedure(
+  name: string,
+  endsAt: (kv: KeyValue) => number,
+): Procedure<SweepState, void> {
+  const sweep: Procedure<SweepState, void> = procedure(
     name,
-    (tx, { prefix, from, ...walk }) => {
+    (tx, { prefix, from, ...totals }) => {
       const end = `${prefix.slice(0, -1)}0` as Bytes;
-      let { kept, leftMs } = walk;
+      let { kept, leftMs } = totals;
       const page = tx.range(`${from}\0` as Bytes, end, { limit: PAGE });
       for (const kv of page) {
         const endsInMs = endsAt(kv) - tx.now;
@@ -45,29 +55,37 @@ export function sweepOf(name: string, endsAt: (kv: KeyValue) => number): Procedu
       const last = page.at(-1);
       if (last !== undefined && page.length === PAGE)
         tx.due(tx.now, prefix, sweep, { prefix, from: last.key, kept, leftMs });
-      else if (kept > 0) begin(tx, sweep, prefix, tx.now + leftMs / kept);
+      else if (kept > 0) scheduleSweep(tx, sweep, prefix, tx.now + leftMs / kept);
       else if (from === prefix || tx.range(`${prefix}\0` as Bytes, end, { limit: 1 }).length === 0)
         tx.delete(prefix as Bytes);
-      else begin(tx, sweep, prefix, tx.now + PAUSE_MS);
+      else scheduleSweep(tx, sweep, prefix, tx.now + PAUSE_MS);
     },
     ({ prefix }) => prefix,
   );
   return sweep;
 }
 
-/** Sees to it that an entry which was created below `prefix` will be deleted; it ends at `atMs`. */
+/**
+ * Schedules a sweep of `prefix` for an entry that expires at `atMs`, unless a sweep is already
+ * scheduled.
+ */
 export function sweepLater(
   tx: Tx,
-  sweep: Procedure<Walk, void>,
+  sweep: Procedure<SweepState, void>,
   prefix: string,
   atMs: number,
 ): void {
-  if (tx.get(prefix as Bytes) === undefined) begin(tx, sweep, prefix, atMs);
+  if (tx.get(prefix as Bytes) === undefined) scheduleSweep(tx, sweep, prefix, atMs);
 }
 
-function begin(tx: Tx, sweep: Procedure<Walk, void>, prefix: string, atMs: number): void {
+function scheduleSweep(
+  tx: Tx,
+  sweep: Procedure<SweepState, void>,
+  prefix: string,
+  atMs: number,
+): void {
   tx.put(prefix as Bytes, "1" as Bytes);
-  // Entries that end at once would otherwise cost a walk each.
+  // Without a minimum delay, each short-lived entry would cause its own sweep.
   const dueAt = Math.max(atMs, tx.now + PAUSE_MS_MIN);
   tx.due(dueAt, prefix, sweep, { prefix, from: prefix, kept: 0, leftMs: 0 });
 }

@@ -1,7 +1,10 @@
-/** Decides which errors a caller of idempotent steps retries. */
+/** Classifies errors for callers that retry idempotent steps. */
 import { QuorateError } from "../../base/errors.ts";
 
-/** Whether a retry can help. After a long outage the backend has forgotten the caller, which does not matter to an idempotent step. */
+/**
+ * Reports whether a retry may succeed. This includes CALLER_UNKNOWN: after a long outage the
+ * backend can no longer deduplicate the request, but an idempotent step is safe to repeat.
+ */
 export function isTransient(error: unknown): boolean {
   return QuorateError.is(error) && (error.retry !== "never" || error.code === "CALLER_UNKNOWN");
 }

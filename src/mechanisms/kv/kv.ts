@@ -1,8 +1,10 @@
 /**
- * The plain keyspace: keys and values as text, as `quorate get` and etcd's clients see them.
+ * Direct access to keys and values as text. `quorate get` and etcd clients see the same keys.
  *
- * The keys of locks and other primitives are in the same keyspace, under `lock/`, `election/` and so on. Do not write there.
- * Rules: PLAIN-1 to PLAIN-5. Leaves out: binary values, and changes of several keys in one step.
+ * Primitives store their state in the same keyspace, under `lock/`, `election/` and so on. Do not
+ * write to those keys. Binary values and atomic writes to several keys are not supported.
+ *
+ * Rules: PLAIN-1 to PLAIN-5.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { after, text, utf8 } from "../../base/bytes.ts";
@@ -22,53 +24,63 @@ import { keepingAlive } from "../kit/follow.ts";
 import { withObjectName } from "../kit/object.ts";
 import type { Name } from "../kit/name.ts";
 import { nameText, prefixEnd } from "../kit/name.ts";
-import { type Deleted, deleted } from "../kit/results.ts";
+import { type Deleted, deleteResult } from "../kit/results.ts";
 
 /** A key with its value. */
 export interface KvEntry {
   readonly key: string;
   readonly value: string;
-  /** The revision of its last change, for `ifRevision`. */
+  /** The revision at which the key last changed. Pass it as `ifRevision` for a compare-and-swap. */
   readonly revision: number;
 }
-/** One key, or every key that begins with `prefix`; the prefix "" means all keys of the namespace. */
+/**
+ * One key, or every key that starts with `prefix`. The prefix "" matches all keys in the namespace.
+ */
 export type KvKeys = Name | { readonly prefix: string };
 
 export interface KvWriteOptions extends CallOptions {
-  /** Writes only if this is still the revision of the key; 0: only if the key does not exist. */
+  /**
+   * Writes only if the key still has this revision. With 0, writes only if the key does not exist.
+   */
   readonly ifRevision?: number;
-  /** Writes only if all of these hold, such as `held.condition()` of a lock. */
+  /** Writes only if all conditions are true. For example, pass a lock's `held.condition()`. */
   readonly conditions?: readonly Compare[] | undefined;
 }
-/** `conflict`: the key does not have the revision of `ifRevision`. `condition`: one of `conditions` does not hold. */
+/**
+ * A refused write. The reason is `conflict` if `ifRevision` did not match, and `condition` if one
+ * of `conditions` was false.
+ */
 export interface KvRefused {
   readonly ok: false;
   readonly reason: "conflict" | "condition";
   readonly why: string;
-  /** The key as it is now, if it exists. */
+  /** The key's current entry, if it exists. */
   readonly current: KvEntry | undefined;
 }
 export interface KvRangeOptions extends CallOptions {
-  /** At most this many entries; default all. */
+  /** The maximum number of entries to return. Default: all. */
   readonly limit?: number | undefined;
-  /** Only keys above this one: the last key of the page before. */
+  /** Returns only keys that sort after this key. Pass the last key of the previous page. */
   readonly after?: string | undefined;
 }
 export interface KvPage {
-  /** In the order of the keys' bytes. */
+  /** The entries, sorted by key in byte order. */
   readonly entries: readonly KvEntry[];
-  /** The revision of the store that was read. `watch` from the next one misses nothing. */
+  /**
+   * The store's revision at the time of the read. Watch from `revision + 1` to get every later
+   * change.
+   */
   readonly revision: number;
-  /** Whether `limit` left entries out. */
+  /** True if `limit` truncated the result. */
   readonly more: boolean;
 }
 export type KvChange =
   | ({ readonly kind: "put" } & KvEntry)
   | { readonly kind: "delete"; readonly key: string; readonly revision: number };
 
-/** Errors of every method: INVALID for a wrong argument, TIMEOUT, UNAVAILABLE, CLOSED. */
+/** Reads and writes plain keys. Every method can throw INVALID, TIMEOUT, UNAVAILABLE or CLOSED. */
 export interface Kv {
-  /** The entry of `key`, or undefined. Cost: one round trip. */
+  /** Returns the entry for `key`, or undefined if it does not exist. Cost: one round trip. */
   get(key: Name, options?: CallOptions): Promise<KvEntry | undefined>;
   /** Writes `value`. Without conditions, the result is always `ok`. Cost: one round trip and one flush. */
   put(
@@ -81,9 +93,9 @@ export interface Kv {
   /** Reads several keys at one revision. Cost: one round trip. */
   range(keys: KvKeys, options?: KvRangeOptions): Promise<KvPage>;
   /**
-   * Yields a `put` for each present key, then every change in order, until `signal` aborts. With
-   * `fromRevision` it yields only the changes from that revision on. The loop throws COMPACTED if
-   * they are no longer kept: watch again without `fromRevision`.
+   * Yields a `put` for each existing key, then every change in order, until `signal` aborts. With
+   * `fromRevision`, yields only the changes from that revision on. The loop throws COMPACTED if
+   * those changes are no longer stored. In that case, watch again without `fromRevision`.
    */
   watch(
     keys: KvKeys,
@@ -94,11 +106,11 @@ export interface Kv {
   ): AsyncGenerator<KvChange, void>;
 }
 
-/** The plain keyspace of a connection or namespace. No I/O. */
+/** Returns the key-value API of a connection or namespace. Does no I/O. */
 export function kv(on: OnCommitment): Kv {
   const layer = on.commitment;
   const range: Kv["range"] = async (keys, given = {}) => {
-    const { key, end, object } = selected(layer, keys);
+    const { key, end, object } = toRange(layer, keys);
     requireCallOptions(object, given, { limit: true, after: true });
     const { limit, after: last, ...options } = given;
     const next = last === undefined ? key : after((layer.prefix + utf8(last)) as Bytes);
@@ -127,9 +139,9 @@ export function kv(on: OnCommitment): Kv {
       if ("ok" in done) return done;
       const [response] = done.responses;
       const existed = response?.kind === "deleteRange" && response.deleted > 0;
-      return deleted(`key ${nameText(name, "key")}`, existed);
+      return deleteResult(`key ${nameText(name, "key")}`, existed);
     },
-    watch: (keys, options) => keepingAlive(layer, changes(layer, keys, options)),
+    watch: (keys, options) => keepingAlive(layer, watchKeys(layer, keys, options)),
   };
 }
 
@@ -145,7 +157,8 @@ async function write(
   const key = (layer.prefix + utf8(nameText(name, "key"))) as Bytes;
   const compare = [...conditions];
   if ("ifRevision" in options) {
-    // The revision of an entry that was not found is undefined: ignoring it would overwrite what others wrote.
+    // `entry?.revision` is undefined for a missing entry. Treating that as "no condition" could
+    // overwrite another client's write.
     if (ifRevision === undefined || !Number.isSafeInteger(ifRevision) || ifRevision < 0)
       throw invalid("ifRevision", String(ifRevision), "Give the revision of an entry, or 0.");
     compare.push({ key, result: "equal", target: { kind: "mod", value: ifRevision } });
@@ -171,12 +184,12 @@ async function write(
   return { ok: false, reason: "conflict", why: `${object} ${state}`, current };
 }
 
-async function* changes(
+async function* watchKeys(
   layer: CommitmentLayer,
   keys: KvKeys,
   options: Parameters<Kv["watch"]>[1] = {},
 ): AsyncGenerator<KvChange, void> {
-  const { key, end, object } = selected(layer, keys);
+  const { key, end, object } = toRange(layer, keys);
   requireKnownOptions(object, options, { fromRevision: true, signal: true });
   const { signal } = options;
   let startRevision = options.fromRevision;
@@ -200,7 +213,7 @@ async function* changes(
     }
 }
 
-function selected(
+function toRange(
   { prefix }: CommitmentLayer,
   keys: KvKeys,
 ): { readonly key: Bytes; readonly end?: Bytes; readonly object: string } {

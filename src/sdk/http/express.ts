@@ -1,16 +1,19 @@
-/** `quorate/express`: idempotency keys, rate limits and waiting rooms as middleware of Express, and of all that takes `(req, res, next)`. */
+/**
+ * The entry point `quorate/express`: middleware for idempotency keys, rate limits, waiting rooms
+ * and fencing tokens. It also works with other frameworks that use `(req, res, next)`.
+ */
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { fail } from "../../base/errors.ts";
 import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import type { IdempotentOptions } from "./idempotency.ts";
-import { isSafe, withoutKey } from "./idempotency.ts";
+import { isSafe, attemptWithoutKey } from "./idempotency.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
 import type { Limit, RateLimitOptions } from "./rate-limit.ts";
-import { admission } from "./rate-limit.ts";
+import { checkLimit } from "./rate-limit.ts";
 import type { NodeRequest, NodeResponse } from "./node-response.ts";
-import { addFields, handleNode, nodeRequest, sendNode } from "./node-response.ts";
+import { addHeaders, handleNode, nodeRequest, sendNode } from "./node-response.ts";
 import type { WaitInLineOptions } from "./wait-in-line.ts";
 import { waitingResponse } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
@@ -19,7 +22,7 @@ export type { IdempotentOptions } from "./idempotency.ts";
 export type { FencedOptions } from "./fencing.ts";
 export type { Limit, RateLimitOptions } from "./rate-limit.ts";
 
-/** What is used of the request of Express, besides `body`. */
+/** The parts of an Express request that the middleware uses, apart from `body`. */
 export interface ExpressRequest extends NodeRequest {
   readonly method: string;
   readonly originalUrl: string;
@@ -30,32 +33,33 @@ type Next = (error?: unknown) => void;
 export type Middleware = (req: ExpressRequest, res: NodeResponse, next: Next) => void;
 
 /**
- * Runs the handlers after it one time for each `Idempotency-Key`; a repetition gets the stored response. `res.locals.once` has
- * the `effectKey` to pass on. Put it behind the parser of the body. GET, HEAD and OPTIONS need no key.
+ * Returns middleware that runs the following handlers once per `Idempotency-Key`. A repeated
+ * request gets the stored response. Pass `res.locals.once.effectKey` to downstream services.
+ * Install the middleware after the body parser. GET, HEAD and OPTIONS need no key.
  */
 export function idempotent<R = ExpressRequest>(
   once: OnceHandle,
   { scope }: IdempotentOptions<R>,
 ): Middleware {
   return (req, res, next) => {
-    // Not `req.once`: that is how Node listens to one event.
+    // `req.once` is already an EventEmitter method, so the attempt goes into `res.locals`.
     const begin = (work: OnceAttempt): void => {
       addLocals(res, { once: work });
       next();
     };
-    if (isSafe(req.method)) return begin(withoutKey());
-    const answer = async (): Promise<void> => {
-      const body = await bodyOf(req as ExpressRequest & Parsed);
+    if (isSafe(req.method)) return begin(attemptWithoutKey());
+    const respond = async (): Promise<void> => {
+      const body = await bodyOf(req as ExpressRequest & ParsedRequest);
       const request = nodeRequest(req, req.method, req.originalUrl, body, res.getHeaders());
-      const whose = await scope(req as R);
-      const instead = await handleNode(once, whose, request, { raw: req, res }, begin);
-      if (instead !== undefined) sendNode(res, instead);
+      const keyScope = await scope(req as R);
+      const replacement = await handleNode(once, keyScope, request, { raw: req, res }, begin);
+      if (replacement !== undefined) sendNode(res, replacement);
     };
-    answer().catch(next);
+    respond().catch(next);
   };
 }
 
-/** What multer says of a file that it has taken out of the body. */
+/** An uploaded file as multer describes it. */
 interface UploadedFile {
   readonly fieldname: string;
   readonly originalname: string;
@@ -63,14 +67,14 @@ interface UploadedFile {
   readonly path?: string;
 }
 
-interface Parsed {
+interface ParsedRequest {
   readonly body?: unknown;
   readonly file?: UploadedFile;
   readonly files?: Readonly<Record<string, UploadedFile | readonly UploadedFile[]>>;
 }
 
-/** The body as its parser left it, with digests of the files that multer has taken out. */
-async function bodyOf({ body, file, files = {} }: Parsed): Promise<unknown> {
+/** Returns the parsed body, plus the digests of any files that multer has extracted. */
+async function bodyOf({ body, file, files = {} }: ParsedRequest): Promise<unknown> {
   const uploaded = [file ?? [], ...Object.values(files)].flat();
   if (uploaded.length === 0) return body;
   const digests = uploaded.map(async ({ fieldname, originalname, buffer, path }) => {
@@ -87,37 +91,46 @@ async function bodyOf({ body, file, files = {} }: Parsed): Promise<unknown> {
   return { body, files: await Promise.all(digests) };
 }
 
-/** Answers 429 when the limit of `key` is used up, 503 if it cannot be checked and `onOutage` is "closed". */
+/**
+ * Returns middleware that responds with 429 when `key` exceeds its limit. It responds with 503 if
+ * the backend is unavailable and `onOutage` is "closed".
+ */
 export function rateLimit<R = ExpressRequest>(
   limit: Limit,
   { key }: RateLimitOptions<R>,
 ): Middleware {
   return (req, res, next) => {
     const check = async (): Promise<void> => {
-      const { headers, refusal } = await admission(limit, await key(req as R));
+      const { headers, refusal } = await checkLimit(limit, await key(req as R));
       if (refusal !== undefined) return sendNode(res, refusal);
-      addFields(res, headers);
+      addHeaders(res, headers);
       next();
     };
     check().catch(next);
   };
 }
 
-/** Lets only visitors who are inside `room` pass. The others get 429 with their position, or 503 while the backend is unavailable. */
+/**
+ * Returns middleware that passes only visitors whom `room` has admitted. Other visitors get 429
+ * with their position, or 503 while the backend is unavailable.
+ */
 export function waitInLine<R = ExpressRequest>(
   room: WaitingRoomHandle,
   options: WaitInLineOptions<R>,
 ): Middleware {
   return (req, res, next) => {
     waitingResponse(room, options, req as R)
-      .then((instead) => (instead === undefined ? next() : sendNode(res, instead)))
+      .then((replacement) => (replacement === undefined ? next() : sendNode(res, replacement)))
       .catch(next);
   };
 }
 
 /**
- * Refuses a request whose `Fencing-Token` is that of a replaced holder (412), is missing (428), or cannot be checked (503).
- * A handler that has begun is not stopped: pass `res.locals.fence` on to the guard of what it writes. Put it behind authentication.
+ * Returns middleware that refuses a request if its `Fencing-Token` is stale (412), is missing (428)
+ * or cannot be checked (503). Install it after authentication.
+ *
+ * A running handler is not stopped when its token becomes stale. Pass `res.locals.fence` to the
+ * guard of each resource that the handler writes.
  */
 export function fenced<R = ExpressRequest>({ guard }: FencedOptions<R>): Middleware {
   return (req, res, next) => {

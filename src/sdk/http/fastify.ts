@@ -1,13 +1,16 @@
-/** `quorate/fastify`: idempotency keys, rate limits and waiting rooms as hooks of Fastify. */
+/**
+ * The entry point `quorate/fastify`: hooks for idempotency keys, rate limits, waiting rooms and
+ * fencing tokens.
+ */
 import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import type { HttpResponse, IdempotentOptions } from "./idempotency.ts";
-import { isSafe, withoutKey } from "./idempotency.ts";
+import { isSafe, attemptWithoutKey } from "./idempotency.ts";
 import type { NodeRequest, NodeResponse } from "./node-response.ts";
 import { handleNode, nodeRequest } from "./node-response.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
 import type { Limit, RateLimitOptions } from "./rate-limit.ts";
-import { admission } from "./rate-limit.ts";
+import { checkLimit } from "./rate-limit.ts";
 import type { WaitInLineOptions } from "./wait-in-line.ts";
 import { waitingResponse } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
@@ -16,7 +19,10 @@ export type { IdempotentOptions } from "./idempotency.ts";
 export type { FencedOptions } from "./fencing.ts";
 export type { Limit, RateLimitOptions } from "./rate-limit.ts";
 
-/** A part of the request of Fastify. For more, annotate the parameter of your callback with Fastify's own type. */
+/**
+ * A subset of Fastify's request. To use other properties, annotate your callback's parameter with
+ * Fastify's own type.
+ */
 export interface FastifyRequest {
   readonly raw: NodeRequest;
   readonly method: string;
@@ -26,7 +32,7 @@ export interface FastifyRequest {
   readonly body: unknown;
 }
 
-/** What is used of the reply of Fastify. */
+/** The parts of a Fastify reply that the hooks use. */
 export interface FastifyReply {
   readonly raw: NodeResponse;
   code(status: number): unknown;
@@ -40,8 +46,9 @@ type Done = (error?: Error) => void;
 export type Hook = (request: FastifyRequest, reply: FastifyReply, done: Done) => void;
 
 /**
- * A `preHandler` that runs the handler one time for each `Idempotency-Key`; a repetition gets the stored response.
- * `request.once` has the `effectKey` to pass on. GET, HEAD and OPTIONS need no key.
+ * Returns a `preHandler` hook that runs the handler once per `Idempotency-Key`. A repeated request
+ * gets the stored response. Pass `request.once.effectKey` to downstream services. GET, HEAD and
+ * OPTIONS need no key.
  */
 export function idempotent<R = FastifyRequest>(
   once: OnceHandle,
@@ -53,45 +60,54 @@ export function idempotent<R = FastifyRequest>(
       done();
     };
     const { raw, method, url, body } = request;
-    if (isSafe(method)) return begin(withoutKey());
-    const answer = async (): Promise<void> => {
-      const whose = await scope(request as R);
+    if (isSafe(method)) return begin(attemptWithoutKey());
+    const respond = async (): Promise<void> => {
+      const keyScope = await scope(request as R);
       const read = nodeRequest(raw, method, url, body, reply.getHeaders());
-      const instead = await handleNode(once, whose, read, { raw, res: reply.raw }, begin);
-      if (instead !== undefined) send(reply, instead);
+      const replacement = await handleNode(once, keyScope, read, { raw, res: reply.raw }, begin);
+      if (replacement !== undefined) send(reply, replacement);
     };
-    answer().catch(done);
+    respond().catch(done);
   };
 }
 
-/** A hook that answers 429 when the limit of `key` is used up, 503 if it cannot be checked and `onOutage` is "closed". */
+/**
+ * Returns a hook that responds with 429 when `key` exceeds its limit. It responds with 503 if the
+ * backend is unavailable and `onOutage` is "closed".
+ */
 export function rateLimit<R = FastifyRequest>(limit: Limit, { key }: RateLimitOptions<R>): Hook {
   return (request, reply, done) => {
     const check = async (): Promise<void> => {
-      const { headers, refusal } = await admission(limit, await key(request as R));
+      const { headers, refusal } = await checkLimit(limit, await key(request as R));
       if (refusal !== undefined) return send(reply, refusal);
-      addFields(reply, headers);
+      addHeaders(reply, headers);
       done();
     };
     check().catch(done);
   };
 }
 
-/** Lets only visitors who are inside `room` pass. The others get 429 with their position, or 503 while the backend is unavailable. */
+/**
+ * Returns a hook that passes only visitors whom `room` has admitted. Other visitors get 429 with
+ * their position, or 503 while the backend is unavailable.
+ */
 export function waitInLine<R = FastifyRequest>(
   room: WaitingRoomHandle,
   options: WaitInLineOptions<R>,
 ): Hook {
   return (request, reply, done) => {
     waitingResponse(room, options, request as R)
-      .then((instead) => (instead === undefined ? done() : send(reply, instead)))
+      .then((replacement) => (replacement === undefined ? done() : send(reply, replacement)))
       .catch(done);
   };
 }
 
 /**
- * Refuses a request whose `Fencing-Token` is that of a replaced holder (412), is missing (428), or cannot be checked (503).
- * A handler that has begun is not stopped: pass `request.fence` on to the guard of what it writes. Put it behind authentication.
+ * Returns a hook that refuses a request if its `Fencing-Token` is stale (412), is missing (428) or
+ * cannot be checked (503). Install it after authentication.
+ *
+ * A running handler is not stopped when its token becomes stale. Pass `request.fence` to the guard
+ * of each resource that the handler writes.
  */
 export function fenced<R = FastifyRequest>({ guard }: FencedOptions<R>): Hook {
   return (request, reply, done) => {
@@ -105,15 +121,21 @@ export function fenced<R = FastifyRequest>({ guard }: FencedOptions<R>): Hook {
   };
 }
 
-/** Through Fastify, so that its hooks add what every response has, such as the fields of CORS. */
+/**
+ * Sends the response through Fastify, so that other hooks can add their headers, for example for
+ * CORS.
+ */
 function send(reply: FastifyReply, { status, headers, body }: HttpResponse): void {
   reply.code(status);
-  addFields(reply, headers);
+  addHeaders(reply, headers);
   reply.send(body?.length === 0 ? undefined : body);
 }
 
-/** Fastify itself leaves the cookies that were set before; this also leaves the limits. */
-function addFields(reply: FastifyReply, headers: HttpResponse["headers"]): void {
+/**
+ * Sets headers, but appends to existing `RateLimit` headers. Fastify already does the same for
+ * cookies.
+ */
+function addHeaders(reply: FastifyReply, headers: HttpResponse["headers"]): void {
   for (const [name, value] of headers) {
     const before = /^ratelimit/i.test(name) ? reply.getHeader(name) : undefined;
     reply.header(name, before === undefined ? value : [before, value].flat().join(", "));

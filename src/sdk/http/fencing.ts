@@ -1,4 +1,7 @@
-/** Fencing tokens in HTTP requests, as plain data: `Fencing-Token: 1093;holder=<percent-encoded>`. */
+/**
+ * Formats and checks the header `Fencing-Token: 1093;holder=<percent-encoded>`, independently of
+ * any framework.
+ */
 import { QuorateError } from "../../base/errors.ts";
 import type { Guarded, Owner } from "../../mechanisms/selection/guard/guard.ts";
 import { ownerOf } from "../../mechanisms/selection/guard/guard.ts";
@@ -7,23 +10,27 @@ import { problem } from "./idempotency.ts";
 
 export const FENCING_TOKEN = "fencing-token";
 
-/** What is used of a guard: `q.guard(…)`. */
+/** The part of `q.guard(…)` that the middleware uses. */
 interface Guard {
   admit(owner: Guarded): Promise<void>;
 }
 
 export interface FencedOptions<R> {
-  /** The guard of the resource that the request is about, as `q.guard(["report", id])`. */
+  /** Returns the guard of the requested resource, such as `q.guard(["report", id])`. */
   readonly guard: (request: R) => Guard | Promise<Guard>;
 }
 
-/** The header that `fenced` checks. Throws INVALID unless `owner` has a token and a holder. */
+/**
+ * Returns the header that `fenced` checks. Throws INVALID unless `owner` has a token and a holder.
+ */
 export function fencingHeaders(owner: Owner): { readonly "Fencing-Token": string } {
   const { token, holder } = ownerOf("header Fencing-Token", owner);
   return { "Fencing-Token": `${token};holder=${encodeURIComponent(holder)}` };
 }
 
-/** Who was admitted, or what to send instead. */
+/**
+ * Checks the header against `guard`. Returns the admitted token and holder, or an error response.
+ */
 export async function checkFence(guard: Guard, header: unknown): Promise<Guarded | HttpResponse> {
   const form = "Send Fencing-Token: <token>;holder=<name>.";
   if (typeof header !== "string")
@@ -35,7 +42,7 @@ export async function checkFence(guard: Guard, header: unknown): Promise<Guarded
     await guard.admit(owner);
     return owner;
   } catch (error) {
-    // The response does not name the new token: a client could copy it.
+    // The response omits the newer token, because a client could copy it.
     if (QuorateError.is(error, "STALE_TOKEN"))
       return problem(412, "token-stale", "There is a newer holder", "Acquire the lock again.");
     if (!QuorateError.is(error) || (error.retry === "never" && error.code !== "CLOSED"))

@@ -1,23 +1,35 @@
-/** Requests and responses of the Fetch standard for the core. */
+/** Adapts the Fetch API's `Request` and `Response` to the framework-independent HTTP code. */
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import type { HttpRequest, HttpResponse, Scope } from "./idempotency.ts";
-import { BODY_BYTES_MAX, handle, joined } from "./idempotency.ts";
+import { BODY_BYTES_MAX, handleIdempotent, concatBytes } from "./idempotency.ts";
 
-// Captured, so that fake timers of a test do not stop it.
+// Captured at import, so that fake timers in a user's tests do not affect this module.
 const { setTimeout } = globalThis;
 
-/** `body`: its bytes, which may have been read before. `set`: what other middleware has set for the response. */
+/**
+ * Converts a Fetch request. `body` is passed separately, because it may have been read already.
+ * `presetHeaders` are the response headers that earlier middleware has set.
+ */
 export function fetchRequest(
   { method, url, headers }: Request,
   body: ArrayBuffer,
-  set: Iterable<[string, string]> = [],
+  presetHeaders: Iterable<[string, string]> = [],
 ): HttpRequest {
   const { pathname, search } = new URL(url);
   const header = (name: string): string | undefined => headers.get(name) ?? undefined;
-  return { method, path: pathname + search, header, body: new Uint8Array(body), set: [...set] };
+  return {
+    method,
+    path: pathname + search,
+    header,
+    body: new Uint8Array(body),
+    presetHeaders: [...presetHeaders],
+  };
 }
 
-/** Handles a request under its key; `work` runs the handler. Throws what that throws. */
+/**
+ * Handles a Fetch request once per idempotency key. `work` runs the handler, and its errors are
+ * rethrown.
+ */
 export function handleFetch(
   once: OnceHandle,
   scope: Scope,
@@ -26,40 +38,43 @@ export function handleFetch(
 ): Promise<Response> {
   return new Promise((resolve, reject) => {
     let sent: Response | undefined;
-    const copied = async (given: OnceAttempt): Promise<HttpResponse> => {
+    const runAndRecord = async (given: OnceAttempt): Promise<HttpResponse> => {
       const response = await work(given);
       const { status, headers, body } = response;
       const [kept, live] = body?.tee() ?? [];
       sent = live === undefined ? response : new Response(live, response);
-      const whole = kept === undefined ? Promise.resolve(new Uint8Array()) : bytesOf(kept);
-      // A stream is sent while it is written; other responses when their record is complete.
-      if (await isSlow(whole)) resolve(sent);
-      // A handler of Hono on Node may have written to the socket itself.
+      const fullBody = kept === undefined ? Promise.resolve(new Uint8Array()) : readBody(kept);
+      // Send a streaming response immediately. Send any other response after it has been stored.
+      if (await isStreaming(fullBody)) resolve(sent);
+      // On Node, a Hono handler may have written directly to the socket.
       const isKnown = !headers.has("x-hono-already-sent");
-      return { status, headers: [...headers], body: isKnown ? await whole : undefined };
+      return { status, headers: [...headers], body: isKnown ? await fullBody : undefined };
     };
-    handle(once, scope, request, copied).then((instead) => {
-      if (instead !== undefined) resolve(fetchResponse(instead));
+    handleIdempotent(once, scope, request, runAndRecord).then((replacement) => {
+      if (replacement !== undefined) resolve(fetchResponse(replacement));
       else if (sent !== undefined) resolve(sent);
     }, reject);
   });
 }
 
-/** Whether it takes longer than what is there already. */
-function isSlow(whole: Promise<unknown>): Promise<boolean> {
-  const isThere = (): boolean => false;
+/** Reports whether the body is still incomplete after one event-loop turn. */
+function isStreaming(fullBody: Promise<unknown>): Promise<boolean> {
+  const onSettled = (): boolean => false;
   const later = new Promise<boolean>((resolve) => setTimeout(resolve, 0, true));
-  return Promise.race([whole.then(isThere, isThere), later]);
+  return Promise.race([fullBody.then(onSettled, onSettled), later]);
 }
 
-/** Undefined if there are more than are stored. The rest is left to who reads the other branch. */
-async function bytesOf(stream: ReadableStream<Uint8Array>): Promise<Uint8Array | undefined> {
+/**
+ * Reads one branch of a teed body. If the body is too large to store, cancels that branch and
+ * returns undefined.
+ */
+async function readBody(stream: ReadableStream<Uint8Array>): Promise<Uint8Array | undefined> {
   const parts: Uint8Array[] = [];
   let size = 0;
   const reader = stream.getReader();
   for (;;) {
     const { done, value } = await reader.read();
-    if (done) return joined(parts);
+    if (done) return concatBytes(parts);
     size += value.length;
     parts.push(value);
     if (size <= BODY_BYTES_MAX) continue;

@@ -1,16 +1,17 @@
 /**
- * `quorate/fetch`: idempotency keys, rate limits and waiting rooms for handlers that take a `Request` and return a `Response` (Next.js, Bun,
- * Deno, workers), and a client that repeats requests safely.
+ * The entry point `quorate/fetch`. It adds idempotency keys, rate limits, waiting rooms and fencing
+ * tokens to handlers that take a `Request` and return a `Response` (Next.js, Bun, Deno, workers).
+ * It also exports a client that retries requests safely.
  */
 import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 import type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import { fetchRequest, fetchResponse, handleFetch } from "./fetch-response.ts";
 import type { IdempotentOptions } from "./idempotency.ts";
-import { isSafe, withoutKey } from "./idempotency.ts";
+import { isSafe, attemptWithoutKey } from "./idempotency.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
 import type { Limit, RateLimitOptions } from "./rate-limit.ts";
-import { admission } from "./rate-limit.ts";
+import { checkLimit } from "./rate-limit.ts";
 import type { WaitInLineOptions } from "./wait-in-line.ts";
 import { waitingResponse } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
@@ -25,8 +26,11 @@ export { idempotentFetch } from "./idempotent-fetch.ts";
 export type { IdempotentFetchOptions } from "./idempotent-fetch.ts";
 
 /**
- * Runs `handler` one time for each `Idempotency-Key`; a repetition gets the stored response. `once` has the `effectKey` to
- * pass on. GET, HEAD and OPTIONS need no key. What the framework gives besides the request comes after `once`.
+ * Wraps `handler` so that it runs once per `Idempotency-Key`. A repeated request gets the stored
+ * response. GET, HEAD and OPTIONS need no key.
+ *
+ * The handler receives the request, `once`, and then any further arguments from the framework. Pass
+ * `once.effectKey` to downstream services.
  */
 export function idempotent<More extends readonly unknown[]>(
   once: OnceHandle,
@@ -34,7 +38,7 @@ export function idempotent<More extends readonly unknown[]>(
   handler: (request: Request, once: OnceAttempt, ...more: More) => Response | Promise<Response>,
 ): (request: Request, ...more: More) => Promise<Response> {
   return async (request, ...more) => {
-    if (isSafe(request.method)) return await handler(request, withoutKey(), ...more);
+    if (isSafe(request.method)) return await handler(request, attemptWithoutKey(), ...more);
     const read = fetchRequest(request, await request.clone().arrayBuffer());
     return await handleFetch(once, await scope(request), read, async (work) =>
       handler(request, work, ...more),
@@ -43,7 +47,8 @@ export function idempotent<More extends readonly unknown[]>(
 }
 
 /**
- * Runs `handler` unless the limit of `key` is used up (429), or cannot be checked and `onOutage` is "closed" (503).
+ * Wraps `handler` to respond with 429 when `key` exceeds its limit. Responds with 503 if the
+ * backend is unavailable and `onOutage` is "closed".
  */
 export function rateLimit<More extends readonly unknown[]>(
   limit: Limit,
@@ -51,31 +56,37 @@ export function rateLimit<More extends readonly unknown[]>(
   handler: (request: Request, ...more: More) => Response | Promise<Response>,
 ): (request: Request, ...more: More) => Promise<Response> {
   return async (request, ...more) => {
-    const { headers, refusal } = await admission(limit, await key(request));
+    const { headers, refusal } = await checkLimit(limit, await key(request));
     if (refusal !== undefined) return fetchResponse(refusal);
     const response = await handler(request, ...more);
-    // Those of a response that comes from `fetch` cannot be changed.
+    // Copy the response, because the headers of a response from `fetch` are immutable.
     const sent = new Response(response.body, response);
     for (const [name, value] of headers) sent.headers.append(name, value);
     return sent;
   };
 }
 
-/** Lets only visitors who are inside `room` pass. The others get 429 with their position, or 503 while the backend is unavailable. */
+/**
+ * Wraps `handler` so that it runs only for visitors whom `room` has admitted. Other visitors get
+ * 429 with their position, or 503 while the backend is unavailable.
+ */
 export function waitInLine<More extends readonly unknown[]>(
   room: WaitingRoomHandle,
   options: WaitInLineOptions<Request>,
   handler: (request: Request, ...more: More) => Response | Promise<Response>,
 ): (request: Request, ...more: More) => Promise<Response> {
   return async (request, ...more) => {
-    const instead = await waitingResponse(room, options, request);
-    return instead === undefined ? await handler(request, ...more) : fetchResponse(instead);
+    const replacement = await waitingResponse(room, options, request);
+    return replacement === undefined ? await handler(request, ...more) : fetchResponse(replacement);
   };
 }
 
 /**
- * Refuses a request whose `Fencing-Token` is that of a replaced holder (412), is missing (428), or cannot be checked (503).
- * A handler that has begun is not stopped: pass `fence` on to the guard of what it writes. Put it behind authentication.
+ * Wraps `handler` to refuse a request if its `Fencing-Token` is stale (412), is missing (428) or
+ * cannot be checked (503). Authenticate the request first.
+ *
+ * A running handler is not stopped when its token becomes stale. Pass `fence` to the guard of each
+ * resource that the handler writes.
  */
 export function fenced<More extends readonly unknown[]>(
   { guard }: FencedOptions<Request>,

@@ -1,9 +1,11 @@
 /**
- * A guard at an object in S3, or in any store that honours `If-Match` and `If-None-Match` on PUT.
+ * Protects an S3 object with a fencing token. Works with any store that honours `If-Match` and
+ * `If-None-Match` on PUT.
  *
  * Invariants:
- * I1 a PUT is conditional on the version whose (token, holder) was compared.
- * I2 the token is in the body. The ETag of S3 does not cover metadata: a new token with the same content would go unnoticed.
+ * - I1 Each PUT is conditional on the version whose token and holder were checked.
+ * - I2 The token is stored in the body. S3's ETag does not cover metadata, so a token in the
+ *   metadata could change unnoticed.
  */
 import { fail, type Outcome, type QuorateError } from "../../base/errors.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
@@ -12,13 +14,19 @@ import { accepts, ownerOf, staleToken } from "../../mechanisms/selection/guard/g
 
 export interface GuardedObjectOptions {
   readonly owner: Owner;
-  /** Sends and signs the requests; default the global `fetch`. */
+  /** The function that signs and sends the requests. Default: the global `fetch`. */
   readonly fetch?: ((url: string, init: RequestInit) => Promise<Response>) | undefined;
 }
 
-/** Both methods throw STALE_TOKEN, LAYOUT and CONTENTION (definite), and UNAVAILABLE. Cost: one GET and one PUT. */
+/**
+ * An object protected by a fencing token. Both methods can throw STALE_TOKEN, LAYOUT or CONTENTION
+ * (all definite), or UNAVAILABLE. Cost: one GET and one PUT.
+ */
 export interface GuardedObject<T> {
-  /** Returns the value, if there is one. From now on, earlier holders are refused. */
+  /**
+   * Stores the owner's token and returns the current value, if any. From then on, earlier holders
+   * are refused.
+   */
   claim(): Promise<T | undefined>;
   put(value: T): Promise<void>;
 }
@@ -26,22 +34,34 @@ export interface GuardedObject<T> {
 type Stored<T> = Guarded & { readonly value?: T };
 const CONFLICTS_MAX = 16;
 
-/** A JSON object `{ token, holder, value }` that refuses replaced holders: a checkpoint, or a list of large files. No I/O. */
+/**
+ * Returns a handle for a JSON object `{ token, holder, value }` that refuses stale holders. Use it
+ * for a checkpoint or a manifest of large files. Does no I/O.
+ */
 export function guardedObject<T = unknown>(
   url: string | URL,
   options: GuardedObjectOptions,
 ): GuardedObject<T> {
-  // The query may contain a signature.
+  // Keep the query out of messages, because it may contain a signature.
   const object = `object ${String(url).replace(/\?.*/, "")}`;
   requireKnownOptions(object, options, { owner: true, fetch: true });
   const { token, holder } = ownerOf(object, options.owner);
-  const send = async (init: RequestInit, expected: readonly number[]): Promise<Answer> => {
+  const send = async (
+    init: RequestInit,
+    expected: readonly number[],
+  ): Promise<BufferedResponse> => {
     const outcome = init.method === "PUT" ? "indefinite" : "definite";
-    const answer = await (options.fetch ?? fetch)(String(url), init)
-      .then(answerOf)
-      .catch((error: unknown) => Promise.reject(failed(object, String(error), outcome, error)));
-    if (answer.ok || expected.includes(answer.status)) return answer;
-    throw failed(object, `status ${answer.status}`, answer.status < 500 ? "definite" : outcome);
+    const response = await (options.fetch ?? fetch)(String(url), init)
+      .then(readResponse)
+      .catch((error: unknown) =>
+        Promise.reject(requestError(object, String(error), outcome, error)),
+      );
+    if (response.ok || expected.includes(response.status)) return response;
+    throw requestError(
+      object,
+      `status ${response.status}`,
+      response.status < 500 ? "definite" : outcome,
+    );
   };
   const change = async (next: (value?: T) => T | undefined): Promise<T | undefined> => {
     for (let conflicts = 0; conflicts < CONFLICTS_MAX; conflicts++) {
@@ -63,19 +83,19 @@ export function guardedObject<T = unknown>(
   };
 }
 
-interface Answer {
+interface BufferedResponse {
   readonly ok: boolean;
   readonly status: number;
   readonly etag: string;
   readonly body: string;
 }
 
-async function answerOf(response: Response): Promise<Answer> {
+async function readResponse(response: Response): Promise<BufferedResponse> {
   const { ok, status, headers } = response;
   return { ok, status, etag: headers.get("etag") ?? "", body: await response.text() };
 }
 
-function parseStored<T>(object: string, { etag, body }: Answer): Stored<T> {
+function parseStored<T>(object: string, { etag, body }: BufferedResponse): Stored<T> {
   if (etag === "")
     throw fail("LAYOUT", { object, what: "has no ETag", remedy: "Use a store that sends one." });
   try {
@@ -87,7 +107,12 @@ function parseStored<T>(object: string, { etag, body }: Answer): Stored<T> {
   }
 }
 
-function failed(object: string, how: string, outcome: Outcome, cause?: unknown): QuorateError {
+function requestError(
+  object: string,
+  how: string,
+  outcome: Outcome,
+  cause?: unknown,
+): QuorateError {
   const remedy = "Check the URL and the credentials. Repeating the call is safe.";
   return fail("UNAVAILABLE", { object, what: `a request failed: ${how}`, remedy, outcome }, cause);
 }

@@ -1,12 +1,15 @@
-/** `quorate/hono`: idempotency keys, rate limits and waiting rooms as middleware of Hono. */
+/**
+ * The entry point `quorate/hono`: middleware for idempotency keys, rate limits, waiting rooms and
+ * fencing tokens.
+ */
 import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import { fetchRequest, fetchResponse, handleFetch } from "./fetch-response.ts";
 import type { IdempotentOptions } from "./idempotency.ts";
-import { isSafe, withoutKey } from "./idempotency.ts";
+import { isSafe, attemptWithoutKey } from "./idempotency.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
 import type { Limit, RateLimitOptions } from "./rate-limit.ts";
-import { admission } from "./rate-limit.ts";
+import { checkLimit } from "./rate-limit.ts";
 import type { WaitInLineOptions } from "./wait-in-line.ts";
 import { waitingResponse } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
@@ -15,7 +18,7 @@ export type { IdempotentOptions } from "./idempotency.ts";
 export type { FencedOptions } from "./fencing.ts";
 export type { Limit, RateLimitOptions } from "./rate-limit.ts";
 
-/** What is used of the context of Hono. */
+/** The parts of a Hono context that the middleware uses. */
 export interface HonoContext {
   readonly req: { readonly raw: Request; arrayBuffer(): Promise<ArrayBuffer> };
   get res(): Response;
@@ -25,7 +28,10 @@ export interface HonoContext {
   newResponse(body: never, init: Response): Response;
 }
 
-/** What `scope` is given, unless it says more: `(c: Context<Env>) => …`. */
+/**
+ * The default parameter type of callbacks such as `scope`. To use Hono's full context, annotate the
+ * parameter: `(c: Context<Env>) => …`.
+ */
 export interface ScopeContext extends HonoContext {
   readonly req: HonoContext["req"] & { header(name: string): string | undefined };
   get<T>(name: string): T;
@@ -34,8 +40,9 @@ export interface ScopeContext extends HonoContext {
 export type Middleware = (c: HonoContext, next: () => Promise<void>) => Promise<Response | void>;
 
 /**
- * Runs the handlers after it one time for each `Idempotency-Key`; a repetition gets the stored response. `c.get("once")` has
- * the `effectKey` to pass on. GET, HEAD and OPTIONS need no key.
+ * Returns middleware that runs the following handlers once per `Idempotency-Key`. A repeated
+ * request gets the stored response. Pass `c.get("once").effectKey` to downstream services. GET,
+ * HEAD and OPTIONS need no key.
  */
 export function idempotent<C = ScopeContext>(
   once: OnceHandle,
@@ -47,8 +54,9 @@ export function idempotent<C = ScopeContext>(
       c.set("once" as never, work as never);
       return next();
     };
-    if (isSafe(raw.method)) return await begin(withoutKey());
-    // Hono keeps what was read through it; a handler may also read the request itself.
+    if (isSafe(raw.method)) return await begin(attemptWithoutKey());
+    // If the body was already read, use Hono's cached copy. Otherwise read a clone, so that the
+    // handler can still read the raw request.
     const body = await (raw.bodyUsed ? c.req : raw.clone()).arrayBuffer();
     let hasBegun = false;
     const run = async (work: OnceAttempt): Promise<Response> => {
@@ -56,56 +64,67 @@ export function idempotent<C = ScopeContext>(
       await begin(work);
       return c.res;
     };
-    const whose = await scope(c as C);
-    const request = fetchRequest(raw, body, withFields(c, new Response()).headers);
-    const response = await handleFetch(once, whose, request, run);
-    if (!hasBegun) return withFields(c, response);
-    // Without this, Hono would add the fields of a response that is replaced.
+    const keyScope = await scope(c as C);
+    const request = fetchRequest(raw, body, withPresetHeaders(c, new Response()).headers);
+    const response = await handleFetch(once, keyScope, request, run);
+    if (!hasBegun) return withPresetHeaders(c, response);
+    // Clear the old response first. Otherwise Hono would merge its headers into the new response.
     c.res = undefined;
     c.res = response;
     return undefined;
   };
 }
 
-/** Answers 429 when the limit of `key` is used up, 503 if it cannot be checked and `onOutage` is "closed". */
+/**
+ * Returns middleware that responds with 429 when `key` exceeds its limit. It responds with 503 if
+ * the backend is unavailable and `onOutage` is "closed".
+ */
 export function rateLimit<C = ScopeContext>(
   limit: Limit,
   { key }: RateLimitOptions<C>,
 ): Middleware {
   return async (c, next) => {
-    const { headers, refusal } = await admission(limit, await key(c as C));
-    if (refusal !== undefined) return withFields(c, fetchResponse(refusal));
+    const { headers, refusal } = await checkLimit(limit, await key(c as C));
+    if (refusal !== undefined) return withPresetHeaders(c, fetchResponse(refusal));
     await next();
     for (const [name, value] of headers) c.header(name, value, { append: true });
     return undefined;
   };
 }
 
-/** Lets only visitors who are inside `room` pass. The others get 429 with their position, or 503 while the backend is unavailable. */
+/**
+ * Returns middleware that passes only visitors whom `room` has admitted. Other visitors get 429
+ * with their position, or 503 while the backend is unavailable.
+ */
 export function waitInLine<C = ScopeContext>(
   room: WaitingRoomHandle,
   options: WaitInLineOptions<C>,
 ): Middleware {
   return async (c, next) => {
-    const instead = await waitingResponse(room, options, c as C);
-    return instead === undefined ? await next() : withFields(c, fetchResponse(instead));
+    const replacement = await waitingResponse(room, options, c as C);
+    return replacement === undefined
+      ? await next()
+      : withPresetHeaders(c, fetchResponse(replacement));
   };
 }
 
 /**
- * Refuses a request whose `Fencing-Token` is that of a replaced holder (412), is missing (428), or cannot be checked (503).
- * A handler that has begun is not stopped: pass `c.get("fence")` on to the guard of what it writes. Put it behind authentication.
+ * Returns middleware that refuses a request if its `Fencing-Token` is stale (412), is missing (428)
+ * or cannot be checked (503). Install it after authentication.
+ *
+ * A running handler is not stopped when its token becomes stale. Pass `c.get("fence")` to the guard
+ * of each resource that the handler writes.
  */
 export function fenced<C = ScopeContext>({ guard }: FencedOptions<C>): Middleware {
   return async (c, next) => {
     const fence = await checkFence(await guard(c as C), c.req.raw.headers.get(FENCING_TOKEN));
-    if ("status" in fence) return withFields(c, fetchResponse(fence));
+    if ("status" in fence) return withPresetHeaders(c, fetchResponse(fence));
     c.set("fence" as never, fence as never);
     return await next();
   };
 }
 
-/** With the header fields that other middleware has set, such as those of CORS. */
-function withFields(c: HonoContext, response: Response): Response {
+/** Returns `response` with the headers that other middleware has set, for example for CORS. */
+function withPresetHeaders(c: HonoContext, response: Response): Response {
   return c.newResponse(response.body as never, response);
 }

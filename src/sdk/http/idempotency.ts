@@ -1,47 +1,53 @@
 /**
- * Idempotency keys of HTTP requests, as plain data: a request becomes a decision, a response becomes a record.
+ * Implements HTTP idempotency keys, independently of any framework. Decides whether the handler
+ * runs, and stores and replays its response.
  *
  * Invariants:
- * I1 the handler runs at most once for each attempt that `once` allows, also if its claim is lost meanwhile.
- * I2 a response of the handler always reaches its client, also if it cannot be stored.
- * I3 the key of one scope is never the key of another.
+ * - I1 The handler runs at most once for each attempt that `once` allows, even if the claim is lost
+ *   meanwhile.
+ * - I2 The handler's response always reaches the client, even if it cannot be stored.
+ * - I3 Keys in different scopes never collide.
+ *
  * Source: the IETF draft "The Idempotency-Key HTTP Header Field"; RFC 9457 for problem details.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { fromArray, toArray } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
-import { seconds } from "../../mechanisms/aggregation/limit/result.ts";
+import { formatSeconds } from "../../mechanisms/aggregation/limit/result.ts";
 import { nameText } from "../../mechanisms/kit/name.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import { fromBase64, toBase64 } from "../../base/base64.ts";
 
 /** Responses with a larger body are sent, but not stored. */
 export const BODY_BYTES_MAX: number = 1 << 20;
-/** How long a repetition waits for the first request, ms. Most proxies end a request after 60 s. */
-const ATTACH_MS = 30_000;
-/** When a client may ask again after the backend was away, ms. */
-const OUTAGE_MS = 1_000;
+/**
+ * How long a repeated request waits for the first request to finish. Most proxies time out after 60
+ * s.
+ */
+const DUPLICATE_WAIT_MS = 30_000;
+/** The `Retry-After` delay while the backend is unavailable. */
+const OUTAGE_RETRY_MS = 1_000;
 
 export interface HttpRequest {
   readonly method: string;
-  /** With its query. */
+  /** The path, including the query string. */
   readonly path: string;
-  /** The value of a header field. */
+  /** Returns the value of a request header. */
   readonly header: (name: string) => string | undefined;
-  /** The bytes, or what a parser made of them. */
+  /** The raw bytes or the parsed body. */
   readonly body: unknown;
-  /** What other middleware has set for the response, with the names in lower case. */
-  readonly set: HttpResponse["headers"];
+  /** The response headers that earlier middleware has set, with lower-case names. */
+  readonly presetHeaders: HttpResponse["headers"];
 }
 
 export interface HttpResponse {
   readonly status: number;
   readonly headers: readonly (readonly [name: string, value: string])[];
-  /** Undefined: larger than what is stored, or not known. */
+  /** Undefined if the body is unknown or too large to store. */
   readonly body: Uint8Array | undefined;
 }
 
-/** How a response is stored: its body as text where that is shorter. */
+/** A stored response. The body is stored as text or as base64, whichever is shorter. */
 interface StoredResponse {
   readonly status: number;
   readonly headers: HttpResponse["headers"];
@@ -49,21 +55,27 @@ interface StoredResponse {
   readonly base64?: string;
 }
 
-/** A non-empty string or a finite number. Undefined, for a user who is not known, is an error. */
+/**
+ * A non-empty string or a finite number. An undefined scope, for example for an unknown user,
+ * throws INVALID.
+ */
 export type Scope = string | number | undefined;
 
 export interface IdempotentOptions<R> {
-  /** Whose keys these are, for example the account: two users may choose the same key. */
+  /**
+   * Returns the owner of the request's key, such as the account id. The scope separates users who
+   * choose the same key.
+   */
   readonly scope: (request: R) => Scope | Promise<Scope>;
 }
 
-/** Whether a request has no effect to repeat, so that it needs no key. */
+/** Reports whether the HTTP method has no side effects, and therefore needs no idempotency key. */
 export function isSafe(method: string): boolean {
   return ["GET", "HEAD", "OPTIONS"].includes(method.toUpperCase());
 }
 
-/** What the handler of a safe request is given. */
-export function withoutKey(): OnceAttempt {
+/** Returns a placeholder attempt for a request that needs no idempotency key. */
+export function attemptWithoutKey(): OnceAttempt {
   return {
     ...{ effectKey: crypto.randomUUID(), attempt: 1, forget: () => {} },
     get signal() {
@@ -73,44 +85,50 @@ export function withoutKey(): OnceAttempt {
 }
 
 /**
- * Handles a request under its key. `work` runs the handler, unless it was done before, and gives its response.
- * Returns what to send instead of that response; undefined: send it.
+ * Handles a request once per idempotency key. `work` runs the handler and returns its response, and
+ * is skipped for a repeated request.
+ *
+ * Returns undefined if the caller should send the handler's response. Otherwise returns the
+ * response to send instead.
  */
-export async function handle(
+export async function handleIdempotent(
   once: OnceHandle,
   scope: Scope,
   request: HttpRequest,
   work: (once: OnceAttempt) => Promise<HttpResponse>,
 ): Promise<HttpResponse | undefined> {
-  const key = keyOf(request.header("idempotency-key"));
+  const key = parseKey(request.header("idempotency-key"));
   if (typeof key !== "string") return key;
   const name = nameText([scope as string, key], "scope of an idempotency key");
   const own: { response?: HttpResponse; hasBegun?: true } = {};
   try {
     const attempt = async (given: OnceAttempt): Promise<StoredResponse | null> => {
       own.hasBegun = true;
-      // After a lost claim the response may be there already.
+      // If the claim was lost and acquired again, reuse the response instead of running the handler
+      // twice.
       const response = (own.response ??= await work(given));
       const { status } = response;
       if (status >= 500 && status !== 503) throw new Error(`the handler ended with ${status}`);
-      if (status !== 429 && status !== 503) return stored(response, request.set);
+      if (status !== 429 && status !== 503)
+        return toStoredResponse(response, request.presetHeaders);
       given.forget();
       return null;
     };
     const result = await once.run(name, attempt, {
       payload: payloadOf(request),
-      waitMs: ATTACH_MS,
+      waitMs: DUPLICATE_WAIT_MS,
     });
-    if (!result.ok) return refusal(result.reason, result.retryAfterMs);
+    if (!result.ok) return refusalResponse(result.reason, result.retryAfterMs);
     if (!result.duplicate) return undefined;
-    const response = replayed(result.value);
-    // What the handler made is replaced, with all of its fields.
+    const response = replayResponse(result.value);
+    // If the handler has run, this response replaces all headers. So restore the headers of earlier
+    // middleware.
     return own.hasBegun
-      ? { ...response, headers: merged(request.set, response.headers) }
+      ? { ...response, headers: mergeHeaders(request.presetHeaders, response.headers) }
       : response;
   } catch (error) {
     if (own.response !== undefined) return undefined;
-    if (own.hasBegun === undefined && isOutage(error)) return unavailable();
+    if (own.hasBegun === undefined && isOutage(error)) return unavailableResponse();
     throw error;
   }
 }
@@ -119,11 +137,14 @@ function isOutage(error: unknown): boolean {
   return QuorateError.is(error) && (error.retry !== "never" || error.code === "CLOSED");
 }
 
-/** The key in the header field: a string of RFC 8941 in quotes, or bare, as many clients send it. */
-function keyOf(field: string | undefined): string | HttpResponse {
+/**
+ * Parses the `Idempotency-Key` header, or returns an error response. Accepts a quoted string (RFC
+ * 8941), and also the unquoted form that many clients send.
+ */
+function parseKey(field: string | undefined): string | HttpResponse {
   if (field === undefined || field === "") {
     const detail =
-      "Send an Idempotency-Key: a text of your own for each operation, such as a UUID.";
+      "Send an Idempotency-Key header with a unique value for each operation, such as a UUID.";
     return problem(400, "key-missing", "The request has no Idempotency-Key", detail);
   }
   const quoted = /^"((?:[^"\\]|\\["\\])*)"$/.exec(field)?.[1];
@@ -133,10 +154,13 @@ function keyOf(field: string | undefined): string | HttpResponse {
   return problem(400, "key-invalid", "The Idempotency-Key is invalid", detail);
 }
 
-/** Numbers with more digits than every double has. */
+/** Matches numbers that may have too many digits for a double. */
 const LONG_NUMBERS = /(?<![^\s:,[])-?[\d.]{16,}/g;
 
-/** What the fingerprint covers: method, path and body; JSON by value, unless that would round its numbers. */
+/**
+ * Returns the data for the request's fingerprint: the method, path and body. A JSON body is
+ * compared by value, unless parsing would round its numbers.
+ */
 function payloadOf({ method, path, header, body }: HttpRequest): unknown {
   const target = `${method.toUpperCase()} ${path}`;
   if (!(body instanceof Uint8Array)) return body === undefined ? [target] : [target, body];
@@ -148,51 +172,51 @@ function payloadOf({ method, path, header, body }: HttpRequest): unknown {
       const isExact = (digits: string): boolean => String(Number(digits)) === digits;
       if ((text.match(LONG_NUMBERS) ?? []).every(isExact)) return [target, value];
     } catch {
-      // Not JSON after all: the handler will say so.
+      // Invalid JSON is compared as bytes. The handler reports the syntax error.
     }
   }
-  return joined([new TextEncoder().encode(`${target}\n`), withoutBoundary(body, type)]);
+  return concatBytes([new TextEncoder().encode(`${target}\n`), withoutBoundary(body, type)]);
 }
 
-/** A form that is sent again has another boundary between its parts. */
+/** Removes the multipart boundary, which changes each time that a form is sent. */
 function withoutBoundary(body: Uint8Array, type: string): Uint8Array {
   const boundary = /^multipart\/.*;\s*boundary="?([^";]+)/i.exec(type)?.[1];
   if (boundary === undefined) return body;
-  // One character for each byte.
+  // Latin-1 maps each byte to one character.
   const text = new TextDecoder("latin1").decode(body);
   return new TextEncoder().encode(text.replaceAll(boundary, ""));
 }
 
-export function joined(parts: readonly Uint8Array[]): Uint8Array {
-  const whole = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
+export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
+  const result = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
   let at = 0;
   for (const part of parts) {
-    whole.set(part, at);
+    result.set(part, at);
     at += part.length;
   }
-  return whole;
+  return result;
 }
 
-/** Fields of one connection or one moment. */
+/** Headers that apply only to one connection or one point in time. */
 const NOT_STORED = new Set([
   ...["connection", "date", "keep-alive", "transfer-encoding"],
   ...["ratelimit", "ratelimit-policy"],
 ]);
 
-function merged(
-  set: HttpResponse["headers"],
+function mergeHeaders(
+  presetHeaders: HttpResponse["headers"],
   own: HttpResponse["headers"],
 ): HttpResponse["headers"] {
   const names = new Set(own.map(([name]) => name.toLowerCase()));
-  return [...set.filter(([name]) => name === "set-cookie" || !names.has(name)), ...own];
+  return [...presetHeaders.filter(([name]) => name === "set-cookie" || !names.has(name)), ...own];
 }
 
-function stored(
+function toStoredResponse(
   { status, headers, body }: HttpResponse,
-  set: HttpResponse["headers"],
+  presetHeaders: HttpResponse["headers"],
 ): StoredResponse {
   if (body === undefined) return { status, headers: [] };
-  const others = new Set(set.map((field) => field.join(":")));
+  const others = new Set(presetHeaders.map((field) => field.join(":")));
   const kept = headers.filter(([name, value]) => {
     const field = name.toLowerCase();
     return !NOT_STORED.has(field) && !others.has(`${field}:${value}`);
@@ -202,16 +226,16 @@ function stored(
     const { length } = new TextEncoder().encode(JSON.stringify(text));
     if (length - 2 <= (body.length * 4) / 3) return { status, headers: kept, text };
   } catch {
-    // Not text.
+    // The body is not valid UTF-8, so store it as base64.
   }
   return { status, headers: kept, base64: toBase64(fromArray(body)) };
 }
 
-function replayed(record: StoredResponse | null): HttpResponse {
+function replayResponse(record: StoredResponse | null): HttpResponse {
   const { status, headers, text, base64 } = record ?? { status: 204, headers: [], text: "" };
   if (text === undefined && base64 === undefined) {
-    const detail = `It was answered with status ${status}. That response was not stored: it was larger than ${BODY_BYTES_MAX} bytes, or the handler sent it past its framework.`;
-    return problem(409, "response-not-stored", "The request was done before", detail);
+    const detail = `The first request was answered with status ${status}. That response was not stored, because it was larger than ${BODY_BYTES_MAX} bytes or the handler bypassed its framework.`;
+    return problem(409, "response-not-stored", "The request has already been processed", detail);
   }
   const body =
     text === undefined
@@ -220,7 +244,10 @@ function replayed(record: StoredResponse | null): HttpResponse {
   return { status, headers: [...headers, ["idempotent-replayed", "true"]], body };
 }
 
-function refusal(reason: "in-flight" | "mismatch" | "unknown", retryAfterMs = 0): HttpResponse {
+function refusalResponse(
+  reason: "in-flight" | "mismatch" | "unknown",
+  retryAfterMs = 0,
+): HttpResponse {
   if (reason === "mismatch") {
     const detail = "Use a new key for a new operation.";
     return problem(422, reason, "The Idempotency-Key was used with another request", detail);
@@ -232,21 +259,21 @@ function refusal(reason: "in-flight" | "mismatch" | "unknown", retryAfterMs = 0)
     ]);
   }
   const detail =
-    "The first request with this key failed halfway, and may have had its effect. A person has to decide; do not send it again with a new key.";
-  return problem(409, "outcome-unknown", "It is not known whether this was done", detail);
+    "The first request with this key failed partway and may have taken effect. An operator has to resolve it. Do not send it again with a new key.";
+  return problem(409, "outcome-unknown", "The outcome of the request is unknown", detail);
 }
 
-function unavailable(): HttpResponse {
+function unavailableResponse(): HttpResponse {
   const detail = "Nothing has happened. Send the request again later, with the same key.";
   const title = "Idempotency keys cannot be checked at the moment";
-  return problem(503, "unavailable", title, detail, [retryAfter(OUTAGE_MS)]);
+  return problem(503, "unavailable", title, detail, [retryAfter(OUTAGE_RETRY_MS)]);
 }
 
 function retryAfter(afterMs: number): readonly [string, string] {
-  return ["retry-after", seconds(afterMs)];
+  return ["retry-after", formatSeconds(afterMs)];
 }
 
-/** A response that says what went wrong, after RFC 9457. */
+/** Returns an error response with problem details (RFC 9457). */
 export function problem(
   status: number,
   type: string,

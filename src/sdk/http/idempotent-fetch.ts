@@ -1,24 +1,34 @@
-/** A client for servers that honour `Idempotency-Key`: it repeats a request until its outcome is known. */
+/**
+ * A client for servers that honour `Idempotency-Key`. It retries a request until the outcome is
+ * known.
+ */
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { parseRetry, type RetryOptions } from "../../contract/retry-options.ts";
 
 export interface IdempotentFetchOptions {
-  /** The key; default: a new one for each call. Give your own if the request may be repeated by another process. */
+  /**
+   * The idempotency key. Default: a new key for each call. Pass your own key if another process may
+   * retry the request.
+   */
   readonly key?: string | undefined;
   /** Default: 10 attempts, with a backoff from 250 to 10,000 ms. */
   readonly retry?: RetryOptions | undefined;
 }
 
 const RETRY = { attempts: 10, minMs: 250, maxMs: 10_000 };
-// Captured, so that fake timers of a test do not stop it.
+// Captured at import, so that fake timers in a user's tests do not affect this module.
 const { setTimeout, clearTimeout } = globalThis;
-/** A response that asks for a longer pause is returned. */
-const ASKED_MS_MAX = 300_000;
+/** A response with a longer `Retry-After` is returned to the caller instead of being retried. */
+const RETRY_AFTER_MS_MAX = 300_000;
 
 /**
- * `fetch` with an `Idempotency-Key` that stays the same over all attempts. Repeats after network errors, 502, 503, 504, and 409
- * with `Retry-After` (the first attempt is still running). Returns every other response, the last one, and one whose `Retry-After`
- * is longer than 5 minutes. Throws what the last attempt throws, and the reason of the request's signal.
+ * Like `fetch`, but retries with the same `Idempotency-Key` on every attempt.
+ *
+ * Retries after a network error, 502, 503 or 504. Also retries after a 409 with `Retry-After`,
+ * which means that the first attempt is still running. Returns the response instead if no attempts
+ * are left or `Retry-After` exceeds 5 minutes.
+ *
+ * Throws the error of the last attempt, or the abort reason of the request's signal.
  */
 export async function idempotentFetch(
   input: string | URL | Request,
@@ -28,7 +38,7 @@ export async function idempotentFetch(
   requireKnownOptions("idempotentFetch", options, { key: true, retry: true });
   const { key, retry } = options;
   const { attempts, minMs, maxMs } = parseRetry("idempotentFetch", RETRY, retry);
-  // One request for all attempts: its body is made once, so that it has the same bytes each time.
+  // Build the request once, so that every attempt sends the same body bytes.
   const request = new Request(input, init);
   if (key !== undefined) request.headers.set("idempotency-key", key);
   else if (!request.headers.has("idempotency-key"))
@@ -40,11 +50,11 @@ export async function idempotentFetch(
     try {
       const response = await fetch(isLast ? request : request.clone());
       const after = response.headers.get("retry-after");
-      const isEarly = response.status === 409 && after !== null;
-      if (isLast || !(isEarly || [502, 503, 504].includes(response.status))) return response;
-      const askedMs = afterMs(after);
-      if (askedMs > ASKED_MS_MAX) return response;
-      pauseMs = Math.max(pauseMs, askedMs);
+      const isStillRunning = response.status === 409 && after !== null;
+      if (isLast || !(isStillRunning || [502, 503, 504].includes(response.status))) return response;
+      const retryAfterMs = parseRetryAfter(after);
+      if (retryAfterMs > RETRY_AFTER_MS_MAX) return response;
+      pauseMs = Math.max(pauseMs, retryAfterMs);
       await response.body?.cancel();
     } catch (error) {
       if (isLast || signal.aborted) throw error;
@@ -53,8 +63,8 @@ export async function idempotentFetch(
   }
 }
 
-/** The time in a `Retry-After` field: seconds or a date. */
-function afterMs(field: string | null): number {
+/** Converts a `Retry-After` header, which holds seconds or a date, to a delay in ms. */
+function parseRetryAfter(field: string | null): number {
   if (field === null) return 0;
   const seconds = Number(field);
   const ms = Number.isFinite(seconds) ? seconds * 1_000 : Date.parse(field) - Date.now();

@@ -1,24 +1,27 @@
 /**
- * The response of a Node server while its handler writes it: copied, and ended only when its record is complete.
+ * Records a Node `ServerResponse` while the handler writes it. The end of the response is delayed
+ * until the idempotency record is stored.
  *
  * Invariants:
- * I1 every way to end a response completes the record: `end`, a stream that is piped, `destroy`, a stream that breaks off.
- * I2 parts that are written before the end are sent at once.
- * I3 a client that disconnects does not stop the handler: until the response has ended, it seems to be open.
+ * - I1 The record is completed however the response ends: by `end`, by `destroy`, or by a piped
+ *   stream that finishes or fails.
+ * - I2 Chunks written before the end are sent immediately.
+ * - I3 A client disconnect does not stop the handler. The response appears open until the handler
+ *   ends it.
  */
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import type { HttpRequest, HttpResponse, Scope } from "./idempotency.ts";
-import { BODY_BYTES_MAX, handle, joined, problem } from "./idempotency.ts";
+import { BODY_BYTES_MAX, handleIdempotent, concatBytes, problem } from "./idempotency.ts";
 
-type Method = (...given: never[]) => unknown;
+type Method = (...args: never[]) => unknown;
 
-/** What is used of Node's `IncomingMessage`. */
+/** The parts of Node's `IncomingMessage` that the middleware uses. */
 export interface NodeRequest {
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;
   readonly readableDidRead?: boolean;
 }
 
-/** What is used of Node's `ServerResponse`. */
+/** The parts of Node's `ServerResponse` that the middleware uses. */
 export interface NodeResponse {
   statusCode: number;
   readonly destroyed: boolean;
@@ -34,30 +37,37 @@ export interface NodeResponse {
   readonly emit: (event: "close") => unknown;
 }
 
-/** What is used of a stream that is piped into a response. */
+/** A readable stream that is piped into a response. */
 interface Source {
   readonly readableEnded: boolean;
   once(event: "close", listener: () => void): unknown;
 }
 
 /**
- * The request of a Node server for the core. `body`: what a parser has made of its body. `set`: what other middleware has set for
- * the response.
+ * Converts a Node request. `body` is the parsed body. `presetHeaders` are the response headers that
+ * earlier middleware has set.
  */
 export function nodeRequest(
   { headers }: NodeRequest,
   method: string,
   path: string,
   body: unknown,
-  set: Readonly<Record<string, unknown>>,
+  presetHeaders: Readonly<Record<string, unknown>>,
 ): HttpRequest {
   const header = (name: string): string | undefined => headers[name]?.toString();
-  return { method, path, header, body, set: single(Object.entries(set)) };
+  return {
+    method,
+    path,
+    header,
+    body,
+    presetHeaders: flattenHeaders(Object.entries(presetHeaders)),
+  };
 }
 
 /**
- * Handles a request under its key. `next` lets the handler begin. Returns what to send if it did not begin.
- * Throws what went wrong before it began.
+ * Handles a Node request once per idempotency key. `next` starts the handler. If the handler was
+ * not started, returns the response to send. Throws only errors that occur before the handler
+ * starts.
  */
 export async function handleNode(
   once: OnceHandle,
@@ -69,107 +79,113 @@ export async function handleNode(
   const { "content-length": length, "transfer-encoding": coding } = raw.headers;
   if (raw.readableDidRead === false && (coding !== undefined || Number(length ?? 0) > 0)) {
     const detail =
-      "No parser has read the body. On the server, one has to come before `idempotent`.";
+      "No parser has read the body. The server must install a body parser before `idempotent`.";
     return problem(415, "body-unread", "The type of the body is not supported", detail);
   }
-  let taken: Taken | undefined;
+  let recorder: ResponseRecorder | undefined;
   try {
-    const instead = await handle(once, scope, request, (work) => {
-      taken = new Taken(res);
+    const replacement = await handleIdempotent(once, scope, request, (work) => {
+      recorder = new ResponseRecorder(res);
       next(work);
-      return taken.ended;
+      return recorder.ended;
     });
-    if (taken === undefined) return instead;
-    taken.send(instead);
+    if (recorder === undefined) return replacement;
+    recorder.send(replacement);
   } catch (error) {
-    if (taken === undefined) throw error;
-    // Nothing can be sent any more: the client sees that the response breaks off.
-    taken.destroy();
+    if (recorder === undefined) throw error;
+    // It is too late to send an error response, so close the connection.
+    recorder.destroy();
   }
   return undefined;
 }
 
-type Own = Pick<NodeResponse, "writeHead" | "write" | "end" | "destroy" | "emit">;
+type InterceptedMethods = Pick<NodeResponse, "writeHead" | "write" | "end" | "destroy" | "emit">;
 
-/** A response while its handler writes it. */
-class Taken {
-  /** The response as the handler made it. Rejects if it breaks off. */
+/** Intercepts the methods of a response to record the handler's output. */
+class ResponseRecorder {
+  /** Resolves with the handler's complete response. Rejects if the response is interrupted. */
   readonly ended: Promise<HttpResponse>;
   readonly #res: NodeResponse;
-  readonly #own: Own;
+  readonly #original: InterceptedMethods;
   readonly #parts: Uint8Array[] = [];
   #size = 0;
   #head: Pick<HttpResponse, "status" | "headers"> | undefined;
   #last: Uint8Array = new Uint8Array();
   #hasEnded = false;
-  #isGone: boolean;
-  #finish = (_response: HttpResponse): void => {};
-  #breakOff = (_error: Error): void => {};
+  #isDisconnected: boolean;
+  #resolve = (_response: HttpResponse): void => {};
+  #reject = (_error: Error): void => {};
 
   constructor(res: NodeResponse) {
     const { writeHead, write, end, destroy, emit } = res;
     this.#res = res;
-    this.#own = { writeHead, write, end, destroy, emit };
-    this.#isGone = res.destroyed;
-    if (this.#isGone) this.#seemOpen(true);
+    this.#original = { writeHead, write, end, destroy, emit };
+    this.#isDisconnected = res.destroyed;
+    if (this.#isDisconnected) this.#setOpenFlags(true);
     this.ended = new Promise((resolve, reject) => {
-      this.#finish = resolve;
-      this.#breakOff = reject;
+      this.#resolve = resolve;
+      this.#reject = reject;
     });
     Object.assign(res, {
-      writeHead: (status: number, ...given: unknown[]) => this.#writeHead(status, given),
-      write: (part: unknown, ...given: unknown[]) => this.#write(part, given),
-      end: (...given: unknown[]) => this.#end(given),
-      destroy: (...given: unknown[]) => {
-        this.#breaksOff();
-        return this.#call("destroy", given);
+      writeHead: (status: number, ...args: unknown[]) => this.#writeHead(status, args),
+      write: (part: unknown, ...args: unknown[]) => this.#write(part, args),
+      end: (...args: unknown[]) => this.#end(args),
+      destroy: (...args: unknown[]) => {
+        this.#onInterrupted();
+        return this.#call("destroy", args);
       },
-      emit: (event: string, ...given: unknown[]) => this.#emit(event, given),
+      emit: (event: string, ...args: unknown[]) => this.#emit(event, args),
     });
   }
 
-  /** Sends what the handler made, or `instead` if nothing was sent yet. */
-  send(instead: HttpResponse | undefined): void {
+  /**
+   * Finishes the response. Sends `replacement` if it is given and no headers have been sent yet.
+   * Otherwise sends the handler's output.
+   */
+  send(replacement: HttpResponse | undefined): void {
     this.#restore();
-    if (this.#isGone) this.#res.emit("close");
+    if (this.#isDisconnected) this.#res.emit("close");
     else if (this.#res.headersSent || this.#head === undefined) this.#res.end(this.#last);
     else {
       for (const name of Object.keys(this.#res.getHeaders())) this.#res.removeHeader(name);
-      sendNode(this.#res, instead ?? { ...this.#head, body: this.#last });
+      sendNode(this.#res, replacement ?? { ...this.#head, body: this.#last });
     }
   }
 
   destroy(): void {
     this.#restore();
-    if (this.#isGone) this.#res.emit("close");
+    if (this.#isDisconnected) this.#res.emit("close");
     else this.#res.destroy();
   }
 
-  #call(method: keyof Own, given: readonly unknown[]): unknown {
-    return Reflect.apply(this.#own[method], this.#res, given);
+  #call(method: keyof InterceptedMethods, args: readonly unknown[]): unknown {
+    return Reflect.apply(this.#original[method], this.#res, args);
   }
 
-  #breaksOff(): void {
-    this.#breakOff(new Error("the response broke off"));
+  #onInterrupted(): void {
+    this.#reject(new Error("the response was interrupted"));
   }
 
-  /** Streams do not write to a response that seems closed. */
-  #seemOpen(isOpen: boolean): void {
+  /** Overrides the response's closed flags, because streams stop writing to a closed response. */
+  #setOpenFlags(isOpen: boolean): void {
     Object.assign(this.#res, { destroyed: !isOpen, _closed: !isOpen });
   }
 
   #restore(): void {
-    Object.assign(this.#res, this.#own);
-    if (this.#isGone) this.#seemOpen(false);
+    Object.assign(this.#res, this.#original);
+    if (this.#isDisconnected) this.#setOpenFlags(false);
   }
 
-  /** Before others add to the head what belongs to one transfer, such as a compression. */
-  #keepHead(status: number): void {
-    this.#head ??= { status, headers: single(Object.entries(this.#res.getHeaders())) };
+  /**
+   * Records the status and headers before other middleware adds transfer-specific headers, for
+   * example for compression.
+   */
+  #recordHead(status: number): void {
+    this.#head ??= { status, headers: flattenHeaders(Object.entries(this.#res.getHeaders())) };
   }
 
-  #keep(part: unknown, encoding: unknown): void {
-    this.#keepHead(this.#res.statusCode);
+  #recordChunk(part: unknown, encoding: unknown): void {
+    this.#recordHead(this.#res.statusCode);
     const isText = typeof part === "string";
     this.#last = isText ? Buffer.from(part, encoding as "utf8") : (part as Uint8Array);
     this.#size += this.#last.length;
@@ -177,76 +193,79 @@ class Taken {
     else this.#parts.length = 0;
   }
 
-  #writeHead(status: number, given: readonly unknown[]): unknown {
-    setFields(this.#res, given.at(-1));
-    this.#keepHead(status);
-    return this.#call("writeHead", [status, ...given.filter((each) => typeof each === "string")]);
+  #writeHead(status: number, args: readonly unknown[]): unknown {
+    setHeaders(this.#res, args.at(-1));
+    this.#recordHead(status);
+    return this.#call("writeHead", [status, ...args.filter((each) => typeof each === "string")]);
   }
 
-  #write(part: unknown, given: readonly unknown[]): unknown {
+  #write(part: unknown, args: readonly unknown[]): unknown {
     if (this.#hasEnded) return false;
-    this.#keep(part, given[0]);
-    if (!this.#isGone) return this.#call("write", [part, ...given]);
-    for (const done of given) if (typeof done === "function") queueMicrotask(done as () => void);
+    this.#recordChunk(part, args[0]);
+    if (!this.#isDisconnected) return this.#call("write", [part, ...args]);
+    for (const done of args) if (typeof done === "function") queueMicrotask(done as () => void);
     return true;
   }
 
-  #end(given: readonly unknown[]): unknown {
+  #end(args: readonly unknown[]): unknown {
     if (this.#hasEnded) return this.#res;
     this.#hasEnded = true;
-    const [part, encoding] = given.filter((each) => typeof each !== "function");
-    for (const done of given)
+    const [part, encoding] = args.filter((each) => typeof each !== "function");
+    for (const done of args)
       if (typeof done === "function") this.#res.once("finish", done as () => void);
-    this.#keep(part ?? "", encoding);
-    const body = this.#size > BODY_BYTES_MAX ? undefined : joined(this.#parts);
-    if (this.#head !== undefined) this.#finish({ ...this.#head, body });
+    this.#recordChunk(part ?? "", encoding);
+    const body = this.#size > BODY_BYTES_MAX ? undefined : concatBytes(this.#parts);
+    if (this.#head !== undefined) this.#resolve({ ...this.#head, body });
     return this.#res;
   }
 
-  #emit(event: string, given: readonly unknown[]): unknown {
+  #emit(event: string, args: readonly unknown[]): unknown {
     if (event === "pipe") {
-      const source = given[0] as Source;
-      source.once("close", () => void (source.readableEnded || this.#breaksOff()));
+      const source = args[0] as Source;
+      source.once("close", () => void (source.readableEnded || this.#onInterrupted()));
     }
-    if (event !== "close") return this.#call("emit", [event, ...given]);
-    this.#isGone = true;
-    this.#seemOpen(true);
+    if (event !== "close") return this.#call("emit", [event, ...args]);
+    this.#isDisconnected = true;
+    this.#setOpenFlags(true);
     return this.#call("emit", ["drain"]);
   }
 }
 
-/** Sends a whole response, with the fields that were set before. */
+/** Sends a complete response, including the headers that were already set on `res`. */
 export function sendNode(res: NodeResponse, { status, headers, body }: HttpResponse): void {
   res.statusCode = status;
-  addFields(res, headers);
+  addHeaders(res, headers);
   res.end(body);
 }
 
 type Fields = readonly (readonly [name: string, value: unknown])[];
 
-/** One pair for each value: a response may set several cookies. */
-function single(fields: Fields): HttpResponse["headers"] {
+/** Returns one name-value pair per value. A header such as `Set-Cookie` can have several values. */
+function flattenHeaders(fields: Fields): HttpResponse["headers"] {
   return fields.flatMap(([name, value]) =>
     [value].flat().map((each) => [name, String(each)] as const),
   );
 }
 
-/** Sets header fields as `writeHead` takes them: an object, pairs, or names and values in turn. */
-export function setFields(res: NodeResponse, given: unknown): void {
-  if (typeof given !== "object" || given === null) return;
-  const inTurn = (all: readonly unknown[]): Fields =>
+/**
+ * Sets headers from any form that `writeHead` accepts: an object, an array of pairs, or a flat
+ * array of names and values.
+ */
+export function setHeaders(res: NodeResponse, args: unknown): void {
+  if (typeof args !== "object" || args === null) return;
+  const toPairs = (all: readonly unknown[]): Fields =>
     all.flatMap((name, at) => (at % 2 === 0 ? [[String(name), all[at + 1]] as const] : []));
-  const fields = !Array.isArray(given)
-    ? Object.entries(given)
-    : Array.isArray(given[0])
-      ? (given as unknown as Fields)
-      : inTurn(given);
+  const fields = !Array.isArray(args)
+    ? Object.entries(args)
+    : Array.isArray(args[0])
+      ? (args as unknown as Fields)
+      : toPairs(args);
   for (const [name] of fields) res.removeHeader(name);
-  addFields(res, single(fields));
+  addHeaders(res, flattenHeaders(fields));
 }
 
-/** Sets header fields, and leaves the cookies and limits that were set before. */
-export function addFields(res: NodeResponse, fields: HttpResponse["headers"]): void {
+/** Sets headers, but appends to existing `Set-Cookie` and `RateLimit` headers. */
+export function addHeaders(res: NodeResponse, fields: HttpResponse["headers"]): void {
   for (const [name] of fields)
     if (!/^(set-cookie|ratelimit(-policy)?)$/i.test(name)) res.removeHeader(name);
   for (const [name, value] of fields) res.appendHeader(name, value);

@@ -1,4 +1,4 @@
-/** Rate limits of HTTP requests, as plain data. */
+/** Applies a rate limit to HTTP requests, independently of any framework. */
 import { httpOf } from "../../mechanisms/aggregation/limit/result.ts";
 import type { Name } from "../../mechanisms/kit/name.ts";
 import type { HttpResponse } from "./idempotency.ts";
@@ -6,7 +6,7 @@ import { problem } from "./idempotency.ts";
 
 type Fields = Readonly<Record<string, string>>;
 
-/** What is used of a limit: `q.limit(…)`. */
+/** The part of `q.limit(…)` that the middleware uses. */
 export interface Limit {
   allow(key: Name): Promise<
     | { readonly ok: true; readonly headers: Fields }
@@ -22,19 +22,22 @@ export interface Limit {
 type Key = Name | number | undefined;
 
 export interface RateLimitOptions<R> {
-  /** Who is limited, for example the user. */
+  /** Returns the key that the request counts against, such as the user id. */
   readonly key: (request: R) => Key | Promise<Key>;
 }
 
 export interface Admission {
-  /** For the response of the handler, too: they say how much is left. */
+  /** Headers that report the remaining quota. Add them to the handler's response too. */
   readonly headers: HttpResponse["headers"];
-  /** What to send if the request may not go on. */
+  /** The response to send if the request is refused. */
   readonly refusal: HttpResponse | undefined;
 }
 
-/** Throws INVALID if there is no key: such requests would share one limit. */
-export async function admission(limit: Limit, key: Key): Promise<Admission> {
+/**
+ * Counts a request against the limit. Throws INVALID if `key` is undefined, because all such
+ * requests would share one quota.
+ */
+export async function checkLimit(limit: Limit, key: Key): Promise<Admission> {
   const result = await limit.allow(typeof key === "number" ? [key] : (key as Name));
   const { status, headers: fields } = httpOf(result);
   const headers = Object.entries(fields);

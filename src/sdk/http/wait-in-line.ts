@@ -1,4 +1,4 @@
-/** A waiting room in front of HTTP handlers, as plain data. */
+/** Puts a waiting room in front of HTTP handlers, independently of any framework. */
 import { QuorateError } from "../../base/errors.ts";
 import type {
   PlaceInLine,
@@ -10,15 +10,24 @@ import { problem } from "./idempotency.ts";
 type Visitor = string | number | undefined;
 
 export interface WaitInLineOptions<R> {
-  /** Who asks. Use an id that clients cannot invent, such as an account or a signed cookie. */
+  /**
+   * Returns the visitor's id. Use an id that clients cannot forge, such as an account id or a
+   * signed cookie.
+   */
   readonly visitor: (request: R) => Visitor | Promise<Visitor>;
-  /** The HTML that waiting visitors see; browsers reload it by themselves. Without it they get JSON. */
+  /**
+   * Renders the HTML page for waiting visitors. Browsers reload the page automatically. By default,
+   * waiting visitors get JSON.
+   */
   readonly page?: ((place: PlaceInLine) => string) | undefined;
 }
 
 const OUTAGE_RETRY_MS = 5_000;
 
-/** What to send instead of running the handler; undefined if the visitor is inside. Throws INVALID if there is no visitor. */
+/**
+ * Returns the response for a visitor who must wait, or undefined if the visitor is admitted. Throws
+ * INVALID if the visitor id is missing.
+ */
 export async function waitingResponse<R>(
   room: WaitingRoomHandle,
   { visitor, page }: WaitInLineOptions<R>,
@@ -39,13 +48,13 @@ export async function waitingResponse<R>(
       "waiting-room-unavailable",
       title,
       "Try again in a few seconds.",
-      askAgain(OUTAGE_RETRY_MS),
+      retryHeaders(OUTAGE_RETRY_MS),
     );
   }
   if (place.ok) return undefined;
   const { why, position, etaMs, retryAfterMs } = place;
-  const headers = askAgain(retryAfterMs);
-  // Not 503: load balancers stop using a server that sends many of those.
+  const headers = retryHeaders(retryAfterMs);
+  // Use 429, because load balancers stop routing to a server that sends many 503 responses.
   if (page === undefined)
     return problem(429, "waiting", "Please wait", why, headers, { position, etaMs, retryAfterMs });
   return {
@@ -55,7 +64,7 @@ export async function waitingResponse<R>(
   };
 }
 
-function askAgain(afterMs: number): HttpResponse["headers"] {
+function retryHeaders(afterMs: number): HttpResponse["headers"] {
   const seconds = String(Math.ceil(afterMs / 1_000));
   return [
     ["retry-after", seconds],

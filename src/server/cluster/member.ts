@@ -6,7 +6,7 @@ import type { Failure } from "../../base/errors.ts";
 import { fail, failure } from "../../base/errors.ts";
 import type { Formats } from "../../contract/formats.ts";
 import type { Driver } from "../../store/driver/api.ts";
-import type { ClusterOrder } from "../../contract/cluster.ts";
+import type { ClusterCommand } from "../../contract/cluster.ts";
 import type { ClusterOptions } from "../../store/driver/peers.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
@@ -200,7 +200,7 @@ export class Member {
   #reconcileRecord(cluster: Cluster, id: number, peerUrls: readonly string[]): void {
     const wantsVote = this.#options.join !== undefined && this.#options.learner !== true;
     let isPending = false;
-    const submit = (command: ClusterOrder): void => {
+    const submit = (command: ClusterCommand): void => {
       isPending = true;
       cluster.submitCommand(command, () => (isPending = false));
     };

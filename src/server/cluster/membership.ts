@@ -11,7 +11,7 @@
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { fail, QuorateError } from "../../base/errors.ts";
-import type { MemberShown } from "../../contract/cluster.ts";
+import type { ClusterMember } from "../../contract/cluster.ts";
 import type { PeerAddress } from "../../store/driver/peers.ts";
 import { sendMemberCommand } from "../../backends/remote/member-command.ts";
 import { peekIdentity } from "../../store/driver/identity.ts";
@@ -20,7 +20,7 @@ import { hostDisk } from "../../host/disk.ts";
 import { hostEntropy } from "../../host/entropy.ts";
 import { id63 } from "../../base/ports/entropy.ts";
 import { networkOf } from "../../sdk/connect.ts";
-import { parseServerUrl, shownUrl } from "../../sdk/address.ts";
+import { parseServerUrl, redactUrl } from "../../sdk/address.ts";
 import type { TlsConnectOptions } from "../../host/tls-network.ts";
 import { discoverCluster } from "../../store/service/peers/discovery.ts";
 import type { DialPeer } from "../../store/service/peers/peer-dial.ts";
@@ -226,12 +226,12 @@ async function joinCluster(
     network,
     credentials,
     clock: hostClock,
-    label: shownUrl(url),
+    label: redactUrl(url),
     program: "quorate serve",
     timeoutMs: JOIN_MS,
   };
   const listed = await sendMemberCommand(at, { kind: "list" });
-  const isHere = (each: MemberShown): boolean =>
+  const isHere = (each: ClusterMember): boolean =>
     each.peerUrls.some((own) => peerUrls.includes(own));
   // An interrupted start or an operator may have added this member already.
   const before = listed.answer.members.find((each) => each.name === "" && isHere(each));
@@ -272,6 +272,6 @@ function memberAt(
   return { id, name, peerUrls, clientUrls, learner: false, identity: "" };
 }
 
-function toPeerAddress(member: MemberShown): PeerAddress {
+function toPeerAddress(member: ClusterMember): PeerAddress {
   return { ...member, identity: "" };
 }

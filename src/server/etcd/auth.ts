@@ -2,7 +2,7 @@
  * `etcdserverpb.Auth`: users, roles, permissions and login. Passwords are hashed here, so no
  * command, log or internal message contains a plaintext password.
  */
-import type { AuthOrder, Permission } from "../../contract/auth.ts";
+import type { AuthCommand, Permission } from "../../contract/auth.ts";
 import type { AuthShowRequest, AuthShowResponse } from "../../contract/requests.ts";
 import type { PermissionMessage } from "../../wire/etcd/auth.ts";
 import { AUTH } from "../../wire/etcd/auth.ts";
@@ -31,7 +31,7 @@ export function authMethods(context: EtcdContext): readonly (readonly [string, U
   /** Defines a method that converts its request to an auth command and submits it. */
   const commandMethod = <Q extends object>(
     shape: Method<Q, WithHeader>,
-    toCommand: (message: Q) => AuthOrder | Promise<AuthOrder>,
+    toCommand: (message: Q) => AuthCommand | Promise<AuthCommand>,
   ): readonly [string, UnaryMethod] =>
     unary(shape, async (message): Promise<{ readonly header: Header }> => {
       const order = await toCommand(message);

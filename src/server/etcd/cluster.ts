@@ -4,7 +4,7 @@
  * Unlike in etcd, a new voter always starts as a learner. It is promoted once it has caught up.
  */
 import { QuorateError } from "../../base/errors.ts";
-import type { ClusterAnswer, ClusterOrder, MemberShown } from "../../contract/cluster.ts";
+import type { ClusterResponse, ClusterCommand, ClusterMember } from "../../contract/cluster.ts";
 import { CLUSTER } from "../../wire/etcd/cluster.ts";
 import type { Member } from "../../wire/etcd/cluster.ts";
 import type { Header } from "../../wire/etcd/messages.ts";
@@ -15,13 +15,13 @@ import { unary } from "../grpc/method.ts";
 import type { EtcdContext } from "./context.ts";
 
 export function clusterMethods(context: EtcdContext): readonly (readonly [string, UnaryMethod])[] {
-  const submitCommand = async (command: ClusterOrder): Promise<ClusterAnswer> => {
+  const submitCommand = async (command: ClusterCommand): Promise<ClusterResponse> => {
     context.authorize({ kind: command.kind === "list" ? "attend" : "maintain" });
     return await runCommand(context, command);
   };
   /** As in etcd, the header of a membership response has no revision. */
   const toResponse = (
-    members: readonly MemberShown[],
+    members: readonly ClusterMember[],
   ): { readonly header: Init<Header>; readonly members: Init<Member>[] } => ({
     header: context.ids(),
     members: members.map(memberOf),
@@ -58,7 +58,7 @@ export function clusterMethods(context: EtcdContext): readonly (readonly [string
 }
 
 /** Runs a cluster command on the leader. Rejects with `QuorateError`. */
-function runCommand({ cluster }: EtcdContext, command: ClusterOrder): Promise<ClusterAnswer> {
+function runCommand({ cluster }: EtcdContext, command: ClusterCommand): Promise<ClusterResponse> {
   return new Promise((resolve, reject) => {
     cluster.submitCommand(command, (reply) => {
       if (reply.ok) resolve(reply.answer);
@@ -75,7 +75,7 @@ function toMemberId(id: bigint): number {
   return id > 0n && id <= BigInt(Number.MAX_SAFE_INTEGER) ? Number(id) : 0;
 }
 
-function memberOf({ id, name, peerUrls, clientUrls, learner }: MemberShown): Init<Member> {
+function memberOf({ id, name, peerUrls, clientUrls, learner }: ClusterMember): Init<Member> {
   return { id: BigInt(id), name, peerUrls, clientUrls, isLearner: learner };
 }
 

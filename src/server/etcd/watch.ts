@@ -59,7 +59,7 @@ export function watchMethods(context: EtcdContext): readonly (readonly [string, 
 /** The stream operations that a watch uses. */
 interface WatchOwner {
   /** Returns whether the stream can send more. If not, pauses `watch` until the stream drains. */
-  room(watch: Watch): boolean;
+  hasCapacity(watch: Watch): boolean;
   batch(watch: Watch, batch: WatchBatch): void;
   ended(watch: Watch, reason: Failure): void;
 }
@@ -88,8 +88,8 @@ class Watch implements TrackedWatch, WatchSink {
     return this.handle?.complete() ?? false;
   }
   started(): void {}
-  room(): boolean {
-    return this.#owner.room(this);
+  hasCapacity(): boolean {
+    return this.#owner.hasCapacity(this);
   }
   batch(batch: WatchBatch): boolean {
     this.#owner.batch(this, batch);
@@ -105,7 +105,7 @@ class WatchStream implements Incoming<WatchRequest> {
   readonly #messages: EventCache;
   readonly #outgoing: Outgoing<WatchResponse>;
   readonly #owner: WatchOwner = {
-    room: (watch) => {
+    hasCapacity: (watch) => {
       if (this.#full) this.#paused.add(watch);
       else this.#resumeNext();
       return !this.#full;

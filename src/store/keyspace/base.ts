@@ -34,7 +34,7 @@ import type { Lease } from "./leases.ts";
 import { Leases } from "./leases.ts";
 import { Members } from "./members.ts";
 import type { RangeSource } from "../../contract/range.ts";
-import { rangeWork, scanEnd, unreadable } from "../../contract/range.ts";
+import { rangeWork, scanEnd, checkRevision } from "../../contract/range.ts";
 import { Timeline } from "./timeline.ts";
 import type { Version } from "./versions.ts";
 import { Versions, visibleAt, visibleWork } from "./versions.ts";
@@ -197,7 +197,7 @@ export class Base {
    * revision is unreadable.
    */
   range(request: RangeRequest): Generator<undefined, RangeResponse> | Failure {
-    const refused = unreadable(request.key, request.revision, this);
+    const refused = checkRevision(request.key, request.revision, this);
     if (refused !== undefined) return refused;
     const at =
       request.revision !== undefined && request.revision > 0 ? request.revision : this.revision;
@@ -262,7 +262,7 @@ export class Base {
     revision: number | undefined,
     withAuth = false,
   ): Generator<undefined, HashResponse> | Failure {
-    const refused = unreadable("" as Bytes, revision, this);
+    const refused = checkRevision("" as Bytes, revision, this);
     if (refused !== undefined) return refused;
     const at = revision !== undefined && revision > 0 ? revision : this.revision;
     return this.#withPin(at, this.#hashWork(at, withAuth ? userHash(this.users) : 0));

@@ -15,10 +15,10 @@ import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import { asFailure, fail, failure, QuorateError } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
-import type { AuthOrder, Identity } from "../../contract/auth.ts";
+import type { AuthCommand, Identity } from "../../contract/auth.ts";
 import { NOBODY } from "../../contract/auth.ts";
-import { resultText } from "../../contract/commit-revision.ts";
-import { fireDue, prefixed } from "../../contract/due.ts";
+import { encodeResult } from "../../contract/commit-revision.ts";
+import { fireDue, withKeyPrefix } from "../../contract/due.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type {
   CallerStamp,
@@ -42,7 +42,7 @@ import { REPLY_BYTES_MAX } from "./reply-bytes.ts";
 import { Scratch } from "./scratch.ts";
 import type { TransactionScope } from "./transaction.ts";
 import { evaluateDelete, evaluatePut, evaluateTxn } from "./transaction.ts";
-import { leaseNotFound, invalid } from "../../contract/validate.ts";
+import { leaseNotFound, validateRequest } from "../../contract/validate.ts";
 
 /** Maximum part of the quota that is reserved for new callers. It fits about 250. */
 const CALLER_RESERVE_BYTES: number = 64 << 10;
@@ -87,7 +87,7 @@ export class Head {
   constructor(base: Base, options: HeadOptions) {
     this.#base = base;
     this.#options = options;
-    const fire = fireDue(options.procedures, prefixed) as Procedure<never, unknown>;
+    const fire = fireDue(options.procedures, withKeyPrefix) as Procedure<never, unknown>;
     this.#procedures = new Map([...options.procedures, [fire.name, fire]]);
     this.procedureNames = [...this.#procedures.keys()].sort();
     [this.#overlay, this.#authority, this.#callers] = createHeadState(base);
@@ -154,7 +154,7 @@ export class Head {
 
   #evaluateOnce(context: CommandContext): Evaluation {
     const { command, caller, identity } = context;
-    const refused = invalid(command) ?? this.#authority.authorize(identity, command);
+    const refused = validateRequest(command) ?? this.#authority.authorize(identity, command);
     if (refused !== undefined) return { reply: { ok: false, failure: refused }, wrote: false };
     const scratch = new Scratch(this.#overlay.layer, this.#overlay.revision + 1);
     try {
@@ -311,7 +311,7 @@ export class Head {
     }
   }
 
-  #auth(command: AuthOrder): Outcome {
+  #auth(command: AuthCommand): Outcome {
     const { users, revision } = this.#overlay;
     const meta = evaluateAuthCommand(users, command);
     const last = meta.at(-1);
@@ -345,7 +345,7 @@ export class Head {
       else this.#putFor(scratch, write.key, write.value, write.lease);
     }
     const revision = scratch.changes.length > 0 ? scratch.revision : this.#overlay.revision;
-    return { revision, result: resultText(run.result, revision, command.procedure) };
+    return { revision, result: encodeResult(run.result, revision, command.procedure) };
   }
 
   #putFor(scratch: Scratch, key: Bytes, value: Bytes, lease: bigint): void {

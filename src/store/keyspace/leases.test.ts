@@ -10,7 +10,7 @@ import { Base } from "./base.ts";
 import { Callers } from "./callers.ts";
 import type { Change, MetaChange } from "./effects.ts";
 import { Leases } from "./leases.ts";
-import { finish } from "../../contract/range.ts";
+import { runToCompletion } from "../../contract/range.ts";
 
 function commit(
   base: Base,
@@ -30,7 +30,7 @@ const put = (key: string, lease: bigint): Change => ({
 });
 const ascending = (a: bigint, b: bigint): number => (a < b ? -1 : a > b ? 1 : 0);
 const keysOf = (base: Base, id: bigint): readonly Bytes[] =>
-  finish(base.leaseTimeToLive(id, true, 0)).keys;
+  runToCompletion(base.leaseTimeToLive(id, true, 0)).keys;
 
 test("[LEASE-1] a key is attached only to the lease of its newest version", () => {
   const base = new Base();
@@ -43,7 +43,7 @@ test("[LEASE-1] a key is attached only to the lease of its newest version", () =
   commit(base, [put("a", 0n)]);
   assert.deepEqual(keysOf(base, 2n), []);
   commit(base, [{ kind: "delete", key: "b" as Bytes }], [{ kind: "leaseRevoked", id: 1n }]);
-  assert.deepEqual(finish(base.leaseTimeToLive(1n, true, 0)), {
+  assert.deepEqual(runToCompletion(base.leaseTimeToLive(1n, true, 0)), {
     revision: 5,
     ttlMs: -1,
     grantedTtlMs: 0,

@@ -10,7 +10,7 @@ import type { RangeRequest, RangeResponse } from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
 import { Base } from "./base.ts";
 import type { Change, MetaChange } from "./effects.ts";
-import { finish } from "../../contract/range.ts";
+import { runToCompletion } from "../../contract/range.ts";
 import { exportWork } from "./snapshot/export.ts";
 import { Importer } from "./snapshot/import.ts";
 import { WatchHub } from "./watch-hub.ts";
@@ -51,7 +51,7 @@ function deletedAndPinned(): { readonly base: Base; readonly release: () => void
   change(base, (key) => ({ kind: "delete", key }));
   commit(base, [{ kind: "put", key: keyOf(KEYS - 1), value: "again" as Bytes, lease: 0n }]);
   commit(base, [], [{ kind: "compacted", revision: base.revision }]);
-  finish(base.compactWork());
+  runToCompletion(base.compactWork());
   return { base, release };
 }
 
@@ -149,7 +149,7 @@ test("[STEP-5] a range's results are sorted in steps", () => {
   // The steps scan 512 keys, sort a run of 256, or merge 1,024. There are log2(KEYS / 256) merge
   // passes.
   assert.ok(stepsOf(sorted) >= KEYS / 512 + KEYS / 256 + (6 * KEYS) / 1_024);
-  const response = finish(
+  const response = runToCompletion(
     startRange(base, { sort: { target: "key", order: "descend" }, limit: 10 }),
   );
   assert.deepEqual(
@@ -182,7 +182,7 @@ test("[STEP-7] a lease's keys and the list of lease ids are sorted in steps", ()
   commit(base, [], granted);
   change(base, (key) => ({ kind: "put", key, value: "v" as Bytes, lease: 1n }));
   assert.ok(stepsOf(base.leaseTimeToLive(1n, true, 0)) >= KEYS / 256);
-  assert.equal(finish(base.leaseTimeToLive(1n, true, 0)).keys.length, KEYS);
+  assert.equal(runToCompletion(base.leaseTimeToLive(1n, true, 0)).keys.length, KEYS);
   assert.ok(stepsOf(base.leaseIds()) >= PAGE / 256);
 });
 

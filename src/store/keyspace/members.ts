@@ -16,7 +16,7 @@
  */
 import type { Codec } from "../../base/codec.ts";
 import { listOf, struct, textCodec, uintCodec } from "../../base/codec.ts";
-import { REMEMBERS_MEMBERS } from "../../contract/formats.ts";
+import { FORMAT_WITH_MEMBER_STATE } from "../../contract/formats.ts";
 
 /**
  * The Raft configuration. While `outgoing` is not empty, a quorum needs majorities of both `voters`
@@ -109,7 +109,7 @@ export class Members {
     this.#membership = membership;
     for (const id of this.#records.keys()) if (!hasMember(membership, id)) this.#records.delete(id);
     for (const id of this.#toVote) if (!membership.learners.includes(id)) this.#toVote.delete(id);
-    if (this.#format < REMEMBERS_MEMBERS) return;
+    if (this.#format < FORMAT_WITH_MEMBER_STATE) return;
     const before = [...new Set([...voters, ...outgoing, ...learners])].sort((a, b) => a - b);
     const gone = before.filter((id) => !hasMember(membership, id));
     if (gone.length > 0) this.#removed = [...this.#removed, ...gone].slice(-REMOVED_MAX);

@@ -9,12 +9,12 @@ import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
-import { prefixed } from "../../contract/due.ts";
+import { withKeyPrefix } from "../../contract/due.ts";
 import type { Procedure, TxRangeOptions } from "../../contract/procedure.ts";
 import type { KeyValue, RunRequest } from "../../contract/requests.ts";
-import { dataOf } from "../../contract/json-data.ts";
+import { decodeData } from "../../contract/json-data.ts";
 import { Suspension } from "../../contract/suspension.ts";
-import { resultText } from "../../contract/commit-revision.ts";
+import { encodeResult } from "../../contract/commit-revision.ts";
 import type { Operation } from "./auth/authority.ts";
 import type { ReadSource, Write } from "../../contract/procedure-tx.ts";
 import { ProcedureTx } from "../../contract/procedure-tx.ts";
@@ -145,8 +145,8 @@ function attempt(
   time: number,
 ): Run {
   const tx = new ProcedureTx(reads, procedure, time);
-  const args = dataOf(request.args) as never;
-  const result = procedure.run(prefixed(tx, request.prefix ?? ("" as Bytes)), args);
+  const args = decodeData(request.args) as never;
+  const result = procedure.run(withKeyPrefix(tx, request.prefix ?? ("" as Bytes)), args);
   if (tx.poisoned) throw new Suspension();
   return { result, writes: tx.writes, deadlines: tx.deadlines };
 }
@@ -178,7 +178,7 @@ function interruptOnce(
 }
 
 function trace(run: Run): string {
-  const result = resultText(run.result, -1, "strict mode");
+  const result = encodeResult(run.result, -1, "strict mode");
   return JSON.stringify([result, run.writes], (_key, value: unknown) =>
     typeof value === "bigint" ? `${value}n` : value,
   );

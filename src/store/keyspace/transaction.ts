@@ -26,7 +26,13 @@ import type {
   TxnResponse,
 } from "../../contract/requests.ts";
 import type { RangeSource } from "../../contract/range.ts";
-import { finish, rangeWork, scanEnd, unreadable, plain } from "../../contract/range.ts";
+import {
+  runToCompletion,
+  rangeWork,
+  scanEnd,
+  checkRevision,
+  toKeyValue,
+} from "../../contract/range.ts";
 import { keyNotFound, leaseNotFound } from "../../contract/validate.ts";
 import type { Scratch } from "./scratch.ts";
 import { CHANGES_MAX } from "./scratch.ts";
@@ -84,7 +90,7 @@ export function evaluateDelete(
   return {
     revision: revisionOf(scope),
     deleted: found.length,
-    prevKvs: request.prevKv === true ? found.map(plain) : [],
+    prevKvs: request.prevKv === true ? found.map(toKeyValue) : [],
   };
 }
 
@@ -111,7 +117,7 @@ function check(scope: TransactionScope, plan: Plan): void {
     if (operation.kind === "txn") check(scope, plan.nested.get(operation) as Plan);
     else if (operation.kind === "put") checkPut(scope, operation);
     else if (operation.kind === "range")
-      raise(unreadable(operation.key, operation.revision, scope));
+      raise(checkRevision(operation.key, operation.revision, scope));
   }
 }
 
@@ -155,7 +161,7 @@ function executeOperation(
 function rangeWithin(scope: TransactionScope, request: RangeRequest): RangeResponse {
   const past = request.revision !== undefined && request.revision > 0;
   const source = past ? scope.at(request.revision) : scope.scratch;
-  return finish(rangeWork(source, request, revisionOf(scope)));
+  return runToCompletion(rangeWork(source, request, revisionOf(scope)));
 }
 
 function applyPut(scope: TransactionScope, put: PutRequest): PutResponse {
@@ -166,7 +172,7 @@ function applyPut(scope: TransactionScope, put: PutRequest): PutResponse {
   const before = scope.scratch.put(put.key, value, lease);
   const revision = revisionOf(scope);
   return put.prevKv === true && before !== undefined
-    ? { revision, prevKv: plain(before) }
+    ? { revision, prevKv: toKeyValue(before) }
     : { revision };
 }
 

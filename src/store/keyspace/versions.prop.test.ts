@@ -17,7 +17,7 @@ import type {
 import { OPEN_END } from "../../contract/requests.ts";
 import { Base } from "./base.ts";
 import type { Change, MetaChange } from "./effects.ts";
-import { finish } from "../../contract/range.ts";
+import { runToCompletion } from "../../contract/range.ts";
 
 function commit(base: Base, changes: readonly Change[], meta: readonly MetaChange[] = []): void {
   const revision = changes.length === 0 ? 0 : base.revision + 1;
@@ -126,13 +126,13 @@ function someRange(random: Prng, oldest: number, newest: number): RangeRequest {
 function readRange(base: Base, request: RangeRequest): RangeResponse {
   const work = base.range(request);
   assert.ok(!("code" in work), JSON.stringify(work));
-  return finish(work);
+  return runToCompletion(work);
 }
 
 function computeHash(base: Base, revision?: number): HashResponse {
   const work = base.hash(revision);
   assert.ok(!("code" in work), JSON.stringify(work));
-  return finish(work);
+  return runToCompletion(work);
 }
 
 test("[BASE-1] [BASE-2] ranges at every readable revision match the reference model across compactions", () => {
@@ -152,7 +152,7 @@ test("[BASE-1] [BASE-2] ranges at every readable revision match the reference mo
             base.compactRevision + 1 + random.below(base.revision - base.compactRevision);
           commit(base, [], [{ kind: "compacted", revision }]);
           // Skip physical removal half of the time, as if the versions were pinned.
-          if (random.chance(1, 2)) finish(base.compactWork());
+          if (random.chance(1, 2)) runToCompletion(base.compactWork());
         }
         const request = someRange(random, base.compactRevision, base.revision);
         assert.deepEqual(readRange(base, request), model.range(request), JSON.stringify(request));
@@ -178,7 +178,7 @@ test("[BASE-3] a full compaction leaves exactly one version per live key", () =>
         }
       }
       commit(base, [], [{ kind: "compacted", revision: base.revision }]);
-      finish(base.compactWork());
+      runToCompletion(base.compactWork());
       const fresh = new Base();
       for (const [at, value] of live) commit(fresh, [{ kind: "put", key: at, value, lease: 0n }]);
       assert.equal(base.versions.bytes, fresh.versions.bytes);
@@ -211,7 +211,7 @@ test("[BASE-4] reads below the compacted revision or above the current revision 
   assert.ok(
     "code" in future && future.code === "FUTURE_REVISION" && future.details?.["revision"] === 6,
   );
-  finish(base.compactWork());
+  runToCompletion(base.compactWork());
   assert.equal(
     readRange(base, { kind: "range", key: "a" as Bytes, revision: 4 }).kvs[0]?.value,
     "2",
@@ -247,10 +247,10 @@ test("[BASE-5] a long range reads one revision despite writes and compactions be
       );
     else put("new");
     commit(base, [], [{ kind: "compacted", revision: base.revision }]);
-    finish(base.compactWork());
+    runToCompletion(base.compactWork());
   }
   assert.ok(steps >= 3, `a range of 2,000 keys must take several steps, but took ${steps}`);
-  finish(base.compactWork());
+  runToCompletion(base.compactWork());
   assert.equal(base.versions.historyBytes, 0, "the range releases its pin");
 });
 
@@ -270,7 +270,7 @@ test("[BASE-6] the hash of a revision depends only on the state at that revision
           [],
           [{ kind: "compacted", revision: compacted.revision - random.below(2) }],
         );
-        if (random.chance(1, 2)) finish(compacted.compactWork());
+        if (random.chance(1, 2)) runToCompletion(compacted.compactWork());
       }
       for (
         let revision = Math.max(1, compacted.compactRevision);
@@ -314,10 +314,10 @@ test("[BASE-7] history is trimmed by age, and halved when too large unless a pin
   );
   commit(base, [], [{ kind: "compacted", revision: byAge }]);
   const release = base.pin(5);
-  finish(base.compactWork());
+  runToCompletion(base.compactWork());
   assert.equal(base.trimTarget(1e9, 1), undefined);
   release();
-  finish(base.compactWork());
+  runToCompletion(base.compactWork());
   const halved = base.trimTarget(1e9, 1) ?? 0;
   assert.ok(halved > byAge && halved < base.revision, `${halved}`);
 });

@@ -13,7 +13,7 @@ import type { KeyValue } from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
 import { Base } from "./base.ts";
 import type { Change, MetaChange } from "./effects.ts";
-import { finish } from "../../contract/range.ts";
+import { runToCompletion } from "../../contract/range.ts";
 import type { HubHandle } from "./watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
 import { WatchHub } from "./watch-hub.ts";
@@ -213,7 +213,7 @@ test("[WATCH-1] [WATCH-2] [WATCH-5] [WATCH-13] a watch gets each change once and
       const compactTo = (revision: number): void => {
         compact(base, revision);
         entries.push([[], [{ kind: "compacted", revision }]]);
-        if (random.chance(3, 4)) finish(base.compactWork());
+        if (random.chance(3, 4)) runToCompletion(base.compactWork());
       };
       for (let step = 0; step < 120; step++) {
         change();
@@ -277,7 +277,7 @@ test("[WATCH-2] a compaction between apply and delivery never makes a watch skip
   commit(base, [put("a", "3")]);
   commit(base, [put("b")]);
   compact(base, 6);
-  finish(base.compactWork());
+  runToCompletion(base.compactWork());
   deliverAll(hub);
   assert.equal(exact.failure?.code, "SLOW_CONSUMER");
   assert.equal(exact.failure?.details?.["resumeRevision"], 5);
@@ -289,7 +289,7 @@ test("[WATCH-3] a watch can start at the compacted revision and see its deletion
   commit(base, [put("b", "2"), deletion("a")]);
   commit(base, [put("c")]);
   compact(base, 3);
-  finish(base.compactWork());
+  runToCompletion(base.compactWork());
   const hub = new WatchHub(base, () => {});
   const at = openWatch(hub, { key: "" as Bytes, end: OPEN_END, startRevision: 3, prevKv: true });
   const before = openWatch(hub, { key: "" as Bytes, end: OPEN_END, startRevision: 2 });
@@ -348,7 +348,7 @@ test("[WATCH-5] a paused watch ends when compaction passes its position, even if
   }
   assert.equal(consumer.events.length, 1);
   compact(base, 5);
-  finish(base.compactWork());
+  runToCompletion(base.compactWork());
   deliverAll(hub);
   assert.equal(consumer.failure?.code, "SLOW_CONSUMER");
   assert.equal(consumer.failure?.details?.["resumeRevision"], 3);

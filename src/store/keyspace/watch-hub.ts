@@ -278,7 +278,7 @@ export class WatchHub {
   #turn(watcher: Watcher): void {
     if (!watcher.started && !this.#start(watcher)) return;
     if (watcher.paused) return;
-    if (watcher.sink.room?.() === false) {
+    if (watcher.sink.hasCapacity?.() === false) {
       if (watcher.behind && this.#hasMissedChanges(watcher))
         return this.#end(watcher, compactedError(watcher, this.#base.compactRevision));
       return this.#pause(watcher);

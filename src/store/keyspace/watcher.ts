@@ -7,7 +7,7 @@ import { printable } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import { failure } from "../../base/errors.ts";
 import type { WatchBatch, WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
-import { scanEnd, plain } from "../../contract/range.ts";
+import { scanEnd, toKeyValue } from "../../contract/range.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
 import type { Version } from "./versions.ts";
 
@@ -126,7 +126,11 @@ export function eventOf(request: WatchRequest, change: Version, compacted: numbe
     older !== undefined &&
     !older.deleted &&
     change.modRevision > compacted;
-  return { kind, kv: plain(change), ...(includesPrevious ? { prevKv: plain(older) } : {}) };
+  return {
+    kind,
+    kv: toKeyValue(change),
+    ...(includesPrevious ? { prevKv: toKeyValue(older) } : {}),
+  };
 }
 
 /**

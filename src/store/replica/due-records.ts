@@ -15,7 +15,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import { after } from "../../base/bytes.ts";
 import { SYSTEM } from "../../contract/auth.ts";
 import { DUE_PREFIX, dueTime, FIRE_DUE } from "../../contract/due.ts";
-import { argsText } from "../../contract/json-data.ts";
+import { encodeArgs } from "../../contract/json-data.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
 import type { Head } from "../keyspace/head.ts";
@@ -66,7 +66,7 @@ export class DueRecords {
     const record = firstRecord(head, this.#cursor ?? this.#start);
     if (record === undefined || dueTime(record.key) > time) return this.#endPass(time);
     const { key, modRevision } = record;
-    const args = argsText({ key, modRevision }, FIRE_DUE);
+    const args = encodeArgs({ key, modRevision }, FIRE_DUE);
     const command = { kind: "run", procedure: FIRE_DUE, args } as const;
     const bytesBefore = head.overlayBytes;
     if (!head.evaluate(command, undefined, time, SYSTEM).reply.ok) {

@@ -10,7 +10,7 @@
 import { unreachable } from "../../base/assert.ts";
 import type { Failure } from "../../base/errors.ts";
 import { failure } from "../../base/errors.ts";
-import { REMEMBERS_MEMBERS } from "../../contract/formats.ts";
+import { FORMAT_WITH_MEMBER_STATE } from "../../contract/formats.ts";
 import type { Reply } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
 import type { MetaChange } from "../keyspace/effects.ts";
@@ -134,7 +134,7 @@ function contextOf(
   { member, toVote = false }: Extract<MemberCommand, { readonly kind: "add" }>,
   { members }: Base,
 ): Uint8Array {
-  return memberContext(member, toVote && members.format >= REMEMBERS_MEMBERS);
+  return memberContext(member, toVote && members.format >= FORMAT_WITH_MEMBER_STATE);
 }
 
 function idRemoved(id: MemberId): Failure {

@@ -7,7 +7,7 @@ import { failure } from "../../base/errors.ts";
 import type { Query, Request, Response } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
 import { showAuth } from "../keyspace/auth/show.ts";
-import { invalid } from "../../contract/validate.ts";
+import { validateRequest } from "../../contract/validate.ts";
 
 const QUERIES: ReadonlySet<Request["kind"]> = new Set([
   "range",
@@ -46,7 +46,7 @@ export function runQuery(
   | { readonly failure: Failure } {
   switch (query.kind) {
     case "range": {
-      const refused = invalid(query);
+      const refused = validateRequest(query);
       if (refused !== undefined) return { failure: refused };
       return toWorkResult(base.range(query));
     }

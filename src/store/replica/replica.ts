@@ -22,7 +22,7 @@ import { assert, must } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/codec.ts";
 import type { Identity } from "../../contract/auth.ts";
 import { NOBODY } from "../../contract/auth.ts";
-import { HAS_TOKEN_BASE, TELLS_CLOCKS } from "../../contract/formats.ts";
+import { FORMAT_WITH_TOKEN_BASE, FORMAT_WITH_CLOCKS } from "../../contract/formats.ts";
 import type { CallerStamp, Command, Query, Reply, Request } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
 import type { Entry, MetaChange } from "../keyspace/effects.ts";
@@ -281,7 +281,7 @@ export class Replica {
    * supports it.
    */
   #withWallClock(messages: readonly Message[]): readonly Message[] {
-    if (this.#base.members.format < TELLS_CLOCKS) return messages;
+    if (this.#base.members.format < FORMAT_WITH_CLOCKS) return messages;
     const { wallMs } = this.#now;
     return messages.map((each) =>
       each.kind === "voteReply" || each.kind === "heartbeatReply" ? { ...each, wallMs } : each,
@@ -498,7 +498,7 @@ export class Replica {
     if (isNew) this.#parts.time.begin(wallMs);
     this.#stepTime();
     // Set the token base before any command is evaluated, so that it is in the store's first entry.
-    if (isNew && this.#base.members.format >= HAS_TOKEN_BASE)
+    if (isNew && this.#base.members.format >= FORMAT_WITH_TOKEN_BASE)
       this.#head.propose([{ kind: "tokensBegun", base: Math.floor(this.#advance() * 1_000) }]);
     this.#outputs.push({ kind: "ready" });
   }

@@ -16,7 +16,7 @@ import { Malformed } from "../../base/codec.ts";
 import type { Failure } from "../../base/errors.ts";
 import { QuorateError, asFailure, failure } from "../../base/errors.ts";
 import type { Identity } from "../../contract/auth.ts";
-import type { ClusterOrder } from "../../contract/cluster.ts";
+import type { ClusterCommand } from "../../contract/cluster.ts";
 import type { Reply } from "../../contract/requests.ts";
 import type { Driver } from "../driver/api.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -335,7 +335,7 @@ export class ServiceConnection implements StreamHandler {
     this.#updateBackpressure();
   }
 
-  #handleCommand(id: number, command: ClusterOrder): void {
+  #handleCommand(id: number, command: ClusterCommand): void {
     const { cluster } = this.#context;
     const operation = { kind: command.kind === "list" ? "attend" : "maintain" } as const;
     const refused = this.#draining ?? this.#driver.authorize(operation);

@@ -12,7 +12,7 @@ import type {
 } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Request, ResponseOf } from "../../contract/requests.ts";
-import { argsText } from "../../contract/json-data.ts";
+import { encodeArgs } from "../../contract/json-data.ts";
 import { QuorateError } from "../../base/errors.ts";
 import type { RunHistory } from "./run-history.ts";
 
@@ -80,7 +80,7 @@ export function recordCalls(
       const shown = {
         kind: "run",
         procedure: procedure.name,
-        args: argsText(args, procedure.name),
+        args: encodeArgs(args, procedure.name),
       } as const;
       return record({ ...shown, prefix: options?.prefix }, () =>
         keyspace.run(procedure, args, options),

@@ -8,7 +8,7 @@
  * - I2 A replacement always completes, despite other faults and even after the fault phase ends.
  */
 import { must } from "../../base/assert.ts";
-import type { ClusterOrder } from "../../contract/cluster.ts";
+import type { ClusterCommand } from "../../contract/cluster.ts";
 import type { PeerAddress } from "../../store/driver/peers.ts";
 import { sleep } from "../../base/ports/clock.ts";
 import { peerUrlOf } from "./membership.ts";
@@ -66,7 +66,7 @@ async function replaceMember(world: SimWorld, victim: SimServer, afterMs: number
  */
 async function retryCommand(
   world: SimWorld,
-  command: ClusterOrder,
+  command: ClusterCommand,
   isDone: (members: readonly PeerAddress[]) => boolean,
 ): Promise<readonly PeerAddress[]> {
   for (;;) {

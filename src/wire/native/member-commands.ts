@@ -10,18 +10,18 @@ import {
   union,
 } from "../../base/codec.ts";
 import type { Failure } from "../../base/errors.ts";
-import type { ClusterAnswer, ClusterOrder, MemberShown } from "../../contract/cluster.ts";
+import type { ClusterResponse, ClusterCommand, ClusterMember } from "../../contract/cluster.ts";
 import { failureCodec } from "../../contract/request-codec.ts";
 
 export type ClusterReply =
-  | { readonly ok: true; readonly answer: ClusterAnswer }
+  | { readonly ok: true; readonly answer: ClusterResponse }
   | { readonly ok: false; readonly failure: Failure };
 
 const empty: Codec<object> = struct<object>({});
 const byId = struct<{ readonly id: number }>({ id: uintCodec });
 const urls = listOf(textCodec);
 
-export const memberCodec: Codec<MemberShown> = struct<MemberShown>({
+export const memberCodec: Codec<ClusterMember> = struct<ClusterMember>({
   id: uintCodec,
   name: textCodec,
   peerUrls: urls,
@@ -29,16 +29,16 @@ export const memberCodec: Codec<MemberShown> = struct<MemberShown>({
   learner: booleanCodec,
 });
 
-export const clusterCommandCodec: Codec<ClusterOrder> = union<ClusterOrder>({
+export const clusterCommandCodec: Codec<ClusterCommand> = union<ClusterCommand>({
   list: empty,
   add: struct({ name: textCodec, peerUrls: urls, learner: booleanCodec }),
   promote: byId,
   remove: byId,
   update: struct({ id: uintCodec, peerUrls: urls }),
   transfer: struct({ to: uintCodec }),
-} as Parameters<typeof union<ClusterOrder>>[0]);
+} as Parameters<typeof union<ClusterCommand>>[0]);
 
-const clusterResultCodec: Codec<ClusterAnswer> = struct<ClusterAnswer>({
+const clusterResultCodec: Codec<ClusterResponse> = struct<ClusterResponse>({
   members: listOf(memberCodec),
   leader: uintCodec,
   term: uintCodec,
@@ -46,7 +46,7 @@ const clusterResultCodec: Codec<ClusterAnswer> = struct<ClusterAnswer>({
 });
 
 interface ClusterReplyShape {
-  readonly answer?: ClusterAnswer | undefined;
+  readonly answer?: ClusterResponse | undefined;
   readonly failure?: Failure | undefined;
 }
 const clusterReplyShape: Codec<ClusterReplyShape> = struct<ClusterReplyShape>({

@@ -34,7 +34,7 @@ import {
   requestCodec,
   requestKindCodec,
 } from "../../contract/request-codec.ts";
-import type { ClusterOrder } from "../../contract/cluster.ts";
+import type { ClusterCommand } from "../../contract/cluster.ts";
 import type { CallerStamp, Reply, Request } from "../../contract/requests.ts";
 import type { ClusterReply } from "./member-commands.ts";
 import { clusterCommandCodec, clusterReplyCodec } from "./member-commands.ts";
@@ -77,7 +77,7 @@ export type ClientMessage =
   /** Logs in. Later requests run as this user, or are rejected if the password is wrong. */
   | { readonly kind: "authenticate"; readonly user: string; readonly password: string }
   /** A cluster membership command. */
-  | { readonly kind: "order"; readonly id: number; readonly order: ClusterOrder };
+  | { readonly kind: "order"; readonly id: number; readonly order: ClusterCommand };
 
 export type ServerMessage =
   | {

@@ -275,7 +275,10 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
       .call(request, { timeoutMs: 2_000 })
       .catch((each: unknown) => each);
     assert.ok(QuorateError.is(error, "TIMEOUT"), String(error));
-    assert.match(error.message, /nobody serves, and opening it here failed: DAMAGED /);
+    assert.match(
+      error.message,
+      /no process serves the data directory, and opening it here failed: DAMAGED /,
+    );
     assert.ok(QuorateError.is(error.cause, "DAMAGED"));
   });
 

@@ -4,7 +4,7 @@
  * invalid history or growing memory use.
  */
 import { writeFileSync } from "node:fs";
-import { commandLine, refuse, wholeNumber } from "../../../tools/script.ts";
+import { parseCommandLine, exitWithError, parsePositiveInteger } from "../../../tools/script.ts";
 import { ProcessCluster } from "../processes.ts";
 import { straceMissing } from "./faults.ts";
 import { NamespacedCluster, namespacesMissing } from "./namespaces.ts";
@@ -20,7 +20,7 @@ const USAGE = `npm run chaos -- [options]
   --namespaces   run each member in its own network namespace; needs root and iproute2
   --json FILE    also write the report to FILE`;
 
-const { values } = commandLine(USAGE, {
+const { values } = parseCommandLine(USAGE, {
   minutes: { type: "string", default: "30" },
   nodes: { type: "string", default: "3" },
   seed: { type: "string", default: "1" },
@@ -29,11 +29,11 @@ const { values } = commandLine(USAGE, {
   namespaces: { type: "boolean", default: false },
 });
 const minutes = Number(values.minutes);
-if (!(minutes > 0)) refuse(`--minutes takes a number above 0, not ${values.minutes}`);
-const nodes = wholeNumber("nodes", values.nodes);
-const seed = wholeNumber("seed", values.seed);
+if (!(minutes > 0)) exitWithError(`--minutes takes a number above 0, not ${values.minutes}`);
+const nodes = parsePositiveInteger("nodes", values.nodes);
+const seed = parsePositiveInteger("seed", values.seed);
 const impossible = values.namespaces && namespacesMissing();
-if (impossible !== false) refuse(`--namespaces: ${impossible}`);
+if (impossible !== false) exitWithError(`--namespaces: ${impossible}`);
 
 const began = Date.now();
 const log = (what: string): void => {

@@ -1,4 +1,4 @@
-/** What the Keyspace contract promises of the data: its revisions, ranges, transactions, and what is told of it. */
+/** Keyspace contract tests for revisions, ranges, transactions and status. */
 import assert from "node:assert/strict";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
@@ -8,7 +8,7 @@ import type { Case } from "./fixture.ts";
 import { failsWith } from "./fixture.ts";
 
 export function dataCases(test: Case): void {
-  test("[KS-1] a put sets create, mod and version; a delete resets them (one key)", async ({
+  test("[KS-1] a put sets the key's createRevision, modRevision and version, and a delete resets them", async ({
     c,
     keyspace,
   }) => {
@@ -32,7 +32,7 @@ export function dataCases(test: Case): void {
     assert.deepEqual([kvs[0]?.createRevision, kvs[0]?.version], [again.revision, 1]);
   });
 
-  test("[KS-1] what changes nothing takes no revision (delete of nothing, read)", async ({
+  test("[KS-1] a request that changes nothing does not advance the revision", async ({
     c,
     keyspace,
   }) => {
@@ -42,7 +42,7 @@ export function dataCases(test: Case): void {
     assert.equal(read.revision, revision);
   });
 
-  test("[KS-2] bytes of every value are kept (binary key and value)", async ({ c, keyspace }) => {
+  test("[KS-2] keys and values can contain all 256 byte values", async ({ c, keyspace }) => {
     const every = String.fromCharCode(...Array.from({ length: 256 }, (_, at) => at)) as Bytes;
     const key = (c.prefix + every) as Bytes;
     await keyspace.call({ kind: "put", key, value: every });
@@ -51,7 +51,7 @@ export function dataCases(test: Case): void {
     assert.equal(kvs[0]?.value, every);
   });
 
-  test("[KS-3] ranges: order, limit, count, keys only, filters (5 keys)", async ({
+  test("[KS-3] a range read supports sorting, limits, countOnly, keysOnly and revision filters", async ({
     c,
     keyspace,
   }) => {
@@ -74,8 +74,8 @@ export function dataCases(test: Case): void {
     assert.deepEqual(await by("key", "descend"), ["e=1", "d=3", "c=2", "b=0", "a=4"]);
     const page = await keyspace.call({ kind: "range", ...c.all, limit: 2 });
     assert.deepEqual([page.kvs.length, page.more, page.count], [2, true, 5]);
-    const whole = await keyspace.call({ kind: "range", ...c.all, limit: 5 });
-    assert.deepEqual([whole.kvs.length, whole.more, whole.count], [5, false, 5]);
+    const fullPage = await keyspace.call({ kind: "range", ...c.all, limit: 5 });
+    assert.deepEqual([fullPage.kvs.length, fullPage.more, fullPage.count], [5, false, 5]);
     const counted = await keyspace.call({ kind: "range", ...c.all, countOnly: true });
     assert.deepEqual([counted.kvs.length, counted.count], [0, 5]);
     assert.deepEqual(await c.list({ keysOnly: true }), ["a=", "b=", "c=", "d=", "e="]);
@@ -91,7 +91,7 @@ export function dataCases(test: Case): void {
     assert.deepEqual(await c.list({ consistency: "serializable", limit: 1 }), ["a=4"]);
   });
 
-  test("[KS-4] a past revision reads as it was; a future one is refused (3 revisions)", async ({
+  test("[KS-4] a read at a past revision returns the old values, and a future revision is refused", async ({
     c,
     keyspace,
   }) => {
@@ -102,14 +102,14 @@ export function dataCases(test: Case): void {
     assert.deepEqual(await c.list({ revision: second.revision }), ["a=2"]);
     assert.deepEqual(await c.list(), []);
     const past = await keyspace.call({ kind: "range", ...c.all, revision: first.revision });
-    assert.equal(past.revision, second.revision + 1, "the present revision is reported");
+    assert.equal(past.revision, second.revision + 1, "the reply has the current revision");
     await failsWith(
       keyspace.call({ kind: "range", ...c.all, revision: second.revision + 1_000_000 }),
       "FUTURE_REVISION",
     );
   });
 
-  test("[KS-5] a range is deleted in one revision, with what was there (3 keys)", async ({
+  test("[KS-5] deleteRange deletes its keys in one revision and returns their previous values", async ({
     c,
     keyspace,
   }) => {
@@ -129,7 +129,7 @@ export function dataCases(test: Case): void {
     assert.deepEqual(await c.list(), ["c=c", "z=z"]);
   });
 
-  test("[KS-6] put: previous value, ignored value and lease, and what they need (one key)", async ({
+  test("[KS-6] put supports prevKv, ignoreValue and ignoreLease, and refuses invalid combinations", async ({
     c,
     keyspace,
   }) => {
@@ -153,10 +153,10 @@ export function dataCases(test: Case): void {
     );
     await put({ value: "4" });
     const detached = await keyspace.call({ kind: "leaseTimeToLive", id, keys: true });
-    assert.deepEqual(detached.keys, [], "a put without a lease detaches it");
+    assert.deepEqual(detached.keys, [], "a put without a lease detaches the key from its lease");
   });
 
-  test("[KS-7] compares: every target, result and the absent key (one key)", async ({
+  test("[KS-7] comparisons work for every target and operator, on missing keys and on ranges", async ({
     c,
     keyspace,
   }) => {
@@ -201,12 +201,20 @@ export function dataCases(test: Case): void {
     assert.equal(await holds({ result: "notEqual", target: empty }, "none"), false);
     const below = { result: "less", target: { kind: "mod", value: revision + 2 } } as const;
     await c.put("b", "n");
-    assert.equal(await holds({ ...below, end: c.key("c") }), true, "every key of the range");
+    assert.equal(
+      await holds({ ...below, end: c.key("c") }),
+      true,
+      "every key in the range matches",
+    );
     await c.put("b", "o");
-    assert.equal(await holds({ ...below, end: c.key("c") }), false, "one key of the range");
+    assert.equal(
+      await holds({ ...below, end: c.key("c") }),
+      false,
+      "one key in the range does not match",
+    );
   });
 
-  test("[KS-8] a transaction is one revision; nested ones compare what was before (nesting)", async ({
+  test("[KS-8] a transaction uses one revision, and nested comparisons do not see its writes", async ({
     c,
     keyspace,
   }) => {
@@ -235,10 +243,10 @@ export function dataCases(test: Case): void {
     assert.equal(done.succeeded, true);
     const inner = done.responses[1];
     assert.ok(inner?.kind === "txn");
-    assert.equal(inner.succeeded, false, "a was not there before the transaction");
+    assert.equal(inner.succeeded, false, "key a did not exist before the transaction");
     const read = inner.responses[1];
     assert.ok(read?.kind === "range");
-    assert.equal(read.count, 2, "reads see what the transaction wrote before them");
+    assert.equal(read.count, 2, "a read sees the transaction's earlier writes");
     const { kvs } = await keyspace.call({ kind: "range", ...c.all });
     assert.deepEqual(
       kvs.map((kv) => [kv.modRevision, kv.createRevision]),
@@ -249,10 +257,7 @@ export function dataCases(test: Case): void {
     );
   });
 
-  test("[KS-9] a transaction that is refused changes nothing (each reason)", async ({
-    c,
-    keyspace,
-  }) => {
+  test("[KS-9] a refused transaction changes nothing", async ({ c, keyspace }) => {
     const put = (name: string, more: object = {}): TxnOperation => ({
       kind: "put",
       key: c.key(name),
@@ -276,7 +281,7 @@ export function dataCases(test: Case): void {
     assert.deepEqual(await c.list(), []);
   });
 
-  test("[KS-14] an abort before sending is definite and nothing happens (put)", async ({
+  test("[KS-14] a put that is aborted before it is sent throws a definite error and writes nothing", async ({
     c,
     keyspace,
   }) => {
@@ -286,7 +291,7 @@ export function dataCases(test: Case): void {
     assert.deepEqual(await c.list(), []);
   });
 
-  test("[KS-15] status tells revision, keys and alarms; a hash is that of a state (quiet)", async ({
+  test("[KS-15] status reports revision, keys and alarms, and the hash of a revision never changes", async ({
     c,
     keyspace,
   }) => {
@@ -296,7 +301,7 @@ export function dataCases(test: Case): void {
     assert.ok(status.keys > 0 && status.bytes > 0);
     assert.deepEqual(status.alarms, []);
     const hash = (at: number): Promise<number> =>
-      keyspace.call({ kind: "hash", revision: at }).then((answer) => answer.hash);
+      keyspace.call({ kind: "hash", revision: at }).then((reply) => reply.hash);
     const before = await hash(revision);
     await c.put("a", "2");
     assert.equal(await hash(revision), before);

@@ -1,4 +1,7 @@
-/** What the cases of the Keyspace contract share: one backend, and for each a corner of the keyspace of its own. */
+/**
+ * Fixture for the Keyspace contract tests. The tests share one backend, and each test has its own
+ * key prefix.
+ */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
@@ -10,14 +13,17 @@ import type { RangeRequest } from "../../../src/contract/requests.ts";
 import type { Variant, OpenVariant } from "../variants.ts";
 import { prefixEnd } from "../../../src/mechanisms/kit/name.ts";
 
-/** Expects `promise` to fail with `code` and `outcome`, an object and a remedy. */
+/**
+ * Asserts that `promise` rejects with `code` and `outcome`, and that the error has an object and a
+ * remedy.
+ */
 export async function failsWith(
   promise: Promise<unknown>,
   code: ErrorCode,
   outcome: Outcome = "definite",
 ): Promise<QuorateError> {
   const error: unknown = await promise.then(
-    () => assert.fail(`it succeeded, ${code} was expected`),
+    () => assert.fail(`expected ${code}, but the call succeeded`),
     (thrown: unknown) => thrown,
   );
   assert.ok(error instanceof QuorateError, String(error));
@@ -27,7 +33,7 @@ export async function failsWith(
   return error;
 }
 
-/** A corner of the keyspace that no other case uses. */
+/** Reads and writes keys under a prefix that no other test uses. */
 export class Fixture {
   readonly keyspace: Keyspace;
   readonly prefix: Bytes;
@@ -47,49 +53,48 @@ export class Fixture {
   delete(name: string): Promise<{ readonly revision: number; readonly deleted: number }> {
     return this.keyspace.call({ kind: "deleteRange", key: this.key(name) });
   }
-  /** Names and values in the order of the answer. */
+  /** Reads a range and returns `name=value` strings in the order of the reply. */
   async list(options: Partial<RangeRequest> = {}): Promise<readonly string[]> {
     const { kvs } = await this.keyspace.call({ kind: "range", ...this.all, ...options });
     return kvs.map((kv) => `${kv.key.slice(this.prefix.length)}=${kv.value}`);
   }
 }
 
-/** The first `count` events of a watch, as `put a=1` and `delete a`. */
-export async function events(
+/** Watches until `count` events have arrived. Returns them as strings such as `put a=1`. */
+export async function collectEvents(
   fixture: Fixture,
   request: Partial<WatchRequest>,
   count: number,
 ): Promise<readonly string[]> {
   const seen: string[] = [];
   for await (const batch of fixture.keyspace.watch({ ...fixture.all, ...request })) {
-    seen.push(...batch.events.map((event) => shown(fixture, event)));
+    seen.push(...batch.events.map((event) => formatEvent(fixture, event)));
     if (seen.length >= count) break;
   }
   return seen;
 }
 
-export function shown(fixture: Fixture, { kind, kv }: WatchEvent): string {
+export function formatEvent(fixture: Fixture, { kind, kv }: WatchEvent): string {
   const name = kv.key.slice(fixture.prefix.length);
   return kind === "put" ? `put ${name}=${kv.value}` : `delete ${name}`;
 }
 
-/** What a case is given: the backend, and a corner of it. */
-interface Given {
+interface CaseContext {
   readonly keyspace: Keyspace;
   readonly c: Fixture;
 }
 
-export type Case = (title: string, body: (given: Given) => Promise<void>) => void;
+export type Case = (title: string, body: (context: CaseContext) => Promise<void>) => void;
 
-/** A suite whose cases share one backend. */
-export function overKeyspace(variant: Variant, suite: (test: Case) => void): void {
+/** Declares a suite whose tests share one backend. */
+export function describeKeyspace(variant: Variant, suite: (test: Case) => void): void {
   describe(
     `keyspace over ${variant.name}`,
     { timeout: 240_000, skip: variant.skip ?? false },
     () => {
       let open: OpenVariant;
       let keyspace: Keyspace;
-      let cornered = 0;
+      let fixtureCount = 0;
       // A watch does not keep the process alive.
       let alive: NodeJS.Timeout;
       before(async () => {
@@ -101,8 +106,11 @@ export function overKeyspace(variant: Variant, suite: (test: Case) => void): voi
         await open.close();
         clearInterval(alive);
       });
-      const given = (): Given => ({ keyspace, c: new Fixture(keyspace, `k${cornered++}`) });
-      suite((title, body) => void test(title, () => body(given())));
+      const context = (): CaseContext => ({
+        keyspace,
+        c: new Fixture(keyspace, `k${fixtureCount++}`),
+      });
+      suite((title, body) => void test(title, () => body(context())));
     },
   );
 }

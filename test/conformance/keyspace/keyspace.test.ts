@@ -1,11 +1,11 @@
-/** Runs the contract's suite over every backend. */
+/** Runs the Keyspace contract tests on every backend. */
 import { keyspaceVariants } from "../variants.ts";
-import { overKeyspace } from "./fixture.ts";
+import { describeKeyspace } from "./fixture.ts";
 import { dataCases } from "./data.ts";
 import { watchCases } from "./watches.ts";
 
 for (const variant of keyspaceVariants) {
-  overKeyspace(variant, (test) => {
+  describeKeyspace(variant, (test) => {
     dataCases(test);
     watchCases(test);
   });

@@ -1,15 +1,12 @@
-/** What the Keyspace contract promises of leases, watches and compaction. */
+/** Keyspace contract tests for leases, watches and compaction. */
 import assert from "node:assert/strict";
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { WatchBatch } from "../../../src/contract/keyspace.ts";
 import type { Case } from "./fixture.ts";
-import { events, failsWith, shown } from "./fixture.ts";
+import { collectEvents, failsWith, formatEvent } from "./fixture.ts";
 
 export function watchCases(test: Case): void {
-  test("[KS-10] a lease takes its keys with it, in one revision (revoke)", async ({
-    c,
-    keyspace,
-  }) => {
+  test("[KS-10] revoking a lease deletes all its keys in one revision", async ({ c, keyspace }) => {
     const granted = await keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 30_000 });
     assert.ok(granted.id > 0n && granted.ttlMs >= 30_000);
     await c.put("a", "1", granted.id);
@@ -29,7 +26,7 @@ export function watchCases(test: Case): void {
     assert.ok(!(await keyspace.call({ kind: "leases" })).ids.includes(granted.id));
   });
 
-  test("[KS-10] a lease that is not there, is there already, or lasts too long (each)", async ({
+  test("[KS-10] lease requests report an unknown id, a duplicate id and a TTL that is too long", async ({
     keyspace,
   }) => {
     const id = 4_242_424_242n;
@@ -44,39 +41,42 @@ export function watchCases(test: Case): void {
     for (const each of [id, -7n]) await keyspace.call({ kind: "leaseRevoke", id: each });
   });
 
-  test("[KS-10] a lease that is not renewed ends, and its keys with it (2 s)", async ({
+  test("[KS-10] a lease that is not renewed expires, and its keys are deleted", async ({
     c,
     keyspace,
   }) => {
     const { id } = await keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 1_000 });
     const { revision } = await c.put("a", "1", id);
-    assert.deepEqual(await events(c, { startRevision: revision + 1 }, 1), ["delete a"]);
+    assert.deepEqual(await collectEvents(c, { startRevision: revision + 1 }, 1), ["delete a"]);
     assert.equal((await keyspace.call({ kind: "leaseTimeToLive", id })).ttlMs, -1);
   });
 
-  test("[KS-11] a watch gives every change from its start, in order (past and live)", async ({
+  test("[KS-11] a watch delivers every change since its start revision, in order", async ({
     c,
   }) => {
     const { revision } = await c.put("a", "1");
     await c.put("b", "2");
     await c.delete("a");
-    const watching = events(c, { startRevision: revision }, 5);
+    const watching = collectEvents(c, { startRevision: revision }, 5);
     await c.put("c", "3");
     await c.put("d", "4");
     const all = ["put a=1", "put b=2", "delete a", "put c=3", "put d=4"];
     assert.deepEqual(await watching, all);
   });
 
-  test("[KS-11] a watch from now begins after what was there (live)", async ({ c, keyspace }) => {
+  test("[KS-11] a watch without a start revision delivers only new changes", async ({
+    c,
+    keyspace,
+  }) => {
     await c.put("a", "1");
     const watch = keyspace.watch(c.all);
-    const stands = await watch.ready;
+    const readyRevision = await watch.ready;
     const { revision } = await c.put("a", "2");
-    assert.ok(stands < revision);
+    assert.ok(readyRevision < revision);
     for await (const batch of watch) {
       if (batch.events.length === 0) continue;
       assert.deepEqual(
-        batch.events.map((event) => shown(c, event)),
+        batch.events.map((event) => formatEvent(c, event)),
         ["put a=2"],
       );
       assert.equal(batch.revision, revision);
@@ -84,7 +84,7 @@ export function watchCases(test: Case): void {
     }
   });
 
-  test("[KS-11] one revision comes in one batch; a deletion has key and revision only (txn)", async ({
+  test("[KS-11] a revision's events arrive in one batch, and a delete event has only key and revision", async ({
     c,
     keyspace,
   }) => {
@@ -119,25 +119,28 @@ export function watchCases(test: Case): void {
     });
     assert.equal(gone?.prevKv?.value, "1");
     const made = seen?.events.find((event) => event.kind === "put");
-    assert.equal(made?.prevKv, undefined, "a key that is new has no previous value");
+    assert.equal(made?.prevKv, undefined, "a new key has no previous value");
   });
 
-  test("[KS-11] a watch leaves out what it was told to (puts, deletes)", async ({ c }) => {
+  test("[KS-11] a watch can filter out puts or deletes", async ({ c }) => {
     const { revision: startRevision } = await c.put("a", "1");
     await c.delete("a");
     await c.put("b", "2");
     await c.delete("b");
-    assert.deepEqual(await events(c, { startRevision, without: "delete" }, 2), [
+    assert.deepEqual(await collectEvents(c, { startRevision, without: "delete" }, 2), [
       "put a=1",
       "put b=2",
     ]);
-    assert.deepEqual(await events(c, { startRevision, without: "put" }, 2), [
+    assert.deepEqual(await collectEvents(c, { startRevision, without: "put" }, 2), [
       "delete a",
       "delete b",
     ]);
   });
 
-  test("[KS-11] a watch from a future revision waits for it (live)", async ({ c, keyspace }) => {
+  test("[KS-11] a watch from a future revision delivers nothing before that revision", async ({
+    c,
+    keyspace,
+  }) => {
     const { revision } = await c.put("a", "1");
     const watch = keyspace.watch({ ...c.all, startRevision: revision + 2 });
     await watch.ready;
@@ -146,14 +149,14 @@ export function watchCases(test: Case): void {
     for await (const batch of watch) {
       if (batch.events.length === 0) continue;
       assert.deepEqual(
-        batch.events.map((event) => shown(c, event)),
+        batch.events.map((event) => formatEvent(c, event)),
         ["put a=3"],
       );
       break;
     }
   });
 
-  test("[KS-12] compaction: what is older is gone, for reads and watches (compact)", async ({
+  test("[KS-12] after compaction, reads and watches at older revisions fail with COMPACTED", async ({
     c,
     keyspace,
   }) => {
@@ -165,17 +168,24 @@ export function watchCases(test: Case): void {
       keyspace.call({ kind: "range", ...c.all, revision: first.revision }),
       "COMPACTED",
     );
-    assert.deepEqual(await c.list({ revision }), ["a=2", "b=3"], "the boundary can be read");
+    assert.deepEqual(
+      await c.list({ revision }),
+      ["a=2", "b=3"],
+      "the compaction revision is still readable",
+    );
     await failsWith(keyspace.call({ kind: "compact", revision }), "COMPACTED");
     await failsWith(
       keyspace.call({ kind: "compact", revision: revision + 1_000_000 }),
       "FUTURE_REVISION",
     );
-    const error = await failsWith(events(c, { startRevision: first.revision }, 1), "COMPACTED");
+    const error = await failsWith(
+      collectEvents(c, { startRevision: first.revision }, 1),
+      "COMPACTED",
+    );
     assert.equal(error.failure.details?.["compactRevision"], revision);
   });
 
-  test("[KS-13] an aborted watch ends its loop, others go on (2 watches)", async ({
+  test("[KS-13] aborting a watch ends its loop and does not affect other watches", async ({
     c,
     keyspace,
   }) => {

@@ -1,4 +1,4 @@
-/** Runs the suite of the counter over every backend. */
+/** Runs the counter tests on every backend. */
 import { variants } from "../variants.ts";
 import { counterConformance } from "./counter.ts";
 

@@ -1,25 +1,22 @@
-/** What the counter promises, over any backend. */
+/** Conformance tests for the counter. */
 import assert from "node:assert/strict";
 import type { Variant } from "../variants.ts";
 import { onVariant, untilLast, untilWatching } from "./fixture.ts";
 
 export function counterConformance(variant: Variant): void {
   onVariant("counter", variant, (test) => {
-    test("[CNT-1] additions at the same time count once each (2 sessions, 64 additions)", async ({
-      a,
-      b,
-    }) => {
+    test("[CNT-1] each of 64 concurrent additions counts exactly once", async ({ a, b }) => {
       const adding = Array.from({ length: 64 }, (_, at) =>
         (at % 2 === 0 ? a : b).counter("many").add(1 + (at % 3)),
       );
       const results = await Promise.all(adding);
       const values = results.map((each) => (each.ok ? each.value : assert.fail(each.why)));
-      assert.equal(new Set(values).size, 64, "no value comes twice");
+      assert.equal(new Set(values).size, 64, "no value is returned twice");
       assert.equal(Math.max(...values), 127);
       assert.equal(await b.counter("many").get(), 127);
     });
 
-    test("[CNT-2] an addition that would pass a bound adds nothing and says which (2 sessions)", async ({
+    test("[CNT-2] an addition that would cross a bound is refused, and the result names the bound", async ({
       a,
       b,
     }) => {
@@ -39,7 +36,7 @@ export function counterConformance(variant: Variant): void {
       assert.equal((await Promise.all(race)).filter((each) => each.ok).length, 4);
     });
 
-    test("[CNT-3] the bounds of the latest call apply, and coming back towards them is always allowed (2 sessions)", async ({
+    test("[CNT-3] each call uses its own bounds, and a value outside them may move towards them", async ({
       a,
       b,
     }) => {
@@ -56,7 +53,7 @@ export function counterConformance(variant: Variant): void {
       });
     });
 
-    test("[CNT-4] reset returns the value that it had, and a counter at 0 leaves no key (2 sessions)", async ({
+    test("[CNT-4] reset returns the previous value, and a counter at 0 stores no key", async ({
       a,
       b,
     }) => {
@@ -79,7 +76,7 @@ export function counterConformance(variant: Variant): void {
       assert.equal(await keys(), 0);
     });
 
-    test("[CNT-5] watch gives the value at each change (2 sessions)", async ({ a, b }) => {
+    test("[CNT-5] watch yields the value after each change", async ({ a, b }) => {
       const stop = new AbortController();
       const seen: number[] = [];
       const added: number[] = [];
@@ -97,7 +94,7 @@ export function counterConformance(variant: Variant): void {
       assert.deepEqual(seen, [0, ...added].slice(-seen.length));
     });
 
-    test("[CNT-6] what is not a whole number is refused before anything is sent (one session)", async ({
+    test("[CNT-6] invalid amounts, bounds and timeouts throw INVALID and change nothing", async ({
       a,
     }) => {
       const invalid = { code: "INVALID", outcome: "definite" };
@@ -109,7 +106,7 @@ export function counterConformance(variant: Variant): void {
       assert.equal(await a.counter("bad").get(), 0);
     });
 
-    test("[CNT-4] reset begins at 0 again, whatever the bounds are", async ({ a }) => {
+    test("[CNT-4] reset sets the counter to 0 even if min is above 0", async ({ a }) => {
       const counter = a.counter("reset", { min: 2, max: 9 });
       assert.deepEqual(await counter.add(5), { ok: true, value: 5 });
       assert.equal(await counter.reset(), 5);

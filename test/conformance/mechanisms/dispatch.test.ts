@@ -1,15 +1,18 @@
-/** What a dispatch promises over every backend. What needs exact time or crashes is in test/mechanisms/selection. */
+/**
+ * Conformance tests for dispatch. Tests that need exact timing or crashes are in
+ * test/mechanisms/selection.
+ */
 import assert from "node:assert/strict";
 import { until } from "../../support/until.ts";
 import { variants } from "../variants.ts";
 import { onVariant } from "./fixture.ts";
 
-/** Starts a search that no deadline disturbs, and does not wait for it. */
+/** Options that make `offer` return immediately. The offer does not expire during a test. */
 const START = { respondMs: 600_000, waitMs: 0 };
 
 for (const variant of variants)
   onVariant("dispatch", variant, (test) => {
-    test("[DIS-1] of jobs that want the same takers, each taker gets one (2 sessions)", async ({
+    test("[DIS-1] when jobs compete for the same takers, each taker gets one job", async ({
       a,
       b,
     }) => {
@@ -37,7 +40,7 @@ for (const variant of variants)
       });
     });
 
-    test("[DIS-2] the offer has moved on and both accept at once: the current candidate wins (2 sessions)", async ({
+    test("[DIS-2] when the previous and the current candidate both accept, the current candidate wins", async ({
       a,
       b,
     }) => {
@@ -52,7 +55,7 @@ for (const variant of variants)
       assert.ok(bob.ok);
     });
 
-    test("[DIS-2] [DIS-3] silence moves the offer on, and a late accept is refused (2 sessions)", async ({
+    test("[DIS-2] [DIS-3] an unanswered offer moves to the next candidate, and a late accept is refused", async ({
       a,
       b,
     }) => {
@@ -64,7 +67,7 @@ for (const variant of variants)
       assert.equal(late.ok || late.reason, "expired");
     });
 
-    test("[DIS-7] when cancel races with accept, both sides learn the same and the taker is free (2 sessions)", async ({
+    test("[DIS-7] when cancel races with accept, their results agree and the taker ends up free", async ({
       a,
       b,
     }) => {
@@ -82,7 +85,7 @@ for (const variant of variants)
       assert.equal((await here.explain()).taken, 0);
     });
 
-    test("[DIS-4] [DIS-5] job and taker find each other after their connection has gone (3 sessions)", async ({
+    test("[DIS-4] [DIS-5] an accepted job keeps its taker after the connection closes", async ({
       open,
       a,
       b,
@@ -102,7 +105,7 @@ for (const variant of variants)
       assert.equal((await a.dispatch("orphan").explain()).taken, 0);
     });
 
-    test("[DIS-3] a deadline can skip the longest list of occupied candidates in one commit", async ({
+    test("[DIS-3] an expired offer can skip the maximum number of busy candidates in one commit", async ({
       a,
     }) => {
       const rides = a.dispatch("long");

@@ -1,4 +1,7 @@
-/** What the suites of the selection primitives share: two sessions over one backend, and the answers they read. */
+/**
+ * Fixture for the primitives' conformance tests: two sessions on one backend, and assertion
+ * helpers.
+ */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Explanation } from "../../../src/mechanisms/selection/contention/explain.ts";
@@ -7,7 +10,7 @@ import type { NotHeld } from "../../../src/mechanisms/selection/contention/api.t
 import type { Quorate } from "../../../src/sdk/index.ts";
 import type { Variant, OpenVariant } from "../variants.ts";
 
-/** The backend, and two sessions of two services on it. */
+/** A backend and two sessions connected to it. */
 export interface Sessions {
   readonly open: OpenVariant;
   /** Service `ann`. */
@@ -17,14 +20,18 @@ export interface Sessions {
 }
 
 /**
- * Of a session whose lease is revoked: it renews each second, and so learns of it within one, and a stall of the machine
- * shorter than this is not taken for the end that the test is about.
+ * TTL for a session whose lease the test revokes. The session renews every second, so it notices
+ * the revocation within a second. The TTL is long enough that a brief machine stall does not expire
+ * the session.
  */
 export const REVOKED_TTL_MS = 3_000;
 
 export type Test = (title: string, body: (sessions: Sessions) => Promise<void>) => void;
 
-/** A suite whose tests share one backend and the two sessions on it; each test takes names of its own. `concurrency`: tests at once. */
+/**
+ * Declares a suite whose tests share one backend and two sessions. Each test must use its own
+ * object names. Up to `concurrency` tests run in parallel.
+ */
 export function onVariant(
   title: string,
   variant: Variant,
@@ -41,22 +48,25 @@ export function onVariant(
         sessions = { open, a: await open.client("ann"), b: await open.client("bob") };
       });
       after(() => sessions?.open.close());
-      suite((name, body) => void test(name, () => body(sessions ?? assert.fail("not open"))));
+      suite(
+        (name, body) =>
+          void test(name, () => body(sessions ?? assert.fail("the backend is not open"))),
+      );
     },
   );
 }
 
-export function owned<H extends Held>(result: H | NotHeld): H {
+export function expectHeld<H extends Held>(result: H | NotHeld): H {
   assert.equal(result.ok, true, result.ok ? "" : result.why);
   return result as H;
 }
 
-export function refused(result: Held | NotHeld): NotHeld {
-  assert.equal(result.ok, false, "it was acquired");
+export function expectRefused(result: Held | NotHeld): NotHeld {
+  assert.equal(result.ok, false, "expected a refusal, but the acquire succeeded");
   return result as NotHeld;
 }
 
-/** Waits until `object` has this many waiters. */
+/** Waits until `object` has exactly `count` waiters. */
 export async function untilWaiting(
   object: { explain(): Promise<Explanation> },
   count: number,
@@ -68,7 +78,10 @@ export async function untilWaiting(
   }
 }
 
-/** Repeats `change` until a watch that was begun has seen one, and then once more: that one it sees whole. */
+/**
+ * Calls `change` until a newly started watch has added an event to `seen`. Then calls `change` once
+ * more, so that the watch sees all events of at least one call.
+ */
 export async function untilWatching(
   seen: readonly unknown[],
   change: () => Promise<unknown>,
@@ -80,7 +93,7 @@ export async function untilWatching(
   await change();
 }
 
-/** Waits until the last of `seen` is `last`. */
+/** Waits until the last element of `seen` equals `last`. */
 export async function untilLast<T>(seen: readonly T[], last: T): Promise<void> {
   while (seen.at(-1) !== last) await new Promise((resolve) => setImmediate(resolve));
 }

@@ -1,4 +1,4 @@
-/** Runs the suite of ownership by grant over every backend. */
+/** Runs the tests for priorities, revocation and handover on every backend. */
 import { variants } from "../variants.ts";
 import { grantedConformance } from "./granted.ts";
 

@@ -1,13 +1,13 @@
-/** What priorities, revocation and hand-over promise, over any backend. */
+/** Conformance tests for priorities, revocation and handover. */
 import assert from "node:assert/strict";
 import { text, utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { lock } from "../../../src/sdk/selection.ts";
 import type { Variant } from "../variants.ts";
-import { REVOKED_TTL_MS, onVariant, owned, refused, untilWaiting } from "./fixture.ts";
+import { REVOKED_TTL_MS, onVariant, expectHeld, expectRefused, untilWaiting } from "./fixture.ts";
 
-async function aborted(signal: AbortSignal): Promise<unknown> {
+async function waitForAbort(signal: AbortSignal): Promise<unknown> {
   if (!signal.aborted)
     await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
   return signal.reason;
@@ -18,16 +18,16 @@ const isCode =
   (error: unknown): boolean =>
     QuorateError.is(error, code);
 
-/** What is stored below `prefix`. */
-async function stored(q: Quorate, prefix: string): Promise<readonly string[]> {
+/** Returns the keys stored under `prefix`. */
+async function listKeys(q: Quorate, prefix: string): Promise<readonly string[]> {
   const range = { key: utf8(prefix), end: utf8(`${prefix}~`) };
   const { kvs } = await q.commitment.keyspace.call({ kind: "range", ...range });
   return kvs.map((kv) => kv.key);
 }
 
 export function grantedConformance(variant: Variant): void {
-  onVariant("granted", variant, (test) => {
-    test("[GNT-1] [GNT-2] served by priority, then by age; tokens grow; nothing is left (2 sessions, 5 waiters)", async ({
+  onVariant("priorities and handover", variant, (test) => {
+    test("[GNT-1] [GNT-2] waiters acquire by priority, then in arrival order, with increasing tokens", async ({
       a,
       b,
     }) => {
@@ -49,14 +49,18 @@ export function grantedConformance(variant: Variant): void {
         await untilWaiting(a.lock("rank"), at + 1);
       }
       const { holders, waiters } = await b.lock("rank").explain();
-      assert.equal(holders[0]?.token, first.token, "converting keeps the owner's token");
+      assert.equal(
+        holders[0]?.token,
+        first.token,
+        "the holder keeps its token when priorities come into use",
+      );
       assert.deepEqual(
         waiters.map(({ position }) => position),
         [1, 2, 3, 4, 5],
       );
       assert.match(waiters[0]?.why ?? "", /^behind ann@/);
-      const not = refused(await b.lock("rank").tryAcquire());
-      assert.equal(not.holderToken, first.token);
+      const refusal = expectRefused(await b.lock("rank").tryAcquire());
+      assert.equal(refusal.holderToken, first.token);
       await first.release();
       await Promise.all(waiting);
       assert.deepEqual(served, [2, 4, 3, 0, 1]);
@@ -64,13 +68,13 @@ export function grantedConformance(variant: Variant): void {
         tokens,
         [...new Set(tokens)].toSorted((x, y) => x - y),
       );
-      assert.deepEqual(await stored(a, "lock/rank/"), []);
+      assert.deepEqual(await listKeys(a, "lock/rank/"), []);
       const plain = await b.lock("rank").acquire();
       assert.ok(plain.token > (tokens.at(-1) ?? 0));
       await plain.release();
     });
 
-    test("[GNT-3] a dead owner of a granted lock is replaced; who gives up is passed over (3 sessions)", async ({
+    test("[GNT-3] when the holder dies, the lock skips a high-priority waiter that has timed out", async ({
       a,
       b,
       open,
@@ -80,42 +84,42 @@ export function grantedConformance(variant: Variant): void {
       const low = a.lock("dies").acquire();
       await untilWaiting(a.lock("dies"), 1);
       const high = b.lock("dies").tryAcquire({ waitMs: 50, priority: 9 });
-      const not = refused(await high);
-      assert.match(not.holder ?? "", /^cat@/);
+      const refusal = expectRefused(await high);
+      assert.match(refusal.holder ?? "", /^cat@/);
       const { lease } = await c.commitment.session();
       await a.commitment.keyspace.call({ kind: "leaseRevoke", id: lease });
       await (await low).release();
-      assert.deepEqual(await stored(a, "lock/dies/"), []);
+      assert.deepEqual(await listKeys(a, "lock/dies/"), []);
       await c.close();
     });
 
-    test("[GNT-6] revoking asks a revocable owner, which owns until it releases (2 sessions)", async ({
+    test("[GNT-6] revoke aborts the signal of a revocable holder, which keeps the lock until it releases", async ({
       a,
       b,
     }) => {
       const free = await b.lock("asked").revoke({ reason: "x" });
       assert.deepEqual([free.ok, !free.ok && free.reason], [false, "free"]);
-      const deaf = await a.lock("asked").acquire();
-      const not = await b.lock("asked").revoke({ reason: "x" });
-      assert.ok(!not.ok);
-      assert.equal(not.reason, "not-revocable");
-      assert.match(not.why, /^ann@.* did not acquire it as revocable$/);
-      assert.equal(deaf.signal.aborted, false);
-      await deaf.release();
+      const irrevocable = await a.lock("asked").acquire();
+      const refusal = await b.lock("asked").revoke({ reason: "x" });
+      assert.ok(!refusal.ok);
+      assert.equal(refusal.reason, "not-revocable");
+      assert.match(refusal.why, /^ann@.* did not acquire it as revocable$/);
+      assert.equal(irrevocable.signal.aborted, false);
+      await irrevocable.release();
       const held = await a.lock("asked").acquire({ revocable: true });
       const asked = await b.lock("asked").revoke({ reason: "deploy" });
       assert.match(asked.ok ? asked.holder : "", /^ann@/);
-      const reason = await aborted(held.signal);
+      const reason = await waitForAbort(held.signal);
       assert.ok(QuorateError.is(reason, "REVOKED"));
       assert.match(reason.message, /bob@.*deploy/);
       held.assertHeld();
-      refused(await b.lock("asked").tryAcquire());
+      expectRefused(await b.lock("asked").tryAcquire());
       await held.release();
       assert.throws(() => held.assertHeld());
-      await owned(await b.lock("asked").tryAcquire()).release();
+      await expectHeld(await b.lock("asked").tryAcquire()).release();
     });
 
-    test("[GNT-7] hand-over gives it to the next or to who is named, in one step (3 sessions)", async ({
+    test("[GNT-7] handover passes the lock directly to a named waiter, or else to the next waiter", async ({
       a,
       b,
       open,
@@ -152,11 +156,11 @@ export function grantedConformance(variant: Variant): void {
         tokens,
         [...new Set(tokens)].toSorted((x, y) => x - y),
       );
-      assert.deepEqual(await stored(a, "lock/hand/"), []);
+      assert.deepEqual(await listKeys(a, "lock/hand/"), []);
       await c.close();
     });
 
-    test("[GNT-7] hand-over waits for one to come (2 sessions)", async ({ a, b }) => {
+    test("[GNT-7] handover with waitMs waits for a successor to arrive", async ({ a, b }) => {
       const held = await a.lock("comes").acquire();
       const handing = held.handover({ waitMs: 20_000 });
       const next = await b.lock("comes").acquire();
@@ -165,7 +169,7 @@ export function grantedConformance(variant: Variant): void {
       await next.release();
     });
 
-    test("[GNT-7] an owner that was revoked hands over to the next one that comes, without asking all the time (2 sessions)", async ({
+    test("[GNT-7] a revoked holder waits for a successor without polling, then hands over", async ({
       a,
       b,
     }) => {
@@ -183,7 +187,7 @@ export function grantedConformance(variant: Variant): void {
       });
       const mine = lock({ commitment: { ...a.commitment, keyspace: counted } }, "give");
       const held = await mine.acquire({ revocable: true });
-      const reason = aborted(held.signal);
+      const reason = waitForAbort(held.signal);
       await b.lock("give").revoke({ reason: "deploy" });
       assert.ok(QuorateError.is(await reason, "REVOKED"));
       held.assertHeld();
@@ -198,7 +202,7 @@ export function grantedConformance(variant: Variant): void {
       await next.release();
     });
 
-    test("[GNT-7] a hand-over that waits ends at once when it is aborted, and it is still held (1 session)", async ({
+    test("[GNT-7] aborting a pending handover throws ABORTED, and the holder keeps the lock", async ({
       a,
     }) => {
       const held = await a.lock("stays").acquire();
@@ -211,17 +215,17 @@ export function grantedConformance(variant: Variant): void {
       await held.release();
     });
 
-    test("[GNT-6] what was revoked and then lost says so, of the lock and its token (2 sessions)", async ({
+    test("[GNT-6] if a revoked lock is then lost, assertHeld reports the loss with the name and token", async ({
       a,
       open,
     }) => {
       const c = await open.client("cat", REVOKED_TTL_MS);
       const held = await c.lock("both").acquire({ revocable: true });
       await a.lock("both").revoke({ reason: "deploy" });
-      assert.ok(QuorateError.is(await aborted(held.signal), "REVOKED"));
+      assert.ok(QuorateError.is(await waitForAbort(held.signal), "REVOKED"));
       const { lease, signal } = await c.commitment.session();
       await a.commitment.keyspace.call({ kind: "leaseRevoke", id: lease });
-      await aborted(signal);
+      await waitForAbort(signal);
       assert.throws(
         () => held.assertHeld(),
         (error: unknown) => {
@@ -234,22 +238,22 @@ export function grantedConformance(variant: Variant): void {
       await c.close();
     });
 
-    test("[SEL-27] a function that stops because it was revoked: tryRun answers lost, run throws why (2 sessions)", async ({
+    test("[SEL-27] when revoke stops the callback, tryRun returns `lost` and run throws REVOKED", async ({
       a,
       b,
     }) => {
       const work = async ({ signal }: { readonly signal: AbortSignal }): Promise<never> => {
         await b.lock("work").revoke({ reason: "deploy" });
-        throw await aborted(signal);
+        throw await waitForAbort(signal);
       };
       const ran = await a.lock("work").tryRun(work, { revocable: true });
       assert.ok(!ran.ok && ran.reason === "lost", JSON.stringify(ran));
       assert.match(ran.why, /^REVOKED .*lock work/);
       await assert.rejects(a.lock("work").run(work, { revocable: true }), isCode("REVOKED"));
-      await owned(await b.lock("work").tryAcquire()).release();
+      await expectHeld(await b.lock("work").tryAcquire()).release();
     });
 
-    test("[SEL-28] [SEL-30] records of a granted lock that others wrote are read field by field and keep their own (foreign client)", async ({
+    test("[SEL-28] [SEL-30] a granted lock ignores and preserves invalid fields in a foreign record", async ({
       a,
       b,
     }) => {
@@ -276,7 +280,7 @@ export function grantedConformance(variant: Variant): void {
       await untilWaiting(a.lock("odd"), 1);
       await a.commitment.keyspace.call({ kind: "deleteRange", key: utf8("lock/odd/feed") });
       await (await waiting).release();
-      // What a later version says of who owns is not known.
+      // The client cannot determine the holder from a newer or malformed grant record.
       for (const grant of [{ layout: 2 }, { layout: 1, key: 7 }, "x"]) {
         await put("lock/newer/policy/grant", grant);
         await assert.rejects(a.lock("newer").tryAcquire(), (error: unknown) => {
@@ -290,7 +294,7 @@ export function grantedConformance(variant: Variant): void {
       await assert.rejects(semaphore.tryAcquire(), isCode("LAYOUT"));
     });
 
-    test("[GNT-8] an election by priority, and leadership handed over (3 sessions)", async ({
+    test("[GNT-8] an election picks the candidate with the highest priority, and the leader can hand over", async ({
       a,
       b,
       open,
@@ -308,14 +312,14 @@ export function grantedConformance(variant: Variant): void {
       await second.proclaim("4");
       assert.equal((await b.election("ranked").leader())?.value, "4");
       assert.equal((await second.handover()).ok, true);
-      assert.ok(QuorateError.is(await aborted(second.signal), "CANCELLED"));
+      assert.ok(QuorateError.is(await waitForAbort(second.signal), "CANCELLED"));
       const third = await low;
       assert.ok(first.token < second.token && second.token < third.token);
       await third.resign();
       await c.close();
     });
 
-    test("[GNT-9] not with etcdName, and not beside a claim on several names (2 sessions)", async ({
+    test("[GNT-9] priority and handover cannot be combined with etcdName or with a multi-name claim", async ({
       a,
       b,
     }) => {
@@ -337,7 +341,7 @@ export function grantedConformance(variant: Variant): void {
       await (await both).release();
     });
 
-    test("[GNT-10] a crowd with priorities is served, everybody once (100 waiters)", async ({
+    test("[GNT-10] each of 100 waiters on a lock with priorities acquires it exactly once", async ({
       a,
       b,
     }) => {
@@ -356,10 +360,10 @@ export function grantedConformance(variant: Variant): void {
         tokens,
         tokens.toSorted((x, y) => x - y),
       );
-      assert.deepEqual(await stored(a, "lock/crowd/"), []);
+      assert.deepEqual(await listKeys(a, "lock/crowd/"), []);
     });
 
-    test("[DLK-1] a circle through a granted lock is found (one session)", async ({ a }) => {
+    test("[DLK-1] a deadlock that involves a lock with priorities is detected", async ({ a }) => {
       const x = await a.lock("gc/x").acquire({ priority: 1 });
       const y = await a.lock("gc/y").acquire();
       const waiting = a.lock("gc/x").acquire({ within: y, priority: 2 });

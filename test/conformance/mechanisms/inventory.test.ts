@@ -1,4 +1,6 @@
-/** What inventories promise over every backend. Exact times are tested in test/mechanisms/selection/inventory. */
+/**
+ * Conformance tests for inventories. Exact timing is tested in test/mechanisms/selection/inventory.
+ */
 import assert from "node:assert/strict";
 import { define } from "../../../src/sdk/define.ts";
 import type { InventoryOptions } from "../../../src/sdk/selection.ts";
@@ -8,22 +10,22 @@ import { variants } from "../variants.ts";
 import type { Sessions, Test } from "./fixture.ts";
 import { onVariant } from "./fixture.ts";
 
-let made = 0;
+let inventoryCount = 0;
 
-/** A new inventory, as two processes see it. */
-async function stocked(
+/** Creates and stocks an inventory. Returns one handle for each session. */
+async function createInventory(
   { a, b }: Sessions,
   units: readonly string[] | number,
   options?: InventoryOptions,
 ) {
-  const definition = define.inventory(["concert", ++made], options);
+  const definition = define.inventory(["concert", ++inventoryCount], options);
   ok(await a.inventory(definition).stock(units));
   return [a.inventory(definition), b.inventory(definition)] as const;
 }
 
-function latePayments(test: Test): void {
-  test("[INV-4] a payment after the deadline is refused when the seat has gone to another customer (2 sessions)", async (on) => {
-    const [a, b] = await stocked(on, ["A1"]);
+function latePaymentCases(test: Test): void {
+  test("[INV-4] a payment after the deadline is refused if the seat was sold to another customer", async (on) => {
+    const [a, b] = await createInventory(on, ["A1"]);
     const ann = ok(await a.hold(["A1"], { for: "ann", holdMs: 1 }));
     await until(
       async () => (await b.hold(["A1"], { for: "bob" })).ok,
@@ -41,8 +43,8 @@ function latePayments(test: Test): void {
     assert.deepEqual(await audit(a), [0, 0, 1]);
   });
 
-  test("[INV-4] [INV-5] when confirm, void and the deadline race, one of them ends the hold (2 sessions)", async (on) => {
-    const [a, b] = await stocked(on, 8);
+  test("[INV-4] [INV-5] when confirm, void and expiry race, exactly one of them ends the hold", async (on) => {
+    const [a, b] = await createInventory(on, 8);
     let sold = 0;
     for (const holdMs of [1, 2, 3, 5, 8, 13, 60_000]) {
       const { id } = ok(await a.hold(1, { for: "ann", holdMs }));
@@ -54,8 +56,8 @@ function latePayments(test: Test): void {
     assert.deepEqual(await audit(a), [8 - sold, 0, sold]);
   });
 
-  test("[INV-7] a payment that is reported twice buys once, and a second payment is refused (2 sessions)", async (on) => {
-    const [a, b] = await stocked(on, 5);
+  test("[INV-7] confirming the same payment twice makes one sale, and a different payment is refused", async (on) => {
+    const [a, b] = await createInventory(on, 5);
     const { id } = ok(await a.hold(2, { for: "ann" }));
     const sales = await Promise.all([a, b].map((each) => each.confirm(id, { key: "p1" })));
     assert.equal(sales.filter((each) => ok(each).duplicate).length, 1);
@@ -66,10 +68,10 @@ function latePayments(test: Test): void {
   });
 }
 
-function races(test: Test): void {
-  test("[INV-1] of 64 buyers one gets the last unit, counted or named (2 sessions)", async (on) => {
+function raceCases(test: Test): void {
+  test("[INV-1] exactly one of 64 concurrent buyers gets the last unit", async (on) => {
     for (const units of [1, ["A1"]]) {
-      const [a, b] = await stocked(on, units);
+      const [a, b] = await createInventory(on, units);
       const holds = seats(64, "buyer ").map((name, at) =>
         at % 2 === 0 ? a.hold(units, { for: name }) : b.hold(1, { for: name }),
       );
@@ -78,8 +80,8 @@ function races(test: Test): void {
     }
   });
 
-  test("[INV-2] of two buyers who name the same seats in opposite order, one gets both (2 sessions)", async (on) => {
-    const [a, b] = await stocked(on, seats(3));
+  test("[INV-2] when two buyers request the same two seats in opposite order, one buyer gets both", async (on) => {
+    const [a, b] = await createInventory(on, seats(3));
     const holds = [a.hold(["A1", "A2"], { for: "ann" }), b.hold(["A2", "A1"], { for: "bob" })];
     assert.deepEqual((await Promise.all(holds)).map(reasonOf).sort(), ["ok", "taken"]);
     const third = await a.hold(["A3", "A2"], { for: "cy" });
@@ -87,17 +89,17 @@ function races(test: Test): void {
     assert.deepEqual(await audit(a), [1, 2, 0]);
   });
 
-  test("[INV-9] a customer with many tabs does not get past the limit (2 sessions)", async (on) => {
-    const [a, b] = await stocked(on, seats(8), { perCustomer: 2 });
+  test("[INV-9] concurrent holds by one customer cannot exceed perCustomer", async (on) => {
+    const [a, b] = await createInventory(on, seats(8), { perCustomer: 2 });
     await Promise.all(
       seats(8).map((seat, at) => (at % 2 === 0 ? a : b).hold([seat], { for: "ann" })),
     );
     assert.deepEqual(await audit(a), [6, 2, 0]);
   });
 
-  test("[INV-6] a customer who comes back finds their own hold, even at the limit (2 sessions)", async (on) => {
+  test("[INV-6] repeating a hold returns the customer's existing hold, even at the perCustomer limit", async (on) => {
     for (const units of [2, ["A1", "A2"]]) {
-      const [a, b] = await stocked(on, units, { perCustomer: 2 });
+      const [a, b] = await createInventory(on, units, { perCustomer: 2 });
       const ann = { for: "ann" };
       const [first, click] = await Promise.all([a.hold(units, ann), b.hold(units, ann)]);
       assert.equal(ok(click).id, ok(first).id);
@@ -114,9 +116,9 @@ function races(test: Test): void {
   });
 }
 
-function returns(test: Test): void {
-  test("[INV-5] a hold or sale returns its stock once, however often it is ended (2 sessions)", async (on) => {
-    const [a, b] = await stocked(on, ["A1"]);
+function restockCases(test: Test): void {
+  test("[INV-5] repeating void or restock returns the units to stock only once", async (on) => {
+    const [a, b] = await createInventory(on, ["A1"]);
     const ann = ok(await a.hold(1, { for: "ann" }));
     const voided = await Promise.all([a.void(ann.id), b.void(ann.id)]);
     assert.deepEqual(voided.filter((each) => ok(each).duplicate).length, 1);
@@ -131,8 +133,8 @@ function returns(test: Test): void {
     assert.deepEqual(await audit(a), [1, 0, 0]);
   });
 
-  test("[INV-3] [INV-11] [INV-15] the largest holds fit every backend, and expire without a call (2 sessions)", async (on) => {
-    const [a, b] = await stocked(on, seats(96));
+  test("[INV-3] [INV-11] [INV-15] holds of the maximum size succeed and expire automatically", async (on) => {
+    const [a, b] = await createInventory(on, seats(96));
     const ann = ok(await a.hold(seats(32), { for: "ann" }));
     ok(await a.confirm(ann.id, { key: "p", only: ["A7"] }));
     const brief = ["bob", "cy"].map((name) => b.hold(32, { for: name, holdMs: 1 }));
@@ -151,15 +153,15 @@ function returns(test: Test): void {
     assert.deepEqual(await audit(a), [0, 0, 0]);
   });
 
-  test("[INV-12] [INV-13] a waiter gets a voided seat, and a watcher sees it (2 sessions)", async (on) => {
-    const [a, b] = await stocked(on, ["A1"]);
+  test("[INV-12] [INV-13] a waiter gets the seat of a voided hold, and watchUnits reports each change", async (on) => {
+    const [a, b] = await createInventory(on, ["A1"]);
     const ann = ok(await a.hold(["A1"], { for: "ann" }));
     const watch = b.watchUnits();
     assert.deepEqual((await watch.next()).value, [{ unit: "A1", state: "held" }]);
     const bob = b.hold(["A1"], { for: "bob", waitMs: 120_000 });
     await until(
       async () => (await a.explain("A1")).waiting === 1,
-      () => "nobody waits",
+      () => "the seat has no waiter",
     );
     ok(await a.void(ann.id));
     ok(await b.confirm(ok(await bob).id, { key: "p" }));
@@ -172,5 +174,5 @@ function returns(test: Test): void {
 
 for (const variant of variants)
   onVariant("inventories", variant, (test) => {
-    for (const suite of [latePayments, races, returns]) suite(test);
+    for (const suite of [latePaymentCases, raceCases, restockCases]) suite(test);
   });

@@ -1,11 +1,14 @@
-/** The plain keyspace over every backend. */
+/** Conformance tests for the key-value API, `q.kv`. */
 import assert from "node:assert/strict";
 import { variants } from "../variants.ts";
-import { onVariant, owned } from "./fixture.ts";
+import { onVariant, expectHeld } from "./fixture.ts";
 
 for (const variant of variants)
   onVariant("kv", variant, (test) => {
-    test("[PLAIN-1] a key is read as it was written, until it is deleted", async ({ a, b }) => {
+    test("[PLAIN-1] get returns the value that put wrote, and delete removes the key", async ({
+      a,
+      b,
+    }) => {
       assert.equal(await a.kv.get("plain/ü"), undefined);
       await a.kv.put("plain/ü", "größer");
       const entry = await b.kv.get("plain/ü");
@@ -20,7 +23,7 @@ for (const variant of variants)
       });
     });
 
-    test("[PLAIN-2] a write with an old revision is refused with the current entry", async ({
+    test("[PLAIN-2] a write with a stale ifRevision is refused and returns the current entry", async ({
       a,
     }) => {
       assert.ok((await a.kv.put("cas", "1", { ifRevision: 0 })).ok);
@@ -35,8 +38,11 @@ for (const variant of variants)
       ]);
     });
 
-    test("[PLAIN-2] a write that needs a lock is refused after its release", async ({ a, b }) => {
-      const held = owned(await a.lock("kv").tryAcquire());
+    test("[PLAIN-2] a write that is conditional on a lock is refused after the lock is released", async ({
+      a,
+      b,
+    }) => {
+      const held = expectHeld(await a.lock("kv").tryAcquire());
       const conditions = [held.condition()];
       assert.ok((await b.kv.put("guarded", "1", { conditions })).ok);
       await held.release();
@@ -46,7 +52,7 @@ for (const variant of variants)
       assert.equal(lost.ok || lost.reason, "condition");
     });
 
-    test("[PLAIN-3] a wrong argument is INVALID", async ({ a }) => {
+    test("[PLAIN-3] an invalid argument throws INVALID", async ({ a }) => {
       const wrong = { ifRevision: undefined } as unknown as { readonly ifRevision: number };
       await assert.rejects(a.kv.put("x", "1", wrong), { code: "INVALID" });
       await assert.rejects(a.kv.put("x", 1 as unknown as string), { code: "INVALID" });
@@ -54,7 +60,10 @@ for (const variant of variants)
       assert.equal(await a.kv.get("x"), undefined);
     });
 
-    test("[PLAIN-4] a watch from the revision after a range misses nothing", async ({ a, b }) => {
+    test("[PLAIN-4] a watch that starts right after the revision of a range read misses no change", async ({
+      a,
+      b,
+    }) => {
       for (const key of ["w/1", "w/2", "w/3", "w0"]) await a.kv.put(key, key);
       const first = await b.kv.range({ prefix: "w/" }, { limit: 2 });
       assert.deepEqual([first.entries.map(({ key }) => key), first.more], [["w/1", "w/2"], true]);
@@ -74,7 +83,10 @@ for (const variant of variants)
       assert.deepEqual(seen, ["w/2=new", "-w/1"]);
     });
 
-    test("[PLAIN-4] a watch without a revision begins with the present keys", async ({ a, b }) => {
+    test("[PLAIN-4] a watch without fromRevision first yields the existing keys", async ({
+      a,
+      b,
+    }) => {
       for (const key of ["p/2", "p/1"]) await a.kv.put(key, "");
       const seen: string[] = [];
       for await (const { kind, key } of b.kv.watch({ prefix: "p/" })) {
@@ -84,7 +96,7 @@ for (const variant of variants)
       assert.deepEqual(seen, ["put p/2", "put p/1", "delete p/1"]);
     });
 
-    test("[PLAIN-5] a namespace has keys of its own", async ({ a }) => {
+    test("[PLAIN-5] each namespace has its own keys", async ({ a }) => {
       const tenant = a.namespace("tenant");
       await tenant.kv.put("k", "inside");
       assert.equal(await a.kv.get("k"), undefined);

@@ -1,4 +1,4 @@
-/** Runs the suite of latches and barriers over every backend. */
+/** Runs the latch and barrier tests on every backend. */
 import { variants } from "../variants.ts";
 import { latchBarrierConformance } from "./latch-barrier.ts";
 

@@ -1,4 +1,4 @@
-/** What latch, barrier, double barrier and the stored guard promise, over any backend. */
+/** Conformance tests for the latch, the barrier, the double barrier and the stored guard. */
 import assert from "node:assert/strict";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
@@ -7,28 +7,28 @@ import type { AllArrived, BarrierEntry, BarrierRefused } from "../../../src/sdk/
 import type { Variant } from "../variants.ts";
 import { REVOKED_TTL_MS, onVariant, untilLast, untilWatching } from "./fixture.ts";
 
-function all(result: AllArrived | BarrierRefused): AllArrived {
+function expectArrived(result: AllArrived | BarrierRefused): AllArrived {
   assert.equal(result.ok, true, result.ok ? "" : result.why);
   return result as AllArrived;
 }
 
-function inside(result: BarrierEntry | BarrierRefused): BarrierEntry {
+function expectEntered(result: BarrierEntry | BarrierRefused): BarrierEntry {
   assert.equal(result.ok, true, result.ok ? "" : result.why);
   return result as BarrierEntry;
 }
 
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 async function untilArrived(
   object: { explain(): Promise<{ readonly arrived: readonly unknown[] }> },
   count: number,
 ): Promise<void> {
-  while ((await object.explain()).arrived.length !== count) await turn();
+  while ((await object.explain()).arrived.length !== count) await nextTurn();
 }
 
 export function latchBarrierConformance(variant: Variant): void {
-  onVariant("gathering", variant, (test) => {
-    test("[LAT-1] a latch opens with the last countdown, for all who wait, and stays open (two sessions)", async ({
+  onVariant("latches and barriers", variant, (test) => {
+    test("[LAT-1] the last countDown opens the latch for all waiters, and the latch stays open", async ({
       a,
       b,
     }) => {
@@ -51,10 +51,10 @@ export function latchBarrierConformance(variant: Variant): void {
       assert.equal(await one.countDown(), 0);
       await Promise.all(waiting);
       assert.deepEqual(await two.wait({ waitMs: 1 }), { ok: true });
-      assert.equal(await two.countDown(), 0, "it stays open");
+      assert.equal(await two.countDown(), 0, "the latch stays open");
     });
 
-    test("[LAT-1] countdowns at the same time count each (32 countdowns)", async ({ a, b }) => {
+    test("[LAT-1] each of 32 concurrent countDown calls counts exactly once", async ({ a, b }) => {
       const counting = Array.from({ length: 32 }, (_, at) =>
         (at % 2 === 0 ? a : b).latch("many", { count: 40 }).countDown(),
       );
@@ -66,7 +66,10 @@ export function latchBarrierConformance(variant: Variant): void {
       assert.equal(await a.latch("many", { count: 40 }).countDown({ by: 100 }), 0);
     });
 
-    test("[LAT-2] the first countdown's number counts for all (two sessions)", async ({ a, b }) => {
+    test("[LAT-2] the first countDown fixes the initial count for all clients", async ({
+      a,
+      b,
+    }) => {
       assert.equal(await a.latch("first", { count: 2 }).countDown(), 1);
       const other = b.latch("first", { count: 9 });
       assert.deepEqual(await other.explain(), {
@@ -77,7 +80,7 @@ export function latchBarrierConformance(variant: Variant): void {
       assert.equal(await other.countDown(), 0);
     });
 
-    test("[LAT-3] aborting a wait is definite and keeps the reason (one session)", async ({
+    test("[LAT-3] an aborted wait throws a definite ABORTED error whose cause is the abort reason", async ({
       a,
     }) => {
       const stop = new AbortController();
@@ -92,14 +95,14 @@ export function latchBarrierConformance(variant: Variant): void {
       });
     });
 
-    test("[LAT-4] clearing tells who waits, and the name begins anew (two sessions)", async ({
+    test("[LAT-4] deleting a latch ends pending waits with `deleted` and resets the count", async ({
       a,
       b,
     }) => {
       const one = a.latch("deleted", { count: 2 });
       await one.countDown();
       const waiting = b.latch("deleted", { count: 2 }).wait();
-      // What the same connection asks later is answered later: then the wait has looked.
+      // Replies on one connection arrive in order, so after this call `wait` has read the latch.
       assert.equal(await b.latch("deleted", { count: 2 }).count(), 1);
       assert.equal((await one.delete()).ok, true);
       const ended = await waiting;
@@ -109,7 +112,7 @@ export function latchBarrierConformance(variant: Variant): void {
       assert.equal(await one.count(), 2);
     });
 
-    test("[LAT-5] watch gives the count at each change (two sessions)", async ({ a, b }) => {
+    test("[LAT-5] watch yields the count after each change", async ({ a, b }) => {
       const stop = new AbortController();
       const seen: number[] = [];
       const counted: number[] = [];
@@ -127,7 +130,7 @@ export function latchBarrierConformance(variant: Variant): void {
       assert.deepEqual(seen, [1_000, ...counted].slice(-seen.length));
     });
 
-    test("[BAR-1] nobody goes on before all have arrived; generations follow each other (3 parties)", async ({
+    test("[BAR-1] in each generation, no party passes the barrier until all parties have arrived", async ({
       a,
       b,
     }) => {
@@ -136,7 +139,7 @@ export function latchBarrierConformance(variant: Variant): void {
       const party = async (q: Quorate, at: number): Promise<void> => {
         for (let round = 0; round < 4; round++) {
           running++;
-          const { generation } = all(await q.barrier("phases", { parties: 3 }).arrive());
+          const { generation } = expectArrived(await q.barrier("phases", { parties: 3 }).arrive());
           assert.ok(running >= 3 * (round + 1), `round ${round}: ${running}`);
           generations[at]?.push(generation);
         }
@@ -147,7 +150,7 @@ export function latchBarrierConformance(variant: Variant): void {
       assert.deepEqual([arrived.length, generation], [0, 4]);
     });
 
-    test("[BAR-2] the end of waitMs is an answer and takes the arrival out (two sessions)", async ({
+    test("[BAR-2] after waitMs, arrive returns `timeout` and withdraws the arrival", async ({
       a,
       b,
     }) => {
@@ -161,11 +164,11 @@ export function latchBarrierConformance(variant: Variant): void {
       });
       const waiting = b.barrier("late", { parties: 2 }).arrive();
       await untilArrived(a.barrier("late", { parties: 2 }), 1);
-      assert.equal(all(await a.barrier("late", { parties: 2 }).arrive()).generation, 1);
-      assert.equal(all(await waiting).generation, 1);
+      assert.equal(expectArrived(await a.barrier("late", { parties: 2 }).arrive()).generation, 1);
+      assert.equal(expectArrived(await waiting).generation, 1);
     });
 
-    test("[BAR-3] a dead party's arrival goes; the others wait on (three sessions)", async ({
+    test("[BAR-3] a party whose session has ended no longer counts as arrived", async ({
       a,
       b,
       open,
@@ -179,13 +182,13 @@ export function latchBarrierConformance(variant: Variant): void {
       await untilArrived(a.barrier("dead", { parties: 2 }), 0);
       const waiting = a.barrier("dead", { parties: 2 }).arrive();
       await untilArrived(a.barrier("dead", { parties: 2 }), 1);
-      assert.equal(all(await b.barrier("dead", { parties: 2 }).arrive()).generation, 1);
-      assert.equal(all(await waiting).generation, 1);
+      assert.equal(expectArrived(await b.barrier("dead", { parties: 2 }).arrive()).generation, 1);
+      assert.equal(expectArrived(await waiting).generation, 1);
       await c.close();
       await assert.rejects(dead, (error: unknown) => QuorateError.is(error));
     });
 
-    test("[BAR-4] the first arrival's number of parties counts; aborting is definite (two sessions)", async ({
+    test("[BAR-4] the first arrival fixes the number of parties, and an abort withdraws the arrival", async ({
       a,
       b,
     }) => {
@@ -204,11 +207,11 @@ export function latchBarrierConformance(variant: Variant): void {
       });
       await untilArrived(other, 0);
       const again = a.barrier("stored", { parties: 2 }).arrive();
-      all(await other.arrive());
-      all(await again);
+      expectArrived(await other.arrive());
+      expectArrived(await again);
     });
 
-    test("[BAR-5] the most parties that are allowed meet in one step (90 parties)", async ({
+    test("[BAR-5] a barrier works with the maximum of 90 parties and refuses 91", async ({
       a,
       b,
     }) => {
@@ -218,7 +221,7 @@ export function latchBarrierConformance(variant: Variant): void {
           (at % 2 === 0 ? a : b).barrier("crowd", parties).arrive(),
         ),
       );
-      for (const each of met) assert.equal(all(each).generation, 1);
+      for (const each of met) assert.equal(expectArrived(each).generation, 1);
       const left = await a.commitment.keyspace.call({
         kind: "range",
         key: utf8("barrier/crowd/at/"),
@@ -231,7 +234,7 @@ export function latchBarrierConformance(variant: Variant): void {
       );
     });
 
-    test("[BAR-6] watch tells who arrives, who goes and what is complete, in order (two sessions)", async ({
+    test("[BAR-6] watch yields arrivals, departures and completed generations in order", async ({
       a,
       b,
     }) => {
@@ -248,13 +251,13 @@ export function latchBarrierConformance(variant: Variant): void {
       await untilWatching(seen, () => alone.arrive({ waitMs: 20 }));
       const waiting = b.barrier("watched", { parties: 2 }).arrive();
       await untilArrived(a.barrier("watched", { parties: 2 }), 1);
-      all(await a.barrier("watched", { parties: 2 }).arrive());
-      all(await waiting);
+      expectArrived(await a.barrier("watched", { parties: 2 }).arrive());
+      expectArrived(await waiting);
       await following;
       assert.deepEqual(seen.slice(-4), ["arrived ann", "gone ann", "arrived bob", "complete 1"]);
     });
 
-    test("[DBL-1] [DBL-2] all begin together, and leave is answered when none is left (3 parties)", async ({
+    test("[DBL-1] [DBL-2] enter waits until all parties have entered, and leave until all have left", async ({
       a,
       b,
     }) => {
@@ -262,10 +265,10 @@ export function latchBarrierConformance(variant: Variant): void {
       let ended = 0;
       const party = async (q: Quorate): Promise<void> => {
         begun++;
-        const membership = inside(await q.doubleBarrier("work", { parties: 3 }).enter());
+        const membership = expectEntered(await q.doubleBarrier("work", { parties: 3 }).enter());
         assert.equal(begun, 3);
         assert.equal(membership.generation, 1);
-        await turn();
+        await nextTurn();
         ended++;
         assert.deepEqual(await membership.leave(), { ok: true });
         assert.equal(ended, 3);
@@ -275,13 +278,13 @@ export function latchBarrierConformance(variant: Variant): void {
       assert.deepEqual([explained.inside.length, explained.arrived.length], [0, 0]);
     });
 
-    test("[DBL-2] the end of waitMs while leaving is an answer; this one has left (two sessions)", async ({
+    test("[DBL-2] after waitMs, leave returns `timeout`, but the party has still left", async ({
       a,
       b,
     }) => {
       const entering = a.doubleBarrier("slow", { parties: 2 }).enter();
-      const two = inside(await b.doubleBarrier("slow", { parties: 2 }).enter());
-      const one = inside(await entering);
+      const two = expectEntered(await b.doubleBarrier("slow", { parties: 2 }).enter());
+      const one = expectEntered(await entering);
       assert.deepEqual(await one.leave({ waitMs: 20 }), {
         ok: false,
         reason: "timeout",
@@ -291,25 +294,25 @@ export function latchBarrierConformance(variant: Variant): void {
       assert.deepEqual(await two.leave(), { ok: true });
     });
 
-    test("[DBL-2] parties of one process that leave at once do not wait for each other for ever (one session)", async ({
+    test("[DBL-2] parties in one session can leave concurrently without a deadlock", async ({
       b,
     }) => {
       const six = { parties: 6 };
       const entering = Array.from({ length: 6 }, () => b.doubleBarrier("one", six).enter());
-      const all = (await Promise.all(entering)).map(inside);
+      const all = (await Promise.all(entering)).map(expectEntered);
       for (const left of await Promise.all(all.map((each) => each.leave())))
         assert.deepEqual(left, { ok: true });
     });
 
-    test("[DBL-3] a dead party counts as gone; its own signal aborts (three sessions)", async ({
+    test("[DBL-3] a party whose session has ended counts as having left, and its signal aborts", async ({
       a,
       b,
       open,
     }) => {
       const c = await open.client("cat", REVOKED_TTL_MS);
       const entering = a.doubleBarrier("dies", { parties: 2 }).enter();
-      const dying = inside(await c.doubleBarrier("dies", { parties: 2 }).enter());
-      const one = inside(await entering);
+      const dying = expectEntered(await c.doubleBarrier("dies", { parties: 2 }).enter());
+      const one = expectEntered(await entering);
       assert.equal(dying.signal.aborted, false);
       const leaving = one.leave();
       const { lease } = await c.commitment.session();
@@ -319,26 +322,26 @@ export function latchBarrierConformance(variant: Variant): void {
         await new Promise((resolve) => dying.signal.addEventListener("abort", resolve));
     });
 
-    test("[DBL-4] who comes while others are inside gathers for the next generation (two sessions)", async ({
+    test("[DBL-4] a party that arrives while others are inside joins the next generation", async ({
       a,
       b,
     }) => {
       const entering = a.doubleBarrier("next", { parties: 2 }).enter();
-      const two = inside(await b.doubleBarrier("next", { parties: 2 }).enter());
-      const one = inside(await entering);
+      const two = expectEntered(await b.doubleBarrier("next", { parties: 2 }).enter());
+      const one = expectEntered(await entering);
       const later = a.doubleBarrier("next", { parties: 2 }).enter();
       await untilArrived(b.doubleBarrier("next", { parties: 2 }), 1);
       const { inside: within } = await b.doubleBarrier("next", { parties: 2 }).explain();
       assert.equal(within.length, 2);
-      const last = inside(await b.doubleBarrier("next", { parties: 2 }).enter());
+      const last = expectEntered(await b.doubleBarrier("next", { parties: 2 }).enter());
       assert.equal(last.generation, 2);
-      const third = inside(await later);
+      const third = expectEntered(await later);
       await Promise.all([one.leave(), two.leave()]);
       await using _ = third;
       await last[Symbol.asyncDispose]();
     });
 
-    test("[GRD-1] [GRD-2] [GRD-3] the stored guard admits no lower token, in any process (two sessions)", async ({
+    test("[GRD-1] [GRD-2] [GRD-3] the stored guard rejects a stale token from any session", async ({
       a,
       b,
     }) => {
@@ -367,7 +370,10 @@ export function latchBarrierConformance(variant: Variant): void {
       assert.equal((await one.delete()).ok, false);
     });
 
-    test("[GRD-3] of many who ask at once the highest stays (32 admissions)", async ({ a, b }) => {
+    test("[GRD-3] after concurrent admit calls, the guard stores the highest token", async ({
+      a,
+      b,
+    }) => {
       const admitted = await Promise.allSettled(
         Array.from({ length: 32 }, (_, at) =>
           (at % 2 === 0 ? a : b)
@@ -380,7 +386,7 @@ export function latchBarrierConformance(variant: Variant): void {
         if (each.status === "rejected") assert.ok(QuorateError.is(each.reason, "STALE_TOKEN"));
     });
 
-    test("[GRD-4] a transaction on condition of a hold is refused once it is released (two sessions)", async ({
+    test("[GRD-4] a transaction that is conditional on a lock fails after the lock is released", async ({
       a,
     }) => {
       const { keyspace } = a.namespace("ns").commitment;
@@ -399,7 +405,11 @@ export function latchBarrierConformance(variant: Variant): void {
       await held.release();
       assert.equal(await write("2"), false);
       const later = await a.namespace("ns").lock("writes").acquire();
-      assert.equal(await write("3"), false, "another hold is not this one");
+      assert.equal(
+        await write("3"),
+        false,
+        "acquiring the lock again does not satisfy the old condition",
+      );
       await later.release();
       await both.release();
     });

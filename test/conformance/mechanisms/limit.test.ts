@@ -1,4 +1,4 @@
-/** Runs the suite of limits over every backend. */
+/** Runs the rate limit tests on every backend. */
 import { variants } from "../variants.ts";
 import { limitConformance } from "./limit.ts";
 

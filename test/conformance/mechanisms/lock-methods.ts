@@ -1,4 +1,4 @@
-/** What each verb of the selection primitives answers, refuses and survives, over any backend. */
+/** Conformance tests for the results and errors of the selection primitives' methods. */
 import assert from "node:assert/strict";
 import { text, utf8 } from "../../../src/base/bytes.ts";
 import type { Held } from "../../../src/mechanisms/kit/session-hold.ts";
@@ -8,10 +8,10 @@ import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { election } from "../../../src/sdk/selection.ts";
 import type { Variant } from "../variants.ts";
-import { REVOKED_TTL_MS, onVariant, owned, refused, untilWaiting } from "./fixture.ts";
+import { REVOKED_TTL_MS, onVariant, expectHeld, expectRefused, untilWaiting } from "./fixture.ts";
 
-/** Is a failure of `code` about `object` that certainly changed nothing. */
-function definite(code: ErrorCode, object: string): (error: unknown) => boolean {
+/** Returns a validator that expects a definite error with the given `code` and `object`. */
+function isDefinite(code: ErrorCode, object: string): (error: unknown) => boolean {
   return (error) => {
     assert.ok(QuorateError.is(error, code), String(error));
     assert.deepEqual([error.outcome, error.object], ["definite", object]);
@@ -19,7 +19,10 @@ function definite(code: ErrorCode, object: string): (error: unknown) => boolean 
   };
 }
 
-/** Rejects with what the signal says, as what waits for it does. */
+/**
+ * Rejects when `signal` aborts. As in Node's APIs, the error is an AbortError whose cause is the
+ * abort reason.
+ */
 function untilAborted(signal: AbortSignal): Promise<never> {
   return new Promise((_, reject) => {
     const onAbort = (): void =>
@@ -39,8 +42,10 @@ async function put(q: Quorate, key: string, value: unknown): Promise<void> {
   await q.commitment.keyspace.call({ kind: "put", key: utf8(key), value: record });
 }
 
-/** The keyspace, except that the first `times` joins find the backend away. */
-function awayAtFirst(keyspace: Keyspace, times: number): Keyspace {
+/**
+ * Wraps `keyspace` so that the first `times` calls of the `enter` procedure fail with UNAVAILABLE.
+ */
+function failFirstEnters(keyspace: Keyspace, times: number): Keyspace {
   let left = times;
   return new Proxy(keyspace, {
     get: (target, name) => {
@@ -49,16 +54,21 @@ function awayAtFirst(keyspace: Keyspace, times: number): Keyspace {
       return (...given: [{ readonly name?: string }, ...unknown[]]): unknown => {
         if (name !== "run" || given[0].name?.includes("enter") !== true || left-- <= 0)
           return Reflect.apply(member, target, given);
-        const said = { object: "server", what: "is away", remedy: "Wait.", outcome: "definite" };
-        return Promise.reject(fail("UNAVAILABLE", { ...said, outcome: "definite" }));
+        const fields = {
+          object: "server",
+          what: "is unavailable",
+          remedy: "Wait.",
+          outcome: "definite",
+        };
+        return Promise.reject(fail("UNAVAILABLE", { ...fields, outcome: "definite" }));
       };
     },
   });
 }
 
 export function lockMethodConformance(variant: Variant): void {
-  onVariant("verbs", variant, (test) => {
-    test("[SEL-18] run waits, gives what the function gives, and releases (two sessions)", async ({
+  onVariant("lock methods", variant, (test) => {
+    test("[SEL-18] run waits for the lock, returns the callback's value and releases the lock", async ({
       a,
       b,
     }) => {
@@ -72,10 +82,10 @@ export function lockMethodConformance(variant: Variant): void {
         a.lock("run").run(() => Promise.reject(own)),
         (error: unknown) => error === own,
       );
-      await owned(await b.lock("run").tryAcquire()).release();
+      await expectHeld(await b.lock("run").tryAcquire()).release();
     });
 
-    test("[SEL-27] a function that stops at its signal: tryRun answers lost, run throws the loss (two sessions)", async ({
+    test("[SEL-27] when losing the lock stops the callback, tryRun returns `lost` and run throws", async ({
       open,
     }) => {
       const c = await open.client("cat", REVOKED_TTL_MS);
@@ -87,9 +97,9 @@ export function lockMethodConformance(variant: Variant): void {
       assert.ok(!ran.ok && ran.reason === "lost", JSON.stringify(ran));
       assert.match(ran.why, /^(LOST|EXPIRED) \(definite\) lock lost: .*; its token was \d+\./);
       await assert.rejects(c.lock("lost").run(work), (error: unknown) =>
-        definite(QuorateError.is(error, "LOST") ? "LOST" : "EXPIRED", "lock lost")(error),
+        isDefinite(QuorateError.is(error, "LOST") ? "LOST" : "EXPIRED", "lock lost")(error),
       );
-      // What is thrown for a reason of its own is thrown on, also after a loss.
+      // An unrelated error from the callback is rethrown, even after the lock was lost.
       await assert.rejects(
         c.lock("lost").tryRun(async ({ signal }) => {
           await revokeSession(c);
@@ -100,17 +110,17 @@ export function lockMethodConformance(variant: Variant): void {
       );
     });
 
-    test("[SES-8] whoever finds that the lease is gone is told that the session ended; the next call has another, and lead goes on (one session)", async ({
+    test("[SES-8] a call that finds the lease revoked throws EXPIRED, and the next call opens a new session", async ({
       open,
     }) => {
-      // Nothing of it is renewed while this lasts.
+      // With the default TTL, no heartbeat is due during this test.
       const c = await open.client("cat");
       await revokeSession(c);
-      const expired = (error: unknown): boolean => definite("EXPIRED", "lock gone")(error);
+      const expired = (error: unknown): boolean => isDefinite("EXPIRED", "lock gone")(error);
       await assert.rejects(c.lock("gone").tryAcquire(), expired);
-      await owned(await c.lock("gone").tryAcquire()).release();
+      await expectHeld(await c.lock("gone").tryAcquire()).release();
       await revokeSession(c);
-      // Who waits for others arrives again in the next session.
+      // A barrier does not throw. It retries the arrival in a new session.
       const inside = await c.doubleBarrier("gone", { parties: 1 }).enter();
       assert.ok(inside.ok && (await inside.leave()).ok);
       await c.commitment.session();
@@ -121,7 +131,7 @@ export function lockMethodConformance(variant: Variant): void {
       assert.equal(stop.signal.aborted, true);
     });
 
-    test("[SEL-18] what is held with a session can be run with, and the function gets what is held (one session)", async ({
+    test("[SEL-18] run, tryRun and lead pass the token, key and signal to their callback", async ({
       a,
     }) => {
       const guard = a.guard("ran");
@@ -142,18 +152,18 @@ export function lockMethodConformance(variant: Variant): void {
         const wrong = undefined as unknown as typeof work;
         await assert.rejects(each.run(wrong), /INVALID .*Give a function/);
         await using held = await each.tryAcquire();
-        assert.ok(held.ok, "it was released");
+        assert.ok(held.ok, "run and tryRun released the claim");
       }
       await a.election("ran").lead(async ({ token, key }) => guard.admit({ token, holder: key }), {
         signal: new AbortController().signal,
       });
     });
 
-    test("[SEL-33] what cannot be asked of the backend is told of the object that it was asked for (one session)", async ({
+    test("[SEL-33] the error for an invalid timeoutMs names the object that was called", async ({
       a,
     }) => {
       const bad = { timeoutMs: 0 };
-      const asked: readonly (readonly [string, () => Promise<unknown>])[] = [
+      const calls: readonly (readonly [string, () => Promise<unknown>])[] = [
         ["lock x", () => a.lock("x").acquire(bad)],
         ["locks x, y", () => a.locks(["x", "y"]).acquire(bad)],
         ["rwlock x", () => a.rwlock("x").acquire(bad)],
@@ -167,14 +177,14 @@ export function lockMethodConformance(variant: Variant): void {
         ["guard x", () => a.guard("x").last(bad)],
         ["guard x", () => a.guard("x").delete(bad)],
       ];
-      for (const session of ["without a session", "with one"]) {
-        if (session === "with one") await a.commitment.session();
-        for (const [object, ask] of asked)
-          await assert.rejects(ask, definite("INVALID", object), `${object} ${session}`);
+      for (const session of ["without a session", "with a session"]) {
+        if (session === "with a session") await a.commitment.session();
+        for (const [object, call] of calls)
+          await assert.rejects(call, isDefinite("INVALID", object), `${object} ${session}`);
       }
     });
 
-    test("[RWL-1] read and write wait for their turn (two sessions)", async ({ a, b }) => {
+    test("[RWL-1] readers wait for a writer, and a writer waits for readers", async ({ a, b }) => {
       const w = await a.rwlock("doc").acquire();
       const r1 = a.rwlock("doc").acquire({ mode: "read" });
       const r2 = b.rwlock("doc").acquire({ mode: "read" });
@@ -187,7 +197,7 @@ export function lockMethodConformance(variant: Variant): void {
       await (await next).release();
     });
 
-    test("[SEM-1] acquire waits until its permits are free (two sessions)", async ({ a, b }) => {
+    test("[SEM-1] acquire waits until enough permits are free", async ({ a, b }) => {
       const one = a.semaphore("pool", { permits: 3 });
       const held = await one.acquire({ weight: 2 });
       const waiting = b.semaphore("pool", { permits: 3 }).acquire({ weight: 2 });
@@ -196,16 +206,17 @@ export function lockMethodConformance(variant: Variant): void {
       await (await waiting).release();
     });
 
-    test("[SEL-28] what anybody wrote under a prefix is read field by field (foreign client)", async ({
-      a,
-    }) => {
+    test("[SEL-28] invalid fields in a foreign client's record are ignored", async ({ a }) => {
       const three = a.semaphore("odd", { permits: 3 });
-      await owned(await three.tryAcquire()).release();
+      await expectHeld(await three.tryAcquire()).release();
       const odd = { layout: 1, service: {}, since: "x", pid: [], label: 7, mode: "king" };
       await put(a, "semaphore/odd/feed", { ...odd, weight: -100 });
-      assert.ok(owned(await three.tryAcquire({ weight: 2 })));
-      const not = refused(await three.tryAcquire());
-      assert.match(not.why, /^held by a foreign client \(key semaphore\/odd\/feed\) \(token \d+\)/);
+      assert.ok(expectHeld(await three.tryAcquire({ weight: 2 })));
+      const refusal = expectRefused(await three.tryAcquire());
+      assert.match(
+        refusal.why,
+        /^held by a foreign client \(key semaphore\/odd\/feed\) \(token \d+\)/,
+      );
       const [foreign] = (await three.explain()).holders;
       assert.deepEqual(
         [foreign?.service, foreign?.sinceMs, foreign?.label, foreign?.mode, foreign?.weight],
@@ -213,20 +224,17 @@ export function lockMethodConformance(variant: Variant): void {
       );
     });
 
-    test("[SEL-29] a claim of a later version on permits is refused; a lock of it is respected (foreign client)", async ({
+    test("[SEL-29] a record with a newer layout makes a semaphore throw LAYOUT, but still holds a lock", async ({
       a,
     }) => {
       await put(a, "semaphore/later/feed", { layout: 2, shares: 5 });
       const semaphore = a.semaphore("later", { permits: 9 });
-      await assert.rejects(semaphore.tryAcquire(), definite("LAYOUT", "semaphore later"));
+      await assert.rejects(semaphore.tryAcquire(), isDefinite("LAYOUT", "semaphore later"));
       await put(a, "lock/later/feed", { layout: 2 });
-      refused(await a.lock("later").tryAcquire());
+      expectRefused(await a.lock("later").tryAcquire());
     });
 
-    test("[SEL-30] what this version does not know of a record survives its rewriting (later client)", async ({
-      a,
-      b,
-    }) => {
+    test("[SEL-30] rewriting a record preserves its unknown fields", async ({ a, b }) => {
       const lease = await a.lock("kept").lease({ ttlMs: 60_000 });
       assert.ok(lease.ok);
       const key = `lock/kept/${lease.id}`;
@@ -244,11 +252,9 @@ export function lockMethodConformance(variant: Variant): void {
       assert.deepEqual(await b.lock("kept").releaseLease(lease.id), { ok: true });
     });
 
-    test("[SEL-31] invalid times and names are INVALID before anything is sent (one session)", async ({
-      a,
-    }) => {
+    test("[SEL-31] invalid durations and names throw INVALID and store nothing", async ({ a }) => {
       const invalid = (object: string): ((error: unknown) => boolean) =>
-        definite("INVALID", object);
+        isDefinite("INVALID", object);
       for (const ms of [Number.NaN, -1, 0, Infinity, 1e300])
         await assert.rejects(a.lock("t").lease({ ttlMs: ms }), invalid("lock t"), `${ms}`);
       await assert.rejects(a.lock("t").extendLease("feed", Number.NaN), invalid("lock t"));
@@ -261,7 +267,7 @@ export function lockMethodConformance(variant: Variant): void {
       assert.equal(a.lock(["orders", 42]).name, "orders/42");
     });
 
-    test("[ELE-2] watch tells of candidates, proclamations and resignations, in order (two sessions)", async ({
+    test("[ELE-2] watch yields new candidates, proclamations and resignations in order", async ({
       a,
       b,
     }) => {
@@ -281,16 +287,16 @@ export function lockMethodConformance(variant: Variant): void {
       assert.ok(leadership.remainingMs() > 0);
       await leadership.proclaim("2");
       await leadership.resign();
-      assert.throws(() => leadership.assertHeld(), definite("CANCELLED", "election w"));
+      assert.throws(() => leadership.assertHeld(), isDefinite("CANCELLED", "election w"));
       await following;
       assert.deepEqual(seen, ["joined bob 1", "changed bob 2", "left bob 2"]);
     });
 
-    test("[ELE-3] lead goes on when the backend comes back, and ends with its connection (backend away at first)", async ({
+    test("[ELE-3] lead retries while the backend is unavailable and returns when the connection closes", async ({
       open,
     }) => {
       const c = await open.client("cat");
-      const keyspace = awayAtFirst(c.commitment.keyspace, 2);
+      const keyspace = failFirstEnters(c.commitment.keyspace, 2);
       const on = { commitment: { ...c.commitment, keyspace } };
       const never = new AbortController().signal;
       let led = 0;
@@ -309,7 +315,7 @@ export function lockMethodConformance(variant: Variant): void {
       );
     });
 
-    test("[SEL-17] explain of a connection finds everything of a name, of its namespace alone (two sessions)", async ({
+    test("[SEL-17] q.explain finds every primitive with the given name, in its own namespace only", async ({
       a,
       b,
     }) => {
@@ -339,7 +345,7 @@ export function lockMethodConformance(variant: Variant): void {
       assert.deepEqual(await b.namespace("elsewhere").explain("job"), []);
       await assert.rejects(
         b.explain("job", { primitive: "mutex" as never }),
-        definite("INVALID", "explain job"),
+        isDefinite("INVALID", "explain job"),
       );
       for (const each of [held, permit]) await each.release();
       await (await waiting).release();

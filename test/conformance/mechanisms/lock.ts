@@ -1,27 +1,32 @@
-/** What a lock promises, and with it every primitive in which one at a time owns a name. */
+/**
+ * Conformance tests for the lock. The same rules apply to every primitive with an exclusive holder.
+ */
 import assert from "node:assert/strict";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Held } from "../../../src/mechanisms/kit/session-hold.ts";
 import type { Test } from "./fixture.ts";
-import { REVOKED_TTL_MS, owned, refused, untilWaiting } from "./fixture.ts";
+import { REVOKED_TTL_MS, expectHeld, expectRefused, untilWaiting } from "./fixture.ts";
 
 export function lockCases(test: Test): void {
-  test("[SEL-10] one owner; the other is told who (two sessions)", async ({ a, b }) => {
-    const held = owned(await a.lock("one/a").tryAcquire());
-    const not = refused(await b.lock("one/a").tryAcquire());
-    assert.equal(not.reason, "held");
-    assert.match(not.holder ?? "", /^ann@/);
-    assert.equal(not.holderToken, held.token);
+  test("[SEL-10] tryAcquire on a held lock is refused, and the result names the holder", async ({
+    a,
+    b,
+  }) => {
+    const held = expectHeld(await a.lock("one/a").tryAcquire());
+    const refusal = expectRefused(await b.lock("one/a").tryAcquire());
+    assert.equal(refusal.reason, "held");
+    assert.match(refusal.holder ?? "", /^ann@/);
+    assert.equal(refusal.holderToken, held.token);
     await held.release();
-    const next = owned(await b.lock("one/a").tryAcquire());
+    const next = expectHeld(await b.lock("one/a").tryAcquire());
     assert.ok(next.token > held.token);
     await next.release();
   });
 
-  test("[SEL-10] two acquires of one session exclude each other (one session)", async ({ a }) => {
-    const first = owned(await a.lock("two").tryAcquire());
-    refused(await a.lock("two").tryAcquire());
+  test("[SEL-10] two acquires in the same session exclude each other", async ({ a }) => {
+    const first = expectHeld(await a.lock("two").tryAcquire());
+    expectRefused(await a.lock("two").tryAcquire());
     const waiting = a.lock("two").acquire();
     await untilWaiting(a.lock("two"), 1);
     await first.release();
@@ -30,18 +35,18 @@ export function lockCases(test: Test): void {
     await second.release();
   });
 
-  test("[SEL-1] names that are paths of one another do not block each other (two sessions)", async ({
+  test("[SEL-1] two locks are independent even if one name is a path prefix of the other", async ({
     a,
     b,
   }) => {
-    const outer = owned(await a.lock("orders").tryAcquire());
-    const inner = owned(await b.lock("orders/42").tryAcquire());
-    const parts = owned(await b.lock(["orders/42", "x"]).tryAcquire());
-    const inNamespace = owned(await b.namespace("tenant").lock("orders").tryAcquire());
+    const outer = expectHeld(await a.lock("orders").tryAcquire());
+    const inner = expectHeld(await b.lock("orders/42").tryAcquire());
+    const parts = expectHeld(await b.lock(["orders/42", "x"]).tryAcquire());
+    const inNamespace = expectHeld(await b.namespace("tenant").lock("orders").tryAcquire());
     for (const each of [outer, inner, parts, inNamespace]) await each.release();
   });
 
-  test("[SEL-11] waiters own in order of asking, tokens grow (8 contenders)", async ({ a, b }) => {
+  test("[SEL-11] waiters acquire in arrival order, with increasing tokens", async ({ a, b }) => {
     const lock = a.lock("order");
     const first = await lock.acquire();
     const served: number[] = [];
@@ -53,7 +58,7 @@ export function lockCases(test: Test): void {
           .lock("order")
           .tryAcquire({ waitMs: 30_000 })
           .then(async (result) => {
-            const held = owned(result);
+            const held = expectHeld(result);
             served.push(at);
             tokens.push(held.token);
             await held.release();
@@ -70,18 +75,18 @@ export function lockCases(test: Test): void {
     );
   });
 
-  test("[SEL-26] a crowd is served in order of age (200 contenders)", async ({ a, b }) => {
+  test("[SEL-26] 200 concurrent waiters acquire in arrival order", async ({ a, b }) => {
     const first = await a.lock("crowd").acquire();
     const tokens: number[] = [];
-    // Of a foreign backend 200 joins at once are a long queue of commits.
-    const patient = { timeoutMs: 50_000 };
+    // On etcd and PostgreSQL, 200 concurrent acquires take a long time to commit.
+    const longTimeout = { timeoutMs: 50_000 };
     const waiting = Array.from({ length: 200 }, async (_, at) => {
-      const held = await (at % 2 === 0 ? a : b).lock("crowd").acquire(patient);
+      const held = await (at % 2 === 0 ? a : b).lock("crowd").acquire(longTimeout);
       tokens.push(held.token);
       await held.release();
     });
     await untilWaiting(a.lock("crowd"), 200);
-    const late = refused(await b.lock("crowd").tryAcquire());
+    const late = expectRefused(await b.lock("crowd").tryAcquire());
     assert.match(late.why, /^held by ann@.*, 200 waiting$/);
     await first.release();
     await Promise.all(waiting);
@@ -92,19 +97,19 @@ export function lockCases(test: Test): void {
     );
   });
 
-  test("[SEL-12] waitMs ends with an answer and leaves the queue (two sessions)", async ({
+  test("[SEL-12] after waitMs, tryAcquire returns `timeout` and leaves the queue", async ({
     a,
     b,
   }) => {
     const held = await a.lock("wait").acquire();
-    const not = refused(await b.lock("wait").tryAcquire({ waitMs: 30 }));
-    assert.equal(not.reason, "timeout");
-    assert.match(not.why, /^held by ann@.* \(token \d+\)/);
+    const refusal = expectRefused(await b.lock("wait").tryAcquire({ waitMs: 30 }));
+    assert.equal(refusal.reason, "timeout");
+    assert.match(refusal.why, /^held by ann@.* \(token \d+\)/);
     assert.equal((await a.lock("wait").explain()).waiters.length, 0);
     await held.release();
   });
 
-  test("[SEL-13] aborting a wait is definite, keeps the reason, and leaves the queue (two sessions)", async ({
+  test("[SEL-13] an aborted acquire throws a definite ABORTED error and leaves the queue", async ({
     a,
     b,
   }) => {
@@ -112,7 +117,8 @@ export function lockCases(test: Test): void {
     const controller = new AbortController();
     const waiting = b.lock("abort").acquire({ signal: controller.signal });
     await untilWaiting(a.lock("abort"), 1);
-    // Others see it in line before it has heard that it is: what it asks later is answered later.
+    // `a` can see the waiter before `b` has received its reply. Replies arrive in order, so after
+    // this call `b` knows that it is queued.
     await b.lock("abort/after").run(() => {});
     const reason = new Error("enough");
     controller.abort(reason);
@@ -126,10 +132,10 @@ export function lockCases(test: Test): void {
     });
     await untilWaiting(a.lock("abort"), 0);
     await held.release();
-    owned(await b.lock("abort").tryAcquire());
+    expectHeld(await b.lock("abort").tryAcquire());
   });
 
-  test("[SEL-14] release is idempotent and ends the signal (one session)", async ({ a, b }) => {
+  test("[SEL-14] release is idempotent and aborts the holder's signal", async ({ a, b }) => {
     const held = await a.lock("release").acquire();
     const { signal } = held;
     assert.equal(signal.aborted, false);
@@ -142,10 +148,10 @@ export function lockCases(test: Test): void {
       () => held.assertHeld(),
       (error: unknown) => QuorateError.is(error, "CANCELLED"),
     );
-    owned(await b.lock("release").tryAcquire());
+    expectHeld(await b.lock("release").tryAcquire());
   });
 
-  test("[SEL-15] a revoked session loses what it holds; the next call has a new session (two sessions)", async ({
+  test("[SEL-15] a revoked session loses its locks, and the next call opens a new session", async ({
     a,
     b,
     open,
@@ -154,7 +160,7 @@ export function lockCases(test: Test): void {
     const held = await c.lock("revoked").acquire();
     const { lease } = await c.commitment.session();
     await a.commitment.keyspace.call({ kind: "leaseRevoke", id: lease });
-    const next = owned(await b.lock("revoked").tryAcquire());
+    const next = expectHeld(await b.lock("revoked").tryAcquire());
     if (!held.signal.aborted)
       await new Promise((resolve) => held.signal.addEventListener("abort", resolve));
     assert.ok(
@@ -162,18 +168,18 @@ export function lockCases(test: Test): void {
     );
     assert.ok(next.token > held.token);
     await held.release();
-    owned(
+    expectHeld(
       await b
         .lock("revoked")
         .tryAcquire()
-        .then((not) => (refused(not), next)),
+        .then((refusal) => (expectRefused(refusal), next)),
     );
-    owned(await c.lock("revoked/other").tryAcquire());
+    expectHeld(await c.lock("revoked/other").tryAcquire());
     assert.notEqual((await c.commitment.session()).lease, lease);
     await next.release();
   });
 
-  test("[SEL-16] closing a connection releases what it holds and aborts with SHUTDOWN (two sessions)", async ({
+  test("[SEL-16] closing a connection releases its locks and aborts their signals with SHUTDOWN", async ({
     b,
     open,
   }) => {
@@ -182,13 +188,13 @@ export function lockCases(test: Test): void {
     const { signal } = held;
     await c.close();
     assert.ok(QuorateError.is(signal.reason, "SHUTDOWN"));
-    owned(await b.lock("closing").tryAcquire());
+    expectHeld(await b.lock("closing").tryAcquire());
     await assert.rejects(c.lock("closing").tryAcquire(), (error: unknown) =>
       QuorateError.is(error, "CLOSED"),
     );
   });
 
-  test("[SEL-4] a foreign key with any value contends; one with a further slash does not (foreign client)", async ({
+  test("[SEL-4] any key directly under the lock's prefix is a contender, but a nested key is not", async ({
     a,
   }) => {
     const { keyspace } = a.commitment;
@@ -196,15 +202,15 @@ export function lockCases(test: Test): void {
     const held = await a.lock("foreign").acquire();
     await held.release();
     await keyspace.call({ kind: "put", key: utf8("lock/foreign/feed"), value: utf8("") });
-    const not = refused(await a.lock("foreign").tryAcquire());
-    assert.match(not.holder ?? "", /foreign client \(key lock\/foreign\/feed\)/);
+    const refusal = expectRefused(await a.lock("foreign").tryAcquire());
+    assert.match(refusal.holder ?? "", /foreign client \(key lock\/foreign\/feed\)/);
     const waiting = a.lock("foreign").acquire();
     await untilWaiting(a.lock("foreign"), 1);
     await keyspace.call({ kind: "deleteRange", key: utf8("lock/foreign/feed") });
     await (await waiting).release();
   });
 
-  test("[SEL-5] etcdName uses the name as the prefix (foreign client)", async ({ a }) => {
+  test("[SEL-5] with etcdName, the lock's name is its key prefix", async ({ a }) => {
     const held = await a.lock("shared", { etcdName: true }).acquire();
     const { lease } = await a.commitment.session();
     const { kvs } = await a.commitment.keyspace.call({
@@ -219,7 +225,7 @@ export function lockCases(test: Test): void {
     await held.release();
   });
 
-  test("[SEL-17] explain names holder and waiters with position and reason (two sessions)", async ({
+  test("[SEL-17] explain lists the holder, and each waiter with its position and reason", async ({
     a,
     b,
   }) => {
@@ -238,14 +244,14 @@ export function lockCases(test: Test): void {
     await (await waiting).release();
   });
 
-  test("[SEL-18] tryRun releases after success and failure, and answers when it is held (two sessions)", async ({
+  test("[SEL-18] tryRun refuses a held lock, and releases whether the callback returns or throws", async ({
     a,
     b,
   }) => {
     const ran = await a.lock("run").tryRun(async ({ token, signal }) => {
       assert.equal(signal.aborted, false);
-      const not = await b.lock("run").tryRun(() => assert.fail("both ran"));
-      assert.equal(not.ok, false);
+      const refusal = await b.lock("run").tryRun(() => assert.fail("both ran"));
+      assert.equal(refusal.ok, false);
       return token;
     });
     assert.ok(ran.ok && ran.value === ran.token);
@@ -255,10 +261,10 @@ export function lockCases(test: Test): void {
       }),
       /^Error: mine$/,
     );
-    owned(await b.lock("run").tryAcquire());
+    expectHeld(await b.lock("run").tryAcquire());
   });
 
-  test("[SEL-19] a lease outlives its session, is extended and released by id, and ends by itself (two sessions)", async ({
+  test("[SEL-19] a lease outlives its session, can be extended or released by id, and expires", async ({
     a,
     b,
     open,
@@ -267,7 +273,7 @@ export function lockCases(test: Test): void {
     const lease = await c.lock("lease").lease({ ttlMs: 60_000 });
     assert.ok(lease.ok);
     await c.close();
-    assert.match(refused(await b.lock("lease").tryAcquire()).holder ?? "", /^cat@/);
+    assert.match(expectRefused(await b.lock("lease").tryAcquire()).holder ?? "", /^cat@/);
     const extended = await b.lock("lease").extendLease(lease.id, 120_000);
     assert.ok(extended.ok && extended.expiresAt.getTime() > lease.expiresAt.getTime());
     assert.deepEqual((await b.lock("lease").explain()).holders[0]?.expiresAt, extended.expiresAt);
@@ -276,7 +282,7 @@ export function lockCases(test: Test): void {
     assert.equal(again.ok || again.reason, "not-found");
     const short = await a.lock("lease").lease({ ttlMs: 150 });
     assert.ok(short.ok);
-    const next = owned(await b.lock("lease").tryAcquire({ waitMs: 20_000 }));
+    const next = expectHeld(await b.lock("lease").tryAcquire({ waitMs: 20_000 }));
     assert.ok(next.token > short.token);
     for (const { id } of [lease, short]) {
       const ended = await b.lock("lease").extendLease(id, 1_000);
@@ -301,7 +307,7 @@ export function lockCases(test: Test): void {
     assert.equal((await a.lock("watched").watch({ signal: stop.signal }).next()).done, true);
   });
 
-  test("[SEL-21] one release wakes one waiter (6 waiters)", async ({ a }) => {
+  test("[SEL-21] each release wakes only one waiter", async ({ a }) => {
     const keyspaceCalls: string[] = [];
     const { keyspace } = a.commitment;
     const counting = new Proxy(keyspace, {
@@ -329,15 +335,12 @@ export function lockCases(test: Test): void {
       await held.release();
       held = await each;
     }
-    const looks = keyspaceCalls.filter((name) => name.includes("/check@"));
-    assert.equal(looks.length, 6, keyspaceCalls.join(" "));
+    const checks = keyspaceCalls.filter((name) => name.includes("/check@"));
+    assert.equal(checks.length, 6, keyspaceCalls.join(" "));
     await held.release();
   });
 
-  test("[SEL-25] a release that could not be told is told again (backend that fails twice)", async ({
-    a,
-    b,
-  }) => {
+  test("[SEL-25] a failed release is retried until it succeeds", async ({ a, b }) => {
     const { lock } = await import("../../../src/sdk/selection.ts");
     const { keyspace } = a.commitment;
     let failures = 2;
@@ -359,6 +362,6 @@ export function lockCases(test: Test): void {
     ).acquire();
     await held.release();
     assert.equal(failures, 1);
-    await owned(await b.lock("again").tryAcquire({ waitMs: 20_000 })).release();
+    await expectHeld(await b.lock("again").tryAcquire({ waitMs: 20_000 })).release();
   });
 }

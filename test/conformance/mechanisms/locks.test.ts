@@ -1,4 +1,4 @@
-/** Runs the suite of locks on several names and of circles of waiting over every backend. */
+/** Runs the tests for multi-name locks and deadlock detection on every backend. */
 import { variants } from "../variants.ts";
 import { locksConformance } from "./locks.ts";
 

@@ -1,37 +1,41 @@
-/** What locks on several names promise, and how circles of waiting are found, over any backend. */
+/** Conformance tests for multi-name locks and deadlock detection. */
 import assert from "node:assert/strict";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Held } from "../../../src/sdk/selection.ts";
 import { locks } from "../../../src/sdk/selection.ts";
 import type { Variant } from "../variants.ts";
-import { onVariant, owned, refused, untilWaiting } from "./fixture.ts";
+import { onVariant, expectHeld, expectRefused, untilWaiting } from "./fixture.ts";
 
 export function locksConformance(variant: Variant): void {
-  onVariant("together", variant, (test) => {
-    test("[MUL-1] all names or none, one token, released together (two sessions)", async ({
+  onVariant("multi-name locks", variant, (test) => {
+    test("[MUL-1] a multi-name claim acquires all names with one token, or acquires none", async ({
       a,
       b,
     }) => {
-      const single = owned(await b.lock("all/2").tryAcquire());
-      const not = refused(await a.locks(["all/1", "all/2", "all/3"]).tryAcquire());
-      assert.match(not.why, /^all\/2: held by bob@.* \(token \d+\)$/);
-      assert.equal(not.holderToken, single.token);
+      const single = expectHeld(await b.lock("all/2").tryAcquire());
+      const refusal = expectRefused(await a.locks(["all/1", "all/2", "all/3"]).tryAcquire());
+      assert.match(refusal.why, /^all\/2: held by bob@.* \(token \d+\)$/);
+      assert.equal(refusal.holderToken, single.token);
       for (const name of ["all/1", "all/3"])
-        assert.equal((await b.lock(name).explain()).holders.length, 0, "it joined no queue");
+        assert.equal(
+          (await b.lock(name).explain()).holders.length,
+          0,
+          "the refused claim joined no queue",
+        );
       await single.release();
-      const held = owned(await a.locks(["all/1", "all/2", "all/3"]).tryAcquire());
+      const held = expectHeld(await a.locks(["all/1", "all/2", "all/3"]).tryAcquire());
       for (const each of await a.locks(["all/1", "all/2", "all/3"]).explain()) {
         assert.equal(each.holders[0]?.service, "ann");
         assert.equal(each.holders[0]?.token, held.token);
       }
-      refused(await b.lock("all/3").tryAcquire());
+      expectRefused(await b.lock("all/3").tryAcquire());
       await held.release();
       for (const name of ["all/1", "all/2", "all/3"])
-        await owned(await b.lock(name).tryAcquire()).release();
+        await expectHeld(await b.lock(name).tryAcquire()).release();
     });
 
-    test("[MUL-2] waiting for several names, in order of age, beside single ones (two sessions)", async ({
+    test("[MUL-2] multi-name and single-name waiters acquire in arrival order", async ({
       a,
       b,
     }) => {
@@ -40,7 +44,7 @@ export function locksConformance(variant: Variant): void {
       const both = b.locks(["wait/x", "wait/y"]).acquire();
       const seen = both.then(() => served.push("both"));
       await untilWaiting(a.lock("wait/x"), 1);
-      refused(await a.lock("wait/y").tryAcquire());
+      expectRefused(await a.lock("wait/y").tryAcquire());
       const later = a.lock("wait/y").acquire();
       const seenLater = later.then(() => served.push("later"));
       await untilWaiting(a.lock("wait/y"), 1);
@@ -55,28 +59,26 @@ export function locksConformance(variant: Variant): void {
       await (await later).release();
     });
 
-    test("[MUL-3] claims on several names never wait in a circle (24 claims on 5 names)", async ({
-      a,
-      b,
-    }) => {
+    test("[MUL-3] overlapping multi-name claims do not deadlock", async ({ a, b }) => {
       const names = ["c0", "c1", "c2", "c3", "c4"];
       const holders = new Map<string, number>();
       let most = 0;
       const claim = async (at: number): Promise<void> => {
-        // Each in an order of its own, which with nested single locks would be a circle at once.
+        // The claims list their names in different orders, which would deadlock nested single
+        // locks.
         const wanted = names.filter((_, index) => (at * 7 + index * 3) % 5 < 3);
-        const turned = [
+        const rotated = [
           ...wanted.slice(at % wanted.length),
           ...wanted.slice(0, at % wanted.length),
         ];
-        await (at % 2 === 0 ? a : b).locks(turned).run(async () => {
-          for (const name of turned) {
-            assert.equal(holders.get(name), undefined, `${name} has two owners`);
+        await (at % 2 === 0 ? a : b).locks(rotated).run(async () => {
+          for (const name of rotated) {
+            assert.equal(holders.get(name), undefined, `${name} has two holders`);
             holders.set(name, at);
           }
           most = Math.max(most, new Set(holders.values()).size);
           await new Promise((resolve) => setImmediate(resolve));
-          for (const name of turned) holders.delete(name);
+          for (const name of rotated) holders.delete(name);
         });
       };
       await Promise.all(Array.from({ length: 24 }, (_, at) => claim(at)));
@@ -84,13 +86,12 @@ export function locksConformance(variant: Variant): void {
       assert.ok(most >= 1);
     });
 
-    test("[MUL-4] the end of waitMs and an abort leave all queues (two sessions)", async ({
-      a,
-      b,
-    }) => {
+    test("[MUL-4] a claim that times out or is aborted leaves all its queues", async ({ a, b }) => {
       const held = await a.lock("leave/2").acquire();
-      const not = refused(await b.locks(["leave/1", "leave/2"]).tryAcquire({ waitMs: 30 }));
-      assert.equal(not.reason, "timeout");
+      const refusal = expectRefused(
+        await b.locks(["leave/1", "leave/2"]).tryAcquire({ waitMs: 30 }),
+      );
+      assert.equal(refusal.reason, "timeout");
       const stop = new AbortController();
       const waiting = b.locks(["leave/1", "leave/2"]).acquire({ signal: stop.signal });
       await untilWaiting(a.lock("leave/2"), 1);
@@ -101,11 +102,11 @@ export function locksConformance(variant: Variant): void {
         return true;
       });
       await untilWaiting(a.lock("leave/2"), 0);
-      await owned(await a.lock("leave/1").tryAcquire()).release();
+      await expectHeld(await a.lock("leave/1").tryAcquire()).release();
       await held.release();
     });
 
-    test("[MUL-5] sixteen names in a crowd; seventeen, none and a repeated one are refused (80 contenders)", async ({
+    test("[MUL-5] a claim on 16 names works under contention, and 0, 17 or duplicate names are refused", async ({
       a,
       b,
     }) => {
@@ -132,7 +133,7 @@ export function locksConformance(variant: Variant): void {
         );
     });
 
-    test("[MUL-6] a dead session's claim goes from all queues in one step (three sessions)", async ({
+    test("[MUL-6] when a session ends, its claim is removed from all queues", async ({
       a,
       open,
     }) => {
@@ -144,7 +145,7 @@ export function locksConformance(variant: Variant): void {
       await (await waiting).release();
     });
 
-    test("[SEL-17] [SEL-31] invalid input is refused; explain of a name shows who holds several (one session)", async ({
+    test("[SEL-17] [SEL-31] q.locks refuses invalid input, and explain shows a multi-name holder", async ({
       a,
       b,
     }) => {
@@ -169,13 +170,13 @@ export function locksConformance(variant: Variant): void {
       await held.release();
     });
 
-    test("[MUL-4] an abort ends the wait at once, also while it asks where it stands (backend that does not answer)", async ({
+    test("[MUL-4] an abort ends the wait even while the waiter is checking its queue position", async ({
       a,
       b,
     }) => {
       const stop = new AbortController();
       const { keyspace } = b.commitment;
-      // A look is answered only when it is given up.
+      // Aborts the wait during the `check` procedure, which never gets a reply.
       const silent = new Proxy(keyspace, {
         get: (target, name) => {
           const member: unknown = Reflect.get(target, name);
@@ -184,7 +185,7 @@ export function locksConformance(variant: Variant): void {
             if (name !== "run" || given[0].name?.includes("/check@") !== true)
               return Reflect.apply(member, target, given);
             const { signal } = given[2] as { readonly signal?: AbortSignal };
-            assert.ok(signal !== undefined, "a look can be given up");
+            assert.ok(signal !== undefined, "the check must have an abort signal");
             stop.abort();
             return Promise.reject(signal.reason as Error);
           };
@@ -205,7 +206,7 @@ export function locksConformance(variant: Variant): void {
       for (const name of ["silent/0", "silent/1"]) await untilWaiting(a.lock(name), 0);
     });
 
-    test("[DLK-1] [DLK-2] the youngest waiter of a circle is refused and told who is in it (two sessions)", async ({
+    test("[DLK-1] [DLK-2] the newest waiter in a deadlock gets a DEADLOCK error that lists the cycle", async ({
       a,
       b,
     }) => {
@@ -227,19 +228,23 @@ export function locksConformance(variant: Variant): void {
         assert.equal(length, 2);
         return true;
       });
-      assert.equal((await a.lock("circle/y").explain()).waiters.length, 0, "it has left");
+      assert.equal(
+        (await a.lock("circle/y").explain()).waiters.length,
+        0,
+        "the refused waiter has left the queue",
+      );
       await x.release();
       await (await older).release();
       await y.release();
     });
 
-    test("[DLK-1] a circle over lock, rwlock, semaphore and several names is found (four holders)", async ({
+    test("[DLK-1] a deadlock across a lock, an rwlock, a semaphore and a multi-name lock is detected", async ({
       a,
       b,
     }) => {
       const l = await a.lock("mixed/l").acquire();
-      const w = owned(await a.rwlock("mixed/w").tryAcquire());
-      const s = owned(await b.semaphore("mixed/s", { permits: 2 }).tryAcquire({ weight: 2 }));
+      const w = expectHeld(await a.rwlock("mixed/w").tryAcquire());
+      const s = expectHeld(await b.semaphore("mixed/s", { permits: 2 }).tryAcquire({ weight: 2 }));
       const m = await b.locks(["mixed/m1", "mixed/m2"]).acquire();
       const waiting = [
         b.rwlock("mixed/w").tryAcquire({ mode: "read", waitMs: 30_000, within: s }),
@@ -258,44 +263,44 @@ export function locksConformance(variant: Variant): void {
         },
       );
       await l.release();
-      const got = owned(await (waiting[2] as Promise<Held>));
+      const got = expectHeld(await (waiting[2] as Promise<Held>));
       await got.release();
       await m.release();
-      await owned(await (waiting[1] as Promise<Held>)).release();
+      await expectHeld(await (waiting[1] as Promise<Held>)).release();
       await w.release();
-      await owned(await (waiting[0] as Promise<Held>)).release();
+      await expectHeld(await (waiting[0] as Promise<Held>)).release();
       await s.release();
     });
 
-    test("[DLK-3] no false alarm: another could free the permit; who waits behind a circle is in none (two sessions)", async ({
+    test("[DLK-3] no deadlock is reported while a holder outside the cycle can release a permit", async ({
       a,
       b,
     }) => {
       const pool = a.semaphore("free/s", { permits: 2 });
-      const one = owned(await pool.tryAcquire());
-      const two = owned(await pool.tryAcquire());
+      const one = expectHeld(await pool.tryAcquire());
+      const two = expectHeld(await pool.tryAcquire());
       const l = await a.lock("free/l").acquire();
       const held = a.lock("free/l").acquire({ within: one });
       await untilWaiting(a.lock("free/l"), 1);
-      // One permit is stuck behind this one, the other is not.
+      // The holder of permit `one` waits for `l`, but permit `two` can still be released.
       const third = b.semaphore("free/s", { permits: 2 }).tryAcquire({ waitMs: 30_000, within: l });
-      // What ann holds cannot be kept by bob.
+      // `b` cannot pass a lock that `a` holds as `within`.
       await assert.rejects(third, (error: unknown) => QuorateError.is(error, "INVALID"));
       const here = a.semaphore("free/s", { permits: 2 }).tryAcquire({ waitMs: 30_000, within: l });
       await untilWaiting(pool, 1);
       await two.release();
-      await owned(await here).release();
+      await expectHeld(await here).release();
       await l.release();
       await (await held).release();
       await one.release();
     });
 
-    test("[DLK-4] nested holds in any order end, because circles are broken (8 tasks, 4 names)", async ({
+    test("[DLK-4] tasks that nest locks in any order all finish if they retry after DEADLOCK", async ({
       a,
       b,
     }) => {
       const names = ["n0", "n1", "n2", "n3"];
-      let circles = 0;
+      let deadlocks = 0;
       const task = async (at: number): Promise<void> => {
         const q = at % 2 === 0 ? a : b;
         for (let tries = 0; ; tries++) {
@@ -309,24 +314,25 @@ export function locksConformance(variant: Variant): void {
             return;
           } catch (error) {
             if (!QuorateError.is(error, "DEADLOCK")) throw error;
-            circles++;
+            deadlocks++;
           } finally {
             for (const each of held) await each.release();
           }
-          // Who begins again at once can meet the others again in the same way, for ever.
+          // Back off, because immediate retries could repeat the same deadlock forever.
           const pauseMs = ((at * 7 + tries * 3) % 11) * 2 ** Math.min(tries, 6);
           await new Promise((resolve) => setTimeout(resolve, pauseMs));
         }
       };
       await Promise.all(Array.from({ length: 8 }, (_, at) => task(at)));
-      assert.ok(circles > 0, "there was no circle to be found");
+      assert.ok(deadlocks > 0, "no deadlock occurred");
       const ordered = async (at: number): Promise<void> => {
         const q = at % 2 === 0 ? a : b;
         const held: Held[] = [];
         for (const name of names) held.push(await q.lock(name).acquire({ within: [...held] }));
         for (const each of held) await each.release();
       };
-      // In one order there is no circle to be found: an alarm would reject.
+      // Tasks that lock in the same order cannot deadlock. A false DEADLOCK error would fail the
+      // test here.
       await Promise.all(Array.from({ length: 6 }, (_, at) => ordered(at)));
       const { count } = await a.commitment.keyspace.call({
         kind: "range",

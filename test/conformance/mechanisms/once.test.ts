@@ -1,4 +1,4 @@
-/** What `once` promises over every backend. Time does not matter here: see test/mechanisms/suppression. */
+/** Conformance tests for `once`. Tests that depend on time are in test/mechanisms/suppression. */
 import assert from "node:assert/strict";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { OnceOptions, OnceAttempt } from "../../../src/mechanisms/suppression/once/once.ts";
@@ -11,7 +11,7 @@ const hold: OnceOptions = { keepMs: DAY_MS, onUnknown: "hold" };
 
 for (const variant of variants)
   onVariant("once", variant, (test) => {
-    test("[ONC-1] the work of a key is done one time, and every caller gets its result (2 sessions, 60 callers)", async ({
+    test("[ONC-1] the work runs once for 60 concurrent callers, and every caller gets its result", async ({
       a,
       b,
     }) => {
@@ -28,7 +28,7 @@ for (const variant of variants)
       assert.equal(results.filter((each) => each.ok && each.duplicate).length, 59);
     });
 
-    test("[ONC-2] another payload under the same key is refused at once, also during the work; the order of fields does not matter", async ({
+    test("[ONC-2] reusing a key with a different payload is refused, but field order does not matter", async ({
       a,
       b,
     }) => {
@@ -49,11 +49,11 @@ for (const variant of variants)
       assert.deepEqual(again, { ok: true, value: "first", duplicate: true });
       const list = await two.run("list", () => 1, { payload: [1, 2] });
       assert.ok(list.ok);
-      const turned = await two.run("list", () => 1, { payload: [2, 1] });
-      assert.equal(turned.ok || turned.reason, "mismatch");
+      const reordered = await two.run("list", () => 1, { payload: [2, 1] });
+      assert.equal(reordered.ok || reordered.reason, "mismatch");
     });
 
-    test("[ONC-3] after work that threw, `rerun` does it again with the same effectKey", async ({
+    test("[ONC-3] with `rerun`, work that threw runs again with the same effectKey", async ({
       a,
       b,
     }) => {
@@ -70,7 +70,7 @@ for (const variant of variants)
       assert.equal(new Set(seen).size, 1);
     });
 
-    test("[ONC-4] after work that threw, `hold` refuses until somebody decides", async ({
+    test("[ONC-4] with `hold`, a key whose work threw is refused until resolve is called", async ({
       a,
       b,
     }) => {
@@ -85,7 +85,7 @@ for (const variant of variants)
       for await (const each of pay.list({ state: "unknown" })) unknown.push(each.key);
       assert.deepEqual(unknown, ["k"]);
       assert.equal((await pay.resolve("k", { result: "was charged" })).ok, true);
-      assert.equal((await pay.resolve("k", "rerun")).ok, false, "it has been decided");
+      assert.equal((await pay.resolve("k", "rerun")).ok, false, "the key is already resolved");
       const replayed = await pay.run("k", () => "again");
       assert.deepEqual(replayed, { ok: true, value: "was charged", duplicate: true });
 
@@ -95,7 +95,7 @@ for (const variant of variants)
       assert.deepEqual(second, { ok: true, value: 2, duplicate: false });
     });
 
-    test("[ONC-5] `reject` does not wait for work in flight; forgotten work leaves the key free", async ({
+    test("[ONC-5] `reject` refuses a call while the work is in flight, and forget frees the key", async ({
       a,
       b,
     }) => {
@@ -115,7 +115,7 @@ for (const variant of variants)
       });
     });
 
-    test("[ONC-6] a result that JSON cannot carry is INVALID, and spoils no other call", async ({
+    test("[ONC-6] a result that cannot be encoded as JSON throws INVALID without affecting other calls", async ({
       a,
     }) => {
       const calls = Array.from({ length: 9 }, (_, at) =>

@@ -1,7 +1,10 @@
-/** What the suites of the queue share: two sessions, workers that end with the test, and workers that go silent. */
+/**
+ * Fixture for the queue tests. It starts and stops workers, and simulates workers that stop
+ * responding.
+ */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
-import type { Claimed, Report } from "../../../src/mechanisms/assignment/queue/procedures.ts";
+import type { ClaimedJob, Report } from "../../../src/mechanisms/assignment/queue/procedures.ts";
 import { queueSteps } from "../../../src/mechanisms/assignment/queue/procedures.ts";
 import type {
   Handler,
@@ -20,13 +23,16 @@ export type MakeQueue = <T = unknown>(options?: QueueOptions<T>) => TestQueue<T>
 export type QueueTest = (title: string, body: (make: MakeQueue) => Promise<void>) => void;
 
 export const HOUR_MS = 3_600_000;
-let made = 0;
+let lastId = 0;
 
-/** Each test makes its own queues. At its end their workers stop, and the stored state is checked. */
+/**
+ * Wraps `test` so that each test can create its own queues. After the test, the wrapper stops the
+ * workers and checks the stored state.
+ */
 export function withQueues(test: Test): QueueTest {
   return (title, body) =>
     test(title, async (sessions) => {
-      // Where the backend runs no procedures, sessions act on deadlines.
+      // If the backend cannot run procedures, an open session processes the deadlines.
       await sessions.a.commitment.session();
       const all: { end(): Promise<void> }[] = [];
       try {
@@ -43,19 +49,20 @@ export function withQueues(test: Test): QueueTest {
 
 export class TestQueue<T> {
   readonly definition: QueueDefinition<T>;
-  /** The handles of the session that adds, and of the session that works. */
+  /** The producer's handle. Workers use `remote`, which belongs to a second session. */
   readonly jobs: QueueHandle<T>;
   readonly remote: QueueHandle<T>;
-  /** The payloads of all attempts, in the order of their start. */
+  /** The payload of each attempt, in start order. */
   readonly started: T[] = [];
   readonly #sessions: Sessions;
   readonly #stop = new AbortController();
   readonly #workers: Promise<void>[] = [];
 
   constructor(sessions: Sessions, options: QueueOptions<T> = {}) {
-    // No claim of a living worker expires on a slow machine, and no heartbeat hides a missed wake-up.
-    const usual = { claimMs: HOUR_MS, keepResultMs: HOUR_MS, retry: { attempts: 1 } };
-    this.definition = define.queue<T>(`queue-${++made}`, { ...usual, ...options });
+    // The long `claimMs` keeps claims from expiring on a slow machine. It also makes heartbeats too
+    // rare to hide a missed wake-up.
+    const defaults = { claimMs: HOUR_MS, keepResultMs: HOUR_MS, retry: { attempts: 1 } };
+    this.definition = define.queue<T>(`queue-${++lastId}`, { ...defaults, ...options });
     this.jobs = sessions.a.queue(this.definition);
     this.remote = sessions.b.queue(this.definition);
     this.#sessions = sessions;
@@ -75,14 +82,15 @@ export class TestQueue<T> {
   }
 
   /**
-   * Claims a job for a worker that then says nothing, as if it was killed or paused. The returned function reports the job as
-   * done, and says whether the backend still knows the worker.
+   * Claims a job for a worker that then stops responding, as if it were killed or paused. The
+   * returned function reports the job as done. It resolves to true if the backend still knows the
+   * worker.
    */
   async claimAndGoSilent(): Promise<() => Promise<boolean>> {
     const turn = async (
       worker: string,
       reports: readonly Report[],
-    ): Promise<readonly Claimed[] | undefined> => {
+    ): Promise<readonly ClaimedJob[] | undefined> => {
       const [prefix, want] = [`q/${this.definition.name}/`, 1 - reports.length];
       const step = { prefix, worker, turn: 1 + reports.length, claimMs: 20, want, reports };
       const { keyspace } = this.#sessions.b.commitment;
@@ -91,12 +99,12 @@ export class TestQueue<T> {
       return outcome.result.is === "claimed" ? outcome.result.jobs : undefined;
     };
     await eventually("a ready job", async () => (await this.jobs.explain()).ready > 0);
-    const worker = `silent${++made}`;
+    const worker = `silent${++lastId}`;
     const { name, claim } = (await turn(worker, []))?.[0] ?? assert.fail("no job was claimed");
     return async () => (await turn(worker, [{ job: name, claim, is: "done" }])) !== undefined;
   }
 
-  async reaches(id: string, state: JobState | "gone"): Promise<JobInfo | undefined> {
+  async waitForState(id: string, state: JobState | "gone"): Promise<JobInfo | undefined> {
     let job: JobInfo | undefined;
     await eventually(
       `${id} is ${state}`,
@@ -105,7 +113,7 @@ export class TestQueue<T> {
     return job;
   }
 
-  async starts(count: number): Promise<readonly T[]> {
+  async waitForStarts(count: number): Promise<readonly T[]> {
     await eventually(`${count} starts`, () => this.started.length >= count);
     return this.started;
   }
@@ -117,7 +125,7 @@ export class TestQueue<T> {
   }
 }
 
-/** Asks seldom, because many tests ask at once. */
+/** Waits until `holds` returns true. Polls slowly, because many tests run in parallel. */
 export async function eventually(
   what: string,
   holds: () => boolean | Promise<boolean>,
@@ -129,7 +137,7 @@ export async function eventually(
   );
 }
 
-/** A promise that the test resolves. */
+/** Returns a promise and a function that resolves it. */
 export function gate(): { readonly opened: Promise<void>; readonly open: () => void } {
   let open = (): void => {};
   const opened = new Promise<void>((resolve) => (open = resolve));
@@ -137,12 +145,12 @@ export function gate(): { readonly opened: Promise<void>; readonly open: () => v
 }
 
 /** Resolves with the reason when the signal aborts. */
-export async function aborted(signal: AbortSignal): Promise<unknown> {
+export async function waitForAbort(signal: AbortSignal): Promise<unknown> {
   if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve));
   return signal.reason;
 }
 
-export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+export async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   const found = [];
   for await (const each of items) found.push(each);
   return found;

@@ -1,8 +1,8 @@
-/** Flows: parents that wait for children. */
+/** Conformance tests for flows, in which a parent job waits for its child jobs. */
 import assert from "node:assert/strict";
 import { CHILD_POLICIES } from "../../../src/mechanisms/assignment/queue/layout.ts";
 import type { ChildJob, Handler } from "../../../src/sdk/assignment.ts";
-import { aborted, all, HOUR_MS, type QueueTest, upTo } from "./queue-fixture.ts";
+import { waitForAbort, collect, HOUR_MS, type QueueTest, upTo } from "./queue-fixture.ts";
 
 const ENDS = {
   done: "done",
@@ -16,14 +16,14 @@ const states: Handler<unknown> = async (job) => (await job.children()).map(({ st
 const sum: Handler<number> = async ({ payload, children }) =>
   (await children()).reduce((total, { result }) => total + Number(result), payload);
 
-export function flows(test: QueueTest): void {
-  policies(test);
-  shapes(test);
+export function flowCases(test: QueueTest): void {
+  policyCases(test);
+  treeCases(test);
 }
 
-function policies(test: QueueTest): void {
+function policyCases(test: QueueTest): void {
   for (const [end, state] of Object.entries(ENDS))
-    test(`[QUE-41] each policy applies when the last child is ${end}`, async (make) => {
+    test(`[QUE-41] each onFailure policy is applied when the last child is ${end}`, async (make) => {
       const check = async (onFailure: ChildJob["onFailure"]): Promise<void> => {
         const [parents, last] = [make(), make({ keepFailedMs: end === "removed" ? 0 : HOUR_MS })];
         parents.work(states);
@@ -60,27 +60,27 @@ function policies(test: QueueTest): void {
     assert.equal((await parents.jobs.explain()).blocked, 2);
   });
 
-  test("[QUE-42] a child that fails, is queued again and ends again counts once", async (make) => {
+  test("[QUE-42] a child that fails and then succeeds on retry counts as one finished child", async (make) => {
     const queue = make();
     await queue.jobs.add("parent", { children: [{ onFailure: "ignore" }, { delayMs: HOUR_MS }] });
     queue.work(() => assert.ok(queue.started.length > 1));
-    await queue.reaches("#2", "failed");
+    await queue.waitForState("#2", "failed");
     await queue.jobs.retry("#2");
-    await queue.reaches("#2", "done");
+    await queue.waitForState("#2", "done");
     assert.equal((await queue.jobs.get("#1"))?.state, "blocked");
     assert.deepEqual(
-      (await all(queue.jobs.children("#1"))).map(({ state }) => state),
+      (await collect(queue.jobs.children("#1"))).map(({ state }) => state),
       ["done", "pending"],
     );
   });
 
-  test("[QUE-42] a failure climbs to the root, and retryAll resumes the flow without repeating what is done", async (make) => {
+  test("[QUE-42] a failure propagates to the root, and retryAll does not repeat finished jobs", async (make) => {
     const queue = make<number>();
     const children = [{ payload: 2 }, { payload: 4, children: [{ payload: 8 }] }];
     await queue.jobs.add(1, { children });
     let isDown = true;
     queue.work((job) => (isDown && job.payload === 8 ? assert.fail("disk full") : sum(job)));
-    assert.match((await queue.reaches("#1", "failed"))?.error ?? "", /#3.*#4.*disk full/);
+    assert.match((await queue.waitForState("#1", "failed"))?.error ?? "", /#3.*#4.*disk full/);
     const early = await queue.jobs.retry("#1");
     assert.equal(early.ok || early.reason, "children");
     isDown = false;
@@ -90,8 +90,8 @@ function policies(test: QueueTest): void {
   });
 }
 
-function shapes(test: QueueTest): void {
-  test("[QUE-40] a parent reads the results of nested children in another queue, in order (45 jobs)", async (make) => {
+function treeCases(test: QueueTest): void {
+  test("[QUE-40] a parent reads the results of nested children from another queue, in order", async (make) => {
     const [parents, parts] = [make(), make<number>({ keepResultMs: 0 })];
     const children = upTo(40).map((payload) => ({
       queue: parts.definition,
@@ -107,27 +107,27 @@ function shapes(test: QueueTest): void {
     assert.equal(parts.started.length, 44);
   });
 
-  test("[QUE-40] a parent does not hold up children that have its key, and keeps its own delay", async (make) => {
+  test("[QUE-40] a parent does not block children that have the same key, and keeps its own delay", async (make) => {
     const queue = make({ key: () => "one", concurrency: 1 });
     await queue.jobs.add("parent", { delayMs: HOUR_MS, children: [{ payload: "child" }] });
     queue.work();
-    await queue.reaches("#1", "delayed");
+    await queue.waitForState("#1", "delayed");
     assert.deepEqual((await queue.jobs.get("#2"))?.parent, {
       queue: queue.jobs.name,
       number: "#1",
     });
   });
 
-  test("[QUE-43] cancelling a parent cancels its descendants, also one that runs", async (make) => {
+  test("[QUE-43] cancelling a parent cancels its descendants, including a running job", async (make) => {
     const [parents, parts] = [make(), make()];
     const later = upTo(4).map(() => ({ delayMs: HOUR_MS }));
     await parents.jobs.add("root", {
       children: [{ queue: parts.definition, children: [...later, {}] }],
     });
-    parts.work(async ({ signal }) => assert.fail(String(await aborted(signal))));
-    await parts.starts(1);
+    parts.work(async ({ signal }) => assert.fail(String(await waitForAbort(signal))));
+    await parts.waitForStarts(1);
     await parents.jobs.cancel("#1");
-    await parts.reaches("#6", "gone");
-    assert.deepEqual(await all(parts.jobs.list()), []);
+    await parts.waitForState("#6", "gone");
+    assert.deepEqual(await collect(parts.jobs.list()), []);
   });
 }

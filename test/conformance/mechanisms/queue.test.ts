@@ -1,11 +1,29 @@
-/** What queues promise on every backend. Exact times, and real kills and pauses, are tested in test/mechanisms/assignment. */
+/**
+ * Runs the queue tests on every backend. Tests with exact timing or with killed and paused
+ * processes are in test/mechanisms/assignment.
+ */
 import { variants } from "../variants.ts";
 import { onVariant } from "./fixture.ts";
-import { flows } from "./queue-flows.ts";
+import { flowCases } from "./queue-flows.ts";
 import { withQueues } from "./queue-fixture.ts";
-import { claims, ends, limits, order, reports, retries } from "./queue.ts";
+import {
+  claimCases,
+  completionCases,
+  limitCases,
+  orderCases,
+  reportCases,
+  retryCases,
+} from "./queue.ts";
 
-const suites = [claims, retries, ends, reports, order, limits, flows];
+const suites = [
+  claimCases,
+  retryCases,
+  completionCases,
+  reportCases,
+  orderCases,
+  limitCases,
+  flowCases,
+];
 
 for (const variant of variants)
   onVariant("queues", variant, (test) => suites.forEach((suite) => suite(withQueues(test))), 12);

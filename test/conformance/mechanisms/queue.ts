@@ -1,9 +1,17 @@
-/** The features of a queue, apart from flows. */
+/** Conformance tests for queues. Flows are tested in queue-flows.ts. */
 import assert from "node:assert/strict";
 import { setImmediate } from "node:timers/promises";
 import type { StandardSchema } from "../../../src/mechanisms/kit/standard-schema.ts";
 import { JobError, QuorateError } from "../../../src/sdk/index.ts";
-import { aborted, all, eventually, gate, HOUR_MS, type QueueTest, upTo } from "./queue-fixture.ts";
+import {
+  waitForAbort,
+  collect,
+  eventually,
+  gate,
+  HOUR_MS,
+  type QueueTest,
+  upTo,
+} from "./queue-fixture.ts";
 
 const ascending = (numbers: readonly number[]): number[] => numbers.toSorted((x, y) => x - y);
 const firstLetter = (payload: string): string => payload.slice(0, 1);
@@ -11,29 +19,29 @@ const failing = (): never => {
   throw new Error("no");
 };
 
-export function claims(test: QueueTest): void {
+export function claimCases(test: QueueTest): void {
   for (const [what, limit] of [
     ["key", { key: () => "one" }],
     ["queue", { concurrency: 1 }],
   ] as const)
-    test(`[QUE-5] late results of paused workers end nothing, and free no slot of the ${what}`, async (make) => {
+    test(`[QUE-5] a paused worker's late result is ignored and frees no concurrency slot of the ${what}`, async (make) => {
       const queue = make<string>({ ...limit, retry: { attempts: 9 } });
       await queue.add("A");
       const paused = [await queue.claimAndGoSilent(), await queue.claimAndGoSilent()];
-      await queue.reaches("#1", "ready");
+      await queue.waitForState("#1", "ready");
       await queue.add("B", "C");
       const { opened, open } = gate();
       queue.work(() => opened.then(() => "current"), 3);
-      await queue.starts(1);
+      await queue.waitForStarts(1);
       const accepted = await Promise.all(paused.map((report) => report()));
       const { running, ready, parked } = await queue.jobs.explain();
       open();
       assert.deepEqual([accepted, running, ready + parked], [[false, false], 1, 2]);
       assert.deepEqual(await queue.jobs.result("#1"), { ok: true, value: "current" });
-      assert.deepEqual(await queue.starts(3), ["A", "B", "C"]);
+      assert.deepEqual(await queue.waitForStarts(3), ["A", "B", "C"]);
     });
 
-  test("[QUE-6] a delay and a backoff outlast the claims of workers that come and go", async (make) => {
+  test("[QUE-6] an expired claim does not shorten the delay or backoff of other jobs", async (make) => {
     const queue = make<string>({ retry: { attempts: 2, minMs: HOUR_MS, maxMs: HOUR_MS } });
     await queue.jobs.add("far", { delayMs: 40 * 24 * HOUR_MS });
     await queue.add("other");
@@ -41,27 +49,27 @@ export function claims(test: QueueTest): void {
     await queue.add("backs off");
     const { id } = await queue.jobs.add("near", { delayMs: 400 });
     queue.work(({ payload }) => payload === "backs off" && failing());
-    const near = await queue.reaches(id, "done");
+    const near = await queue.waitForState(id, "done");
     assert.ok(Number(near?.endedAt) - Number(near?.addedAt) >= 390);
-    await queue.reaches("#2", "done");
+    await queue.waitForState("#2", "done");
     assert.deepEqual(queue.started.toSorted(), ["backs off", "near", "other"]);
     assert.equal((await queue.jobs.explain()).delayed, 2);
   });
 
-  test("[QUE-7] each expired claim is one attempt, and the fifth attempt completes the job", async (make) => {
+  test("[QUE-7] each expired claim counts as one attempt", async (make) => {
     const queue = make({ retry: { attempts: 5 } });
     await queue.add("job");
     for (let killed = 0; killed < 4; killed++) await queue.claimAndGoSilent();
     queue.work();
-    const job = await queue.reaches("#1", "done");
+    const job = await queue.waitForState("#1", "done");
     assert.deepEqual([job?.attempts, job?.expired], [5, 4]);
   });
 
-  test("[QUE-7] a job that kills every worker fails for good", async (make) => {
+  test("[QUE-7] a job that kills every worker fails permanently", async (make) => {
     const queue = make({ retry: { attempts: 2 } });
     await queue.add("poison");
     for (let killed = 0; killed < 2; killed++) await queue.claimAndGoSilent();
-    assert.match((await queue.reaches("#1", "failed"))?.error ?? "", /stopped reporting/);
+    assert.match((await queue.waitForState("#1", "failed"))?.error ?? "", /stopped reporting/);
   });
 
   test("[QUE-15] a handler that hangs is aborted, and blocks neither the next attempt nor shutdown", async (make) => {
@@ -76,12 +84,12 @@ export function claims(test: QueueTest): void {
     assert.ok(QuorateError.is(first?.reason, "TIMEOUT"));
   });
 
-  test("[QUE-16] a worker that is told to stop finishes its jobs and begins none", async (make) => {
+  test("[QUE-16] a stopping worker finishes its running jobs and starts no new jobs", async (make) => {
     const queue = make();
     await queue.add(...upTo(5));
     const { opened, open } = gate();
     queue.work(() => opened, 2);
-    await queue.starts(2);
+    await queue.waitForStarts(2);
     const ended = queue.end();
     open();
     await ended;
@@ -89,18 +97,18 @@ export function claims(test: QueueTest): void {
     assert.deepEqual([queue.started.length, ready, running, workers], [2, 3, 0, 0]);
   });
 
-  test("[QUE-28] a new worker fills its room although that takes more than one transaction (70 jobs)", async (make) => {
+  test("[QUE-28] a new worker fills all 70 of its slots, although that takes several transactions", async (make) => {
     const queue = make({ keepResultMs: 0 });
     await queue.add(...upTo(70));
     const { opened, open } = gate();
     queue.work(() => opened, 70);
-    await queue.starts(70).finally(open);
+    await queue.waitForStarts(70).finally(open);
     assert.equal(new Set(queue.started).size, 70);
   });
 }
 
-export function retries(test: QueueTest): void {
-  test("[QUE-19] a failed attempt is followed by another one, with a larger token", async (make) => {
+export function retryCases(test: QueueTest): void {
+  test("[QUE-19] a failed attempt is retried with a higher token", async (make) => {
     const queue = make({ retry: { minMs: 1 } });
     const tokens: number[] = [];
     queue.work(({ attempt, token }) => (tokens.push(token) < 3 ? failing() : attempt));
@@ -109,42 +117,45 @@ export function retries(test: QueueTest): void {
     assert.deepEqual(tokens, ascending([...new Set(tokens)]));
   });
 
-  test("[QUE-10] a backoff beyond 32 bits stops at maxMs, and differs from job to job", async (make) => {
+  test("[QUE-10] a backoff above 2^32 ms is capped at maxMs and has jitter", async (make) => {
     const queue = make({ retry: { minMs: 2 ** 40, maxMs: 2 ** 33 } });
     await queue.add(1, 2);
     queue.work(failing, 2);
-    const jobs = [await queue.reaches("#1", "delayed"), await queue.reaches("#2", "delayed")];
+    const jobs = [
+      await queue.waitForState("#1", "delayed"),
+      await queue.waitForState("#2", "delayed"),
+    ];
     const [one = 0, two = 0] = jobs.map((job) => Number(job?.runAt) - Number(job?.addedAt));
     for (const delay of [one, two]) assert.ok(delay >= 2 ** 32 && delay <= 2 ** 33, `${delay}`);
     assert.ok(Math.abs(one - two) > HOUR_MS);
   });
 
-  test("[QUE-33] a handler can fail its job for good, or choose the delay", async (make) => {
+  test("[QUE-33] a handler can fail its job permanently or choose the retry delay", async (make) => {
     const queue = make<JobError["retry"]>({ retry: { attempts: 5, minMs: 0 } });
     queue.work(({ payload }) => Promise.reject(new JobError("refused", { retry: payload })));
     await queue.add(false, { delayMs: HOUR_MS });
-    assert.equal((await queue.reaches("#1", "failed"))?.attempts, 1);
-    const later = await queue.reaches("#2", "delayed");
+    assert.equal((await queue.waitForState("#1", "failed"))?.attempts, 1);
+    const later = await queue.waitForState("#2", "delayed");
     assert.ok(Number(later?.runAt) - Number(later?.addedAt) > 0.99 * HOUR_MS);
   });
 
-  test("[QUE-11] failed jobs keep their origin, and can be queued again one by one or all at once", async (make) => {
+  test("[QUE-11] failed jobs keep their id, payload and error, and retry or retryAll requeues them", async (make) => {
     const queue = make();
     const { jobs } = queue;
     for (const to of ["ann", "bob", "eve"]) await jobs.add({ to }, { id: to });
     let isDown = true;
     queue.work(() => isDown && failing());
-    await queue.reaches("eve", "failed");
-    const [first, ...others] = await all(jobs.list({ state: "failed" }));
+    await queue.waitForState("eve", "failed");
+    const [first, ...others] = await collect(jobs.list({ state: "failed" }));
     assert.deepEqual(
       [first?.id, first?.payload, first?.error, others.length],
       ["ann", { to: "ann" }, "Error: no", 2],
     );
-    assert.equal(await jobs.retryAll(), 3, "each once, although they fail again");
+    assert.equal(await jobs.retryAll(), 3, "each job is retried once, although it fails again");
     await eventually("all have failed", async () => (await jobs.explain()).failed === 3);
     isDown = false;
     assert.deepEqual(await jobs.retry("ann"), { ok: true });
-    await queue.reaches("ann", "done");
+    await queue.waitForState("ann", "done");
     await jobs.add("newer", { id: "bob", delayMs: HOUR_MS });
     const refusals = [await jobs.retry("ann"), await jobs.retry("#2")];
     assert.deepEqual(
@@ -154,9 +165,9 @@ export function retries(test: QueueTest): void {
   });
 }
 
-export function ends(test: QueueTest): void {
+export function completionCases(test: QueueTest): void {
   for (const how of ["done", "failed", "removed", "cancelled", "killed", "timed out"] as const)
-    test(`[QUE-9] an id and a key are taken until their job ends, and no longer: ${how}`, async (make) => {
+    test(`[QUE-9] a job occupies its id and key only until it ends: ${how}`, async (make) => {
       const keepFailedMs = how === "removed" ? 0 : HOUR_MS;
       const queue = make({ key: () => "one", timeoutMs: 50, keepFailedMs });
       await queue.jobs.add("first", { id: "it" });
@@ -173,33 +184,33 @@ export function ends(test: QueueTest): void {
       assert.deepEqual(await queue.jobs.result("it"), { ok: true, value: "second" });
     });
 
-  test("[QUE-9] deleting an old failed job does not free the id of a newer one", async (make) => {
+  test("[QUE-9] deleting an old failed job does not free its id if a newer job uses that id", async (make) => {
     const queue = make();
     queue.work(failing);
     await queue.jobs.add("old", { id: "it" });
-    await queue.reaches("it", "failed");
+    await queue.waitForState("it", "failed");
     await queue.jobs.add("new", { id: "it", delayMs: HOUR_MS });
     assert.equal((await queue.jobs.cancel("#1")).ok, true);
     assert.equal((await queue.jobs.add("third", { id: "it" })).duplicate, true);
   });
 
-  test("[QUE-12] another process cancels jobs: one that runs is told why, and is not tried again", async (make) => {
+  test("[QUE-12] cancelling a running job aborts its signal with the reason and prevents a retry", async (make) => {
     const queue = make({ retry: { attempts: 5, minMs: 0 } });
     await queue.add("runs", "waits");
     let reason: unknown;
     queue.work(async ({ signal }) => {
-      reason = await aborted(signal);
+      reason = await waitForAbort(signal);
       failing();
     });
-    await queue.starts(1);
+    await queue.waitForStarts(1);
     assert.equal((await queue.jobs.cancel("#2")).ok, true);
     assert.equal((await queue.jobs.cancel("#1", { reason: "account closed" })).ok, true);
-    await queue.reaches("#1", "gone");
+    await queue.waitForState("#1", "gone");
     assert.ok(QuorateError.is(reason, "CANCELLED") && /account closed/.test(reason.message));
     assert.deepEqual([queue.started, (await queue.jobs.cancel("#1")).ok], [["runs"], false]);
   });
 
-  test("[QUE-24] with replace only the last data is worked on, also if it comes during the work", async (make) => {
+  test("[QUE-24] with replace, only the latest payload runs, even if it is added while the job is running", async (make) => {
     const queue = make();
     const change = (version: number, delayMs = 0): Promise<unknown> =>
       queue.jobs.add(version, { id: "document", replace: true, delayMs });
@@ -207,15 +218,15 @@ export function ends(test: QueueTest): void {
     queue.work(() => opened, 2);
     await change(1, HOUR_MS);
     await change(2);
-    await queue.starts(1);
+    await queue.waitForStarts(1);
     await change(3);
     await change(4);
     open();
-    assert.deepEqual(await queue.starts(2), [2, 4]);
+    assert.deepEqual(await queue.waitForStarts(2), [2, 4]);
   });
 }
 
-export function reports(test: QueueTest): void {
+export function reportCases(test: QueueTest): void {
   test("[QUE-13] another process follows the progress of a job and gets its result", async (make) => {
     const queue = make<number>();
     const { opened, open } = gate();
@@ -263,7 +274,7 @@ export function reports(test: QueueTest): void {
     await queue.add(...upTo(35));
     await queue.jobs.add("later", { delayMs: HOUR_MS });
     const payloads = async (options = {}): Promise<unknown[]> =>
-      (await all(queue.jobs.list(options))).map(({ payload }) => payload);
+      (await collect(queue.jobs.list(options))).map(({ payload }) => payload);
     assert.deepEqual(await payloads({ state: "ready" }), [0]);
     assert.deepEqual(await payloads({ state: "delayed" }), ["later"]);
     assert.deepEqual(await payloads({ state: "parked", limit: 2 }), [1, 2]);
@@ -271,7 +282,7 @@ export function reports(test: QueueTest): void {
     assert.deepEqual(await payloads(), [0, "later"]);
   });
 
-  test("[QUE-25] a batch is one call of the handler, and each job has its own result", async (make) => {
+  test("[QUE-25] the handler is called once per batch, and each job has its own result", async (make) => {
     const queue = make<number>();
     await queue.add(...upTo(6));
     const [stop, sizes] = [new AbortController(), [] as number[]];
@@ -292,16 +303,16 @@ export function reports(test: QueueTest): void {
     assert.deepEqual(sizes, [3, 3]);
   });
 
-  test("[QUE-26] a deeply nested payload is refused or delivered, and stops no worker", async (make) => {
+  test("[QUE-26] a payload nested 200 levels deep is delivered, and a deeper payload is refused", async (make) => {
     const nested = (levels: number): unknown => JSON.parse("[".repeat(levels) + "]".repeat(levels));
     const queue = make();
     await assert.rejects(queue.add(nested(201)), { code: "INVALID", message: /deeper than 200/ });
     await queue.add(nested(200));
     queue.work();
-    assert.deepEqual(await queue.starts(1), [nested(200)]);
+    assert.deepEqual(await queue.waitForStarts(1), [nested(200)]);
   });
 
-  test("[QUE-26] a payload must fit its schema, and the handler gets the schema's output", async (make) => {
+  test("[QUE-26] a payload must match its schema, and the handler gets the schema's output", async (make) => {
     const validate: StandardSchema["~standard"]["validate"] = (value) =>
       typeof value === "string" ? { value: value.length } : { issues: [{ message: "is no text" }] };
     const options = {
@@ -312,18 +323,18 @@ export function reports(test: QueueTest): void {
     await assert.rejects(queue.add(7), { code: "INVALID", message: /is no text/ });
     await queue.add("four");
     queue.work();
-    assert.deepEqual(await queue.starts(1), [4]);
+    assert.deepEqual(await queue.waitForStarts(1), [4]);
   });
 }
 
-export function order(test: QueueTest): void {
-  test("[QUE-18] each job is done once, in order for each key (2 producers, 2 workers)", async (make) => {
+export function orderCases(test: QueueTest): void {
+  test("[QUE-18] with two producers and two workers, each job runs once and in order per key", async (make) => {
     const keyOf = (payload: number): string => `${payload % 3}`;
     const queue = make({ key: keyOf, fairBy: keyOf });
     const { jobs, remote } = queue;
     for (const on of [jobs, remote]) queue.work(() => setImmediate(), 8, on);
     const added = await Promise.all(upTo(18).map((at) => (at % 2 === 0 ? jobs : remote).add(at)));
-    assert.deepEqual(ascending(await queue.starts(18)), upTo(18));
+    assert.deepEqual(ascending(await queue.waitForStarts(18)), upTo(18));
     for (const key of upTo(3)) {
       const numbers = queue.started
         .filter((at) => at % 3 === key)
@@ -332,54 +343,57 @@ export function order(test: QueueTest): void {
     }
   });
 
-  test("[QUE-1] a higher priority goes first, and then the older job", async (make) => {
+  test("[QUE-1] jobs start by priority, then in the order in which they were added", async (make) => {
     const queue = make();
     for (const [at, priority] of [0, -500, 500, 0, 1].entries())
       await queue.jobs.add(at, { priority });
     queue.work();
-    assert.deepEqual(await queue.starts(5), [2, 4, 0, 3, 1]);
+    assert.deepEqual(await queue.waitForStarts(5), [2, 4, 0, 3, 1]);
   });
 
-  test("[QUE-8] jobs of one key keep their order through a killed worker and two errors", async (make) => {
+  test("[QUE-8] jobs with the same key stay in order despite a killed worker and two failed attempts", async (make) => {
     const queue = make({ key: firstLetter, retry: { minMs: 20 } });
     await queue.add("kA", "kB", "kC");
     await queue.claimAndGoSilent();
     queue.work(({ payload, attempt }) => payload === "kA" && attempt < 4 && failing(), 4);
-    assert.deepEqual(await queue.starts(5), ["kA", "kA", "kA", "kB", "kC"]);
+    assert.deepEqual(await queue.waitForStarts(5), ["kA", "kA", "kA", "kB", "kC"]);
   });
 
-  test("[QUE-8] a backoff holds up its own key alone, whatever the priority, until it is cancelled", async (make) => {
+  test("[QUE-8] a job in backoff blocks only jobs with the same key, even those of higher priority", async (make) => {
     const queue = make({ key: firstLetter, retry: { minMs: HOUR_MS, maxMs: HOUR_MS } });
     queue.work(({ payload }) => payload === "kA" && failing(), 4);
     await queue.add("kA");
-    await queue.reaches("#1", "delayed");
+    await queue.waitForState("#1", "delayed");
     await queue.jobs.add("kB", { priority: 9 });
     await queue.add("other");
-    await queue.starts(2);
+    await queue.waitForStarts(2);
     await queue.jobs.cancel("#1");
-    assert.deepEqual(await queue.starts(3), ["kA", "other", "kB"]);
+    assert.deepEqual(await queue.waitForStarts(3), ["kA", "other", "kB"]);
   });
 
-  test("[QUE-20] tenants take turns by weight, whoever came first", async (make) => {
+  test("[QUE-20] tenants are served in proportion to their weight, regardless of arrival order", async (make) => {
     const queue = make<string>({ fairBy: String, weight: (tenant) => (tenant === "gold" ? 3 : 1) });
     for (const tenant of ["early", "gold"]) await queue.add(...upTo(12).map(() => tenant));
     queue.work(() => {}, 4);
-    const gold = (await queue.starts(12)).slice(0, 12).filter((each) => each === "gold");
+    const gold = (await queue.waitForStarts(12)).slice(0, 12).filter((each) => each === "gold");
     assert.ok(Math.abs(gold.length - 9) <= 1, String(queue.started));
   });
 }
 
-export function limits(test: QueueTest): void {
-  test("[QUE-14] a paused queue begins no job until it is resumed", async (make) => {
+export function limitCases(test: QueueTest): void {
+  test("[QUE-14] a paused queue starts no job until it is resumed", async (make) => {
     const queue = make();
     await queue.jobs.pause();
     await queue.add("job");
     queue.work();
-    await eventually("a worker has asked", async () => (await queue.jobs.explain()).workers === 1);
+    await eventually(
+      "the worker has registered",
+      async () => (await queue.jobs.explain()).workers === 1,
+    );
     const { ready, paused } = await queue.jobs.explain();
     assert.deepEqual([ready, paused], [1, true]);
     await queue.jobs.resume();
-    await queue.starts(1);
+    await queue.waitForStarts(1);
   });
 
   for (const [rule, what, options, expected] of [
@@ -388,23 +402,26 @@ export function limits(test: QueueTest): void {
     ["21", "rate of the queue", { rate: "3/d" }, "aaa"],
     ["21", "rate of each key", { key: String, perKey: { concurrency: 9, rate: "1/d" } }, "ab"],
   ] as const)
-    test(`[QUE-${rule}] two workers together keep to the ${what}`, async (make) => {
+    test(`[QUE-${rule}] two workers together do not exceed the ${what}`, async (make) => {
       const queue = make<string>(options);
       await queue.add("a", "a", "a", "b", "b", "b");
       const { opened, open } = gate();
       for (const on of [queue.jobs, queue.remote]) queue.work(() => opened, 6, on);
-      await eventually("both have asked", async () => (await queue.jobs.explain()).workers === 2);
-      const started = (await queue.starts(expected.length)).toSorted().join("");
+      await eventually(
+        "both workers have registered",
+        async () => (await queue.jobs.explain()).workers === 2,
+      );
+      const started = (await queue.waitForStarts(expected.length)).toSorted().join("");
       const { running } = await queue.jobs.explain();
       open();
       assert.deepEqual([started, running], [expected, expected.length]);
-      if (rule === "22") await queue.starts(6);
+      if (rule === "22") await queue.waitForStarts(6);
     });
 
-  test("[QUE-30] a worker gets past more rate-limited jobs than one transaction can move", async (make) => {
+  test("[QUE-30] a worker reaches a ready job even if skipping rate-limited jobs takes several transactions", async (make) => {
     const queue = make<string>({ key: String, perKey: { concurrency: 99, rate: "1/d" } });
     await queue.add(...upTo(46).map(() => "limited"), "free");
     queue.work();
-    assert.deepEqual(await queue.starts(2), ["limited", "free"]);
+    assert.deepEqual(await queue.waitForStarts(2), ["limited", "free"]);
   });
 }

@@ -1,30 +1,33 @@
-/** What locks for readers and writers, semaphores and elections promise beyond what a lock does. */
+/**
+ * Conformance tests for read/write locks, semaphores and elections. Rules shared with the lock are
+ * tested in lock.ts.
+ */
 import assert from "node:assert/strict";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Test } from "./fixture.ts";
-import { REVOKED_TTL_MS, owned, refused, untilWaiting } from "./fixture.ts";
+import { REVOKED_TTL_MS, expectHeld, expectRefused, untilWaiting } from "./fixture.ts";
 import { prefixEnd } from "../../../src/mechanisms/kit/name.ts";
 
-export function sharingCases(test: Test): void {
-  test("[RWL-1] [RWL-2] readers share; a writer has it alone; phases in order of arrival (two sessions)", async ({
+export function rwlockSemaphoreElectionCases(test: Test): void {
+  test("[RWL-1] [RWL-2] readers share the lock, a writer is exclusive, and both acquire in arrival order", async ({
     a,
     b,
   }) => {
     const one = a.rwlock("doc");
     const two = b.rwlock("doc");
-    const r1 = owned(await one.tryAcquire({ mode: "read" }));
-    const r2 = owned(await two.tryAcquire({ mode: "read" }));
-    refused(await one.tryAcquire());
+    const r1 = expectHeld(await one.tryAcquire({ mode: "read" }));
+    const r2 = expectHeld(await two.tryAcquire({ mode: "read" }));
+    expectRefused(await one.tryAcquire());
     const order: string[] = [];
     const writer = two
       .tryAcquire({ waitMs: 30_000 })
-      .then((held) => (order.push("w"), owned(held)));
+      .then((held) => (order.push("w"), expectHeld(held)));
     await untilWaiting(one, 1);
-    refused(await one.tryAcquire({ mode: "read" }));
+    expectRefused(await one.tryAcquire({ mode: "read" }));
     const late = one
       .tryAcquire({ mode: "read", waitMs: 30_000 })
-      .then((held) => (order.push("r"), owned(held)));
+      .then((held) => (order.push("r"), expectHeld(held)));
     await untilWaiting(one, 2);
     await r1.release();
     assert.deepEqual(order, []);
@@ -35,22 +38,22 @@ export function sharingCases(test: Test): void {
     await (await late).release();
   });
 
-  test("[SEM-1] [SEM-2] weights stay within the permits; a heavy claim is not overtaken (two sessions)", async ({
+  test("[SEM-1] [SEM-2] the total weight never exceeds the permits, and a heavy waiter is not overtaken", async ({
     a,
     b,
   }) => {
     const one = a.semaphore("pool", { permits: 3 });
     const two = b.semaphore("pool", { permits: 3 });
-    const x = owned(await one.tryAcquire({ weight: 2 }));
+    const x = expectHeld(await one.tryAcquire({ weight: 2 }));
     const order: string[] = [];
     const heavy = two
       .tryAcquire({ weight: 3, waitMs: 30_000 })
-      .then((held) => (order.push("heavy"), owned(held)));
+      .then((held) => (order.push("heavy"), expectHeld(held)));
     await untilWaiting(one, 1);
-    refused(await one.tryAcquire());
+    expectRefused(await one.tryAcquire());
     const light = one
       .tryAcquire({ waitMs: 30_000 })
-      .then((held) => (order.push("light"), owned(held)));
+      .then((held) => (order.push("light"), expectHeld(held)));
     await untilWaiting(one, 2);
     await x.release();
     await (await heavy).release();
@@ -58,7 +61,7 @@ export function sharingCases(test: Test): void {
     assert.deepEqual(order, ["heavy", "light"]);
   });
 
-  test("[SEM-3] the number of permits of the latest call counts, and goes with the last holder (two sessions)", async ({
+  test("[SEM-3] the latest call sets the number of permits, and an idle semaphore stores no key", async ({
     a,
     b,
   }) => {
@@ -68,7 +71,7 @@ export function sharingCases(test: Test): void {
       for (const each of got) await each.release();
       return got.length;
     };
-    const kept = owned(await a.semaphore("latest", { permits: 3 }).tryAcquire());
+    const kept = expectHeld(await a.semaphore("latest", { permits: 3 }).tryAcquire());
     assert.deepEqual([await atOnce(2), await atOnce(5), await atOnce(1)], [1, 4, 0]);
     assert.equal((await b.semaphore("latest", { permits: 9 }).explain()).permits, 1);
     await kept.release();
@@ -78,19 +81,19 @@ export function sharingCases(test: Test): void {
     assert.deepEqual((await a.commitment.keyspace.call(range)).kvs, []);
   });
 
-  test("[SEM-4] another number of permits counts at once, takes from nobody and wakes who waits (two sessions)", async ({
+  test("[SEM-4] raising the number of permits wakes a waiter, and lowering it evicts no holder", async ({
     a,
     b,
   }) => {
     const one = a.semaphore("grow", { permits: 2 });
     const two = b.semaphore("grow", { permits: 2 });
-    const held = [owned(await one.tryAcquire()), owned(await two.tryAcquire())];
+    const held = [expectHeld(await one.tryAcquire()), expectHeld(await two.tryAcquire())];
     const third = one.tryAcquire({ waitMs: 30_000 });
     await untilWaiting(two, 1);
-    refused(await b.semaphore("grow", { permits: 3 }).tryAcquire());
-    held.push(owned(await third));
+    expectRefused(await b.semaphore("grow", { permits: 3 }).tryAcquire());
+    held.push(expectHeld(await third));
     const last = a.semaphore("grow", { permits: 1 });
-    refused(await last.tryAcquire());
+    expectRefused(await last.tryAcquire());
     const { holders, permits } = await two.explain();
     assert.deepEqual([holders.length, permits], [3, 1]);
     for (const each of held) each.assertHeld();
@@ -98,26 +101,30 @@ export function sharingCases(test: Test): void {
     await untilWaiting(one, 1);
     await held[0]?.release();
     await held[2]?.release();
-    assert.equal((await one.explain()).waiters.length, 1, "the last one still takes the permit");
+    assert.equal(
+      (await one.explain()).waiters.length,
+      1,
+      "the last holder still uses the only permit",
+    );
     await held[1]?.release();
-    await owned(await fourth).release();
+    await expectHeld(await fourth).release();
   });
 
-  test("[SEM-4] who waits for more than a lower number is told (two sessions)", async ({
+  test("[SEM-4] a waiter gets INVALID when the number of permits drops below its weight", async ({
     a,
     b,
   }) => {
     const one = a.semaphore("heavy", { permits: 3 });
-    const held = owned(await one.tryAcquire());
+    const held = expectHeld(await one.tryAcquire());
     const heavy = b.semaphore("heavy", { permits: 3 }).tryAcquire({ weight: 3, waitMs: 30_000 });
     await untilWaiting(one, 1);
-    refused(await a.semaphore("heavy", { permits: 2 }).tryAcquire());
+    expectRefused(await a.semaphore("heavy", { permits: 2 }).tryAcquire());
     await assert.rejects(heavy, (error: unknown) => QuorateError.is(error, "INVALID"));
     await untilWaiting(one, 0);
     await held.release();
   });
 
-  test("[ELE-1] [ELE-2] one leader; observers see each with a growing epoch; proclaim changes the value (two sessions)", async ({
+  test("[ELE-1] [ELE-2] observers see successive leaders with increasing tokens, and proclaim sets the value", async ({
     a,
     b,
   }) => {
@@ -148,7 +155,7 @@ export function sharingCases(test: Test): void {
     assert.equal(await a.election("chief").leader(), undefined);
   });
 
-  test("[ELE-3] lead campaigns again after a loss and ends when aborted (two sessions)", async ({
+  test("[ELE-3] lead campaigns again after losing leadership and returns when aborted", async ({
     a,
     open,
   }) => {
@@ -175,8 +182,8 @@ export function sharingCases(test: Test): void {
     assert.equal(await a.election("led").leader(), undefined);
   });
 
-  test("[ELE-2] observing with an aborted signal ends at once (one session)", async ({ a }) => {
+  test("[ELE-2] observe yields nothing if its signal is already aborted", async ({ a }) => {
     for await (const _ of a.election("none").observe({ signal: AbortSignal.abort() }))
-      assert.fail("it went on");
+      assert.fail("observe yielded a value");
   });
 }

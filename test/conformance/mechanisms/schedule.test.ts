@@ -1,4 +1,4 @@
-/** What schedules promise over every backend. What takes longer is in test/mechanisms/assignment. */
+/** Conformance tests for schedules. Tests that span more time are in test/mechanisms/assignment. */
 import assert from "node:assert/strict";
 import type { ScheduledRun, ScheduleExplanation } from "../../../src/sdk/assignment.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
@@ -6,7 +6,7 @@ import { until as eventually } from "../../support/until.ts";
 import { variants } from "../variants.ts";
 import { onVariant } from "./fixture.ts";
 
-/** The planned times of the next jobs of a queue, at least `count`. */
+/** Runs at least `count` jobs from `queue` and returns their planned times. */
 async function plannedJobs(q: Quorate, queue: string, count: number): Promise<readonly number[]> {
   const times: number[] = [];
   const ending = new AbortController();
@@ -21,7 +21,7 @@ async function plannedJobs(q: Quorate, queue: string, count: number): Promise<re
 
 for (const variant of variants)
   onVariant("schedule", variant, (test) => {
-    test("[SCH-1] each planned time is run once, with growing tokens (2 sessions, 4 workers)", async ({
+    test("[SCH-1] with four workers, each planned time runs once and the tokens increase", async ({
       a,
       b,
     }) => {
@@ -45,7 +45,10 @@ for (const variant of variants)
       }
     });
 
-    test("[SCH-12] a schedule with `at` runs once, until it is removed", async ({ a, b }) => {
+    test("[SCH-12] a schedule with `at` runs only once, unless it is deleted and created again", async ({
+      a,
+      b,
+    }) => {
       const at = new Date(0);
       let runs = 0;
       const work = async (): Promise<void> => {
@@ -61,12 +64,12 @@ for (const variant of variants)
       assert.equal(runs, 2);
     });
 
-    test("[SCH-10] while it is paused no run begins, in no process", async ({ a, b }) => {
+    test("[SCH-10] no run starts while the schedule is paused", async ({ a, b }) => {
       const [mine, theirs] = [a.schedule("paused", { everyMs: 20 }), b.schedule("paused")];
       const until = async (holds: (now: ScheduleExplanation) => boolean): Promise<void> => {
         while (!holds(await theirs.explain())) await new Promise((done) => setImmediate(done));
       };
-      assert.equal((await theirs.pause()).ok, false, "nobody has stored it");
+      assert.equal((await theirs.pause()).ok, false, "the schedule is not stored yet");
       let runs = 0;
       const { done } = mine.work(() => void runs++);
       await until(({ last }) => last !== undefined);
@@ -85,7 +88,7 @@ for (const variant of variants)
       await done;
     });
 
-    test("[SCH-6] [SCH-18] each planned time adds one job, however many processes store the schedule", async ({
+    test("[SCH-6] [SCH-18] each planned time adds one job, even if several sessions store the schedule", async ({
       a,
       b,
     }) => {
@@ -102,7 +105,7 @@ for (const variant of variants)
       );
     });
 
-    test("[SCH-8] [SCH-12] [SCH-19] a missed instant adds its job unless misfire skips it; overlap skips times behind a waiting job", async ({
+    test("[SCH-8] [SCH-12] [SCH-19] addTo adds a job for a missed time, and honours `skip` for misfire and overlap", async ({
       a,
       b,
     }) => {
@@ -124,7 +127,7 @@ for (const variant of variants)
       assert.equal((await b.queue("unworked").explain()).ready, 1);
     });
 
-    test("[SCH-14] [SCH-15] [SCH-21] a backfill runs each time of the nights of a clock change once, with addTo and with work", async ({
+    test("[SCH-14] [SCH-15] [SCH-21] a backfill across a daylight saving change runs each planned time once", async ({
       a,
       b,
     }) => {
@@ -152,7 +155,7 @@ for (const variant of variants)
       );
       await eventually(
         async () => (await b.schedule("autumn").backfill(...year)).ok,
-        () => "it is stored",
+        () => "the schedule is stored",
       );
       await eventually(
         () => ran.length >= 2,

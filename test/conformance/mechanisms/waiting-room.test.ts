@@ -1,4 +1,7 @@
-/** What a waiting room promises over every backend. What needs exact time is in test/mechanisms/selection. */
+/**
+ * Conformance tests for the waiting room. Tests that need exact timing are in
+ * test/mechanisms/selection.
+ */
 import assert from "node:assert/strict";
 import { until } from "../../support/until.ts";
 import { variants } from "../variants.ts";
@@ -6,7 +9,7 @@ import { onVariant } from "./fixture.ts";
 
 for (const variant of variants)
   onVariant("waiting room", variant, (test) => {
-    test("[WAI-1] [WAI-2] a crowd fills the room exactly, and the rest follows in order (2 sessions)", async ({
+    test("[WAI-1] [WAI-2] concurrent visitors fill the room to capacity, and the rest are admitted in order", async ({
       a,
       b,
     }) => {
@@ -41,7 +44,7 @@ for (const variant of variants)
       assert.deepEqual([admitted, waiting], [20, 5]);
     });
 
-    test("[WAI-4] two first requests of one visitor take one place (2 sessions)", async ({
+    test("[WAI-4] two concurrent requests from a new visitor take only one place", async ({
       a,
       b,
     }) => {
@@ -51,7 +54,10 @@ for (const variant of variants)
       assert.equal((await rooms[0]?.enter("bob"))?.ok, true);
     });
 
-    test("[WAI-5] an expired place goes to the next visitor (2 sessions)", async ({ a, b }) => {
+    test("[WAI-5] when a visitor's stay expires, the next visitor is admitted", async ({
+      a,
+      b,
+    }) => {
       const options = { admit: "1000/s", inside: 1, stayMs: 50 } as const;
       const ann = await a.waitingRoom("short", options).enter("ann");
       assert.ok(ann.ok);

@@ -1,4 +1,4 @@
-/** `npm run bench` on a machine without the programs that it compares with. */
+/** Tests `npm run bench` on a machine that lacks the external programs it needs. */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { before, test } from "node:test";
@@ -7,10 +7,10 @@ import { fileURLToPath } from "node:url";
 const RUN = fileURLToPath(new URL("../../../bench/run.js", import.meta.url));
 const BUILD = fileURLToPath(new URL("../../../tools/build-bench.js", import.meta.url));
 
-// This also checks the types of the benchmarks, which `npm run build` leaves out.
+// This also type-checks the benchmarks, which `npm run build` skips.
 before(() => void execFileSync(process.execPath, [BUILD], { stdio: "inherit" }));
 
-test("[BENCH-1] a missing program is named with the package to install, before a server is started (no programs)", () => {
+test("[BENCH-1] a benchmark names its missing programs and the packages to install", () => {
   const env = { ...process.env, PATH: "/nowhere" };
   const { status, stderr } = spawnSync(process.execPath, [RUN, "put"], { env, encoding: "utf8" });
   const packages = "apt-get install etcd-server nghttp2-client";

@@ -1,4 +1,4 @@
-/** Every example, with its protection and without. */
+/** Runs every example, both normally and with `--unsafe`, which turns its protection off. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
@@ -16,7 +16,7 @@ interface Run {
 }
 
 function run(...args: readonly string[]): Run {
-  // Other test files share the machine.
+  // Allow extra time to finish, because other test files share the machine.
   const command = [join(folder, "runner.js"), ...args, "--finish-seconds", "60"];
   const { status, stdout, stderr } = spawnSync(process.execPath, command, { encoding: "utf8" });
   return { status, output: stdout + stderr };
@@ -37,15 +37,15 @@ for (const name of examples) {
     assert.ok(resultOf(found).operations > 0, found.output);
   });
 
-  test(`[EXA-2] ${name} breaks its invariant without the protection (file:)`, () => {
-    // It ends at the first violation.
+  test(`[EXA-2] ${name} violates its invariant with --unsafe (file:)`, () => {
+    // The run ends at the first violation.
     const found = run(name, "--unsafe", "--seconds", "60");
     assert.equal(found.status, 1, found.output);
     assert.ok(resultOf(found).violations > 0, found.output);
   });
 }
 
-test("[EXA-3] the runner lists the examples, and refuses what it does not know", () => {
+test("[EXA-3] the runner lists the examples and exits with 2 on invalid arguments", () => {
   for (const args of [[], ["--help"], ["nothing"]]) {
     const { output } = run(...args);
     for (const name of examples) assert.match(output, new RegExp(`examples.*\\b${name}\\b`, "i"));
@@ -57,7 +57,7 @@ test("[EXA-3] the runner lists the examples, and refuses what it does not know",
 });
 
 for (const name of isLong ? examples : ["payments"]) {
-  const title = `[EXA-1] ${name} keeps its invariant while PostgreSQL crashes and commits are cut`;
+  const title = `[EXA-1] ${name} keeps its invariant while PostgreSQL crashes and commits are interrupted`;
   test(title, { skip: postgresMissing }, () => {
     const time = isLong ? ["--seconds", "30"] : ["--seconds", "4", "--kill-every-ms", "1000"];
     const found = run(name, "--backend", "postgres", ...time);

@@ -1,4 +1,4 @@
-/** The seat map of the example `ticketing`, in a real browser. */
+/** Tests the seat map of the `ticketing` example in a real browser. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -16,7 +16,7 @@ const executablePath =
 const skip = executablePath === "" && "chromium is not installed";
 
 test(
-  "[INV-18] a browser buys a seat while it sees the crowd buy others (file:)",
+  "[INV-18] a user can buy a seat in the browser and sees other buyers' seats being sold",
   { skip },
   async (context) => {
     const browser = await chromium.launch({
@@ -29,8 +29,8 @@ test(
     const errors: Error[] = [];
     page.on("pageerror", (error) => errors.push(error));
 
-    const calm = ["ticketing", "--seconds", "200", "--kill-every-ms", "200000"];
-    const example = spawn(process.execPath, [runner, ...calm], {
+    const argsWithoutKills = ["ticketing", "--seconds", "200", "--kill-every-ms", "200000"];
+    const example = spawn(process.execPath, [runner, ...argsWithoutKills], {
       stdio: ["ignore", "pipe", "inherit"],
     });
     context.after(() => example.kill());
@@ -43,7 +43,7 @@ test(
       ),
     );
 
-    // The crowd wants this corner last.
+    // The simulated buyers choose this corner seat last.
     await page.locator("#Z80.free").click();
     await page.locator("button", { hasText: "Hold seats" }).click();
     await page.locator("#Z80.held.mine").waitFor();

@@ -1,4 +1,4 @@
-/** The programs of the guide about cron, executed as they are printed. */
+/** Runs the programs in docs/guide/cron.md. */
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,12 +8,12 @@ import { until } from "../../support/until.ts";
 import { Recipe } from "./recipe.ts";
 
 test(
-  "[DOC-18] of three pods with the same schedule one builds each report, also while one of them ends, until it is paused",
+  "[DOC-18] three pods that share a schedule build each report once, even when a pod shuts down",
   { timeout: 120_000 },
   async () => {
-    const yours = `import { appendFileSync } from "node:fs";
+    const stub = `import { appendFileSync } from "node:fs";
       export const buildReport = (at) => appendFileSync("log", at.toISOString() + " " + process.pid + "\\n");`;
-    using recipe = new Recipe("cron", { "report.mjs": yours });
+    using recipe = new Recipe("cron", { "report.mjs": stub });
     const server = await startServer({ listen: "127.0.0.1:0" });
     const env = { QUORATE_URL: server.url, REPORT_CRON: "* * * * * *" };
     const pods = [1, 2, 3].map(() => recipe.run("worker.mjs", env));
@@ -25,16 +25,16 @@ test(
         () => built().length >= count,
         () => `${built().length} reports`,
       );
-    for (const pod of pods) await pod.says("waiting for the next report");
+    for (const pod of pods) await pod.waitForOutput("waiting for the next report");
     await untilBuilt(2);
     const [first] = pods;
     first?.child.kill("SIGTERM");
-    await first?.ended();
+    await first?.waitForExit();
     await untilBuilt(built().length + 2);
-    assert.match(await recipe.run("pause.mjs", env).ended(), /^last: \S+Z by \S+, done\n/);
+    assert.match(await recipe.run("pause.mjs", env).waitForExit(), /^last: \S+Z by \S+, done\n/);
     for (const pod of pods.slice(1)) {
       pod.child.kill("SIGTERM");
-      await pod.ended();
+      await pod.waitForExit();
     }
     const times = built().map((line) => line.split(" ")[0]);
     assert.equal(new Set(times).size, times.length, "no report is built twice");
@@ -42,8 +42,8 @@ test(
   },
 );
 
-test("[DOC-18] a reminder reaches the worker of its queue, with its planned time", async () => {
+test("[DOC-18] the queue's worker receives a scheduled reminder with its planned time", async () => {
   using recipe = new Recipe("cron", {});
-  const printed = await recipe.run("remind.mjs", { QUORATE_URL: "memory:" }).ended();
+  const printed = await recipe.run("remind.mjs", { QUORATE_URL: "memory:" }).waitForExit();
   assert.match(printed, /^to bob: Your trial ends, planned for \S+Z\n/);
 });

@@ -1,4 +1,4 @@
-/** The recipe that guards a row in PostgreSQL with a token. */
+/** Tests docs/guide/guard-a-row.md, which guards a PostgreSQL row with a fencing token. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -8,7 +8,7 @@ import { startServer } from "../../../src/server/index.ts";
 import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
 import { Recipe } from "./recipe.ts";
 
-/** Takes as long as the test wants: until standard input has a line. */
+/** A `build` function that blocks until the test writes a line to its standard input. */
 const build = `import { once } from "node:events";
   export async function build() {
     console.log("building");
@@ -18,7 +18,7 @@ const build = `import { once } from "node:events";
   }`;
 
 test(
-  "[DOC-16] a process that was paused past its lease cannot overwrite the row of the next holder",
+  "[DOC-16] a process paused until its lease expires cannot overwrite the next holder's row",
   { skip: postgresMissing, timeout: 120_000 },
   async () => {
     using recipe = new Recipe("guard-a-row", { "build.mjs": build });
@@ -36,15 +36,15 @@ test(
     const server = await startServer({ listen: "127.0.0.1:0" });
     const env = { QUORATE_URL: server.url, DATABASE_URL: postgres.url };
     const paused = recipe.run("update.mjs", env);
-    await paused.says("building");
+    await paused.waitForOutput("building");
     paused.child.kill("SIGSTOP");
     const next = recipe.run("update.mjs", env);
-    await next.says("building"); // the lease of the first is over
+    await next.waitForOutput("building"); // The paused process's lease has expired.
     next.child.stdin?.write("new\n");
-    assert.match(await next.ended(), /updated$/m);
+    assert.match(await next.waitForExit(), /updated$/m);
     paused.child.stdin?.write("late\n");
     paused.child.kill("SIGCONT");
-    assert.match(await paused.ended(), /refused: a newer holder has the row/);
+    assert.match(await paused.waitForExit(), /refused: a newer holder has the row/);
     assert.equal((await db.query("select body from reports")).rows[0]?.body, "new");
 
     await db.end();

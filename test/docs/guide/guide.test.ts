@@ -1,4 +1,4 @@
-/** Each recipe of docs/guide does what its page says. */
+/** Tests that the recipes in docs/guide work as described. */
 import assert from "node:assert/strict";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -13,8 +13,11 @@ import { Recipe } from "./recipe.ts";
 const cli = join(import.meta.dirname, "../../../src/cli/main.js");
 const limits = { timeout: 120_000 };
 
-/** A module of the reader's whose function writes to `log` when it begins and ends. */
-function logs(name: string, result: string, workMs = 50): string {
+/**
+ * Returns the source of a stub module. Its function appends to the file `log` when it begins and
+ * ends.
+ */
+function loggingStub(name: string, result: string, workMs = 50): string {
   return `import { appendFileSync } from "node:fs";
     import { setTimeout } from "node:timers/promises";
     export async function ${name}() {
@@ -25,22 +28,22 @@ function logs(name: string, result: string, workMs = 50): string {
     }`;
 }
 
-test("[DOC-10] of five pods that start together one at a time migrates", limits, async () => {
-  using recipe = new Recipe("migration", { "migrations.mjs": logs("migrate", "undefined") });
+test("[DOC-10] five pods that start together run the migration one at a time", limits, async () => {
+  using recipe = new Recipe("migration", { "migrations.mjs": loggingStub("migrate", "undefined") });
   const server = await startServer({ listen: "127.0.0.1:0" });
   const pods = Array.from({ length: 5 }, () =>
     recipe.run("start.mjs", { QUORATE_URL: server.url }),
   );
-  for (const pod of pods) assert.equal(await pod.ended(), "ready to serve\n");
+  for (const pod of pods) assert.equal(await pod.waitForExit(), "ready to serve\n");
   assert.equal(readFileSync(join(recipe.folder, "log"), "utf8"), "begins\nends\n".repeat(5));
   await server.close();
 });
 
 test(
-  "[DOC-11] a job that every host starts runs once per night, from cron and from a program",
+  "[DOC-11] a nightly job that is started twice runs once, whether from cron or from a program",
   limits,
   async () => {
-    using recipe = new Recipe("nightly", { "report.mjs": logs("buildReport", "undefined") });
+    using recipe = new Recipe("nightly", { "report.mjs": loggingStub("buildReport", "undefined") });
     const page = readFileSync(
       join(import.meta.dirname, "../../../../docs/guide/nightly.md"),
       "utf8",
@@ -50,19 +53,21 @@ test(
     const env = { QUORATE_URL: "file:./data" };
     for (const code of [0, 1]) {
       const command = ["sh", "-c", "echo built >>cron"];
-      await recipe.start(process.execPath, [cli, ...entry, "--", ...command], env).ended(code);
+      await recipe
+        .start(process.execPath, [cli, ...entry, "--", ...command], env)
+        .waitForExit(code);
     }
     assert.equal(readFileSync(join(recipe.folder, "cron"), "utf8"), "built\n");
 
     const other = { QUORATE_URL: "file:./other" };
-    assert.equal(await recipe.run("nightly.mjs", other).ended(), "");
-    assert.match(await recipe.run("nightly.mjs", other).ended(), /^skipped: held by /);
+    assert.equal(await recipe.run("nightly.mjs", other).waitForExit(), "");
+    assert.match(await recipe.run("nightly.mjs", other).waitForExit(), /^skipped: held by /);
     assert.equal(readFileSync(join(recipe.folder, "log"), "utf8"), "begins\nends\n");
   },
 );
 
 test(
-  "[DOC-12] the next leader begins after the work of the one that shuts down has ended",
+  "[DOC-12] the second poller becomes leader only after the first poller shuts down",
   limits,
   async () => {
     const poll = `import { appendFileSync } from "node:fs";
@@ -71,19 +76,19 @@ test(
     const server = await startServer({ listen: "127.0.0.1:0" });
     const env = { QUORATE_URL: server.url };
     const first = recipe.run("poller.mjs", env);
-    await first.says("leading");
+    await first.waitForOutput("leading");
     const second = recipe.run("poller.mjs", env);
     const polled = join(recipe.folder, "polled");
     await until(
       () => existsSync(polled),
-      () => "nobody polls",
+      () => "the leader has not polled",
     );
-    assert.equal(second.printed(), "");
+    assert.equal(second.output(), "");
     first.child.kill("SIGTERM");
-    await first.ended();
-    await second.says("leading");
+    await first.waitForExit();
+    await second.waitForOutput("leading");
     second.child.kill("SIGTERM");
-    await second.ended();
+    await second.waitForExit();
     await server.close();
   },
 );
@@ -93,26 +98,26 @@ for (const [name, path] of [
   ["Fastify", "fastify.mjs"],
 ] as const)
   test(
-    `[DOC-13] ${name} finishes its running request at SIGTERM, and its lock is free at once`,
+    `[DOC-13] on SIGTERM, ${name} finishes the running request and releases its lock`,
     limits,
     async () => {
-      const charge = logs("charge", "{ charged: true }", 500);
+      const charge = loggingStub("charge", "{ charged: true }", 500);
       using recipe = new Recipe("shutdown", { "payments.mjs": charge });
       const server = await startServer({ listen: "127.0.0.1:0" });
       const port = `${await freePort()}`;
       const app = recipe.run(path, { QUORATE_URL: server.url, PORT: port });
-      await app.says("listening");
-      const ask = (): Promise<Response> =>
+      await app.waitForOutput("listening");
+      const postCharge = (): Promise<Response> =>
         fetch(`http://127.0.0.1:${port}/orders/7/charge`, { method: "POST" });
-      const running = ask();
+      const running = postCharge();
       await until(
         () => existsSync(join(recipe.folder, "log")),
-        () => "nothing is charged",
+        () => "the charge has not started",
       );
-      assert.equal((await ask()).status, 409);
+      assert.equal((await postCharge()).status, 409);
       app.child.kill("SIGTERM");
       assert.deepEqual(await (await running).json(), { charged: true });
-      await app.ended();
+      await app.waitForExit();
       const q = await connect(server.url);
       assert.equal((await q.lock(["order", "7"]).tryAcquire()).ok, true);
       await q.close();
@@ -121,7 +126,7 @@ for (const [name, path] of [
   );
 
 test(
-  "[DOC-14] a server on the folder of a program goes on with its leases and tokens",
+  "[DOC-14] a server started on a file: directory keeps its leases and issues higher tokens",
   limits,
   async () => {
     const data = mkdtempSync(join(tmpdir(), "quorate-guide-"));
@@ -140,7 +145,7 @@ test(
     const elsewhere = await connect(fresh.url);
     assert.ok(
       (await elsewhere.lock("a").run((held) => held.token)) > token,
-      "a new store gives higher tokens",
+      "a new store issues higher tokens",
     );
     await elsewhere.close();
     await fresh.close();
@@ -148,7 +153,7 @@ test(
   },
 );
 
-test("[DOC-15] the tests of the page about tests pass", limits, async () => {
+test("[DOC-15] the example tests in tests.md pass", limits, async () => {
   const report = `export const buildOnce = async (q) => {
       const built = await q.lock("report").tryRun(() => "built");
       return built.ok ? built.value : "somebody else is building";
@@ -156,7 +161,7 @@ test("[DOC-15] the tests of the page about tests pass", limits, async () => {
   using recipe = new Recipe("tests", { "report.mjs": report });
   for (const file of ["report.test.mjs", "lease.test.mjs"])
     assert.match(
-      await recipe.run(file, { NODE_TEST_CONTEXT: "" }).ended(),
+      await recipe.run(file, { NODE_TEST_CONTEXT: "" }).waitForExit(),
       /^# pass 1$|^ℹ pass 1$/m,
     );
 });

@@ -1,4 +1,4 @@
-/** The programs of the pages in docs/guide, executed as they are printed. */
+/** Extracts the programs from a page of docs/guide and runs them unchanged. */
 import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { spawn } from "node:child_process";
@@ -8,35 +8,39 @@ import { until } from "../../support/until.ts";
 
 const root = join(import.meta.dirname, "../../../..");
 
-/** A program that runs, and what it has printed. */
-export interface Running {
+/** A child process and its output. */
+export interface RunningProgram {
   readonly child: ChildProcess;
-  readonly printed: () => string;
-  /** Resolves with all that it printed; fails if the exit code is not `code`. */
-  ended(code?: number | null): Promise<string>;
-  says(text: string): Promise<void>;
+  readonly output: () => string;
+  /** Waits for the process to exit and returns its output. Fails if the exit code is not `code`. */
+  waitForExit(code?: number | null): Promise<string>;
+  waitForOutput(text: string): Promise<void>;
 }
 
-/** A folder with the programs of one page and the files that the page calls yours. */
+/** A temporary folder with the programs of one page, and stubs for the modules that they import. */
 export class Recipe implements Disposable {
   readonly folder: string;
 
-  /** `yours`: name and text of each file that the reader writes. */
-  constructor(page: string, yours: Readonly<Record<string, string>> = {}) {
-    // Inside the package, whose own exports then resolve `quorate`.
+  /** `stubs` maps file names to source text, for the files that the page leaves to the reader. */
+  constructor(page: string, stubs: Readonly<Record<string, string>> = {}) {
+    // The folder is inside the package, so that imports of `quorate` resolve to the package itself.
     this.folder = mkdtempSync(join(root, "dist", "guide-"));
     const text = readFileSync(join(root, "docs", "guide", `${page}.md`), "utf8");
     for (const [, name = "", program = ""] of text.matchAll(/```ts\n\/\/ (\S+)\n([^]*?)```/g))
       writeFileSync(join(this.folder, name), program);
-    for (const [name, program] of Object.entries(yours))
+    for (const [name, program] of Object.entries(stubs))
       writeFileSync(join(this.folder, name), program);
   }
 
-  run(program: string, env: Readonly<Record<string, string>>): Running {
+  run(program: string, env: Readonly<Record<string, string>>): RunningProgram {
     return this.start(process.execPath, [program], env);
   }
 
-  start(command: string, args: readonly string[], env: Readonly<Record<string, string>>): Running {
+  start(
+    command: string,
+    args: readonly string[],
+    env: Readonly<Record<string, string>>,
+  ): RunningProgram {
     const child = spawn(command, args, { cwd: this.folder, env: { ...process.env, ...env } });
     let text = "";
     const take = (part: Buffer): void => {
@@ -48,12 +52,12 @@ export class Recipe implements Disposable {
     process.once("exit", () => child.kill("SIGKILL"));
     return {
       child,
-      printed: () => text,
-      ended: async (code = 0) => {
+      output: () => text,
+      waitForExit: async (code = 0) => {
         assert.equal(await exit, code, text);
         return text;
       },
-      says: async (line) => {
+      waitForOutput: async (line) => {
         await until(
           () => text.includes(line),
           () => `"${line}" in: ${text}`,

@@ -6,7 +6,7 @@ import { Recipe } from "./recipe.ts";
 
 for (const page of ["structures", "resilience"])
   test(
-    `[STRUCT-6] the programs of the guide to ${page} print what their comments say`,
+    `[STRUCT-6] the programs in ${page}.md print the output shown in their comments`,
     { timeout: 120_000 },
     async () => {
       using recipe = new Recipe(page);
@@ -17,7 +17,7 @@ for (const page of ["structures", "resilience"])
           /^console\.log.*; \/\/ (.*\n)/gm,
         );
         assert.equal(
-          await recipe.run(program, { FORCE_COLOR: "0" }).ended(),
+          await recipe.run(program, { FORCE_COLOR: "0" }).waitForExit(),
           [...comments].map(([, line]) => line).join(""),
         );
       }

@@ -1,4 +1,4 @@
-/** The programs of the guides about inventories, executed as they are printed. */
+/** Runs the programs in the inventory guides. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,9 +9,9 @@ for (const [page, program] of Object.entries({
   "sell-tickets": "tickets.mjs",
   "late-payment": "late.mjs",
 }))
-  test(`[INV-18] the program in ${page}.md prints what its comments say`, async () => {
+  test(`[INV-18] the program in ${page}.md prints the output shown in its comments`, async () => {
     using recipe = new Recipe(page);
     const source = readFileSync(join(recipe.folder, program), "utf8");
-    const promised = [...source.matchAll(/console\.log.* \/\/ (.*)/g)].map(([, line]) => line);
-    assert.deepEqual((await recipe.run(program, {}).ended()).trimEnd().split("\n"), promised);
+    const expected = [...source.matchAll(/console\.log.* \/\/ (.*)/g)].map(([, line]) => line);
+    assert.deepEqual((await recipe.run(program, {}).waitForExit()).trimEnd().split("\n"), expected);
   });

@@ -1,16 +1,18 @@
-/** The page about webhooks that arrive twice does what it says. */
+/** Runs the programs in docs/guide/webhook-twice.md. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { startServer } from "../../../src/server/index.ts";
-import type { Running } from "./recipe.ts";
+import type { RunningProgram } from "./recipe.ts";
 import { Recipe } from "./recipe.ts";
 
 const limits = { timeout: 120_000 };
 
-/** A function of the reader's that writes each key that it is called with to `log`. */
-function logs(name: string): string {
+/**
+ * Returns the source of a stub module. Its function appends its first argument to the file `log`.
+ */
+function loggingStub(name: string): string {
   return `import { appendFileSync } from "node:fs";
     import { setTimeout } from "node:timers/promises";
     export async function ${name}(what, { key }) {
@@ -20,13 +22,13 @@ function logs(name: string): string {
     }`;
 }
 
-async function urlOf(running: Running): Promise<string> {
-  await running.says("listening on ");
-  return `http://127.0.0.1:${/listening on (\d+)/.exec(running.printed())?.[1]}`;
+async function urlOf(running: RunningProgram): Promise<string> {
+  await running.waitForOutput("listening on ");
+  return `http://127.0.0.1:${/listening on (\d+)/.exec(running.output())?.[1]}`;
 }
 
-test("[DOC-17] a webhook that arrives at two processes has one effect", limits, async () => {
-  using recipe = new Recipe("webhook-twice", { "orders.mjs": logs("ship") });
+test("[DOC-17] a webhook delivered to two processes takes effect once", limits, async () => {
+  using recipe = new Recipe("webhook-twice", { "orders.mjs": loggingStub("ship") });
   const server = await startServer({ listen: "127.0.0.1:0" });
   const env = { QUORATE_URL: server.url, PORT: "0" };
   const running = [recipe.run("webhooks.mjs", env), recipe.run("webhooks.mjs", env)];
@@ -43,11 +45,18 @@ test("[DOC-17] a webhook that arrives at two processes has one effect", limits, 
   await server.close();
 });
 
-test("[DOC-17] the client and the middleware of the page fit together", limits, async () => {
-  using recipe = new Recipe("webhook-twice", { "cards.mjs": logs("charge") });
-  const server = recipe.run("payments.mjs", { QUORATE_URL: "memory:", PORT: "0" });
-  const PAYMENTS_URL = `${await urlOf(server)}/payments`;
-  assert.match(await recipe.run("client.mjs", { PAYMENTS_URL }).ended(), /^201 {"id":"\w+"}\n$/);
-  assert.equal(readFileSync(join(recipe.folder, "log"), "utf8"), "4200\n");
-  server.child.kill();
-});
+test(
+  "[DOC-17] the guide's client makes one payment through the guide's middleware",
+  limits,
+  async () => {
+    using recipe = new Recipe("webhook-twice", { "cards.mjs": loggingStub("charge") });
+    const server = recipe.run("payments.mjs", { QUORATE_URL: "memory:", PORT: "0" });
+    const PAYMENTS_URL = `${await urlOf(server)}/payments`;
+    assert.match(
+      await recipe.run("client.mjs", { PAYMENTS_URL }).waitForExit(),
+      /^201 {"id":"\w+"}\n$/,
+    );
+    assert.equal(readFileSync(join(recipe.folder, "log"), "utf8"), "4200\n");
+    server.child.kill();
+  },
+);

@@ -1,4 +1,4 @@
-/** A server in a process of its own, which a test can pause. */
+/** Runs a server in a child process, so that a test can pause it. */
 import type { ChildProcess } from "node:child_process";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -9,13 +9,13 @@ import type { TestContext } from "node:test";
 
 const cli = join(import.meta.dirname, "../../../src/cli/main.js");
 
-export interface Serving {
+export interface ServerProcess {
   readonly child: ChildProcess;
   readonly url: string;
 }
 
-/** It is killed when the test ends, whatever state it is in. */
-export async function serve(test: TestContext): Promise<Serving> {
+/** Starts a server. The server is killed when the test ends, even if it is paused. */
+export async function serve(test: TestContext): Promise<ServerProcess> {
   const directory = mkdtempSync(join(tmpdir(), "quorate-serving-"));
   const flags = ["serve", "--data-dir", directory, "--listen", "127.0.0.1:0", "--output", "json"];
   const child = spawn(process.execPath, [cli, ...flags], { stdio: ["ignore", "pipe", "inherit"] });

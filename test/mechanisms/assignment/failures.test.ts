@@ -1,4 +1,4 @@
-/** What workers of queues and schedules do and say when a handler fails or the store is full. */
+/** Tests how queue and schedule workers handle and log handler errors and a full store. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fail } from "../../../src/base/errors.ts";
@@ -10,8 +10,10 @@ import { connect } from "../../../src/sdk/connect.ts";
 import { define } from "../../../src/sdk/define.ts";
 import { virtual } from "../../../src/testing/index.ts";
 
-/** The connection with a logger, and with a switch that makes the store refuse procedures. */
-function observed({ commitment }: OnCommitment) {
+/**
+ * Wraps a connection to record warnings, and to fail procedures with QUOTA while `isFull` is set.
+ */
+function instrument({ commitment }: OnCommitment) {
   const state = { isFull: false, warned: [] as string[] };
   const run = async (...given: Parameters<Keyspace["run"]>) => {
     if (state.isFull) throw fail("QUOTA", { object: "test", what: "is full", remedy: "Wait." });
@@ -27,7 +29,7 @@ function observed({ commitment }: OnCommitment) {
   return { on: { commitment: { ...commitment, keyspace, logger } }, state };
 }
 
-test("[QUE-36] whatever a handler throws is stored readably, and logged with its stack", async () => {
+test("[QUE-36] any value that a handler throws is stored as readable text and logged", async () => {
   const warned: string[] = [];
   await using q = await connect("memory:", { logger: { warn: (line) => warned.push(line) } });
   const jobs = q.queue(define.queue<number>("j", { retry: { attempts: 1 }, keepResultMs: 60_000 }));
@@ -49,7 +51,7 @@ test("[QUE-36] whatever a handler throws is stored readably, and logged with its
 
 test("[QUE-36] a job that times out and a scheduled run that throws are logged once each", async () => {
   await using world = await virtual();
-  const { on, state } = observed(world.q);
+  const { on, state } = instrument(world.q);
   const jobs = queue(on, define.queue("j", { retry: { attempts: 1 }, timeoutMs: 100 }));
   await jobs.add(1);
   jobs.work(() => world.clock.sleep(200).then(() => assert.fail("late")));
@@ -59,9 +61,9 @@ test("[QUE-36] a job that times out and a scheduled run that throws are logged o
   assert.match(state.warned.join("\n"), /longer than 100 ms\nschedule s: .*broken/);
 });
 
-test("[QUE-37] workers of queues and schedules wait while the store is full, then go on", async () => {
+test("[QUE-37] queue and schedule workers wait while the store is full, then resume", async () => {
   await using world = await virtual();
-  const { on, state } = observed(world.q);
+  const { on, state } = instrument(world.q);
   await world.q.queue("j").add(1);
   state.isFull = true;
   const ran = new Set<string>();
@@ -74,9 +76,9 @@ test("[QUE-37] workers of queues and schedules wait while the store is full, the
   assert.deepEqual(ran, new Set(["job", "run"]));
 });
 
-test("[QUE-5] no handler is called once the claim on its job has run out", async () => {
+test("[QUE-5] the handler is not called if the job's claim has already expired", async () => {
   await using world = await virtual();
-  const { on, state } = observed(world.q);
+  const { on, state } = instrument(world.q);
   await world.q.queue("j").add(1);
   const validate = async (value: unknown) => {
     state.isFull = true;
@@ -90,13 +92,13 @@ test("[QUE-5] no handler is called once the claim on its job has run out", async
   assert.deepEqual([state.isFull, calls], [true, 0]);
 });
 
-test("[QUE-27] add(name, data, options) is refused: it would drop the data", async () => {
+test("[QUE-27] add(name, data, options) throws INVALID instead of dropping the data", async () => {
   await using world = await virtual();
   const fromJavaScript = ["sync", { id: "7" }, {}] as unknown as [string];
   await assert.rejects(world.q.queue("j").add(...fromJavaScript), { code: "INVALID" });
 });
 
-test("[SCH-3] whatever a run throws is stored as a short text, and the schedule goes on", async () => {
+test("[SCH-3] any value that a run throws is stored as short text, and the schedule continues", async () => {
   await using world = await virtual();
   const cases: readonly (readonly [unknown, string])[] = [
     ["x".repeat(5e6), "x".repeat(1_000)],

@@ -1,4 +1,7 @@
-/** Dispatch and waiting room in the simulator: a fault at every step, random faults, and injected bugs that must be found. */
+/**
+ * Simulates the dispatch and the waiting room with a fault at every step, with random faults, and
+ * with injected bugs.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seeds } from "../../support/effort.ts";
@@ -19,19 +22,22 @@ const FAULTS: Readonly<Record<string, Fault>> = {
   "the server is killed": (world) => world.fault.crash("server", { forMs: 800 }),
 };
 
-/** Runs `scenario` once for the start and once for the end of each procedure call, with `fault` there. Returns how many runs had it. */
+/**
+ * Runs `scenario` repeatedly. Each run injects `fault` at the start or end of a different procedure
+ * call. Returns the number of runs with a fault.
+ */
 async function atEveryStep(scenario: typeof rides, fault: Fault): Promise<number> {
   for (let at = 0; ; at++) {
     const callers = new Map<number, string>();
     let steps = 0;
-    let strike: ((caller: string) => void) | undefined;
+    let inject: ((caller: string) => void) | undefined;
     const count = (id: number): void => {
       const caller = callers.get(id);
-      if (caller !== undefined && steps++ === at) strike?.(caller);
+      if (caller !== undefined && steps++ === at) inject?.(caller);
     };
     const recorder: Recorder = {
       invoked: ({ id, process, request }) => {
-        // The world makes calls of its own when it checks the end.
+        // Ignore the calls that the simulator makes for its final checks.
         if (request.kind === "run" && process !== "world") callers.set(id, process);
         count(id);
       },
@@ -39,7 +45,7 @@ async function atEveryStep(scenario: typeof rides, fault: Fault): Promise<number
     };
     const options = { servers: 1, faults: [], faultsMs: 16_000, smallerRuns: 0 };
     await simulate({ ...options, history: () => recorder }, (world) => {
-      [steps, strike] = [0, (caller) => void world.sleep(0).then(() => fault(world, caller))];
+      [steps, inject] = [0, (caller) => void world.sleep(0).then(() => fault(world, caller))];
       scenario(world, 2);
     });
     if (steps <= at) return at;
@@ -51,17 +57,17 @@ for (const [rule, scenario] of [
   ["WAI-11", shop],
 ] as const) {
   for (const [what, fault] of Object.entries(FAULTS))
-    test(`[${rule}] ${scenario.name}: ${what} at every step (1 server)`, async () => {
+    test(`[${rule}] the ${scenario.name} scenario completes correctly if ${what} at any step`, async () => {
       assert.ok((await atEveryStep(scenario, fault)) >= 10);
     });
 
-  test(`[${rule}] ${scenario.name}: random faults (1 to 5 servers)`, async () => {
+  test(`[${rule}] the ${scenario.name} scenario completes correctly under random faults on 1 to 5 servers`, async () => {
     for (const seed of seeds({ count: 100, ms: 500 }))
       await simulate({ seed, faultsMs: 10_000 }, (world) => scenario(world, 12));
   });
 }
 
-test("[DIS-10] injected bug is found: accepting does not store that the taker has the job", async (t) => {
+test("[DIS-10] the simulation finds an injected bug: accept does not update the taker's record", async (t) => {
   const run = jobSteps.run.bind(jobSteps);
   t.mock.method(jobSteps, "run", (...[tx, steps]: Parameters<typeof run>) => {
     const put = tx.put.bind(tx);
@@ -71,7 +77,7 @@ test("[DIS-10] injected bug is found: accepting does not store that the taker ha
   await assert.rejects(atEveryStep(rides, killCaller), /was driven by the driver|has two rides/);
 });
 
-test("[WAI-11] injected bug is found: a visitor who is inside and asks again gets a new ticket", async (t) => {
+test("[WAI-11] the simulation finds an injected bug: an admitted visitor who polls gets a new ticket", async (t) => {
   const run = roomSteps.run.bind(roomSteps);
   t.mock.method(roomSteps, "run", (...[tx, steps]: Parameters<typeof run>) => {
     const get = tx.get.bind(tx);

@@ -3,7 +3,10 @@ import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 import type { World } from "../../../src/testing/index.ts";
 
-/** `count` rides. The first candidate is offline, the second one drives, and the third one declines the first ride. */
+/**
+ * Dispatches `count` rides to three candidates. The first is offline, the second always accepts,
+ * and the third declines the first ride.
+ */
 export function rides(world: World, count: number): void {
   const names = Array.from({ length: count }, (_, i) => `ride ${i}`);
   const promised = new Map<string, string>();
@@ -12,18 +15,18 @@ export function rides(world: World, count: number): void {
   let isOver = false;
   world.process("riders", async ({ q }) => {
     const dispatch = q.dispatch("rides");
-    const ask = async (ride: string): Promise<void> => {
+    const requestRide = async (ride: string): Promise<void> => {
       for (; !promised.has(ride); await setTimeout(1_000)) {
         const result = await dispatch.offer(ride, {
           to: ["offline", "ann", "bob"],
           respondMs: 500,
         });
-        // A process that is killed as the reply arrives tells nobody.
+        // Yield first, so that a process that is killed as the reply arrives records nothing.
         await setTimeout(1);
         if (result.ok) promised.set(ride, result.taker);
       }
     };
-    await Promise.all(names.map(ask));
+    await Promise.all(names.map(requestRide));
     while ((await dispatch.explain()).taken > 0) await setTimeout(1_000);
     isOver = true;
   });
@@ -51,7 +54,10 @@ export function rides(world: World, count: number): void {
   });
 }
 
-/** Two web servers with `count` visitors each, in front of a shop for two. No place is old enough to expire. */
+/**
+ * Runs two web servers with `count` visitors each, for a shop with a capacity of two. No place
+ * expires during the run.
+ */
 export function shop(world: World, count: number): void {
   const inside = new Set<string>();
   const served = new Set<string>();

@@ -1,9 +1,12 @@
-/** A program that is told to end while it works: `closing-program.js handles|leaves`, whether it handles the signal itself. */
+/**
+ * A program that receives SIGTERM while it holds a lock. With the argument `handles`, it installs
+ * its own signal handler. With `leaves`, it relies on `closeOn` alone.
+ */
 import { connect } from "../../../src/sdk/index.ts";
 
 const q = await connect("memory:", { closeOn: ["SIGTERM"] });
 const other = await connect("memory:", { closeOn: ["SIGTERM"] });
-// As a server that listens: without the signal it would go on for ever.
+// Keeps the process alive, as a listening server would.
 const listening = setInterval(() => {}, 1_000);
 if (process.argv[2] === "handles")
   process.once("SIGTERM", () => {

@@ -1,4 +1,4 @@
-/** What closing does to work that runs: by the program, by a signal of the process, by the end of a leadership. */
+/** Tests how `close()`, process signals and the end of leadership affect running callbacks. */
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";
 import { once } from "node:events";
@@ -7,19 +7,19 @@ import { describe, test } from "node:test";
 import { connect } from "../../../src/sdk/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
 
-const aborted = (signal: AbortSignal): Promise<unknown> =>
+const waitForAbort = (signal: AbortSignal): Promise<unknown> =>
   signal.aborted ? Promise.resolve() : once(signal, "abort");
 
 describe("closing", { timeout: 60_000 }, () => {
-  test("[ELE-3] the next leader begins after the work of the last one has ended (one connection)", async () => {
+  test("[ELE-3] the next leader starts only after the previous leader's callback has returned", async () => {
     const q = await connect("memory:");
     const steps: string[] = [];
     const lead = async (name: string, stop: AbortController): Promise<void> => {
       const work = async ({ signal }: { readonly signal: AbortSignal }): Promise<void> => {
         steps.push(`${name} begins`);
         if (name === "first") stop.abort();
-        await aborted(signal);
-        // Whoever leads too early does so while the first one comes to its end.
+        await waitForAbort(signal);
+        // Delay the return, so that a second leader has the chance to start too early.
         for (let n = 0; n < 20; n++) await q.election("e").leader();
         steps.push(`${name} ends`);
       };
@@ -35,7 +35,7 @@ describe("closing", { timeout: 60_000 }, () => {
     await q.close();
   });
 
-  test("[SEL-16] closing asks callbacks to stop, and releases after they have ended (two connections)", async () => {
+  test("[SEL-16] close aborts running callbacks and releases their locks only after they return", async () => {
     const world = await virtual();
     const other = world.q;
     const { q } = await world.another("worker");
@@ -46,7 +46,7 @@ describe("closing", { timeout: 60_000 }, () => {
     let whileWorking: boolean | undefined;
     const works = q.lock("a").run(async (held) => {
       void q.close();
-      await aborted(held.signal);
+      await waitForAbort(held.signal);
       assert.match(String(held.signal.reason), /SHUTDOWN.*lock a.*being closed/);
       whileWorking = await isFree();
     });
@@ -55,7 +55,7 @@ describe("closing", { timeout: 60_000 }, () => {
     assert.equal(await isFree(), true);
   });
 
-  test("[SEL-16] closing does not wait for ever for a callback (virtual time)", async () => {
+  test("[SEL-16] close stops waiting for a stuck callback after 25 seconds", async () => {
     const world = await virtual();
     const { q, clock } = world;
     const { q: stuck } = await world.another("stuck");
@@ -74,18 +74,18 @@ describe("closing", { timeout: 60_000 }, () => {
     assert.equal((await q.lock("a").tryAcquire()).ok, true);
   });
 
-  for (const [who, ending] of [
+  for (const [mode, ending] of [
     ["leaves", [null, "SIGTERM"]],
     ["handles", [0, null]],
   ] as const)
-    test(`[API-12] closeOn waits for callbacks; a program that ${who} the signal ends by ${ending[1] ?? "itself"} (process)`, async () => {
-      const child = fork(join(import.meta.dirname, "closing-program.js"), [who]);
-      const said: unknown[] = [];
+    test(`[API-12] closeOn waits for callbacks, then the process ends by ${ending[1] ?? "itself"} (mode: ${mode})`, async () => {
+      const child = fork(join(import.meta.dirname, "closing-program.js"), [mode]);
+      const messages: unknown[] = [];
       child.on("message", (message) => {
-        said.push(message);
+        messages.push(message);
         if (message === "works") child.kill("SIGTERM");
       });
       assert.deepEqual(await once(child, "exit"), ending);
-      assert.deepEqual(said, ["works", "has ended its work"]);
+      assert.deepEqual(messages, ["works", "has ended its work"]);
     });
 });

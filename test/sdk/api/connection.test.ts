@@ -1,4 +1,4 @@
-/** Connections: states, laziness, closing, and the codes that the SDK and the primitives throw. */
+/** Tests for connection states, lazy connections, closing and error codes. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Guarantee } from "../../../src/contract/guarantee.ts";
@@ -13,16 +13,16 @@ import { startServer } from "../../../src/server/index.ts";
 
 const identity = { service: "test", host: "here", pid: 1 };
 
-/** A connection to a backend that gives less. */
-async function weak(
-  gives: Partial<Guarantee>,
+/** Returns a connection to a backend whose guarantee is weakened by `overrides`. */
+async function connectWeak(
+  overrides: Partial<Guarantee>,
   accept?: Guarantee["consistency"],
 ): Promise<Quorate> {
   const { keyspace } = (await connect("memory:")).commitment;
   const weaker: Keyspace = {
     ...keyspace,
     label: "weak:",
-    guarantee: { ...keyspace.guarantee, ...gives },
+    guarantee: { ...keyspace.guarantee, ...overrides },
   };
   return new Quorate(weaker, { identity, sessionTtlMs: 10_000, accept });
 }
@@ -50,7 +50,7 @@ async function throws(code: ErrorCode, work: () => unknown, expected: Expected):
 }
 
 describe("connection", { timeout: 120_000 }, () => {
-  test("[API-3] each code says what it concerns and what to do (table)", async () => {
+  test("[API-3] each error has an outcome, an object and a remedy", async () => {
     const q = await connect("memory:", { service: "table" });
     const definite = "definite";
     await throws("CONFIG", () => connect("nats://x"), {
@@ -66,13 +66,17 @@ describe("connection", { timeout: 120_000 }, () => {
     await throws("GUARANTEE", () => connect("memory:", { atLeast: { durability: "majority" } }), {
       outcome: definite,
       object: /^memory:$/,
-      remedy: /ask for less/,
+      remedy: /lower the requirement/,
     });
-    await throws("GUARANTEE", async () => (await weak({ consistency: "best-effort" })).lock("a"), {
-      outcome: definite,
-      object: /^lock a$/,
-      remedy: /accept: "best-effort"/,
-    });
+    await throws(
+      "GUARANTEE",
+      async () => (await connectWeak({ consistency: "best-effort" })).lock("a"),
+      {
+        outcome: definite,
+        object: /^lock a$/,
+        remedy: /accept: "best-effort"/,
+      },
+    );
     for (const make of [
       () => q.lock(""),
       () => q.rwlock([]),
@@ -133,27 +137,30 @@ describe("connection", { timeout: 120_000 }, () => {
     });
   });
 
-  test("[API-3] a server that is not there is UNAVAILABLE and definite about nothing held (no server)", async () => {
+  test("[API-3] connecting to an unreachable server throws a QuorateError", async () => {
     const signal = AbortSignal.timeout(2_000);
     await assert.rejects(connect("quorate://127.0.0.1:1", { signal }), (error: unknown) =>
       QuorateError.is(error),
     );
   });
 
-  test("[API-4] a weaker consistency is allowed when it is accepted by name, and only that one (weak backend)", async () => {
-    const q = await weak({ consistency: "serializable" }, "serializable");
+  test("[API-4] a backend with weaker consistency is allowed only if `accept` names its level", async () => {
+    const q = await connectWeak({ consistency: "serializable" }, "serializable");
     assert.ok((await q.lock("a").tryAcquire()).ok);
-    const other = await weak({ consistency: "best-effort" }, "serializable");
+    const other = await connectWeak({ consistency: "best-effort" }, "serializable");
     assert.throws(
       () => other.lock("a"),
       (error: unknown) => QuorateError.is(error, "GUARANTEE"),
     );
-    const unfenced = await weak({ consistency: "best-effort", fencing: "none" }, "best-effort");
+    const unfenced = await connectWeak(
+      { consistency: "best-effort", fencing: "none" },
+      "best-effort",
+    );
     assert.throws(
       () => unfenced.lock("a"),
       (error: unknown) => QuorateError.is(error, "GUARANTEE"),
     );
-    // The facade and the mechanism's own function are one implementation.
+    // The standalone functions apply the same check as the connection's methods.
     for (const made of [
       () => lock(other, "a"),
       () => locks(other, ["a", "b"]),
@@ -165,8 +172,8 @@ describe("connection", { timeout: 120_000 }, () => {
     for (const each of [q, other, unfenced]) await each.close();
   });
 
-  test("[API-8] CLOSED names the line that closed the connection, or what did (connections)", async () => {
-    const told = async (q: Quorate): Promise<string> => {
+  test("[API-8] a CLOSED error names the call site of close, or the reason passed to close", async () => {
+    const closedMessage = async (q: Quorate): Promise<string> => {
       const error: unknown = await q
         .lock("a")
         .tryAcquire()
@@ -176,13 +183,13 @@ describe("connection", { timeout: 120_000 }, () => {
     };
     const byCall = await connect("memory:");
     await byCall.close();
-    assert.match(await told(byCall), /has been closed, at .*connection\.test\.js:\d+:\d+/);
+    assert.match(await closedMessage(byCall), /has been closed, at .*connection\.test\.js:\d+:\d+/);
     const byReason = await connect("memory:");
     await byReason.close({ because: "for the night" });
-    assert.match(await told(byReason), /has been closed, for the night\./);
+    assert.match(await closedMessage(byReason), /has been closed, for the night\./);
   });
 
-  test("[API-9] a url that is missing or unknown is CONFIG; only connect() uses QUORATE_URL (table)", async () => {
+  test("[API-9] a missing or unknown URL throws CONFIG, and only connect() without arguments reads QUORATE_URL", async () => {
     const isConfig = (error: unknown): boolean => QuorateError.is(error, "CONFIG");
     for (const url of ["quorate:127.0.0.1:2379", "etcd:x", "memory", "FILE:x"])
       await assert.rejects(connect(url), isConfig, url);
@@ -203,11 +210,11 @@ describe("connection", { timeout: 120_000 }, () => {
     }
   });
 
-  test("[API-13] wrong arguments are INVALID at once, with what is accepted (table)", async () => {
+  test("[API-13] an invalid argument throws INVALID with a message that explains the mistake", async () => {
     const q = await connect("memory:");
     const untyped = (value: unknown): never => value as never;
     const cases: readonly (readonly [call: () => unknown, says: RegExp])[] = [
-      [() => connect(untyped(42)), /given 42 .*url as a string/],
+      [() => connect(untyped(42)), /given 42 .*URL string/],
       [() => connect("memory:", untyped(null)), /null.*Give an object/],
       [
         () => connect("memory:", untyped({ sesionTtlMs: 1 })),
@@ -226,12 +233,12 @@ describe("connection", { timeout: 120_000 }, () => {
       [() => q.lock("a", untyped(null)), /lock.*null/],
       [() => q.lock("a").lease(untyped(undefined)), /lock a.*undefined/],
     ];
-    for (const [call, says] of cases) {
+    for (const [call, pattern] of cases) {
       await assert.rejects(
         async () => call(),
         (error: unknown) => {
           assert.ok(QuorateError.is(error, "INVALID"), `${String(call)}: ${String(error)}`);
-          assert.match(error.message, says);
+          assert.match(error.message, pattern);
           return true;
         },
       );
@@ -240,7 +247,7 @@ describe("connection", { timeout: 120_000 }, () => {
     await q.close();
   });
 
-  test("[API-5] a lazy connection opens at the first call, once per url, and again after it was closed (one server)", async () => {
+  test("[API-5] a lazy connection opens on first use and is shared per URL until it is closed", async () => {
     const server = await startServer({ listen: "127.0.0.1:0" });
     const z = connect.lazy(server.url, { service: "lazy" });
     assert.equal(connect.lazy(server.url), z);
@@ -253,7 +260,7 @@ describe("connection", { timeout: 120_000 }, () => {
     await server.close();
   });
 
-  test("[API-5] [SEL-16] a lazy connection that is closed before its first call is never opened (memory)", async () => {
+  test("[API-5] [SEL-16] a lazy connection that is closed before its first call never opens", async () => {
     const z = connect.lazy("memory:");
     await z.close();
     const isClosed = (error: unknown): boolean => QuorateError.is(error, "CLOSED");
@@ -261,7 +268,7 @@ describe("connection", { timeout: 120_000 }, () => {
     await assert.rejects(z.commitment.keyspace.call({ kind: "status" }), isClosed);
   });
 
-  test("[API-5] two users of one url have a lazy connection each (2 users)", async () => {
+  test("[API-5] different credentials for the same URL get separate lazy connections", async () => {
     const url = "quorate://127.0.0.1:1";
     const of = (user: string, password = "p"): Quorate =>
       connect.lazy(url, { credentials: { user, password } });
@@ -271,10 +278,10 @@ describe("connection", { timeout: 120_000 }, () => {
     for (const each of all) await each.close();
   });
 
-  test("[API-4] [API-5] a lazy connection to a backend that is too weak fails at its first use (weak backend)", async () => {
+  test("[API-4] [API-5] a lazy connection throws GUARANTEE on first use if the backend is too weak", async () => {
     const lazily = (label: string, accept?: Guarantee["consistency"]): Quorate => {
       const open = async (): Promise<Keyspace> =>
-        (await weak({ consistency: "best-effort" })).commitment.keyspace;
+        (await connectWeak({ consistency: "best-effort" })).commitment.keyspace;
       return connect.lazy({ label, foreign: false, open }, { accept });
     };
     const refused = lazily("weak:refused");
@@ -286,7 +293,7 @@ describe("connection", { timeout: 120_000 }, () => {
     for (const each of [refused, accepted]) await each.close();
   });
 
-  test("[API-6] states tells of connection, loss and closing, in order (two connections)", async () => {
+  test("[API-6] states yields `connected`, then `lost`, and ends when the connection closes", async () => {
     const server = await startServer({ listen: "127.0.0.1:0" });
     const warned: string[] = [];
     const q = await connect(server.url, {
@@ -314,7 +321,7 @@ describe("connection", { timeout: 120_000 }, () => {
     await server.close();
   });
 
-  test("[API-7] every primitive has a descriptor, with an answer to each question (the facade)", () => {
+  test("[API-7] every primitive has a descriptor whose texts are filled in", () => {
     // An inbox has no keys of its own. The descriptor of the outbox covers it.
     const others = new Set(["constructor", "explain", "kv", "namespace", "inbox"]);
     const methods = Object.getOwnPropertyNames(Primitives.prototype);
@@ -325,21 +332,21 @@ describe("connection", { timeout: 120_000 }, () => {
       methods.filter((name) => !others.has(name)).toSorted(),
     );
     for (const { answers, guarantee, failureModes, layout } of descriptors)
-      for (const told of [...Object.values(answers), guarantee, ...failureModes, ...layout])
-        assert.ok(told.length >= 5);
+      for (const text of [...Object.values(answers), guarantee, ...failureModes, ...layout])
+        assert.ok(text.length >= 5);
   });
 
-  test("[API-7] a handle has the methods that its descriptor names, and explain (a store in memory)", async () => {
+  test("[API-7] every handle has `explain` and all the methods that its descriptor lists", async () => {
     await using q = await connect("memory:");
-    for (const { name, handle, looking = {}, methods } of descriptors) {
+    for (const { name, handle, inspectOptions = {}, methods } of descriptors) {
       const called = name === "locks" ? ["a"] : "a";
-      const made = handle(q, called as never, looking as never);
+      const made = handle(q, called as never, inspectOptions as never);
       const missing = [...Object.keys(methods), "explain"].filter((method) => !(method in made));
       assert.deepEqual(missing, [], name);
     }
   });
 
-  test("[API-11] one signal may be given to many calls, with no warning of a leak (12 waiting calls)", async () => {
+  test("[API-11] passing one signal to many calls causes no listener leak warning", async () => {
     const warnings: Error[] = [];
     const onWarning = (warning: Error): void => void warnings.push(warning);
     process.on("warning", onWarning);

@@ -1,4 +1,4 @@
-/** Checks that all primitives use the forms of docs/reference/conventions.md. */
+/** Checks that all primitives follow docs/reference/conventions.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { descriptors } from "../../../src/mechanisms/descriptors.ts";
@@ -12,7 +12,7 @@ type Methods = Readonly<Record<string, (...given: readonly unknown[]) => unknown
 
 const ONCE = { keepMs: 60_000, onUnknown: "hold" } as const;
 const INVALID = { code: "INVALID" };
-/** `q.locks` is not an object of its own: it acquires several `q.lock` objects. */
+/** Excludes `q.locks`, which only acquires several `q.lock` objects and has no state of its own. */
 const objectKinds = descriptors.filter(({ name }) => name !== "locks");
 
 async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
@@ -21,7 +21,7 @@ async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   return all;
 }
 
-test("[API-15] [API-16] [API-17] [API-20] descriptors use the shared names and results", () => {
+test("[API-15] [API-16] [API-17] [API-20] all descriptors follow the conventions for names and results", () => {
   for (const { name: kind, options, methods } of descriptors)
     for (const [name, { input, result, positional }] of Object.entries(methods)) {
       const where = `${kind} ${name}`;
@@ -37,10 +37,10 @@ test("[API-15] [API-16] [API-17] [API-20] descriptors use the shared names and r
     }
 });
 
-test("[API-17] a missing item is not-found, and get returns undefined (every descriptor)", async () => {
+test("[API-17] for a missing item, get returns undefined and updates return `not-found`", async () => {
   await using world = await virtual();
-  for (const { name: kind, handle, looking = {}, methods } of objectKinds) {
-    const made = handle(world.q, "a" as never, looking as never) as Methods;
+  for (const { name: kind, handle, inspectOptions = {}, methods } of objectKinds) {
+    const made = handle(world.q, "a" as never, inspectOptions as never) as Methods;
     for (const [name, { positional = [] }] of Object.entries(methods)) {
       const changesItem = /^(cancel|retry|extend|void|restock|resolve|leave|reset|accept)$/.test(
         name,
@@ -57,10 +57,10 @@ test("[API-17] a missing item is not-found, and get returns undefined (every des
   }
 });
 
-test("[API-19] watch begins with the present state (every descriptor)", async () => {
+test("[API-19] every primitive's watch yields the current state first", async () => {
   await using world = await virtual();
-  for (const { name, handle, looking = {} } of objectKinds) {
-    const made = handle(world.q, "a" as never, looking as never) as Methods;
+  for (const { name, handle, inspectOptions = {} } of objectKinds) {
+    const made = handle(world.q, "a" as never, inspectOptions as never) as Methods;
     const changes = made["watch"]?.() as AsyncGenerator<unknown, void>;
     const first = changes.next();
     await world.clock.advance(10);
@@ -102,7 +102,7 @@ test("[API-18] a repeated request returns the first result as a duplicate", asyn
   }
 });
 
-test("[API-14] options follow a name, but not a definition", async () => {
+test("[API-14] a primitive accepts options together with a name, but not with a definition", async () => {
   await using world = await virtual();
   const { q } = world;
   for (const [kind, make] of Object.entries(define as unknown as Methods))
@@ -115,7 +115,7 @@ test("[API-14] options follow a name, but not a definition", async () => {
   assert.equal(hold.ok || hold.reason, "limit");
 });
 
-test("[API-15] retry has one form, and other spellings are refused", async () => {
+test("[API-15] the retry option has the same fields everywhere, and other names are refused", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const retry = { attempts: 4, minMs: 100, maxMs: 150 };
@@ -143,7 +143,7 @@ test("[API-15] retry has one form, and other spellings are refused", async () =>
   assert.deepEqual(times, [0, 100, 250, 400]);
 });
 
-test("[API-16] at and delayMs give the same instant, and both together are INVALID", async () => {
+test("[API-16] `at` and `delayMs` are interchangeable, and passing both throws INVALID", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const at = new Date(Number(clock.now()) + 5_000);
@@ -170,7 +170,7 @@ test("[API-16] at and delayMs give the same instant, and both together are INVAL
   }
 });
 
-test("[API-16] a schedule with delayMs runs once, however many processes declare it", async () => {
+test("[API-16] a schedule with delayMs runs once, even if several processes declare it", async () => {
   await using world = await virtual();
   const at = new Date(Number(world.clock.now()) + 5_000);
   for (const name of ["a", "b", "c", "d", "e"]) {
@@ -184,7 +184,7 @@ test("[API-16] a schedule with delayMs runs once, however many processes declare
   );
 });
 
-test("[API-20] every listing continues after a cursor, even that of a deleted item", async () => {
+test("[API-20] every listing can resume from a cursor, even if the cursor's item was deleted", async () => {
   await using world = await virtual();
   const q = world.q.namespace("tenant");
   const ids = ["ä", "ö/1", "ü"];

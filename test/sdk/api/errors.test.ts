@@ -1,43 +1,43 @@
 /**
- * Every code of the catalogue is provoked: by a program, a command or a server that does what brings it about, never by
- * making the failure. Each row says code, outcome, object, remedy, who is in the way, and the exit code.
+ * Triggers every error code through a real call, CLI command or server, never by constructing the
+ * error. Each case checks the code, outcome, object, remedy, holder and exit code.
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { ErrorCode } from "../../../src/base/errors.ts";
 import { ERROR_CODES } from "../../../src/base/errors.ts";
-import { calls } from "./error-cases/calls.ts";
+import { callErrors } from "./error-cases/calls.ts";
 import { heldErrors } from "./error-cases/held.ts";
 import { keyspaceErrors } from "./error-cases/keyspace.ts";
 import { leadershipErrors } from "./error-cases/leadership.ts";
-import { placeErrors } from "./error-cases/environment.ts";
-import type { Row } from "./error-cases/fixture.ts";
+import { environmentErrors } from "./error-cases/environment.ts";
+import type { ErrorCase } from "./error-cases/fixture.ts";
 import { Fixture } from "./error-cases/fixture.ts";
 import { userErrors } from "./error-cases/users.ts";
 
-/** A code of the catalogue without a row does not compile. */
-const rows: Readonly<Record<ErrorCode, readonly Row[]>> = {
-  ...calls,
+/** The type makes a missing error code a compile error. */
+const rows: Readonly<Record<ErrorCode, readonly ErrorCase[]>> = {
+  ...callErrors,
   ...keyspaceErrors,
   ...heldErrors,
   ...leadershipErrors,
-  ...placeErrors,
+  ...environmentErrors,
   ...userErrors,
-  LAYOUT: [...heldErrors.LAYOUT, ...placeErrors.LAYOUT],
+  LAYOUT: [...heldErrors.LAYOUT, ...environmentErrors.LAYOUT],
 };
 
 describe("errors", { timeout: 480_000 }, () => {
-  test("[API-3] every code of the catalogue has a row", () => {
+  test("[API-3] every error code has a test case", () => {
     assert.deepEqual(Object.keys(rows).toSorted(), Object.keys(ERROR_CODES).toSorted());
     for (const [code, each] of Object.entries(rows)) assert.ok(each.length > 0, code);
   });
 
   for (const [code, each] of Object.entries(rows)) {
     for (const row of each) {
-      test(`[API-3] ${code}: ${row.how}`, async () => {
+      test(`[API-3] ${code}: ${row.title}`, async () => {
         const fixture = new Fixture();
         try {
-          const { failure, exit } = await row.provoke(fixture);
+          const { failure, exit } = await row.trigger(fixture);
           assert.equal(failure.code, code, failure.what);
           assert.equal(failure.outcome, row.outcome);
           assert.match(failure.object, row.object);

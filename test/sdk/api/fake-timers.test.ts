@@ -1,4 +1,4 @@
-/** A test runner's fake timers, as `useFakeTimers()` of vitest and jest installs them. */
+/** Tests the SDK under fake timers, like those of `useFakeTimers()` in vitest and jest. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { mock, test } from "node:test";
 import { connect } from "../../../src/sdk/index.ts";
 
-/** Time stands still, and no timer ever fires. */
+/** Freezes the clocks and disables all timers. Returns a function that restores them. */
 function stopTime(): () => void {
   const never = (): never => ({ unref: () => {}, ref: () => {} }) as never;
   const mocks = [
@@ -19,7 +19,7 @@ function stopTime(): () => void {
   return () => mocks.forEach(({ mock: each }) => each.restore());
 }
 
-test("[VIR-10] a store opens and works under fake timers, and goes on after them (memory:, file:)", async () => {
+test("[VIR-10] an embedded store works under fake timers and after real timers are restored", async () => {
   const path = mkdtempSync(join(tmpdir(), "quorate-fake-"));
   for (const url of ["memory:", `file:${path}`]) {
     const early = await connect(url);

@@ -1,4 +1,4 @@
-/** The first program, as a person would write it: it ends by itself, without being told to close. */
+/** A typical first program. It must exit without calling `close()`. */
 import { connect } from "../../../src/sdk/index.ts";
 
 const q = await connect(process.argv[2]);

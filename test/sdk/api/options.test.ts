@@ -1,23 +1,23 @@
-/** Options of methods, as programs without types may give them. */
+/** Tests that methods reject unknown options, which untyped programs can pass. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { etcd } from "../../../src/sdk/etcd.ts";
 import { connect, QuorateError } from "../../../src/sdk/index.ts";
 
-/** Calls a method by its name; of a loop, its first turn. */
+/** Calls a method by name. If the method returns an iterator, also requests the first item. */
 async function call(on: object, method: string, given: readonly unknown[]): Promise<void> {
   const methods = on as Readonly<Record<string, (...given: readonly unknown[]) => unknown>>;
   const made = await methods[method]?.(...given);
   if (typeof made === "object" && made !== null && "next" in made) await call(made, "next", []);
 }
 
-test("[API-13] an unknown option is INVALID in every method, with the accepted names (table)", async () => {
+test("[API-13] every method rejects an unknown option with INVALID and lists the valid options", async () => {
   const q = await connect("memory:");
   const work = (): void => {};
   const lock = q.lock("a");
   const held = await q.lock("held").acquire();
   const inside = await q.doubleBarrier("d", { parties: 1 }).enter();
-  // Of each object its methods, after a colon the arguments in front of the options.
+  // Each row lists an object's methods as `method:arg:arg`. The options follow those arguments.
   const table: readonly (readonly [on: object, methods: string])[] = [
     [q, "lock:a rwlock:a election:a semaphore:a latch:a barrier:a doubleBarrier:a once:a"],
     [q, "counter:a limit:a explain:a locks:a states close"],

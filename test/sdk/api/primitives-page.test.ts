@@ -1,6 +1,6 @@
 /**
- * `docs/reference/primitives.md` is written from the descriptors. `node dist/tools/run-tests.js --match primitives-page --rewrite` writes it
- * anew.
+ * Checks that docs/reference/primitives.md matches the descriptors. To regenerate the page, run
+ * `node dist/tools/run-tests.js --match primitives-page --rewrite`.
  */
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -20,15 +20,15 @@ function rows(heading: readonly string[], all: readonly (readonly string[])[]): 
 }
 
 function sectionOf({ name, answers, failureModes, layout, methods }: Descriptor): string {
-  const called = Object.entries(methods).map(([method, { does, cost }]) => [
+  const called = Object.entries(methods).map(([method, { summary, cost }]) => [
     `\`${method}\``,
-    does,
+    summary,
     cost,
   ]);
   const list = (items: readonly string[]): string => items.map((each) => `- ${each}`).join("\n");
   return `## ${name}
 
-It answers ${answers.what}. How: ${answers.how}. If a process fails: ${answers.failure}.
+Determines ${answers.what}. How: ${answers.how}. If a process fails: ${answers.failure}.
 
 ${rows(["method", "what it does", "cost"], called)}
 
@@ -52,15 +52,15 @@ function page(): string {
   ]);
   return `# Primitives
 
-This page is written from the descriptors in \`src/mechanisms\`. What needs a session ends with the process that holds it. The rest stays
-until somebody deletes it or its time is over.
+This page is generated from the descriptors in \`src/mechanisms\`. State that needs a session is removed when its process ends. All other state stays
+until it is deleted or expires.
 
 ${rows(["primitive", "mechanism", "what it is", "guarantee", "session"], all)}
 
 ${descriptors.map(sectionOf).join("\n")}`;
 }
 
-test("[API-7] docs/reference/primitives.md is what the descriptors say (no server)", () => {
+test("[API-7] docs/reference/primitives.md matches the descriptors", () => {
   if (process.env["QUORATE_REWRITE"] === "1") writeFileSync(path, page());
   assert.equal(readFileSync(path, "utf8"), page());
 });

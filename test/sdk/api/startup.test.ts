@@ -1,6 +1,6 @@
 /**
- * The first minute: the first program ends without being told to, and pays for nothing that it does not use. How long
- * import, connection and first lock take is measured by `npm run bench -- startup`.
+ * Tests that a simple program exits by itself and loads only the modules that it uses.
+ * `npm run bench -- startup` measures the startup time.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -13,14 +13,17 @@ import { startServer } from "../../../src/server/index.ts";
 
 const run = promisify(execFile);
 const here = import.meta.dirname;
-/** Where the compiled sources are. */
+/** The URL of the compiled sources. */
 const SOURCES: string = new URL("../../../src/", import.meta.url).href;
 
-/** What a process that runs `script` loads: Node's own modules, and files of ours by their path in `src`. */
-async function loaded(script: string): Promise<readonly string[]> {
+/**
+ * Runs `script` in a new process. Returns the Node modules and the files under `src` that it
+ * loaded.
+ */
+async function listLoadedModules(script: string): Promise<readonly string[]> {
   const coverage = mkdtempSync(join(tmpdir(), "quorate-loaded-"));
-  const told = `${script}; process.on("exit", () => console.log(JSON.stringify(process.moduleLoadList)))`;
-  const { stdout } = await run(process.execPath, ["--input-type=module", "-e", told], {
+  const instrumented = `${script}; process.on("exit", () => console.log(JSON.stringify(process.moduleLoadList)))`;
+  const { stdout } = await run(process.execPath, ["--input-type=module", "-e", instrumented], {
     env: { ...process.env, NODE_V8_COVERAGE: coverage },
   });
   const own = readdirSync(coverage).flatMap((name) => {
@@ -34,7 +37,7 @@ async function loaded(script: string): Promise<readonly string[]> {
 }
 
 describe("startup", { timeout: 240_000 }, () => {
-  test("[API-1] the first program ends by itself, over memory: and file: (a process each)", async () => {
+  test("[API-1] a program on memory: or file: exits without calling close", async () => {
     const directory = mkdtempSync(join(tmpdir(), "quorate-first-"));
     for (const url of ["memory:", `file:${directory}`]) {
       const { stdout } = await run(process.execPath, [join(here, "first-program.js"), url], {
@@ -45,7 +48,7 @@ describe("startup", { timeout: 240_000 }, () => {
     rmSync(directory, { recursive: true });
   });
 
-  test("[API-1] a loop over changes keeps the process alive while it waits, no longer, over memory: and quorate: (a process each)", async () => {
+  test("[API-1] a watch loop keeps the process alive only until the loop ends", async () => {
     const server = await startServer({ listen: "127.0.0.1:0" });
     const loops = ["lock.watch", "election.observe", "latch.watch", "barrier.watch"];
     try {
@@ -61,18 +64,21 @@ describe("startup", { timeout: 240_000 }, () => {
     }
   });
 
-  test("[API-2] neither the import nor memory: loads what only a server or a client of one needs (a process each)", async () => {
+  test("[API-2] importing the SDK and connecting to memory: load no server or network modules", async () => {
     const index = `${SOURCES}sdk/index.js`;
-    const notYet =
+    const forbidden =
       /^NativeModule (http2|https?|tls|net|dns|zlib|child_process|worker_threads)$|^(server|testing|cli|wire|store\/service\/peers|backends\/(remote|etcd|optimistic))\//;
     for (const script of [
       `await import("${index}")`,
       `const { connect } = await import("${index}"); await connect("memory:")`,
     ]) {
-      const all = await loaded(script);
-      assert.ok(all.includes("NativeModule crypto") && all.includes("sdk/index.js"), "it is told");
+      const all = await listLoadedModules(script);
+      assert.ok(
+        all.includes("NativeModule crypto") && all.includes("sdk/index.js"),
+        "modules were recorded",
+      );
       assert.deepEqual(
-        all.filter((name) => notYet.test(name)),
+        all.filter((name) => forbidden.test(name)),
         [],
         script,
       );

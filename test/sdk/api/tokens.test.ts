@@ -1,4 +1,7 @@
-/** Fencing tokens of one store after another: a guard that knows the earlier ones must accept the later ones. */
+/**
+ * Tests that fencing tokens keep increasing when a store is restarted or replaced, so that existing
+ * guards accept them.
+ */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,7 +13,7 @@ import { connect } from "../../../src/sdk/index.ts";
 
 const tokenIn = (q: Quorate): Promise<number> => q.lock("job").run(({ token }) => token);
 
-test("[SEL-6] tokens grow over restarts and from one store to the next (file:, memory:)", async () => {
+test("[SEL-6] tokens increase across restarts and from one store to the next", async () => {
   const path = mkdtempSync(join(tmpdir(), "quorate-tokens-"));
   let last = Date.now() * 1_000;
   for (const url of [`file:${path}`, `file:${path}`, "memory:", "memory:"]) {
@@ -25,7 +28,7 @@ test("[SEL-6] tokens grow over restarts and from one store to the next (file:, m
   rmSync(path, { recursive: true });
 });
 
-test("[SEL-6] revisions stay plain, no key holds the base, and with etcdName the token is the revision (memory:)", async () => {
+test("[SEL-6] with etcdName the token equals the revision, and no key stores the token base", async () => {
   const q = await connect("memory:");
   const { keyspace } = q.commitment;
   const held = await q.lock("etcd/job", { etcdName: true }).tryAcquire();

@@ -1,4 +1,7 @@
-/** A program that does nothing else than to wait in a loop over changes; what changes does not keep it alive. */
+/**
+ * A program that only waits in a watch loop. Its timers are unreferenced, so only the loop keeps
+ * the process alive.
+ */
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { connect } from "../../../src/sdk/index.ts";
 
@@ -8,14 +11,17 @@ const q = await connect(url);
 let seen = 0;
 
 /** Waits until more than `before` changes have been seen, without keeping the process alive. */
-function observed(before: number): Promise<void> {
+function waitForChange(before: number): Promise<void> {
   return new Promise((resolve) => {
-    const look = (): void => void (seen > before ? resolve() : setTimeout(look, 5).unref());
-    look();
+    const poll = (): void => void (seen > before ? resolve() : setTimeout(poll, 5).unref());
+    poll();
   });
 }
 
-/** By name: what is followed, how many changes it waits for, and what brings one about. */
+/**
+ * Each entry opens a stream with `changes`, waits for `count` events, and causes events with
+ * `change`.
+ */
 const loops: Readonly<
   Record<
     string,
@@ -31,15 +37,15 @@ const loops: Readonly<
     count: 2,
     change: () => q.lock("a").run(() => {}),
   },
-  // The first one tells who leads now. What leads for a moment only may be left out.
+  // The first event reports the current leader. The observer may miss a short-lived leader.
   "election.observe": {
     changes: () => q.election("a").observe(),
     count: 2,
     change: async () => {
-      // Who leads may be seen before the leader hears of it.
+      // Read the count first, because the observer may see the leader before `campaign` returns.
       const before = seen;
       const leadership = await q.election("a").campaign();
-      await observed(before);
+      await waitForChange(before);
       await leadership.resign();
     },
   },

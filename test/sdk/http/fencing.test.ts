@@ -1,4 +1,7 @@
-/** Guards over HTTP: the middleware of each framework, and an object in a store with conditional PUT. */
+/**
+ * Tests fencing over HTTP, in each framework's middleware and in an object store with conditional
+ * PUT.
+ */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import type { RequestListener } from "node:http";
@@ -15,7 +18,7 @@ import { fenced, fencingHeaders, guardedObject } from "../../../src/sdk/http/fet
 import type { FencedOptions } from "../../../src/sdk/http/fetch.ts";
 import * as forHono from "../../../src/sdk/http/hono.ts";
 import { connect, QuorateError } from "../../../src/sdk/index.ts";
-import { listening } from "./servers.ts";
+import { listen } from "./servers.ts";
 
 type Serve = (
   options: FencedOptions<unknown>,
@@ -48,7 +51,7 @@ for (const [name, serve] of Object.entries(frameworks))
     await using q = await connect("memory:");
     const seen: unknown[] = [];
     const listener = await serve({ guard: () => q.guard("r") }, (fence) => `${seen.push(fence)}`);
-    await using server = await listening(createServer(listener));
+    await using server = await listen(createServer(listener));
     const put = async (headers: Record<string, string>): Promise<number> =>
       (await fetch(server.url, { method: "PUT", headers })).status;
     const own = () => q.lock("Zürich; a, b").run(({ token, key }) => ({ token, holder: key }));
@@ -65,22 +68,26 @@ for (const [name, serve] of Object.entries(frameworks))
     assert.deepEqual(seen, [first, second, second]);
   });
 
-/** One object with the conditional writes of S3: its ETag is the MD5 of its content. */
+/**
+ * Returns a fake `fetch` for one S3 object with conditional writes. The ETag is the MD5 hash of the
+ * content.
+ */
 function objectStore(versions: string[], honoursConditions = true) {
   return (_url: string, { method, headers, body }: RequestInit): Promise<Response> => {
     const last = versions.at(-1);
     const etag = last === undefined ? "" : `"${createHash("md5").update(last).digest("hex")}"`;
     if (method !== "PUT")
       return Promise.resolve(new Response(last, { status: etag ? 200 : 404, headers: { etag } }));
-    const asked = new Headers(headers);
-    const wanted = asked.get("if-none-match") === "*" ? "" : (asked.get("if-match") ?? etag);
+    const requestHeaders = new Headers(headers);
+    const wanted =
+      requestHeaders.get("if-none-match") === "*" ? "" : (requestHeaders.get("if-match") ?? etag);
     const passes = wanted === etag || !honoursConditions;
     if (passes) versions.push(body as string);
     return Promise.resolve(new Response(null, { status: passes ? 200 : 412 }));
   };
 }
 
-function tokensNeverFall(honoursConditions: boolean) {
+function tokensNeverDecrease(honoursConditions: boolean) {
   return fc.asyncProperty(fc.scheduler(), async (scheduler) => {
     const versions: string[] = [];
     const store = objectStore(versions, honoursConditions);
@@ -98,12 +105,15 @@ function tokensNeverFall(honoursConditions: boolean) {
   });
 }
 
-test("[RES-4] the token of an object never falls, in any order of requests", async () => {
-  await fc.assert(tokensNeverFall(true), { numRuns: 40 });
-  assert.ok((await fc.check(tokensNeverFall(false))).failed, "without conditions it does");
+test("[RES-4] an object's token never decreases, in any interleaving of requests", async () => {
+  await fc.assert(tokensNeverDecrease(true), { numRuns: 40 });
+  assert.ok(
+    (await fc.check(tokensNeverDecrease(false))).failed,
+    "the token can decrease without conditional writes",
+  );
 });
 
-test("[RES-4] a claim returns the value and refuses others; errors say whether it was written", async () => {
+test("[RES-4] claim returns the value and fences out other holders, and an interrupted put is indefinite", async () => {
   const store = objectStore([]);
   const as = (token: number, holder: string, fetch = store) =>
     guardedObject("http://s3/a", { owner: { token, holder }, fetch });

@@ -1,4 +1,4 @@
-/** What idempotency keys promise over HTTP: one table of cases for all adapters. */
+/** Tests idempotency keys over HTTP. The same cases run against every adapter. */
 import assert from "node:assert/strict";
 import { once as event } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -18,14 +18,14 @@ import { idempotent } from "../../../src/sdk/http/express.ts";
 import * as forHono from "../../../src/sdk/http/hono.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
-import type { Handler, Reply, Served } from "./servers.ts";
+import type { Handler, Reply, TestServer } from "./servers.ts";
 import { servers } from "./servers.ts";
 
 const rerun: OnceOptions = { keepMs: 86_400_000, onUnknown: "rerun" };
 const quick: OnceOptions = { ...rerun, inFlight: "reject" };
 const hold: OnceOptions = { ...rerun, onUnknown: "hold" };
 
-interface Sent {
+interface PostOptions {
   readonly key?: string;
   readonly body?: object | string | Uint8Array;
   readonly headers?: Readonly<Record<string, string>>;
@@ -33,8 +33,8 @@ interface Sent {
 }
 
 function post(
-  { url }: Pick<Served, "url">,
-  { key, body = { cents: 1 }, headers, signal }: Sent = {},
+  { url }: Pick<TestServer, "url">,
+  { key, body = { cents: 1 }, headers, signal }: PostOptions = {},
 ): Promise<Response> {
   const isBytes = body instanceof Uint8Array;
   return fetch(url, {
@@ -57,7 +57,7 @@ async function problemOf(response: Response): Promise<readonly unknown[]> {
   return [response.status, type?.replace("urn:quorate:problem:", "")];
 }
 
-/** A gate that a test opens. */
+/** Returns a promise and a function that resolves it. */
 function gate(): { readonly opened: Promise<void>; readonly open: () => void } {
   let open = (): void => {};
   const opened = new Promise<void>((resolve) => (open = resolve));
@@ -66,14 +66,14 @@ function gate(): { readonly opened: Promise<void>; readonly open: () => void } {
 
 for (const [name, serve] of Object.entries(servers))
   describe(`idempotency keys with ${name}`, () => {
-    const over = (
+    const testWith = (
       title: string,
       options: OnceOptions,
-      run: (serveOne: (handler: Handler) => Promise<Served>) => Promise<void>,
+      run: (serveOne: (handler: Handler) => Promise<TestServer>) => Promise<void>,
     ): void =>
       void test(title, async () => {
         await using q = await connect("memory:");
-        const served: Served[] = [];
+        const served: TestServer[] = [];
         try {
           await run(async (handler) => {
             const one = await serve(q.once("payments", options), handler);
@@ -85,8 +85,8 @@ for (const [name, serve] of Object.entries(servers))
         }
       });
 
-    over(
-      "[HTT-1] a request without a key, or with a bad one, is 400; GET needs none",
+    testWith(
+      "[HTT-1] a POST with a missing or invalid key gets 400, and a GET needs no key",
       rerun,
       async (serveOne) => {
         let runs = 0;
@@ -99,15 +99,15 @@ for (const [name, serve] of Object.entries(servers))
         assert.equal(runs, 0);
         assert.equal((await fetch(server.url)).status, 200);
         assert.equal(runs, 1);
-        // A string of structured fields is the same key as the bare text.
+        // A quoted key (a Structured Fields string) equals the unquoted key.
         await post(server, { key: '"k"' });
         await post(server, { key: "k" });
         assert.equal(runs, 2);
       },
     );
 
-    over(
-      "[HTT-2] another payload is 422, also while the first request runs; the order of fields does not matter",
+    testWith(
+      "[HTT-2] reusing a key with a different payload gets 422, but field order does not matter",
       rerun,
       async (serveOne) => {
         const { opened, open } = gate();
@@ -126,8 +126,8 @@ for (const [name, serve] of Object.entries(servers))
         const same = await post(server, { key: "k", body: '{ "b": {"d":[3,4],"c":2}, "a": 1 }' });
         assert.equal(same.status, 201);
         assert.equal(same.headers.get("idempotent-replayed"), "true");
-        const turned = await post(server, { key: "k", body: '{"a":1,"b":{"c":2,"d":[4,3]}}' });
-        assert.equal(turned.status, 422);
+        const reordered = await post(server, { key: "k", body: '{"a":1,"b":{"c":2,"d":[4,3]}}' });
+        assert.equal(reordered.status, 422);
         const [one, two] = await Promise.all(
           [1, 2].map((cents) => post(server, { key: "l", body: { cents } })),
         );
@@ -138,9 +138,10 @@ for (const [name, serve] of Object.entries(servers))
       },
     );
 
-    // The parsers of Express and Fastify round such numbers, so that their handlers see one request.
+    // The Express and Fastify parsers round large numbers, so their handlers see identical
+    // payloads.
     if (name === "fetch" || name === "hono")
-      over("[HTT-2] numbers that JavaScript rounds are not equal", rerun, async (serveOne) => {
+      testWith("[HTT-2] large numbers are compared without rounding", rerun, async (serveOne) => {
         const server = await serveOne(() => ({ status: 201 }));
         const send = async (account: string): Promise<number> =>
           (await post(server, { key: "k", body: `{"text":"\\"1","account":${account}}` })).status;
@@ -150,7 +151,7 @@ for (const [name, serve] of Object.entries(servers))
         assert.equal(await send("175928847299117063"), 201);
       });
 
-    over("[HTT-2] a form may have another boundary", rerun, async (serveOne) => {
+    testWith("[HTT-2] a retry may change the multipart boundary", rerun, async (serveOne) => {
       const server = await serveOne(() => ({ status: 201 }));
       const send = async (boundary: string, byte: number): Promise<number> => {
         const head = `--${boundary}\r\ncontent-disposition: form-data; name="a"\r\n\r\n`;
@@ -164,8 +165,8 @@ for (const [name, serve] of Object.entries(servers))
       assert.equal(await send("another", 201), 422);
     });
 
-    over(
-      "[HTT-3] the same request again is 409 with Retry-After while the first one runs",
+    testWith(
+      "[HTT-3] with inFlight `reject`, a duplicate of a running request gets 409 with Retry-After",
       quick,
       async (serveOne) => {
         const { opened, open } = gate();
@@ -185,8 +186,8 @@ for (const [name, serve] of Object.entries(servers))
       },
     );
 
-    over(
-      "[HTT-3] or it attaches, and gets the response of the first one",
+    testWith(
+      "[HTT-3] by default, a duplicate of a running request waits and gets the same response",
       rerun,
       async (serveOne) => {
         let runs = 0;
@@ -199,8 +200,8 @@ for (const [name, serve] of Object.entries(servers))
       },
     );
 
-    over(
-      "[HTT-4] a replay has the same status, headers and bytes, and says that it is one",
+    testWith(
+      "[HTT-4] a replay has the same status, headers and body, plus Idempotent-Replayed",
       rerun,
       async (serveOne) => {
         const body = Uint8Array.from({ length: 70_000 }, (_, at) => (at * 7) % 256);
@@ -226,20 +227,28 @@ for (const [name, serve] of Object.entries(servers))
     );
 
     if (name !== "fetch")
-      over("[HTT-4] what other middleware has set is not replayed", rerun, async (serveOne) => {
-        const server = await serveOne(() => ({ headers: { "set-cookie": "a=1", "x-own": "1" } }));
-        for (const session of ["one", "two"]) {
-          const sent = await post(server, { key: "k", headers: { "x-session": session } });
-          assert.equal(sent.headers.get("idempotent-replayed"), session === "one" ? null : "true");
-          assert.equal(sent.headers.get("x-session"), session);
-          assert.equal(sent.headers.get("x-own"), "1");
-          assert.deepEqual(sent.headers.getSetCookie(), [`session=${session}`, "a=1"]);
-        }
-      });
+      testWith(
+        "[HTT-4] headers from other middleware are not replayed",
+        rerun,
+        async (serveOne) => {
+          const server = await serveOne(() => ({ headers: { "set-cookie": "a=1", "x-own": "1" } }));
+          for (const session of ["one", "two"]) {
+            const sent = await post(server, { key: "k", headers: { "x-session": session } });
+            assert.equal(
+              sent.headers.get("idempotent-replayed"),
+              session === "one" ? null : "true",
+            );
+            assert.equal(sent.headers.get("x-session"), session);
+            assert.equal(sent.headers.get("x-own"), "1");
+            assert.deepEqual(sent.headers.getSetCookie(), [`session=${session}`, "a=1"]);
+          }
+        },
+      );
 
-    // Fastify writes the head at once: the client gets the response of its own handler.
+    // Fastify writes the headers immediately, so its client always gets the local handler's
+    // response.
     if (name !== "fastify")
-      test("[HTT-4] after a lost claim the response of another process is sent, with the fields of other middleware", async () => {
+      test("[HTT-4] a process that lost its claim sends the winner's response, with local middleware headers", async () => {
         const value = { status: 201, headers: [["x-own", "theirs"]], text: "{}" };
         const run: OnceHandle["run"] = async <T>(_key: string, work: (once: never) => unknown) => {
           await work({} as never);
@@ -254,7 +263,7 @@ for (const [name, serve] of Object.entries(servers))
         assert.deepEqual(sent.headers.getSetCookie(), name === "fetch" ? [] : ["session=one"]);
       });
 
-    over("[HTT-5] the keys of two scopes are two keys", rerun, async (serveOne) => {
+    testWith("[HTT-5] each scope has its own keys", rerun, async (serveOne) => {
       let runs = 0;
       const server = await serveOne(() => ({ body: { run: ++runs } }));
       for (const account of ["ann", "bob"])
@@ -264,8 +273,8 @@ for (const [name, serve] of Object.entries(servers))
       assert.equal(nobody.status, 500);
     });
 
-    over(
-      "[HTT-6] after a handler that threw, `rerun` does it again with the same effectKey",
+    testWith(
+      "[HTT-6] with `rerun`, a retry runs a failed handler again with the same effectKey",
       rerun,
       async (serveOne) => {
         const seen: OnceAttempt[] = [];
@@ -286,8 +295,8 @@ for (const [name, serve] of Object.entries(servers))
       },
     );
 
-    over(
-      "[HTT-6] after a handler that threw, `hold` is 409 and says that a person decides",
+    testWith(
+      "[HTT-6] with `hold`, a retry after the handler threw gets 409 outcome-unknown",
       hold,
       async (serveOne) => {
         let runs = 0;
@@ -303,8 +312,8 @@ for (const [name, serve] of Object.entries(servers))
       },
     );
 
-    over(
-      "[HTT-7] after 429 and 503 nothing has happened: the key is free",
+    testWith(
+      "[HTT-7] a 429 or 503 response is not stored, so a retry runs the handler again",
       hold,
       async (serveOne) => {
         const statuses = [429, 503, 201];
@@ -314,7 +323,7 @@ for (const [name, serve] of Object.entries(servers))
       },
     );
 
-    over(
+    testWith(
       "[HTT-8] a client that disconnects does not stop the handler, and its retry gets the response",
       hold,
       async (serveOne) => {
@@ -341,7 +350,7 @@ for (const [name, serve] of Object.entries(servers))
           await assert.rejects(left);
           await until(
             () => server.disconnects() > 0,
-            () => "the server has not noticed",
+            () => "the server has not noticed the disconnect",
           );
           open();
           const again = await post(server, { key });
@@ -352,8 +361,8 @@ for (const [name, serve] of Object.entries(servers))
       },
     );
 
-    over(
-      "[HTT-9] a stream is sent while it is written, and its record is complete when it has ended",
+    testWith(
+      "[HTT-9] a streamed response is sent without buffering and is replayed in full",
       hold,
       async (serveOne) => {
         const { opened, open } = gate();
@@ -376,7 +385,7 @@ for (const [name, serve] of Object.entries(servers))
       },
     );
 
-    over("[HTT-9] a stream that breaks off leaves an unknown outcome", hold, async (serveOne) => {
+    testWith("[HTT-9] a stream that fails leaves the outcome unknown", hold, async (serveOne) => {
       const server = await serveOne(() => ({
         body: (async function* () {
           yield Buffer.from("one ");
@@ -392,13 +401,13 @@ for (const [name, serve] of Object.entries(servers))
           const response = await post(server, { key: "k" });
           return response.status === 409 && response;
         },
-        () => "it is not 409",
+        () => "the status is not 409",
       );
       assert.deepEqual(await problemOf(again), [409, "outcome-unknown"]);
     });
 
-    over(
-      "[HTT-10] a response of more than 1 MiB is sent, and a repetition learns that it was not stored",
+    testWith(
+      "[HTT-10] a response over 1 MiB is sent, but a retry gets 409 response-not-stored",
       rerun,
       async (serveOne) => {
         let runs = 0;
@@ -422,7 +431,7 @@ for (const [name, serve] of Object.entries(servers))
       },
     );
 
-    test("[HTT-11] without its backend it is 503 with Retry-After, and the handler does not run", async () => {
+    test("[HTT-11] if the backend is unavailable, the response is 503 and the handler does not run", async () => {
       const q = await connect("memory:");
       let runs = 0;
       await using server = await serve(q.once("payments", rerun), () => ({
@@ -436,7 +445,7 @@ for (const [name, serve] of Object.entries(servers))
     });
   });
 
-test("[HTT-10] a response that a handler of Hono sent itself is not replayed as an empty one", async () => {
+test("[HTT-10] if a Hono handler sends its response directly, a retry gets 409 response-not-stored", async () => {
   await using q = await connect("memory:");
   const app = new Hono().use(forHono.idempotent(q.once("raw", rerun), { scope: () => "ann" }));
   app.post("/", () => RESPONSE_ALREADY_SENT);
@@ -447,12 +456,12 @@ test("[HTT-10] a response that a handler of Hono sent itself is not replayed as 
 });
 
 describe("idempotency keys with express and multer", () => {
-  test("[HTT-2] another file under the same key is 422, in memory and on disk", async () => {
+  test("[HTT-2] reusing a key with a different file gets 422, with memory and disk storage", async () => {
     await using q = await connect("memory:");
     const folder = await mkdtemp(join(tmpdir(), "uploads-"));
     const app = express().set("env", "test");
     let uploads = 0;
-    // What multer makes of a form with one file.
+    // Imitates how multer parses a form with one file.
     app.post("/:storage", express.raw(), async (req, _res, next) => {
       const buffer = req.body as Buffer;
       const path = join(folder, String(++uploads));

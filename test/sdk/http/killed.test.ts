@@ -1,4 +1,4 @@
-/** A process that is killed in a handler, after the effect and before the response is stored. */
+/** Kills a process after its handler has had an effect but before the response is stored. */
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";
 import { once as event } from "node:events";
@@ -13,9 +13,9 @@ import { servers } from "./servers.ts";
 
 const program = join(import.meta.dirname, "payment-program.js");
 
-test("[HTT-12] the retry after a kill runs at once with the same effectKey, and the receiver charges one time (2 processes)", async () => {
+test("[HTT-12] after a process is killed, the retry has the same effectKey, so the receiver charges once", async () => {
   const store = await startServer({ listen: "127.0.0.1:0" });
-  /** The keys under which something was charged, and how often it was asked for. */
+  /** The number of charge requests received for each idempotency key. */
   const charged = new Map<string, number>();
   const receiver = createServer((request, response) => {
     const key = String(request.headers["idempotency-key"]);

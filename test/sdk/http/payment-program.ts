@@ -1,6 +1,6 @@
 /**
- * A process that takes payments: `node payment-program.js STORE RECEIVER`. It charges at the receiver with the `effectKey`, then
- * says so and never answers.
+ * A payment server: `node payment-program.js STORE RECEIVER`. The handler sends a charge with its
+ * `effectKey` to the receiver and notifies the parent process. It never sends a response.
  */
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";

@@ -1,4 +1,4 @@
-/** What rate limits answer over HTTP, with each adapter. */
+/** Tests the rate limit middleware with each adapter. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { rateLimit } from "../../../src/sdk/http/fetch.ts";
@@ -19,16 +19,16 @@ const limit: Limit = {
 
 for (const [name, serve] of Object.entries(servers))
   describe(`rate limits with ${name}`, () => {
-    test("[HTT-14] used up is 429, an outage 503; the fields say how much is left, also with 200", async () => {
+    test("[HTT-14] an exhausted limit returns 429, an outage returns 503, and RateLimit headers are set", async () => {
       await using q = await connect("memory:");
       const once = q.once("payments", { keepMs: 1_000, onUnknown: "rerun" });
       await using server = await serve(once, () => ({}), limit);
       const url = server.url.replace("payments", "limited");
-      const ask = (account?: string): Promise<Response> =>
+      const send = (account?: string): Promise<Response> =>
         fetch(url, account === undefined ? {} : { headers: { "x-account": account } });
       const statuses = [];
       for (const account of ["ann", "bob", "cid"]) {
-        const response = await ask(account);
+        const response = await send(account);
         statuses.push(response.status);
         const fields = response.headers.get("ratelimit")?.split(", ").toSorted();
         assert.deepEqual(fields, ['"all";r=9;t=1', left.RateLimit]);
@@ -38,7 +38,7 @@ for (const [name, serve] of Object.entries(servers))
         assert.equal(detail, account === "ann" ? undefined : `${account} has to wait`);
       }
       assert.deepEqual(statuses, [200, 429, 503]);
-      assert.equal((await ask()).status, 500, "those without a key do not share one");
+      assert.equal((await send()).status, 500, "a request without a key is an error");
     });
   });
 

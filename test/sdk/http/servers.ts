@@ -1,4 +1,4 @@
-/** The same handler behind each adapter, on a port that the system chooses. */
+/** Serves the same handler through each adapter, on an ephemeral port. */
 import { once as event } from "node:events";
 import type { Server } from "node:http";
 import { createServer } from "node:http";
@@ -18,21 +18,24 @@ import type { Limit } from "../../../src/sdk/http/rate-limit.ts";
 export interface Reply {
   readonly status?: number;
   readonly headers?: Readonly<Record<string, string | string[]>>;
-  /** Parts are sent as a stream; an object as JSON. */
+  /** An async iterable is streamed, and a plain object is sent as JSON. */
   readonly body?: object | Uint8Array | AsyncIterable<Uint8Array>;
 }
 export type Handler = (once: OnceAttempt) => Promise<Reply> | Reply;
 
-export interface Served extends AsyncDisposable {
+export interface TestServer extends AsyncDisposable {
   readonly url: string;
-  /** How many connections have ended. */
+  /** Returns the number of connections that have closed. */
   disconnects(): number;
 }
 /**
- * Idempotency keys at `/payments`, `limit` at `/limited`, inside a limit for `all`. Other middleware sets `x-outer`, and for a request with `x-session` that
- * field and a cookie, except with `fetch`.
+ * Starts a server with two routes. `/payments` uses idempotency keys. `/limited` applies the limit
+ * `all` and then `limit`.
+ *
+ * Every adapter except `fetch` also has an outer middleware. It sets `x-outer`, and echoes the
+ * request's `x-session` as a header and a cookie.
  */
-type Serve = (once: OnceHandle, handler: Handler, limit?: Limit) => Promise<Served>;
+type Serve = (once: OnceHandle, handler: Handler, limit?: Limit) => Promise<TestServer>;
 
 const unlimited: Limit = { allow: () => Promise.resolve({ ok: true, headers: {} }) };
 
@@ -56,7 +59,7 @@ function disconnectsOf(server: Server): () => number {
   return () => count;
 }
 
-export async function listening(server: Server): Promise<Served> {
+export async function listen(server: Server): Promise<TestServer> {
   const disconnects = disconnectsOf(server);
   server.listen(0, "127.0.0.1");
   await event(server, "listening");
@@ -75,7 +78,7 @@ const isBytes = (body: Reply["body"]): body is Uint8Array => body instanceof Uin
 const isStream = (body: Reply["body"]): body is AsyncIterable<Uint8Array> =>
   body !== undefined && Symbol.asyncIterator in body;
 
-function response({ status = 200, headers = {}, body }: Reply): Response {
+function toResponse({ status = 200, headers = {}, body }: Reply): Response {
   const fields = new Headers();
   for (const [name, value] of Object.entries(headers))
     for (const each of [value].flat()) fields.append(name, each);
@@ -89,16 +92,16 @@ export const servers: Readonly<Record<string, Serve>> = {
   fetch: (once, handler, limit = unlimited) => {
     const scope = (request: Request): string | undefined => request.headers.get(ACCOUNT) ?? "ann";
     const served = forFetch.idempotent(once, { scope }, async (_request, given) =>
-      response(await handler(given)),
+      toResponse(await handler(given)),
     );
     const key = (request: Request): string | undefined => request.headers.get(ACCOUNT) ?? undefined;
     const inner = forFetch.rateLimit(limit, { key }, () => Response.json({}));
     const limited = forFetch.rateLimit(all, { key }, inner);
-    const answer = (request: Request): Promise<Response> =>
+    const route = (request: Request): Promise<Response> =>
       (request.url.endsWith("/limited") ? limited : served)(request).catch(
         () => new Response("failed", { status: 500 }),
       );
-    return listening(createServer(getRequestListener(answer)));
+    return listen(createServer(getRequestListener(route)));
   },
   hono: (once, handler, limit = unlimited) => {
     const app = new Hono<{ Variables: { once: OnceAttempt } }>();
@@ -117,14 +120,14 @@ export const servers: Readonly<Record<string, Serve>> = {
         c.req.header(ACCOUNT) ?? "ann",
     };
     app.all("/payments", forHono.idempotent(once, scope), async (c) => {
-      const made = response(await handler(c.get("once")));
+      const made = toResponse(await handler(c.get("once")));
       return c.newResponse(made.body, made);
     });
-    return listening(createServer(getRequestListener(app.fetch)));
+    return listen(createServer(getRequestListener(app.fetch)));
   },
   express: (once, handler, limit = unlimited) => {
     const app = express();
-    // Errors are not printed.
+    // Stops Express from printing errors.
     app.set("env", "test");
     app.use((req, res, next) => {
       res.set("x-outer", "yes");
@@ -144,7 +147,7 @@ export const servers: Readonly<Record<string, Serve>> = {
       const { status = 200, headers = {}, body } = await handler(res.locals["once"] as OnceAttempt);
       res.status(status);
       for (const [field, value] of Object.entries(headers)) res.append(field, value);
-      // Its error is nobody's: `pipe` does not end the response then.
+      // Ignore stream errors. After an error, `pipe` leaves the response open.
       if (isStream(body))
         Readable.from(body)
           .on("error", () => {})
@@ -152,7 +155,7 @@ export const servers: Readonly<Record<string, Serve>> = {
       else if (isBytes(body)) res.end(body);
       else res.json(body ?? {});
     });
-    return listening(createServer(app));
+    return listen(createServer(app));
   },
   fastify: async (once, handler, limit = unlimited) => {
     const app = fastify();

@@ -1,4 +1,7 @@
-/** The middleware fits the types of each framework, with and without types of the reader's own. This file has to compile. */
+/**
+ * Checks at compile time that the middleware matches each framework's types, with and without
+ * user-defined types.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import express from "express";
@@ -15,7 +18,7 @@ interface Env {
   readonly Variables: { accountId: string; once: forHono.OnceAttempt };
 }
 
-test("[HTT-15] middleware fits the types of Hono, Express, Fastify and fetch handlers", async () => {
+test("[HTT-15] the middleware type-checks with Hono, Express, Fastify and fetch handlers", async () => {
   await using q = await connect("memory:");
   const payments = q.once("payments", { keepMs: 1_000, onUnknown: "rerun" });
   const limit: forHono.Limit = { allow: () => Promise.resolve({ ok: true, headers: {} }) };

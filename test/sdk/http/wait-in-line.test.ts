@@ -1,4 +1,4 @@
-/** What a waiting room answers over HTTP, with each adapter. */
+/** Tests the waiting room middleware with each adapter. */
 import assert from "node:assert/strict";
 import type { RequestListener } from "node:http";
 import { createServer } from "node:http";
@@ -14,7 +14,7 @@ import * as forHono from "../../../src/sdk/http/hono.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import type { WaitingRoomHandle } from "../../../src/sdk/selection.ts";
 import { simulate } from "../../../src/testing/index.ts";
-import { listening } from "./servers.ts";
+import { listen } from "./servers.ts";
 
 const OPTIONS = { admit: "6/min", inside: 1, stayMs: 60_000 } as const;
 
@@ -52,9 +52,9 @@ const shops: Readonly<
 };
 
 for (const [name, shop] of Object.entries(shops))
-  test(`[WAI-12] only a visitor who is inside reaches the handler (${name})`, async () => {
+  test(`[WAI-12] only an admitted visitor reaches the handler (${name})`, async () => {
     await using q = await connect("memory:");
-    await using server = await listening(createServer(await shop(q.waitingRoom("shop", OPTIONS))));
+    await using server = await listen(createServer(await shop(q.waitingRoom("shop", OPTIONS))));
     assert.equal(await (await fetch(server.url, { headers: { visitor: "ann" } })).text(), "shop");
     const bob = await fetch(server.url, { headers: { visitor: "bob" } });
     const { position, etaMs } = (await bob.json()) as Record<string, unknown>;
@@ -63,10 +63,10 @@ for (const [name, shop] of Object.entries(shops))
       ["retry-after", "refresh", "cache-control"].map((each) => bob.headers.get(each)),
       ["5", "5", "no-store"],
     );
-    assert.equal((await fetch(server.url)).status, 500, "visitors without an id share no place");
+    assert.equal((await fetch(server.url)).status, 500, "a visitor without an id is an error");
   });
 
-test("[WAI-12] while the backend is unreachable the response is 503 (simulated)", async () => {
+test("[WAI-12] the response is 503 while the backend is unreachable", async () => {
   let status = 0;
   await simulate({ servers: 1, faults: [], faultsMs: 15_000 }, (world) => {
     world.process("web", async ({ q }) => {

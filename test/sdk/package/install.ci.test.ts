@@ -1,4 +1,7 @@
-/** The packed file, installed with npm in empty projects: as an ES module, as CommonJS, and as both in one process. */
+/**
+ * Installs the npm tarball in an empty project. Loads it as an ES module, as CommonJS, and as both
+ * in one process.
+ */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -28,7 +31,7 @@ describe("the installed package", { timeout: 480_000 }, () => {
   let folder = "";
   let installed = "";
 
-  /** Runs `source` in a project whose package.json says `type`. */
+  /** Runs `source` in a project with the given module `type`, and returns its output. */
   const run = (type: "module" | "commonjs", source: string): string => {
     writeFileSync(join(folder, "package.json"), JSON.stringify({ type }));
     writeFileSync(join(folder, "program.js"), source);
@@ -48,17 +51,17 @@ describe("the installed package", { timeout: 480_000 }, () => {
 
   after(() => rmSync(folder, { recursive: true, force: true }));
 
-  test("[PKG-6] the smallest program runs as an ES module and as CommonJS", () => {
+  test("[PKG-6] a minimal program runs as an ES module and as CommonJS", () => {
     assert.equal(run("module", `import { connect } from "quorate";${HOLD}`), "held\n");
     const common = `const { connect } = require("quorate");(async () => {${HOLD}})();`;
     assert.equal(run("commonjs", common), "held\n");
   });
 
-  test("[PKG-7] in one process, both builds recognise each other's errors", () => {
+  test("[PKG-7] the ES module and CommonJS builds recognise each other's errors", () => {
     assert.equal(run("module", BOTH), "false\ntrue\ntrue\n");
   });
 
-  test("[PKG-8] it has its licence, and no link in its documents is dead", () => {
+  test("[PKG-8] the package includes its licence, and its documents have no broken relative links", () => {
     assert.match(readFileSync(join(installed, "LICENSE"), "utf8"), /Apache License\s+Version 2\.0/);
     const documents = readdirSync(installed, { recursive: true, encoding: "utf8" }).filter((name) =>
       name.endsWith(".md"),

@@ -1,4 +1,4 @@
-/** What is published: its size, its imports, its types and its command, as a stranger's program meets them. */
+/** Tests the size, imports, types and CLI of the published package. */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import {
@@ -18,7 +18,7 @@ import { after, before, describe, test } from "node:test";
 const root = join(import.meta.dirname, "../../../..");
 const PACKED_BYTES_MAX = 5 << 20;
 
-/** A program that names what users name; its types must hold with the strictest settings. */
+/** A typical user program. It must compile with the strictest settings. */
 const CONSUMER = `import { connect, QuorateError } from "quorate";
 import type { Guarantee } from "quorate";
 import { etcd } from "quorate/etcd";
@@ -68,7 +68,10 @@ interface Packed {
   readonly files: readonly { readonly path: string }[];
 }
 
-/** Every file that loads with `entry`, and every module of Node that they import, without what loads on demand. */
+/**
+ * Returns the files and external modules that `entry` imports, directly or indirectly. Ignores
+ * dynamic imports.
+ */
 function staticGraph(entry: string): {
   readonly files: ReadonlySet<string>;
   readonly modules: ReadonlySet<string>;
@@ -95,9 +98,9 @@ describe("the package", { timeout: 480_000 }, () => {
   let packed: Packed | undefined;
 
   before(() => {
-    // Below the repository, so that the compiler finds Node's types where the repository has them.
+    // The folder is inside the repository, so that the compiler finds the repository's Node types.
     folder = mkdtempSync(join(root, "dist", "consumer-"));
-    const told = execFileSync(
+    const packOutput = execFileSync(
       "npm",
       ["pack", "--json", "--ignore-scripts", "--pack-destination", folder],
       {
@@ -106,7 +109,7 @@ describe("the package", { timeout: 480_000 }, () => {
         stdio: ["ignore", "pipe", "ignore"],
       },
     );
-    packed = (JSON.parse(told) as readonly Packed[])[0];
+    packed = (JSON.parse(packOutput) as readonly Packed[])[0];
     const installed = join(folder, "node_modules", "quorate");
     mkdirSync(installed, { recursive: true });
     const archive = join(folder, packed?.filename ?? "");
@@ -115,7 +118,7 @@ describe("the package", { timeout: 480_000 }, () => {
 
   after(() => rmSync(folder, { recursive: true, force: true }));
 
-  test("[PKG-1] packs into 5 MiB, with nothing but the bundles, the types and the documents", () => {
+  test("[PKG-1] the tarball is at most 5 MiB and contains only bundles, types and documents", () => {
     assert.ok((packed?.size ?? Infinity) <= PACKED_BYTES_MAX, `${packed?.size ?? 0} bytes`);
     const allowed =
       /^(package\.json|(README|CHANGELOG|SECURITY)\.md|LICENSE|docs\/(guide|lab|reference)\/.*\.(md|svg)|dist\/package\/.*)$/;
@@ -129,7 +132,7 @@ describe("the package", { timeout: 480_000 }, () => {
     );
   });
 
-  test("[PKG-2] importing it loads few files, no server and no socket, and nothing from outside Node", () => {
+  test("[PKG-2] importing the package loads at most 20 files and no network or third-party modules", () => {
     const entry = join(root, "dist", "package", "index.js");
     const { files, modules } = staticGraph(entry);
     const names = [...files].map((path) => relative(root, path));
@@ -147,12 +150,12 @@ describe("the package", { timeout: 480_000 }, () => {
     );
   });
 
-  test("[PKG-3] it declares no runtime dependency, and installed alone it has what it needs", () => {
+  test("[PKG-3] the package declares no runtime dependencies and works when installed alone", () => {
     const declared = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
       readonly dependencies?: unknown;
     };
     assert.equal(declared.dependencies, undefined);
-    // Copied out of the repository's reach: no module of it can be found from there.
+    // Copy the package out of the repository, so that it cannot use the repository's node_modules.
     const alone = mkdtempSync(join(tmpdir(), "quorate-alone-"));
     try {
       cpSync(join(folder, "node_modules"), join(alone, "node_modules"), { recursive: true });
@@ -175,17 +178,17 @@ describe("the package", { timeout: 480_000 }, () => {
         const { code, outcome, failure } = await connect("etcd://127.0.0.1:1").catch((e) => e);
         console.log(code, outcome, failure.remedy);
       `;
-      const said = execFileSync(process.execPath, ["--input-type=module", "-e", missing], {
+      const output = execFileSync(process.execPath, ["--input-type=module", "-e", missing], {
         cwd: alone,
         encoding: "utf8",
       });
-      assert.equal(said, "BACKEND_MISSING definite Run npm install @grpc/grpc-js.\n");
+      assert.equal(output, "BACKEND_MISSING definite Run npm install @grpc/grpc-js.\n");
     } finally {
       rmSync(alone, { recursive: true, force: true });
     }
   });
 
-  test("[PKG-4] a strict program compiles against its types with skipLibCheck off, and runs", () => {
+  test("[PKG-4] a user program compiles in strict mode with skipLibCheck off, and runs", () => {
     writeFileSync(join(folder, "package.json"), JSON.stringify({ type: "module" }));
     writeFileSync(join(folder, "program.ts"), CONSUMER);
     writeFileSync(join(folder, "tsconfig.json"), JSON.stringify(TSCONFIG));
@@ -197,7 +200,7 @@ describe("the package", { timeout: 480_000 }, () => {
     assert.equal(printed, "1 linearizable true true function etcd://127.0.0.1:2379\n");
   });
 
-  test("[PKG-9] its types need neither Node's nor the browser's, in ES modules and in CommonJS", () => {
+  test("[PKG-9] the type declarations compile without Node or DOM types, as ES modules and CommonJS", () => {
     const source = `
       import { connect, QuorateError } from "quorate";
       import { etcd } from "quorate/etcd";
@@ -227,7 +230,7 @@ describe("the package", { timeout: 480_000 }, () => {
     assert.equal(result.status, 0);
   });
 
-  test("[PKG-10] the CommonJS build has no `import()`, which jest refuses", () => {
+  test("[PKG-10] the CommonJS build contains no `import()`, because jest rejects it", () => {
     const built = join(root, "dist", "package", "cjs");
     const files = readdirSync(built, { recursive: true, encoding: "utf8" });
     const sources = files.filter((name) => name.endsWith(".js"));
@@ -238,7 +241,7 @@ describe("the package", { timeout: 480_000 }, () => {
     assert.deepEqual(importing, []);
   });
 
-  test("[PKG-5] what is not exported cannot be imported", async () => {
+  test("[PKG-5] internal modules cannot be imported", async () => {
     const folders = readdirSync(join(root, "dist", "package"), { withFileTypes: true });
     for (const { name } of folders.filter((entry) => entry.isDirectory())) {
       const path = `quorate/${name}/index`;

@@ -1,4 +1,6 @@
-/** What the compiler tells a user who is wrong: the first line of each message is part of the API. */
+/**
+ * Tests the compiler errors for common mistakes. The first line of each message is part of the API.
+ */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
@@ -58,7 +60,7 @@ const TSCONFIG = {
   include: ["*.ts"],
 };
 
-test("[API-10] a wrong program is told why in one line (the compiler)", () => {
+test("[API-10] each common mistake causes one compiler error whose first line explains it", () => {
   const folder = mkdtempSync(join(root, "dist", "wrong-"));
   try {
     mkdirSync(join(folder, "node_modules"));

@@ -1,6 +1,6 @@
 /**
- * The types of the public API, asserted by the compiler: what narrows, what is required, what is closed, and that nothing
- * is `any`. A wrong assertion does not compile; the messages that users meet are in `messages.test.ts`.
+ * Compile-time assertions about the public API's types. A false assertion does not compile. The
+ * text of compiler errors is tested in `messages.test.ts`.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -50,16 +50,19 @@ import type {
 
 type Equal<A, B> =
   (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
-type Fits<A, B> = A extends B ? true : false;
+type Extends<A, B> = A extends B ? true : false;
 type IsAny<T> = 0 extends 1 & T ? true : false;
 type Optional<T> = { [K in keyof T]-?: object extends Pick<T, K> ? K : never }[keyof T];
 type Required<T> = Exclude<keyof T, Optional<T>>;
-/** What is optional may also be said to be undefined: `{ signal: maybe }` is no error under the strictest settings. */
+/**
+ * True if every optional field accepts `undefined`, so that `{ signal: maybe }` compiles with the
+ * strictest settings.
+ */
 type TakesUndefined<T> = Equal<
   { [K in Optional<T> & keyof T]: undefined extends T[K] ? never : K }[Optional<T> & keyof T],
   never
 >;
-/** The names of members that give `any`, awaited or not. */
+/** The names of the members whose type, return type or awaited return type is `any`. */
 type AnyIn<T> = {
   [K in keyof T]-?: T[K] extends (...given: never[]) => infer R
     ? IsAny<R> extends true
@@ -80,7 +83,7 @@ function proof<T extends true>(): T {
   return true as T;
 }
 
-test("[API-10] handles are made at once, verbs are awaited (types)", () => {
+test("[API-10] connect returns a promise, and handles are created synchronously", () => {
   const count = all(
     proof<Equal<Awaited<ReturnType<typeof connect>>, Quorate>>(),
     proof<Equal<ReturnType<typeof connect.lazy>, LazyQuorate>>(),
@@ -91,62 +94,64 @@ test("[API-10] handles are made at once, verbs are awaited (types)", () => {
     proof<Equal<ReturnType<Quorate["election"]>, ElectionHandle>>(),
     proof<Equal<ReturnType<Quorate["locks"]>, LocksHandle>>(),
     proof<Equal<ReturnType<Quorate["guard"]>, GuardHandle>>(),
-    proof<Fits<Quorate, Parameters<typeof lock>[0]>>(),
-    proof<Fits<ReturnType<Quorate["namespace"]>, Parameters<typeof lock>[0]>>(),
-    proof<Fits<readonly ["orders", 42], Name>>(),
-    proof<Equal<Fits<42, Name>, false>>(),
+    proof<Extends<Quorate, Parameters<typeof lock>[0]>>(),
+    proof<Extends<ReturnType<Quorate["namespace"]>, Parameters<typeof lock>[0]>>(),
+    proof<Extends<readonly ["orders", 42], Name>>(),
+    proof<Equal<Extends<42, Name>, false>>(),
     proof<Equal<Parameters<typeof connect>[0], string | Backend | undefined>>(),
   );
   assert.equal(count, 14);
 });
 
-test("[API-10] answers are unions told apart by ok, with closed reasons, and both arms are disposable (types)", () => {
-  type Answer = Awaited<ReturnType<LockHandle["tryAcquire"]>>;
-  type Ended = Awaited<ReturnType<LockHandle["tryRun"]>>;
+test("[API-10] results are disposable unions, discriminated by `ok`, with a fixed set of reasons", () => {
+  type AcquireResult = Awaited<ReturnType<LockHandle["tryAcquire"]>>;
+  type TryRunResult = Awaited<ReturnType<LockHandle["tryRun"]>>;
   const count = all(
-    proof<Equal<Answer, HeldExclusive | NotHeld>>(),
-    proof<Equal<Extract<Answer, { readonly ok: true }>, HeldExclusive>>(),
-    proof<Fits<HeldExclusive, Held>>(),
+    proof<Equal<AcquireResult, HeldExclusive | NotHeld>>(),
+    proof<Equal<Extract<AcquireResult, { readonly ok: true }>, HeldExclusive>>(),
+    proof<Extends<HeldExclusive, Held>>(),
     proof<Equal<Awaited<ReturnType<LocksHandle["tryAcquire"]>>, Held | NotHeld>>(),
     proof<Equal<NotHeld["reason"], "held" | "timeout">>(),
-    proof<Equal<Extract<Ended, { readonly ok: false }>["reason"], "held" | "timeout" | "lost">>(),
+    proof<
+      Equal<Extract<TryRunResult, { readonly ok: false }>["reason"], "held" | "timeout" | "lost">
+    >(),
     proof<Equal<Extract<RunResult<7>, { readonly ok: true }>["value"], 7>>(),
-    proof<Fits<Held, AsyncDisposable>>(),
-    proof<Fits<NotHeld, AsyncDisposable>>(),
-    proof<Fits<LockLease, AsyncDisposable>>(),
-    proof<Fits<Awaited<ReturnType<ElectionHandle["campaign"]>>, AsyncDisposable>>(),
-    proof<Fits<Quorate, AsyncDisposable>>(),
-    // A handle holds nothing: it cannot be disposed of by mistake.
-    proof<Equal<Fits<LockHandle, AsyncDisposable>, false>>(),
+    proof<Extends<Held, AsyncDisposable>>(),
+    proof<Extends<NotHeld, AsyncDisposable>>(),
+    proof<Extends<LockLease, AsyncDisposable>>(),
+    proof<Extends<Awaited<ReturnType<ElectionHandle["campaign"]>>, AsyncDisposable>>(),
+    proof<Extends<Quorate, AsyncDisposable>>(),
+    // A handle holds no lock, so `await using` on a handle must not compile.
+    proof<Equal<Extends<LockHandle, AsyncDisposable>, false>>(),
     proof<Equal<ConnectionState, "connected" | "suspended" | "resumed" | "lost">>(),
   );
   assert.equal(count, 14);
 });
 
-test("[API-10] a token is a number that no number is (types)", () => {
+test("[API-10] a FencingToken is assignable to number, but a number is not a FencingToken", () => {
   const count = all(
-    proof<Fits<FencingToken, number>>(),
-    proof<Equal<Fits<number, FencingToken>, false>>(),
+    proof<Extends<FencingToken, number>>(),
+    proof<Equal<Extends<number, FencingToken>, false>>(),
     proof<Equal<Held["token"], FencingToken>>(),
     proof<Equal<Parameters<Parameters<LockHandle["run"]>[0]>[0], HeldExclusive>>(),
     proof<Equal<LockLease["token"], FencingToken>>(),
-    proof<Fits<FencingToken, Parameters<ReturnType<typeof guard>["admit"]>[0]>>(),
+    proof<Extends<FencingToken, Parameters<ReturnType<typeof guard>["admit"]>[0]>>(),
   );
   assert.equal(count, 6);
 });
 
-test("[API-10] what no default can be right for is required, all else is optional and may be undefined (types)", () => {
+test("[API-10] only options without a safe default are required, and the rest accept undefined", () => {
   const count = all(
     proof<Equal<Required<SemaphoreOptions>, "permits">>(),
     proof<Equal<Required<LeaseOptions>, "ttlMs">>(),
     proof<Equal<Required<LockOptions>, never>>(),
     proof<Equal<Required<ConnectOptions>, never>>(),
     proof<Equal<Required<Parameters<ElectionHandle["lead"]>[1]>, "signal">>(),
-    proof<Equal<Fits<"waitMs", keyof WaitOptions>, false>>(),
+    proof<Equal<Extends<"waitMs", keyof WaitOptions>, false>>(),
     proof<Equal<Required<RevokeOptions>, "reason">>(),
     proof<Equal<Required<HandOverOptions>, never>>(),
-    // What is held meanwhile may be lost while another leadership is sought.
-    proof<Equal<Fits<"within", keyof CampaignOptions>, false>>(),
+    // A campaign has no `within`, because those locks could be lost before the next campaign.
+    proof<Equal<Extends<"within", keyof CampaignOptions>, false>>(),
     proof<TakesUndefined<ConnectOptions>>(),
     proof<TakesUndefined<HandOverOptions>>(),
     proof<TakesUndefined<LockClaim>>(),
@@ -164,14 +169,14 @@ test("[API-10] what no default can be right for is required, all else is optiona
   assert.equal(count, 22);
 });
 
-test("[API-10] errors narrow, codes are closed, and nothing is any (types)", () => {
+test("[API-10] QuorateError.is narrows the type, error codes are a fixed set, and no member is `any`", () => {
   type Narrowed<F> = F extends ((error: unknown, code?: ErrorCode) => error is infer E) ? E : never;
   const count = all(
     proof<Equal<Narrowed<typeof QuorateError.is>, QuorateError>>(),
-    proof<Equal<Fits<string, ErrorCode>, false>>(),
+    proof<Equal<Extends<string, ErrorCode>, false>>(),
     proof<Equal<QuorateError["outcome"], "definite" | "indefinite">>(),
     proof<Equal<QuorateError["failure"], Failure>>(),
-    proof<Equal<Fits<string, Guarantee["consistency"]>, false>>(),
+    proof<Equal<Extends<string, Guarantee["consistency"]>, false>>(),
     proof<Equal<AnyIn<Quorate>, never>>(),
     proof<Equal<AnyIn<LockHandle>, never>>(),
     proof<Equal<AnyIn<RwLockHandle>, never>>(),

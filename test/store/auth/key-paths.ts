@@ -4,7 +4,7 @@
  */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { KeyRange } from "../../../src/contract/auth.ts";
-import { argsText } from "../../../src/contract/json-data.ts";
+import { encodeArgs } from "../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
 import type { Compare, Request, TxnOperation, TxnRequest } from "../../../src/contract/requests.ts";
@@ -155,7 +155,7 @@ function run(name: string): KeyPath["request"] {
   return ({ key, end = "" }, lease) => {
     // A procedure cannot read an open-ended range, so use a bound above all test keys instead.
     const args = { key, end: end === OPEN_END ? "\u00ff\u00ff\u00ff" : end, lease: String(lease) };
-    return { kind: "run", procedure: `test/store/auth/${name}@1`, args: argsText(args, name) };
+    return { kind: "run", procedure: `test/store/auth/${name}@1`, args: encodeArgs(args, name) };
   };
 }
 

@@ -6,17 +6,17 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
-import type { AuthOrder } from "../../../src/contract/auth.ts";
+import type { AuthCommand } from "../../../src/contract/auth.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
 import type { Request } from "../../../src/contract/requests.ts";
-import type { ClusterOrder } from "../../../src/contract/cluster.ts";
+import type { ClusterCommand } from "../../../src/contract/cluster.ts";
 import { sendMemberCommand } from "../../../src/backends/remote/member-command.ts";
 import { hostClock } from "../../../src/host/clock.ts";
 import { hostNetwork } from "../../../src/host/network.ts";
 import { hostPasswords } from "../../../src/host/passwords.ts";
 import type { ConnectOptions, Quorate } from "../../../src/sdk/index.ts";
 import { connect } from "../../../src/sdk/index.ts";
-import { parseServerUrl, shownUrl } from "../../../src/sdk/address.ts";
+import { parseServerUrl, redactUrl } from "../../../src/sdk/address.ts";
 import type { RunningServer } from "../../../src/server/index.ts";
 import { startServer } from "../../../src/server/index.ts";
 
@@ -30,7 +30,7 @@ const code = (work: Promise<unknown>): Promise<string> =>
 describe("authentication over the native protocol", { timeout: 240_000 }, () => {
   let server: RunningServer;
   const open: Quorate[] = [];
-  const runAuthCommand = (each: AuthOrder): Promise<void> =>
+  const runAuthCommand = (each: AuthCommand): Promise<void> =>
     new Promise((resolve, reject) => {
       server.driver.submit(
         { kind: "auth", order: each },
@@ -119,7 +119,7 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
     assert.equal(await send(q, put("a/1")), "ok");
     assert.equal(q.commitment.keyspace.label, server.url.replace("//", "//ann@"));
     assert.deepEqual(parseServerUrl(url).credentials, ann);
-    assert.equal(shownUrl("quorate://ann:secret@h:1,h:2/x"), "quorate://ann@h:1,h:2/x");
+    assert.equal(redactUrl("quorate://ann:secret@h:1,h:2/x"), "quorate://ann@h:1,h:2/x");
     for (const wrong of ["quorate://ann:secret@h:99999", "quorat://ann:secret@h"])
       await assert.rejects(connect(wrong), (error) => {
         assert.ok(QuorateError.is(error, "CONFIG"));
@@ -132,7 +132,7 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
     const { addresses } = parseServerUrl(server.url);
     const at = (
       credentials: ConnectOptions["credentials"],
-      wanted: ClusterOrder,
+      wanted: ClusterCommand,
     ): Promise<string> =>
       code(
         sendMemberCommand(
@@ -150,7 +150,7 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
       );
     const root = { user: "root", password: "rp" };
     const list = { kind: "list" } as const;
-    const changes: readonly ClusterOrder[] = [
+    const changes: readonly ClusterCommand[] = [
       { kind: "add", name: "", peerUrls: ["http://a:1"], learner: true },
       { kind: "promote", id: 1 },
       { kind: "remove", id: 1 },

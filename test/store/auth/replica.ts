@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { Failure } from "../../../src/base/errors.ts";
-import type { AuthOrder, Identity, KeyRange, Permission } from "../../../src/contract/auth.ts";
+import type { AuthCommand, Identity, KeyRange, Permission } from "../../../src/contract/auth.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { procedureSet } from "../../../src/contract/procedure.ts";
@@ -37,7 +37,7 @@ export class Replica {
   send(request: Request, identity: Identity = SYSTEM): Promise<Reply> {
     return new Promise((done) => this.driver.submit(request, undefined, done, identity));
   }
-  async runAuthCommand(order: AuthOrder): Promise<void> {
+  async runAuthCommand(order: AuthCommand): Promise<void> {
     const reply = await this.send({ kind: "auth", order });
     assert.ok(reply.ok, reply.ok ? "" : reply.failure.what);
   }

@@ -9,7 +9,7 @@ import assert from "node:assert/strict";
 import { scryptSync } from "node:crypto";
 import { after, before, describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
-import type { AuthOrder, KeyRange } from "../../../src/contract/auth.ts";
+import type { AuthCommand, KeyRange } from "../../../src/contract/auth.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
 import type { Reply, Request } from "../../../src/contract/requests.ts";
 import { OPEN_END } from "../../../src/contract/requests.ts";
@@ -82,7 +82,7 @@ class Fixture {
   send(request: Request): Promise<Reply> {
     return new Promise((done) => this.server.driver.submit(request, undefined, done, SYSTEM));
   }
-  async runAuthCommand(order: AuthOrder): Promise<void> {
+  async runAuthCommand(order: AuthCommand): Promise<void> {
     const reply = await this.send({ kind: "auth", order });
     assert.ok(reply.ok, reply.ok ? "" : reply.failure.what);
   }

@@ -9,7 +9,7 @@ import type { Failure } from "../../../src/base/errors.ts";
 import type { Identity, Permission } from "../../../src/contract/auth.ts";
 import { NOBODY, SYSTEM } from "../../../src/contract/auth.ts";
 import { DUE_END, DUE_PREFIX } from "../../../src/contract/due.ts";
-import { argsText } from "../../../src/contract/json-data.ts";
+import { encodeArgs } from "../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
 import type { CallerStamp, Reply, Request, RunRequest } from "../../../src/contract/requests.ts";
@@ -176,7 +176,9 @@ const deadline = proc("test/store/auth/deadline@1", (tx, key: string) => {
   tx.put(key as Bytes, b("now"));
   tx.due(5, key, later, key);
 });
-const cancelDeadline = proc("test/store/auth/taken-back@1", (tx, key: string) => tx.undue(5, key));
+const cancelDeadline = proc("test/store/auth/taken-back@1", (tx, key: string) =>
+  tx.cancelDue(5, key),
+);
 const forged = proc("test/store/auth/forged@1", (tx, key: string) => {
   tx.due(5, "x", later, key);
   tx.put(b("due/0000000000000005/x"), b("forged"));
@@ -207,7 +209,7 @@ test("[AUTH-8] a procedure can set deadlines for keys that its user may write, b
   const record: Request = { kind: "put", key: b("due/0000000000000005/x"), value: b("{}") };
   assert.equal(await send(record), "PERMISSION_DENIED");
   assert.equal(await send({ kind: "deleteRange", key: DUE_PREFIX, end: DUE_END }), "ok");
-  const fire = argsText({ key: "b/1", modRevision: 1 }, "fire");
+  const fire = encodeArgs({ key: "b/1", modRevision: 1 }, "fire");
   const named = { kind: "run", procedure: "ordering/due/fire@1", args: fire } as const;
   assert.equal(
     await send(named),

@@ -14,7 +14,7 @@ import type { Clock } from "../../../src/base/ports/clock.ts";
 import { parsePasswordHash } from "../../../src/base/ports/passwords.ts";
 import { tokensFor } from "../../../src/server/auth-tokens.ts";
 import { SOME_HASH } from "../keyspace/auth-generators.ts";
-import type { AuthOrder } from "../../../src/contract/auth.ts";
+import type { AuthCommand } from "../../../src/contract/auth.ts";
 import { FORMATS } from "../../../src/contract/formats.ts";
 import type { StatusResponse } from "../../../src/contract/requests.ts";
 import type { MemberState } from "../../../src/store/driver/api.ts";
@@ -57,7 +57,7 @@ test("[AUTH-14] a simple token stays valid while it is used and expires when it 
 test("[AUTH-14] a member accepts another member's recent token, and only the token's hash is replicated", async () => {
   const wall = new ManualClock();
   const users = new Users();
-  const commands: AuthOrder[] = [];
+  const commands: AuthCommand[] = [];
   const standing = { format: FORMATS.newest } as MemberState;
   const one = (given: Users): Tokens =>
     sharedTokens({

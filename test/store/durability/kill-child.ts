@@ -8,7 +8,7 @@
 import { writeSync } from "node:fs";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
-import { argsText, dataOf } from "../../../src/contract/json-data.ts";
+import { encodeArgs, decodeData } from "../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { procedure, procedureSet } from "../../../src/contract/procedure.ts";
 import type { CallerStamp, Reply, Request, Response } from "../../../src/contract/requests.ts";
@@ -55,13 +55,13 @@ async function increment(driver: Driver, sequence: number): Promise<void> {
   const stamp = { id: CALLER, sequence, firstUnacked: sequence };
   const response = await send(
     driver,
-    { kind: "run", procedure: count.name, args: argsText({ key: "count" }, count.name) },
+    { kind: "run", procedure: count.name, args: encodeArgs({ key: "count" }, count.name) },
     stamp,
   );
   emit({
     kind: "counted",
     sequence,
-    result: "result" in response ? Number(dataOf(response.result)) : Number.NaN,
+    result: "result" in response ? Number(decodeData(response.result)) : Number.NaN,
   });
 }
 

@@ -15,7 +15,7 @@ import type { Bytes } from "../../../src/base/bytes.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { Prng } from "../../../src/base/prng.ts";
 import { prng } from "../../../src/base/prng.ts";
-import { argsText } from "../../../src/contract/json-data.ts";
+import { encodeArgs } from "../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { procedure, procedureSet } from "../../../src/contract/procedure.ts";
 import type { CallerStamp, Reply, Request, Response } from "../../../src/contract/requests.ts";
@@ -271,7 +271,7 @@ export class World {
 }
 
 function countRequest(): Request {
-  return { kind: "run", procedure: count.name, args: argsText({ key: "count" }, count.name) };
+  return { kind: "run", procedure: count.name, args: encodeArgs({ key: "count" }, count.name) };
 }
 
 /** Lets pending promise callbacks run. */

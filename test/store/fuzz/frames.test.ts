@@ -13,7 +13,7 @@ import type { Codec } from "../../../src/base/codec.ts";
 import type { Failure } from "../../../src/base/errors.ts";
 import { failure } from "../../../src/base/errors.ts";
 import type { Prng } from "../../../src/base/prng.ts";
-import type { ClusterOrder } from "../../../src/contract/cluster.ts";
+import type { ClusterCommand } from "../../../src/contract/cluster.ts";
 import type { KeyValue, Request, TxnRequest } from "../../../src/contract/requests.ts";
 import type { WatchEvent } from "../../../src/contract/keyspace.ts";
 import { FrameReader, FrameWriter } from "../../../src/wire/native/framing.ts";
@@ -79,7 +79,7 @@ function clientMessage(random: Prng): ClientMessage {
     {
       kind: "order",
       id,
-      order: random.pick<ClusterOrder>([
+      order: random.pick<ClusterCommand>([
         { kind: "list" },
         { kind: "add", name: "m", peerUrls: ["http://a:1", ""], learner: true },
         { kind: "promote", id },

@@ -4,7 +4,7 @@
  */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { Prng } from "../../../src/base/prng.ts";
-import type { AuthOrder, KeyRange } from "../../../src/contract/auth.ts";
+import type { AuthCommand, KeyRange } from "../../../src/contract/auth.ts";
 
 export const USERS: readonly string[] = ["root", "ann", "bob", "Zoë"];
 export const ROLES: readonly string[] = ["root", "r1", "r2", "r3"];
@@ -19,7 +19,7 @@ export function randomKeyRange(random: Prng): KeyRange {
   return random.chance(1, 3) ? { key } : { key, end: random.pick(ENDS) };
 }
 
-export function randomAuthCommand(random: Prng): AuthOrder {
+export function randomAuthCommand(random: Prng): AuthCommand {
   const name = random.chance(1, 30) ? "" : random.pick(USERS);
   const role = random.chance(1, 30) ? "" : random.pick(ROLES);
   const dice = random.below(40);

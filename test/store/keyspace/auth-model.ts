@@ -3,7 +3,7 @@
  * intervals. It was written from etcd's documentation, not from our code.
  */
 import type { Bytes } from "../../../src/base/bytes.ts";
-import type { AuthOrder, KeyRange, Permission } from "../../../src/contract/auth.ts";
+import type { AuthCommand, KeyRange, Permission } from "../../../src/contract/auth.ts";
 import { OPEN_END } from "../../../src/contract/requests.ts";
 import type { AuthRefusal } from "../../../src/store/keyspace/auth/errors.ts";
 
@@ -50,7 +50,7 @@ export class AuthModel {
   }
 
   /** Applies the command, or returns the reason for rejecting it. */
-  apply(command: AuthOrder): AuthRefusal | undefined {
+  apply(command: AuthCommand): AuthRefusal | undefined {
     const user =
       "name" in command ? this.users.find((each) => each.name === command.name) : undefined;
     const role =

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { ErrorCode } from "../../../src/base/errors.ts";
-import { argsText, dataOf } from "../../../src/contract/json-data.ts";
+import { encodeArgs, decodeData } from "../../../src/contract/json-data.ts";
 import type { Procedure, Tx } from "../../../src/contract/procedure.ts";
 import { procedure, procedureSet } from "../../../src/contract/procedure.ts";
 import type {
@@ -53,7 +53,7 @@ export class HeadFixture {
   }
   /** Runs a procedure and returns its result. */
   result(command: RunRequest): unknown {
-    return dataOf(this.ok(command).result);
+    return decodeData(this.ok(command).result);
   }
   assertRejects(command: Command, code: ErrorCode, caller?: CallerStamp): void {
     const reply = this.send(command, caller);
@@ -79,7 +79,7 @@ export const put = (key: string, value: string, lease = 0n): PutRequest => ({
 export const run = (name: string, args: unknown = null, prefix?: string): RunRequest => ({
   kind: "run",
   procedure: name,
-  args: argsText(args, name),
+  args: encodeArgs(args, name),
   prefix: prefix === undefined ? undefined : b(prefix),
 });
 export const stamp = (sequence: number, firstUnacked = 1, id = 7n): CallerStamp => ({

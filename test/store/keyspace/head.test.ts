@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { after } from "../../../src/base/bytes.ts";
 import type { Command } from "../../../src/contract/requests.ts";
-import { finish } from "../../../src/contract/range.ts";
+import { runToCompletion } from "../../../src/contract/range.ts";
 import { b, HeadFixture, proc, put, run, stamp } from "./head-fixture.ts";
 
 test("[HEAD-OVERLAY] an uncommitted write is visible to later commands, but not in the base", () => {
@@ -121,7 +121,7 @@ test("[HEAD-LIMITS] deleting too many keys fails, and deleting them page by page
   for (;;) {
     const read = fixture.base.range({ kind: "range", ...range, keysOnly: true, limit: 10_000 });
     assert.ok(!("code" in read));
-    const { kvs } = finish(read);
+    const { kvs } = runToCompletion(read);
     const [first, last] = [kvs[0], kvs.at(-1)];
     if (first === undefined || last === undefined) break;
     fixture.ok({ kind: "deleteRange", key: first.key, end: after(last.key) });
@@ -253,7 +253,7 @@ test("[HEAD-COMPACT] a compaction takes effect before it commits, and rejects co
   };
   fixture.assertRejects(old, "COMPACTED");
   fixture.commit();
-  finish(fixture.base.compactWork());
+  runToCompletion(fixture.base.compactWork());
   fixture.assertRejects(old, "COMPACTED");
   assert.equal(fixture.read("x"), undefined);
 });

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { prng } from "../../../src/base/prng.ts";
 import { dueKey } from "../../../src/contract/due.ts";
-import { dataOf } from "../../../src/contract/json-data.ts";
+import { decodeData } from "../../../src/contract/json-data.ts";
 import type { Tx } from "../../../src/contract/procedure.ts";
 import { Suspension } from "../../../src/contract/suspension.ts";
 import { ProcedureTx } from "../../../src/contract/procedure-tx.ts";
@@ -21,7 +21,7 @@ test("[PROC-ATOMIC] when a procedure throws, only its own writes are discarded",
     }),
   ]);
   const { result, revision } = fixture.ok(run("t/writes@1"));
-  assert.deepEqual(dataOf(result), { at: revision, now: fixture.time, list: [revision] });
+  assert.deepEqual(decodeData(result), { at: revision, now: fixture.time, list: [revision] });
   const reply = fixture.send(run("t/throws@1"));
   assert.ok(!reply.ok);
   assert.deepEqual([reply.failure.code, reply.failure.outcome], ["INVALID", "definite"]);

@@ -15,7 +15,7 @@ import type { Command, RangeRequest, RangeResponse } from "../../../src/contract
 import { Base } from "../../../src/store/keyspace/base.ts";
 import type { Effects } from "../../../src/store/keyspace/effects.ts";
 import { Head } from "../../../src/store/keyspace/head.ts";
-import { finish } from "../../../src/contract/range.ts";
+import { runToCompletion } from "../../../src/contract/range.ts";
 import { WatchHub } from "../../../src/store/keyspace/watch-hub.ts";
 import { seeds } from "../../support/effort.ts";
 import { ReferenceModel } from "../../support/reference-model.ts";
@@ -93,7 +93,7 @@ class Pair {
     else if (dice < 35) this.apply();
     else if (dice < 36) this.rollback();
     else if (dice < 38) this.watch();
-    else if (dice < 39) finish(this.base.compactWork());
+    else if (dice < 39) runToCompletion(this.base.compactWork());
     else this.query(randomRange(this.random, this.committed.revision));
   }
 
@@ -143,7 +143,10 @@ class Pair {
     const work = this.base.range(request);
     if (expected.ok) count("keys read", (expected.response as RangeResponse).kvs.length);
     if (expected.ok)
-      assert.deepEqual(finish(work as Generator<undefined, RangeResponse>), expected.response);
+      assert.deepEqual(
+        runToCompletion(work as Generator<undefined, RangeResponse>),
+        expected.response,
+      );
     else assert.deepEqual([(work as Failure).code], expected.codes);
   }
 
@@ -212,9 +215,9 @@ class Pair {
     }
     this.query(everything);
     const ids = new Set(this.committed.leases.map((lease) => lease.id));
-    assert.deepEqual(new Set(finish(this.base.leaseIds()).ids), ids);
+    assert.deepEqual(new Set(runToCompletion(this.base.leaseIds()).ids), ids);
     for (const { id, ttlMs } of this.committed.leases) {
-      const lease = finish(this.base.leaseTimeToLive(id, true, this.index));
+      const lease = runToCompletion(this.base.leaseTimeToLive(id, true, this.index));
       assert.deepEqual([lease.grantedTtlMs, lease.keys], [ttlMs, this.committed.leaseKeys(id)]);
     }
     assert.equal(this.head.overlayBytes, 0, "nothing is left uncommitted");

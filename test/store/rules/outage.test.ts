@@ -1,7 +1,7 @@
 /** Tests calls that wait while the backend is unreachable. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { pending } from "../../../src/contract/pending.ts";
+import { awaitReply } from "../../../src/contract/pending.ts";
 import { fail, QuorateError } from "../../../src/base/errors.ts";
 import { prng } from "../../../src/base/prng.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
@@ -32,12 +32,12 @@ class CuttableConnection {
   restore: () => void = () => {};
 
   constructor({ clock }: SimMachine, keyspace: Keyspace) {
-    const trouble = (): QuorateError | undefined => (this.#isCut ? REFUSED : undefined);
+    const connectionError = (): QuorateError | undefined => (this.#isCut ? REFUSED : undefined);
     const cuttable: Keyspace = {
       ...keyspace,
-      trouble,
+      connectionError,
       call: (request, options) =>
-        pending(
+        awaitReply(
           clock,
           "test",
           request,
@@ -49,7 +49,7 @@ class CuttableConnection {
                 (response) => done({ ok: true, response }),
                 (error: QuorateError) => done({ ok: false, failure: error.failure }),
               ),
-          trouble,
+          connectionError,
         ),
       run: async (procedure, args, options) => {
         const over = new AbortController();

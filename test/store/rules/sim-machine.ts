@@ -54,9 +54,9 @@ export class SimMachine {
       prefix: "" as Bytes,
       session: () => (session ??= openSession(keyspace, this.clock, { ttlMs })),
       closing: closing.signal,
-      busy: () => () => {},
-      working: () => () => {},
-      follow: (signals) => {
+      keepProcessAlive: () => () => {},
+      trackCallback: () => () => {},
+      anySignal: (signals) => {
         const all = signals.filter((each) => each !== undefined);
         return { signal: AbortSignal.any(all), stop: () => {} };
       },

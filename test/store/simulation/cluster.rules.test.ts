@@ -7,7 +7,7 @@ import type { Failure } from "../../../src/base/errors.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import { prng } from "../../../src/base/prng.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
-import { argsText } from "../../../src/contract/json-data.ts";
+import { encodeArgs } from "../../../src/contract/json-data.ts";
 import type { WatchBatch } from "../../../src/contract/keyspace.ts";
 import { procedureSet } from "../../../src/contract/procedure.ts";
 import type { CallerStamp, Reply, Request } from "../../../src/contract/requests.ts";
@@ -104,7 +104,7 @@ test("[REP-10] a command retried at the next leader is applied once, whenever th
     const run = new FaultFreeCluster({ seed: moment + 1 });
     const leader = await run.waitForLeader();
     await run.ok(leader, { kind: "callerOpen", id: 5n });
-    const args = argsText({ key: "count" }, count.name);
+    const args = encodeArgs({ key: "count" }, count.name);
     const request: Request = { kind: "run", procedure: count.name, args };
     const caller: CallerStamp = { id: 5n, sequence: 1, firstUnacked: 1 };
     let first: Reply | undefined;

@@ -1,4 +1,4 @@
-/** Clusters under seeded faults whose disks are damaged as well. */
+/** Randomized simulation of clusters, with disk corruption in addition to the other faults. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { seeds } from "../../support/effort.ts";
@@ -8,17 +8,17 @@ import type * as swarms from "./swarms.ts";
 const runs = new OffThread<typeof swarms>(import.meta.resolve("./swarms.js"));
 after(() => runs.end());
 
-test("[REP-14] clusters under faults of which members are damaged one at a time are repaired, and lose nothing acknowledged", async (context) => {
-  let [harmed, repaired, clusters] = [0, 0, 0];
+test("[REP-14] when one member at a time is corrupted, the cluster repairs it and loses no acknowledged write", async (context) => {
+  let [corruptions, repaired, clusters] = [0, 0, 0];
   for (const seed of seeds({ count: 200, ms: 4_000 })) {
     clusters++;
-    const found = await runs.call("damaged", seed);
-    harmed += found.harmed;
+    const found = await runs.call("simulateCorruption", seed);
+    corruptions += found.corruptions;
     repaired += found.repaired;
   }
-  context.diagnostic(`${harmed} times damaged, ${repaired} members with a file set aside`);
+  context.diagnostic(`${corruptions} corruptions, ${repaired} members repaired`);
   assert.ok(
     clusters < 10 || repaired > clusters / 4,
-    `${harmed} damages, ${repaired} repairs prove nothing`,
+    `too little coverage: ${corruptions} corruptions, ${repaired} repairs`,
   );
 });

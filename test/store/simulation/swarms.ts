@@ -1,4 +1,4 @@
-/** What the swarms of this folder run for a seed. */
+/** The simulations that this folder's swarm tests run for each seed. */
 import { DamagedRun } from "../../support/cluster/corruption-run.ts";
 import type { Node } from "../../support/cluster/node.ts";
 import type { RunReport } from "../../support/cluster/run.ts";
@@ -8,24 +8,24 @@ import { searchForBug } from "../../support/injected-bugs/search.ts";
 import { SEEDS } from "../../support/injected-bugs/seeds.ts";
 import { INJECTED_BUGS } from "../../support/injected-bugs/table.ts";
 
-export async function cluster(seed: number): Promise<RunReport> {
-  return await again(seed, () => runCluster({ seed }));
+export async function simulateCluster(seed: number): Promise<RunReport> {
+  return await withSeedInError(seed, () => runCluster({ seed }));
 }
 
 export interface Repairs {
-  /** Times that a member was damaged. */
-  readonly harmed: number;
-  /** Members with a file set aside. */
+  /** The number of times that a member's disk was corrupted. */
+  readonly corruptions: number;
+  /** The number of members that set a corrupt file aside. */
   readonly repaired: number;
 }
 
-export async function damaged(seed: number): Promise<Repairs> {
+export async function simulateCorruption(seed: number): Promise<Repairs> {
   const run = new DamagedRun({ seed });
-  return await again(seed, async () => {
+  return await withSeedInError(seed, async () => {
     await run.disturb();
     await run.heal();
     await run.end();
-    return { harmed: run.harmed, repaired: run.nodes.filter(wasRepaired).length };
+    return { corruptions: run.corruptions, repaired: run.nodes.filter(wasRepaired).length };
   });
 }
 
@@ -40,8 +40,8 @@ export async function findBug(id: string, seedsMax: number): Promise<Finding | u
   return await searchForBug(bug, SEEDS[id] ?? 1, seedsMax);
 }
 
-/** What `work` throws says how it is repeated. */
-async function again<T>(seed: number, work: () => Promise<T>): Promise<T> {
+/** Runs `work`. If it throws, wraps the error with the seed that reproduces it. */
+async function withSeedInError<T>(seed: number, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {

@@ -16,7 +16,7 @@ const VOTERS_MIN = 3;
 
 export class DamagedRun extends ClusterRun {
   /** The number of corruptions so far. */
-  harmed = 0;
+  corruptions = 0;
   #victim: Node | undefined;
   #voters = VOTERS_MIN;
 
@@ -33,6 +33,6 @@ export class DamagedRun extends ClusterRun {
     if (!isDue || this.#victim !== undefined || down.length === 0) return;
     this.#victim = this.random.pick(down);
     corruptLog(this.#victim.disk, this.random);
-    this.harmed++;
+    this.corruptions++;
   }
 }

@@ -21,7 +21,7 @@ export class FaultInjector {
   readonly #random: Prng;
   readonly #acts: readonly (readonly [number, Fault])[];
   #cutUntil = 0;
-  readonly counts = { crashes: 0, kills: 0, cuts: 0, changes: 0, transfers: 0, harms: 0 };
+  readonly counts = { crashes: 0, kills: 0, cuts: 0, changes: 0, transfers: 0, corruptions: 0 };
 
   constructor(run: ClusterRun, faults: ClusterFaults, random: Prng) {
     this.#run = run;
@@ -169,7 +169,7 @@ export class FaultInjector {
     // identities.
     const isHealthy = voters.length >= 3 && members.length === voters.length && this.#allHealthy();
     if (!isHealthy || !voters.some(({ id }) => id === node.id)) return;
-    this.counts.harms++;
+    this.counts.corruptions++;
     node.crash();
     const { disk } = node;
     switch (random.below(8)) {
@@ -227,6 +227,7 @@ export class FaultInjector {
     const learner = members.find((member) => member.learner);
     if (gone !== undefined) this.#run.submitCommand({ kind: "remove", id: gone.id });
     else if (learner !== undefined) this.#run.submitCommand({ kind: "promote", id: learner.id });
-    else if (members.length > 0 && members.length < 3 && this.counts.harms > 0) this.#addMember();
+    else if (members.length > 0 && members.length < 3 && this.counts.corruptions > 0)
+      this.#addMember();
   }
 }

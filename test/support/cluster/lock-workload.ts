@@ -8,8 +8,8 @@
  * keyspace time by another 10%.
  */
 import { assert } from "../../../src/base/assert.ts";
-import { dataOf } from "../../../src/contract/json-data.ts";
-import { argsText } from "../../../src/contract/json-data.ts";
+import { decodeData } from "../../../src/contract/json-data.ts";
+import { encodeArgs } from "../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { enter, leave, check } from "../../../src/mechanisms/selection/contention/procedures.ts";
@@ -122,14 +122,14 @@ class Ownership {
   }
 
   async #run<A, R>(procedure: Procedure<A, R>, args: A): Promise<R | undefined> {
-    const given = argsText(args, procedure.name);
+    const given = encodeArgs(args, procedure.name);
     const response = await this.#client.execute({
       kind: "run",
       procedure: procedure.name,
       args: given,
     });
     return response !== undefined && "result" in response
-      ? (dataOf(response.result as Bytes) as R)
+      ? (decodeData(response.result as Bytes) as R)
       : undefined;
   }
 

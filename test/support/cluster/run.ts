@@ -94,7 +94,7 @@ export interface RunReport {
   readonly cuts: number;
   readonly changes: number;
   readonly transfers: number;
-  readonly harms: number;
+  readonly corruptions: number;
   readonly failures: readonly string[];
   readonly events: number;
   /** The number of events in the recorded history. */

@@ -5,7 +5,7 @@
 import { assert } from "../../../src/base/assert.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
-import { argsText } from "../../../src/contract/json-data.ts";
+import { encodeArgs } from "../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
 import type { RetryingClient } from "./retrying-client.ts";
@@ -55,7 +55,7 @@ async function runOperation(client: RetryingClient, number: number): Promise<voi
       return;
     }
     case 2: {
-      const args = argsText({ key: "count" }, count.name);
+      const args = encodeArgs({ key: "count" }, count.name);
       const response = await client.execute({ kind: "run", procedure: count.name, args });
       if (response === undefined) facts.uncertain++;
       else facts.counted++;

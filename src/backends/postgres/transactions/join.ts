@@ -1,12 +1,13 @@
 /**
- * The statements that run inside a user's transaction. All parameters and results are text, and a result begins with a word or a
- * number. So no type mapping or plugin of the user's library changes them.
+ * The statements that run inside a user's transaction. All parameters and results are text, and
+ * each result begins with a word or a number. This keeps the type mappings and plugins of the
+ * user's SQL library from altering them.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { text } from "../../../base/bytes.ts";
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import type * as joined from "../../../contract/sql.ts";
-import { argsText } from "../../../contract/json-data.ts";
+import { encodeArgs } from "../../../contract/json-data.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
 import { REQUEST_BYTES_MAX } from "../../../contract/validate.ts";
 import { type Entropy, randomId } from "../../../base/ports/entropy.ts";
@@ -14,15 +15,20 @@ import type { Store } from "../install.ts";
 import { type Execute, executeOn, requireTransaction, sqlStateOf } from "./libraries.ts";
 import type { Mover, SqlKeyspace } from "./mover.ts";
 import { ELSEWHERE } from "./sql.ts";
-import { afterWord, asciiJson, PENDING, preparing } from "./staged.ts";
+import { parseJsonAfterWord, asciiJson, PENDING, withPendingKey } from "./staged.ts";
 
-/** Of namespace and name, percent-encoded. With an id behind them, keys stay within what PostgreSQL can index. */
+/**
+ * The maximum length of the percent-encoded namespace and name. It leaves room for an id within
+ * PostgreSQL's size limit for index keys.
+ */
 const NAME_BYTES_MAX = 1_500;
-/** With less, the short internal locks of PostgreSQL would look like another claim. */
+/**
+ * With a shorter wait, PostgreSQL's brief internal locks would be mistaken for a competing claim.
+ */
 const WAIT_MS_MIN = 20;
 const WAIT_MS_MAX = 0x7fff_ffff;
-/** Another store, no such schema, no such function. */
-const OF_ANOTHER_DATABASE = [ELSEWHERE, "3F000", "42883"];
+/** The SQLSTATEs for a different store, a missing schema and a missing function. */
+const WRONG_DATABASE_STATES = [ELSEWHERE, "3F000", "42883"];
 
 interface Backend {
   readonly keyspace: SqlKeyspace;
@@ -31,12 +37,12 @@ interface Backend {
   readonly entropy: Entropy;
 }
 
-/** Throws INVALID unless `tx` is an open transaction. */
+/** Joins the user's transaction. Throws INVALID unless `tx` is an open transaction. */
 export async function join(
   backend: Backend,
   tx: unknown,
   options: joined.JoinOptions,
-): Promise<joined.Joined> {
+): Promise<joined.JoinedTransaction> {
   const { object, prefix } = options;
   await requireTransaction(object, tx);
   if (encodeURIComponent(text(prefix) + object).length > NAME_BYTES_MAX)
@@ -44,7 +50,7 @@ export async function join(
   return new Transaction(backend, executeOn(object, tx), options);
 }
 
-class Transaction implements joined.Joined {
+class Transaction implements joined.JoinedTransaction {
   readonly #backend: Backend;
   readonly #execute: Execute;
   readonly #schema: string;
@@ -59,10 +65,10 @@ class Transaction implements joined.Joined {
     this.#object = object;
   }
 
-  async stage({ procedure, args }: joined.LaterCall): Promise<void> {
+  async stage({ procedure, args }: joined.DeferredCall): Promise<void> {
     const call = asciiJson({ procedure, args, prefix: this.#prefix });
-    // Escapes only make it longer, so most calls need no exact count.
-    if (call.length > REQUEST_BYTES_MAX && argsText(args, procedure).length > REQUEST_BYTES_MAX)
+    // The escaped length is an upper bound, so most calls can skip computing the exact size.
+    if (call.length > REQUEST_BYTES_MAX && encodeArgs(args, procedure).length > REQUEST_BYTES_MAX)
       throw tooLarge(this.#object, "the payload", REQUEST_BYTES_MAX);
     await this.#stage(procedure, call, null);
   }
@@ -75,41 +81,41 @@ class Transaction implements joined.Joined {
     const { keyspace, entropy } = this.#backend;
     const key = PENDING + randomId(entropy);
     const transactionId = await this.#stage(procedure.name, "onCommit", key);
-    const withKey = preparing(procedure, { key, transactionId, prefix: this.#prefix }, settle);
+    const withKey = withPendingKey(procedure, { key, transactionId, prefix: this.#prefix }, settle);
     return (await keyspace.run(withKey, args(transactionId))).result;
   }
 
   async claim(
     key: Bytes,
-    print: string,
+    fingerprint: string,
     keepMs: number,
     waitMs: number,
   ): Promise<joined.OnceClaim> {
     const limit = waitMs > WAIT_MS_MAX ? null : `${Math.max(WAIT_MS_MIN, Math.ceil(waitMs))}`;
-    const values = [this.#keyText(key), print, `${Math.ceil(keepMs)}`, limit];
-    const answer = await this.#call(
-      `claim_once($1, ${hashOf("$2")}, $3, $4::text::bigint, $5)`,
+    const values = [this.#keyText(key), fingerprint, `${Math.ceil(keepMs)}`, limit];
+    const reply = await this.#call(
+      `claim_once($1, ${hashSql("$2")}, $3, $4::text::bigint, $5)`,
       values,
     );
-    if (answer.startsWith("done ")) return { is: "done", ...(afterWord(answer) as object) };
-    return { is: answer } as joined.OnceClaim;
+    if (reply.startsWith("done ")) return { is: "done", ...(parseJsonAfterWord(reply) as object) };
+    return { is: reply } as joined.OnceClaim;
   }
 
   async finish(key: Bytes, result: unknown): Promise<void> {
-    const sql = `update ${this.#schema}.once set result = $2 where key = ${hashOf("$1")}`;
+    const sql = `update ${this.#schema}.once set result = $2 where key = ${hashSql("$1")}`;
     await this.#execute(sql, [this.#keyText(key), this.#resultText(result)]);
   }
 
   async forget(key: Bytes): Promise<void> {
-    await this.#execute(`delete from ${this.#schema}.once where key = ${hashOf("$1")}`, [
+    await this.#execute(`delete from ${this.#schema}.once where key = ${hashSql("$1")}`, [
       this.#keyText(key),
     ]);
   }
 
-  async raise(key: Bytes, token: number, holder: string): Promise<joined.Admitted> {
+  async raise(key: Bytes, token: number, holder: string): Promise<joined.GuardState> {
     const values = [this.#keyText(key), `${token}`, asciiJson(holder)];
-    const answer = await this.#call("raise_guard($1, $2, $3::text::bigint, $4)", values);
-    return admittedOf(answer);
+    const reply = await this.#call("raise_guard($1, $2, $3::text::bigint, $4)", values);
+    return parseAdmitted(reply);
   }
 
   async abort(): Promise<void> {
@@ -117,13 +123,13 @@ class Transaction implements joined.Joined {
     await this.#execute(sql, []).catch(() => {});
   }
 
-  /** Returns the id of the transaction. */
+  /** Inserts a staged row and returns the id of the transaction. */
   #stage(procedure: string, call: string, pending: string | null): Promise<string> {
     this.#backend.mover.expectRows();
     return this.#call("stage($1, $2, $3, $4)", [procedure, call, pending]);
   }
 
-  /** Calls a function whose first argument is the store. */
+  /** Calls a SQL function, passing the store's identity as `$1`. */
   async #call(call: string, values: readonly (string | null)[]): Promise<string> {
     const { store, keyspace } = this.#backend;
     try {
@@ -133,9 +139,10 @@ class Transaction implements joined.Joined {
       ]);
       return Object.values(row)[0] as string;
     } catch (error) {
-      if (!OF_ANOTHER_DATABASE.includes(sqlStateOf(error) ?? "")) throw error;
-      const what = `is stored in ${keyspace.label}, but tx is a transaction of another database`;
-      const remedy = "Roll it back. Connect Quorate and your SQL library to the same database.";
+      if (!WRONG_DATABASE_STATES.includes(sqlStateOf(error) ?? "")) throw error;
+      const what = `is stored in ${keyspace.label}, but tx belongs to a different database`;
+      const remedy =
+        "Roll back the transaction. Connect Quorate and your SQL library to the same database.";
       throw fail("TX_ELSEWHERE", { object: this.#object, what, remedy }, error);
     }
   }
@@ -148,7 +155,7 @@ class Transaction implements joined.Joined {
     try {
       return asciiJson({ result });
     } catch (error) {
-      const what = `the result is no JSON data: ${String(error)}`;
+      const what = `the result cannot be serialized as JSON: ${String(error)}`;
       throw fail("INVALID", { object: this.#object, what, remedy: "Return JSON data." }, error);
     }
   }
@@ -158,19 +165,19 @@ export function keyText(key: string): string {
   return asciiJson(key).slice(1, -1);
 }
 
-export function admittedOf(answer: string): joined.Admitted {
-  return { token: Number.parseInt(answer, 10), holder: afterWord(answer) as string };
+export function parseAdmitted(reply: string): joined.GuardState {
+  return { token: Number.parseInt(reply, 10), holder: parseJsonAfterWord(reply) as string };
 }
 
-function hashOf(parameter: string): string {
+function hashSql(parameter: string): string {
   return `sha256(convert_to(${parameter}, 'UTF8'))`;
 }
 
 export function tooLarge(object: string, part: string, bytesMax: number): QuorateError {
-  const what = `${part} has more than ${bytesMax} bytes`;
+  const what = `${part} is longer than ${bytesMax} bytes`;
   return fail("TOO_LARGE", {
     object,
     what,
-    remedy: "Make it shorter. An open transaction can go on.",
+    remedy: "Make it shorter. Any open transaction is still usable.",
   });
 }

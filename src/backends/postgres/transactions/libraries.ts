@@ -1,18 +1,20 @@
 /**
- * Sends a statement through the SQL library of a user: `pg`, postgres.js, Drizzle, Kysely, Knex or Prisma. None of them is
- * imported; each is recognised by its methods.
+ * Sends statements through the user's SQL library: `pg`, postgres.js, Drizzle, Kysely, Knex or
+ * Prisma. The libraries are recognised by their methods and are never imported.
  */
 import { fail } from "../../../base/errors.ts";
-import { shownValue } from "../../../contract/call-options.ts";
+import { formatValue } from "../../../contract/call-options.ts";
 
 export type UserRow = Readonly<Record<string, unknown>>;
 type Values = readonly unknown[];
 type Result = Promise<readonly UserRow[] | { readonly rows: readonly UserRow[] }>;
 
-/** Runs one statement with parameters `$1`, `$2`, …. Throws the errors of the library. */
+/**
+ * Runs one statement with parameters `$1`, `$2`, …. The library's errors pass through unchanged.
+ */
 export type Execute = (sql: string, values: Values) => Promise<readonly UserRow[]>;
 
-/** What is used of all libraries together. */
+/** The members that this module uses, combined across all libraries. */
 interface Handle {
   query(sql: string, values?: Values): Result;
   unsafe(sql: string, values: Values): Result;
@@ -28,9 +30,9 @@ interface Handle {
 
 interface Library {
   readonly name: string;
-  /** A method that the libraries below it do not have. */
+  /** The method that identifies this library. No later entry in `LIBRARIES` has it. */
   readonly mark: keyof Handle;
-  /** Where a user gets a transaction. */
+  /** Explains how to get a transaction from this library. */
   readonly remedy: string;
   send(handle: Handle, sql: string, values: Values): Result;
   isTransaction(handle: Handle): boolean | Promise<boolean>;
@@ -40,21 +42,21 @@ const LIBRARIES: readonly Library[] = [
   {
     name: "Prisma",
     mark: "$queryRawUnsafe",
-    remedy: "Give the tx of prisma.$transaction(async (tx) => …).",
+    remedy: "Pass the tx from prisma.$transaction(async (tx) => …).",
     send: (handle, sql, values) => handle.$queryRawUnsafe(sql, ...values),
     isTransaction: (handle) => !has(handle, "$connect"),
   },
   {
     name: "postgres.js",
     mark: "unsafe",
-    remedy: "Give the tx of sql.begin(async (tx) => …).",
+    remedy: "Pass the tx from sql.begin(async (tx) => …).",
     send: (handle, sql, values) => handle.unsafe(sql, [...values]),
     isTransaction: (handle) => has(handle, "savepoint"),
   },
   {
     name: "Kysely",
     mark: "executeQuery",
-    remedy: "Give the tx of db.transaction().execute(async (tx) => …).",
+    remedy: "Pass the tx from db.transaction().execute(async (tx) => …).",
     send: (handle, sql, parameters) => {
       const query = { kind: "RawNode", sqlFragments: [sql], parameters: [] };
       return handle.executeQuery({ sql, parameters, query, queryId: { queryId: "quorate" } });
@@ -64,7 +66,7 @@ const LIBRARIES: readonly Library[] = [
   {
     name: "Knex",
     mark: "raw",
-    remedy: "Give the tx of knex.transaction(async (tx) => …).",
+    remedy: "Pass the tx from knex.transaction(async (tx) => …).",
     send: (handle, sql, values) => {
       const inOrder = [...sql.matchAll(/\$(\d+)/g)].map(([, at]) => values[Number(at) - 1]);
       return handle.raw(sql.replaceAll(/\$\d+/g, "?"), inOrder);
@@ -74,23 +76,27 @@ const LIBRARIES: readonly Library[] = [
   {
     name: "Drizzle",
     mark: "execute",
-    remedy: "Give the tx of db.transaction(async (tx) => …).",
+    remedy: "Pass the tx from db.transaction(async (tx) => …).",
     send: (handle, sql, params) =>
       handle.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }),
-    // Drizzle itself goes on sending statements after the end of a transaction.
+    // Drizzle still sends statements after a transaction has ended, so check the driver's status
+    // too.
     isTransaction: (handle) =>
       has(handle, "rollback") && handle.session?.client?.getTransactionStatus?.() !== "I",
   },
   {
     name: "pg",
     mark: "query",
-    remedy: 'Give the client of pool.connect(), after await client.query("begin").',
+    remedy: 'Pass the client from pool.connect(), after await client.query("begin").',
     send: (handle, sql, values) => handle.query(sql, values),
     isTransaction: (handle) => has(handle, "escapeLiteral") && hasBegun(handle),
   },
 ];
 
-/** Statements through a pool, a connection or a transaction. Throws INVALID for anything else. */
+/**
+ * Returns a function that runs statements on a pool, connection or transaction. Throws INVALID for
+ * any other value.
+ */
 export function executeOn(object: string, given: unknown): Execute {
   const library = libraryOf(object, given);
   return async (sql, values) => {
@@ -99,7 +105,10 @@ export function executeOn(object: string, given: unknown): Execute {
   };
 }
 
-/** Throws INVALID unless `given` is an open transaction: elsewhere a statement would commit by itself. */
+/**
+ * Throws INVALID unless `given` is an open transaction. Outside a transaction, each statement would
+ * autocommit.
+ */
 export async function requireTransaction(object: string, given: unknown): Promise<void> {
   const library = libraryOf(object, given);
   if (await library.isTransaction(given as Handle)) return;
@@ -107,7 +116,7 @@ export async function requireTransaction(object: string, given: unknown): Promis
   throw fail("INVALID", { object, what, remedy: library.remedy });
 }
 
-/** The SQLSTATE in an error of any of the libraries, if PostgreSQL has sent one. */
+/** Returns PostgreSQL's SQLSTATE from an error of any supported library, if there is one. */
 export function sqlStateOf(error: unknown): string | undefined {
   if (typeof error !== "object" || error === null) return undefined;
   const { code, originalCode = code, cause, meta, driverAdapterError } = error as UserRow;
@@ -121,7 +130,7 @@ function libraryOf(object: string, given: unknown): Library {
   if (found !== undefined) return found;
   throw fail("INVALID", {
     object,
-    what: `cannot send SQL through ${shownValue(given)}`,
+    what: `cannot send SQL through ${formatValue(given)}`,
     remedy: `Use one of ${LIBRARIES.map(({ name }) => name).join(", ")}.`,
   });
 }
@@ -133,7 +142,8 @@ function has(given: unknown, method: string): boolean {
 async function hasBegun(client: Handle): Promise<boolean> {
   if (client.getTransactionStatus !== undefined)
     return (client.getTransactionStatus() ?? "I") !== "I";
-  // Older versions of pg do not keep the status. Outside a transaction PostgreSQL refuses a savepoint.
+  // Older versions of pg do not track the status. Try a savepoint, which fails outside a
+  // transaction.
   return await client.query("savepoint quorate; release quorate").then(
     () => true,
     (error: unknown) => (sqlStateOf(error) === "25P01" ? false : Promise.reject(error)),

@@ -2,18 +2,23 @@
  * Moves staged calls into the keyspace. Every client has a mover.
  *
  * Invariants:
- * I1 it reads the oldest rows that are there, never those after a position: a lower id may be committed later.
- * I2 two movers do no harm, since only one can delete a row. The loser pauses, so usually one does all the work.
- * I3 a row is set aside only for a fault of its own, never because PostgreSQL is in trouble.
- * I4 a prepared change is rolled back only if one snapshot shows its transaction as ended and no row for it.
- * I5 waiting for new rows does not keep the process alive.
- * I6 a caller of `awaitMoved` goes on after a read that began after its call, and after all earlier callers.
- * Cost: one read every 50 ms while this client stages or moves calls, otherwise two a second.
+ * - I1 The mover always reads the oldest rows and keeps no cursor, because a lower id may commit
+ *   later.
+ * - I2 Concurrent movers are safe, because only one can delete a row. The loser pauses, so one
+ *   mover usually does all the work.
+ * - I3 A row is set aside only if the row itself causes the error, never because PostgreSQL is
+ *   failing.
+ * - I4 A prepared change is rolled back only if a single snapshot shows that its transaction has
+ *   ended and left no staged row.
+ * - I5 Waiting for new rows does not keep the process alive.
+ * - I6 `awaitMoved` calls resolve in order, each after a read that began after the call.
+ *
+ * Cost: one read every 50 ms while this client stages or moves calls, otherwise two per second.
  */
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { type CallOptions, type Keyspace, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
-import { because } from "../../../contract/pending.ts";
+import { causeSuffix } from "../../../contract/pending.ts";
 import type { Procedure, ProcedureSet } from "../../../contract/procedure.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import { idle, sleep } from "../../../base/ports/clock.ts";
@@ -21,30 +26,34 @@ import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { SqlRow } from "../../../base/ports/sql.ts";
 import { failureOf, isTransient } from "../errors.ts";
 import { NOW_MS } from "./sql.ts";
-import { asciiJson, moving, PENDING, PENDING_END, type StagedRow } from "./staged.ts";
+import { asciiJson, createMoveProcedure, PENDING, PENDING_END, type StagedRow } from "./staged.ts";
 
-const BUSY_LOOK_MS = 50;
-const LOOK_MS = 500;
+const BUSY_POLL_MS = 50;
+const IDLE_POLL_MS = 500;
 const BUSY_MS = 5_000;
 const FIRST_POLL_MS = 4;
-/** A lasting error is logged once in this time. */
+/** A persistent error is logged once per interval. */
 const WARN_MS = 60_000;
 const ROWS_MAX = 96;
-/** A page takes no further row once it is this long. */
+/** No more rows are added to a page once it reaches this size. */
 const PAGE_BYTES = 1 << 20;
-/** During an upgrade, a call of an unknown procedure is left this long for a client that knows it. */
-const UPGRADE_MS = 60_000;
-/** Expired idempotency keys that one look deletes. */
-const SWEPT_MAX = 2_000;
 /**
- * As a serializable reader the mover could make users' transactions fail. And statistics usually show an empty table, so the
- * planner would read and sort a whole backlog for each page.
+ * A call to an unknown procedure waits this long, because during an upgrade a newer client may be
+ * able to run it.
+ */
+const UPGRADE_MS = 60_000;
+/** The maximum number of expired idempotency keys that one cleanup deletes. */
+const CLEANUP_KEYS_MAX = 2_000;
+/**
+ * The mover uses read committed, because serializable reads could make users' transactions fail. It
+ * also forces index scans. The statistics usually show an empty table, so the planner would
+ * otherwise read and sort the whole backlog for each page.
  */
 const SETTINGS = `set transaction isolation level read committed;
   set local enable_seqscan = off; set local enable_bitmapscan = off; set local jit = off;`;
 
-/** What is used of the backend. */
-export interface SqlKeyspace extends Pick<Keyspace, "label" | "run" | "trouble"> {
+/** The part of the backend that the mover uses. */
+export interface SqlKeyspace extends Pick<Keyspace, "label" | "run" | "connectionError"> {
   readonly schema: string;
   query(text: string, values?: readonly unknown[]): Promise<readonly SqlRow[]>;
 }
@@ -60,8 +69,8 @@ export class Mover {
   readonly #waiters = new Set<() => void>();
   #isPolling = false;
   #busyUntil = 0;
-  #upkeepAt = 0;
-  /** Aborted to look at once. */
+  #cleanupAt = 0;
+  /** Aborting this ends the current pause, so that the mover polls immediately. */
   #pause = new AbortController();
 
   constructor(
@@ -73,11 +82,11 @@ export class Mover {
     this.#logger = logger;
     this.#keyspace = keyspace;
     this.#procedures = procedures;
-    this.#move = moving(procedures);
+    this.#move = createMoveProcedure(procedures);
     this.#clock = clock;
   }
 
-  /** Looks often for a while. */
+  /** Switches to fast polling for the next `BUSY_MS`. */
   expectRows(): void {
     const now = this.#clock.monotonicMs();
     if (now >= this.#busyUntil) this.#pause.abort();
@@ -86,18 +95,20 @@ export class Mover {
 
   async run(closing: AbortSignal): Promise<void> {
     while (!closing.aborted) {
-      const pauseMs = await this.#look().catch((error: unknown) => {
+      const pauseMs = await this.#movePage().catch((error: unknown) => {
         const isMovedByOther = QuorateError.is(error, "KEY_NOT_FOUND");
         if (!isMovedByOther && !closing.aborted)
-          this.#warnRarely("staged calls cannot be moved", error);
-        return LOOK_MS;
+          this.#warnThrottled("staged calls cannot be moved", error);
+        return IDLE_POLL_MS;
       });
       this.#pause = new AbortController();
       await sleep(idle(this.#clock), pauseMs, this.#pause.signal);
     }
   }
 
-  /** Waits until the rows that are committed now have been moved or set aside, or until `closing` aborts. */
+  /**
+   * Waits until all rows committed so far have been moved or set aside, or until `closing` aborts.
+   */
   async awaitMoved(options: CallOptions, closing: AbortSignal): Promise<void> {
     const { signal, timeoutMs = TIMEOUT_MS } = options;
     const over = new AbortController();
@@ -117,8 +128,8 @@ export class Mover {
     for (const stop of stops) stop();
     if (isMoved || closing.aborted) return;
     const { label: object, schema } = this.#keyspace;
-    const what = `was still waiting for the calls of committed transactions${because(this.#keyspace.trouble?.())}`;
-    const remedy = `Try again. The table ${schema}.staged lists them.`;
+    const what = `was still waiting for the calls that committed transactions have staged${causeSuffix(this.#keyspace.connectionError?.())}`;
+    const remedy = `Try again. The table ${schema}.staged lists these calls.`;
     const about = { object, what, remedy, outcome: "definite" } as const;
     throw fail(signal?.aborted === true ? "ABORTED" : "TIMEOUT", about, signal?.reason);
   }
@@ -126,7 +137,7 @@ export class Mover {
   async #serveWaiters(): Promise<void> {
     this.#isPolling = true;
     while (this.#waiters.size > 0) {
-      // Callers of one turn share the read.
+      // Callers in the same event-loop turn share one read.
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
       const served = [...this.#waiters];
       await this.#pollUntilMoved(() => served.some((each) => this.#waiters.has(each)));
@@ -136,9 +147,10 @@ export class Mover {
   }
 
   async #pollUntilMoved(isWanted: () => boolean): Promise<void> {
-    // Later rows are left out, or steady traffic would never let it end.
+    // Ignore rows staged after the first read. Otherwise steady traffic would keep this loop
+    // running forever.
     let bound = "";
-    for (let pauseMs = FIRST_POLL_MS; isWanted(); pauseMs = Math.min(2 * pauseMs, BUSY_LOOK_MS)) {
+    for (let pauseMs = FIRST_POLL_MS; isWanted(); pauseMs = Math.min(2 * pauseMs, BUSY_POLL_MS)) {
       const sql = `${SETTINGS} select id::text as last from ${this.#keyspace.schema}.staged
         where error is null ${bound} order by id desc limit 1`;
       const rows = await this.#keyspace.query(sql).catch(() => undefined);
@@ -149,7 +161,7 @@ export class Mover {
     }
   }
 
-  #warnRarely(what: string, error: unknown): void {
+  #warnThrottled(what: string, error: unknown): void {
     const now = this.#clock.monotonicMs();
     if (now < (this.#warnedAt.get(what) ?? -Infinity) + WARN_MS) return;
     this.#warnedAt.set(what, now);
@@ -167,8 +179,8 @@ export class Mover {
     }
   }
 
-  /** Moves one page. Returns how long to pause. */
-  async #look(): Promise<number> {
+  /** Moves one page of rows. Returns the pause before the next poll, in ms. */
+  async #movePage(): Promise<number> {
     const page = (await this.#readPage()) as readonly (SqlRow & StagedRow)[];
     const unknown = page.findIndex(
       ({ procedure, recent }) =>
@@ -180,30 +192,36 @@ export class Mover {
       this.expectRows();
     }
     if (rows.length === ROWS_MAX) return 0;
-    return this.#clock.monotonicMs() < this.#busyUntil ? BUSY_LOOK_MS : LOOK_MS;
+    return this.#clock.monotonicMs() < this.#busyUntil ? BUSY_POLL_MS : IDLE_POLL_MS;
   }
 
-  /** Upkeep shares the round trip when it is due. If it fails, the page is read without it. */
+  /**
+   * Reads the next page. If cleanup is due, it runs in the same round trip. If cleanup fails, the
+   * read is retried alone.
+   */
   #readPage(): Promise<readonly SqlRow[]> {
     const { schema } = this.#keyspace;
-    const read = (upkeep = ""): Promise<readonly SqlRow[]> =>
-      this.#keyspace.query(`${SETTINGS} ${upkeep} ${pageSql(schema)}`);
+    const read = (cleanup = ""): Promise<readonly SqlRow[]> =>
+      this.#keyspace.query(`${SETTINGS} ${cleanup} ${pageSql(schema)}`);
     const now = this.#clock.monotonicMs();
-    if (now < this.#upkeepAt) return read();
-    this.#upkeepAt = now + LOOK_MS;
-    return read(upkeepSql(schema)).catch((error: unknown) => {
+    if (now < this.#cleanupAt) return read();
+    this.#cleanupAt = now + IDLE_POLL_MS;
+    return read(cleanupSql(schema)).catch((error: unknown) => {
       if (isTransient(error)) throw error;
-      this.#warnRarely("cleaning up after transactions has failed", error);
+      this.#warnThrottled("cleaning up after transactions failed", error);
       return read();
     });
   }
 
-  /** Halves what one commit refuses, until the row at fault is alone. */
+  /**
+   * Moves the rows in one commit. If a row causes an error, bisects the batch to find that row and
+   * sets it aside.
+   */
   async #moveAll(rows: readonly StagedRow[]): Promise<void> {
     try {
       await this.#keyspace.run(this.#move, rows);
     } catch (error) {
-      if (!isFaultOfRows(error)) throw error;
+      if (!isCausedByRow(error)) throw error;
       if (rows.length > 1) {
         await this.#moveAll(rows.slice(0, rows.length >> 1));
         return await this.#moveAll(rows.slice(rows.length >> 1));
@@ -215,7 +233,7 @@ export class Mover {
   }
 }
 
-function isFaultOfRows(error: unknown): error is QuorateError {
+function isCausedByRow(error: unknown): error is QuorateError {
   const codes = ["INVALID", "TOO_LARGE", "TOO_MANY_OPERATIONS", "LEASE_NOT_FOUND"] as const;
   return codes.some((code) => QuorateError.is(error, code));
 }
@@ -228,16 +246,17 @@ function pageSql(schema: string): string {
 }
 
 /**
- * Stages the rollback of prepared changes, and deletes expired idempotency keys. `pg_xact_status` would not do: it says
- * "committed" after a rollback to a savepoint.
+ * Returns SQL that stages the rollback of abandoned prepared changes and deletes expired
+ * idempotency keys. It cannot use `pg_xact_status`, which reports "committed" even after a rollback
+ * to a savepoint.
  */
-function upkeepSql(schema: string): string {
+function cleanupSql(schema: string): string {
   return `insert into ${schema}.staged (call, pending)
     select 'onRollback', encode(key, 'escape') from ${schema}.keys
     where key >= '${PENDING}' and key < '${PENDING_END}'
       and pg_visible_in_snapshot(substring(encode(value, 'escape') from '^[0-9]{1,18}')::xid8, pg_current_snapshot())
       and not exists (select from ${schema}.staged where pending = encode(key, 'escape'));
   delete from ${schema}.once where key = any (array(
-    select key from ${schema}.once where expires <= ${NOW_MS} order by expires limit ${SWEPT_MAX} for update skip locked
+    select key from ${schema}.once where expires <= ${NOW_MS} order by expires limit ${CLEANUP_KEYS_MAX} for update skip locked
   ));`;
 }

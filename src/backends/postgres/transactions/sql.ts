@@ -1,15 +1,16 @@
 /**
- * The tables and functions that users' transactions touch. They take no lock of the keyspace and send no notification:
- * PostgreSQL commits notifying transactions one at a time.
+ * The tables and functions that run in users' transactions. They take no keyspace lock. They also
+ * send no notifications, because PostgreSQL commits notifying transactions one at a time.
  */
 
-/** The SQLSTATE of a function that was called in another store. */
+/** The SQLSTATE that these functions raise if the caller is connected to a different store. */
 export const ELSEWHERE = "QR002";
 export const NOW_MS = "(extract(epoch from statement_timestamp()) * 1000)::bigint";
 
-/** The part of the schema's script. */
+/** Returns this module's part of the schema script. */
 export function transactionsSql(schema: string): string {
-  // A database that was made from a template has the same id under another name.
+  // Compare the database name too, because a database created from a template has the same store
+  // id.
   const requireStore = `if store is distinct from (select id || current_database() from ${schema}.meta) then
     raise 'Quorate is connected to another database' using errcode = '${ELSEWHERE}';
   end if;`;
@@ -18,8 +19,8 @@ export function transactionsSql(schema: string): string {
 
 function stagedSql(schema: string, requireStore: string): string {
   return `
--- Calls that users' transactions have left to be run in the keyspace. A row with an error has been set aside.
--- A row with a pending key says "onCommit" or "onRollback": which of the two calls in that key is meant.
+-- Calls staged by user transactions, to be run in the keyspace. A row with an error is set aside.
+-- If "pending" names a key, "call" selects the "onCommit" or "onRollback" call stored in that key.
 create table if not exists ${schema}.staged (
   id bigint generated always as identity primary key,
   at bigint not null default ${NOW_MS},
@@ -40,7 +41,7 @@ end $$;
 
 function onceSql(schema: string, requireStore: string): string {
   return `
--- Idempotency keys and ids of inboxes, as SHA-256. The result is null while the work runs.
+-- SHA-256 hashes of idempotency keys and inbox message ids. The result is null while the work runs.
 create table if not exists ${schema}.once (
   key bytea primary key,
   print text not null,
@@ -81,7 +82,8 @@ end $$;
 }
 
 function guardsSql(schema: string, requireStore: string): string {
-  // A row lock would not do: nobody can test it for a row whose insertion is not committed.
+  // Use an advisory lock. Other sessions cannot test a row lock while the row's insert is
+  // uncommitted.
   const inUse = `hashtextextended('quorate ${schema} ' || name, 0)`;
   return `
 -- The highest token that each guard has admitted.
@@ -103,7 +105,8 @@ begin
   return highest;
 end $$;
 
--- Raises a guard, or deletes it if no token is given. It runs under the commit lock, so it must not wait.
+-- Raises the token of a guard, or deletes the guard if the token is null.
+-- This runs under the commit lock, so it must not wait.
 create or replace function ${schema}.set_guard(name text, given bigint, whose text)
 returns text language plpgsql as $$ begin
   if not pg_try_advisory_xact_lock(${inUse}) then return 'busy'; end if;

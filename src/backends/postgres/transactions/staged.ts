@@ -1,19 +1,24 @@
 /**
- * Staged calls as procedures.
+ * The procedures that prepare changes and run staged calls.
  *
  * Invariants:
- * I1 the commit that runs a staged call deletes its row, and changes nothing if the row is gone.
- * I2 the commit that prepares a change writes its pending key. The commit that settles it deletes that key.
+ * - I1 The commit that runs a staged call also deletes its row. If the row is already gone, the
+ *   commit changes nothing.
+ * - I2 The commit that prepares a change writes a pending key. The commit that settles the change
+ *   deletes that key.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, type Failure, QuorateError } from "../../../base/errors.ts";
-import { prefixed } from "../../../contract/due.ts";
-import type { LaterCall, Settlement } from "../../../contract/sql.ts";
+import { withKeyPrefix } from "../../../contract/due.ts";
+import type { DeferredCall, Settlement } from "../../../contract/sql.ts";
 import type { Procedure, ProcedureSet, Tx } from "../../../contract/procedure.ts";
 import { Suspension } from "../../../contract/suspension.ts";
 import { stagedKey } from "../commands.ts";
 
-/** Keys of prepared changes. The value is the id of the user's transaction, a space, and the settlement as JSON. */
+/**
+ * The key prefix of prepared changes. Each value is the id of the user's transaction, a space, and
+ * the settlement as JSON.
+ */
 export const PENDING = "quorate/pending/";
 export const PENDING_END = "quorate/pending0";
 
@@ -26,19 +31,22 @@ export interface StagedRow {
 
 type WithPrefix<T> = T & { readonly prefix: Bytes };
 
-/** JSON in ASCII, which a database of any encoding can store. */
+/** Serializes `value` as ASCII-only JSON, which a database with any encoding can store. */
 export function asciiJson(value: unknown): string {
   const escape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
   return JSON.stringify(value).replaceAll(/[\u0080-\uffff]/g, escape);
 }
 
-/** The JSON data after the first word of `text`. */
-export function afterWord(text: string): unknown {
+/** Parses the JSON that follows the first word of `text`. */
+export function parseJsonAfterWord(text: string): unknown {
   return JSON.parse(text.slice(text.indexOf(" ") + 1));
 }
 
-/** `procedure`, and in the same commit the pending key. Run it without a prefix. */
-export function preparing<A, R>(
+/**
+ * Wraps `procedure` so that the same commit also writes the pending key. The wrapper applies
+ * `prefix` itself, so run it without one.
+ */
+export function withPendingKey<A, R>(
   procedure: Procedure<A, R>,
   { key, transactionId, prefix }: WithPrefix<{ key: string; transactionId: string }>,
   settle: (result: R, transactionId: string) => Settlement | undefined,
@@ -46,7 +54,7 @@ export function preparing<A, R>(
   return {
     ...procedure,
     run: (tx, args) => {
-      const result = procedure.run(prefixed(tx, prefix), args);
+      const result = procedure.run(withKeyPrefix(tx, prefix), args);
       const settlement = settle(result, transactionId);
       if (settlement !== undefined)
         tx.put(key as Bytes, `${transactionId} ${asciiJson({ ...settlement, prefix })}` as Bytes);
@@ -55,8 +63,13 @@ export function preparing<A, R>(
   };
 }
 
-/** Runs the calls of all rows, or none. Throws INVALID if one of them throws. */
-export function moving(procedures: ProcedureSet): Procedure<readonly StagedRow[], void> {
+/**
+ * Returns a procedure that runs the calls of all rows atomically. It throws INVALID if any call
+ * throws.
+ */
+export function createMoveProcedure(
+  procedures: ProcedureSet,
+): Procedure<readonly StagedRow[], void> {
   return {
     name: "ordering/staged/move@1",
     isBatch: true,
@@ -70,7 +83,7 @@ export function moving(procedures: ProcedureSet): Procedure<readonly StagedRow[]
         } catch (error) {
           if (error instanceof Suspension) throw error;
           const what = `cannot run: ${String(error)}`;
-          const remedy = "Remove the cause, then set the error of the row to null.";
+          const remedy = "Fix the cause, then set the row's error column to null.";
           throw fail("INVALID", { object: `staged row ${row.id}`, what, remedy });
         }
       }
@@ -78,22 +91,26 @@ export function moving(procedures: ProcedureSet): Procedure<readonly StagedRow[]
   };
 }
 
-/** Undefined: nothing was prepared, or it has been settled. */
-function takeCall(tx: Tx, row: StagedRow): WithPrefix<LaterCall> | undefined {
-  if (row.pending === null) return JSON.parse(row.call) as WithPrefix<LaterCall>;
+/**
+ * Returns the row's call and deletes its pending key, if any. Returns `undefined` if the change was
+ * never prepared or is already settled.
+ */
+function takeCall(tx: Tx, row: StagedRow): WithPrefix<DeferredCall> | undefined {
+  if (row.pending === null) return JSON.parse(row.call) as WithPrefix<DeferredCall>;
   const kv = tx.get(row.pending as Bytes);
   if (kv === undefined) return undefined;
   tx.delete(kv.key);
-  const settlement = afterWord(kv.value) as WithPrefix<Settlement>;
+  const settlement = parseJsonAfterWord(kv.value) as WithPrefix<Settlement>;
   return { ...settlement[row.call as keyof Settlement], prefix: settlement.prefix };
 }
 
-function runCall(tx: Tx, procedures: ProcedureSet, call: WithPrefix<LaterCall>): void {
+function runCall(tx: Tx, procedures: ProcedureSet, call: WithPrefix<DeferredCall>): void {
   const target = procedures.get(call.procedure);
   if (target === undefined) throw new Error(`this version has no procedure ${call.procedure}`);
-  const result = target.run(prefixed(tx, call.prefix), call.args as never);
+  const result = target.run(withKeyPrefix(tx, call.prefix), call.args as never);
   if (target.isBatch !== true || !Array.isArray(result)) return;
-  // A batch procedure returns the errors of its steps, and nobody else would see them.
+  // A batch procedure returns its errors. A staged call has no caller to receive them, so throw
+  // them here.
   for (const { failure } of result as readonly { readonly failure?: Failure }[])
     if (failure !== undefined) throw new QuorateError(failure);
 }

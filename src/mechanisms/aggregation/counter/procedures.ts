@@ -1,4 +1,4 @@
-/** The one step of the counter, and its record. */
+/** The counter's stored record and the procedure that updates it. */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
@@ -18,21 +18,24 @@ export const counterState: StoredRecord<CounterState> = record(
 
 export interface AddStep {
   readonly key: string;
-  /** Undefined: back to 0. */
+  /** The amount to add, or undefined to reset the counter to 0. */
   readonly by?: number | undefined;
   readonly min: number;
   readonly max: number;
 }
 
-export interface Added {
-  /** The bound that does not allow it. Then nothing was added. */
+export interface AddReply {
+  /** The violated bound. If set, nothing was added. */
   readonly refused?: "min" | "max" | undefined;
   readonly before: number;
   readonly value: number;
 }
 
-/** Adds within the bounds. Steps of many callers share one call. Cost: reads and writes one key each. */
-export const add: BatchProcedure<AddStep, Added> = batchProcedure(
+/**
+ * Adds to a counter within the bounds. Steps from many callers are batched into one call. Cost:
+ * each step reads and writes one key.
+ */
+export const add: BatchProcedure<AddStep, AddReply> = batchProcedure(
   "aggregation/counter/add@1",
   (tx, { key, by, min, max }) => {
     const kv = tx.get(key as Bytes);
@@ -43,7 +46,8 @@ export const add: BatchProcedure<AddStep, Added> = batchProcedure(
       return { before, value: 0 };
     }
     const value = before + by;
-    // Who comes back towards the range is let through: another call may have had other bounds.
+    // A call with different bounds may have left the value out of range, so a change towards the
+    // range is always allowed.
     if (value > before && value > max) return { refused: "max", before, value: before };
     if (value < before && value < min) return { refused: "min", before, value: before };
     if (value === 0 && kv !== undefined) tx.delete(kv.key);

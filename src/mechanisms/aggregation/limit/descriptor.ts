@@ -1,9 +1,9 @@
-/** The limit as data: for docs, the command line and `explain`. */
-import { changed, type Descriptor, writes } from "../../kit/descriptor.ts";
+/** Describes the rate limit for the docs, the CLI and `explain`. */
+import { changeResult, type Descriptor, writeMethod } from "../../kit/descriptor.ts";
 import {
   flag,
   integer,
-  means,
+  withHelp,
   name,
   number,
   oneOf,
@@ -17,61 +17,67 @@ const admitted = shape({
   ...{ ok: flag, remaining: integer, reason: optional(oneOf("limited", "outage")) },
   ...{ why: optional(text), retryAfterMs: optional(number), delayMs: optional(number) },
 });
-const input = { key: name, cost: means("how much of the rate it takes", optional(integer)) };
+const input = {
+  key: name,
+  cost: withHelp("how many calls this call counts as", optional(integer)),
+};
 const call = { positional: ["key"], needs: ["rate"] };
 
 export const limitDescriptor: Descriptor = {
   ...LIMIT,
   mechanism: "aggregation",
   layer: "commitment",
-  summary: "How often something may happen, for all processes together",
+  summary: "A rate limit shared by all processes",
   answers: {
-    who: "all processes that do what is limited",
+    who: "all processes that perform the limited action",
     shape: "centralised: a few numbers in the backend for each key",
-    what: "whether it may happen now, and if not, when",
-    how: "each call is counted against its rate in one step, by the backend's time",
-    failure: "onOutage decides while the backend does not answer",
+    what: "whether a call may proceed now, and if not, when",
+    how: "each call is counted against its rate atomically, using the backend's clock",
+    failure: "the onOutage policy applies while the backend is unavailable",
     speed: "one round trip for all callers of a process; with share, most calls need none",
   },
   guarantee:
-    "no span of time admits more than the burst and what the rate gives in that span; with share at most 5 % of a period's rate more",
+    "an interval admits at most burst + rate * duration calls; share can add up to 5 % of one period's rate",
   failureModes: [
-    "a call that ended with an outage may have counted",
-    "a process that dies while it waits leaves its place unused",
-    "where time is that of the clients (etcd), a clock that is a second ahead admits a second's rate more, once",
+    "a call that reported an outage may still have been counted",
+    "if a process dies while it waits, its reserved slot goes unused",
+    "on etcd, the clients supply the time: a clock that is one second ahead admits one extra second's worth of calls, once",
   ],
   layout: [
     "l/<name>/<last letter of the algorithm><key>; a capital letter for `within`",
-    "value: the instant from which it is over, the instant of the last call, what the algorithm counts",
-    "l/<name>/: there is a deadline that deletes what is over",
+    "value: the expiry time, the time of the last call, and the algorithm's data",
+    "l/<name>/: marks that a sweep of expired entries is scheduled",
   ],
   options: shape({
-    rate: means("how many in a period, such as 100/min", text),
-    burst: means("how many at once after a rest", optional(integer)),
-    onOutage: means(
-      "what happens while the backend does not answer",
+    rate: withHelp("calls per period, such as 100/min", text),
+    burst: withHelp("calls allowed at once after an idle period", optional(integer)),
+    onOutage: withHelp(
+      "how to treat calls while the backend is unavailable",
       oneOf("open", "closed", "local-share"),
     ),
-    algorithm: means(
+    algorithm: withHelp(
       "how calls are counted",
       optional(oneOf("token-bucket", "sliding-log", "sliding-counter", "fixed-window")),
     ),
-    within: means(
-      "a limit for everything together",
+    within: withHelp(
+      "a combined limit for a group of keys",
       optional(shape({ rate: text, burst: optional(integer) })),
     ),
-    share: means("answer most calls without a round trip", optional(flag)),
+    share: withHelp("admit most calls without a round trip", optional(flag)),
   }),
   methods: {
-    allow: writes("ask whether it may happen now", admitted, input, call),
-    reserve: writes("the same, and it can be given back", admitted, input, {
+    allow: writeMethod("admit a call now if the rate allows it", admitted, input, call),
+    reserve: writeMethod("like allow, but the reservation can be cancelled", admitted, input, {
       ...call,
       holds: true,
     }),
-    wait: writes("wait until it may happen", admitted, input, { ...call, waits: true }),
-    reset: writes(
-      "forget what a key has used",
-      changed,
+    wait: writeMethod("wait until the rate allows a call", admitted, input, {
+      ...call,
+      waits: true,
+    }),
+    reset: writeMethod(
+      "clear the usage of a key",
+      changeResult,
       { key: name },
       { positional: ["key"], deletes: true },
     ),
@@ -82,5 +88,5 @@ export const limitDescriptor: Descriptor = {
     "api reset ann --yes",
   ],
   handle: limit,
-  looking: { rate: "1/s", onOutage: "closed" },
+  inspectOptions: { rate: "1/s", onOutage: "closed" },
 };

@@ -1,9 +1,12 @@
 /**
- * Rate limits: how often something may happen, for all processes together.
+ * Rate limits that all processes share.
  *
- * - A call needs room in its own limit and in the one around it, or it counts in neither.
- * - Time is the backend's. Each call brings its own rate, which applies to what was taken before, too.
- * - If the backend does not answer in time, `onOutage` decides. Only a limit that is used up is the caller's fault.
+ * - A call must fit both the limit of its key and the `within` limit. Otherwise it counts against
+ *   neither.
+ * - The backend's clock supplies the time.
+ * - The rate is sent with each call, and also applies to earlier usage.
+ * - If the backend does not reply in time, the `onOutage` policy applies. Such a refusal has its
+ *   own reason, because it is not the caller's fault.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
@@ -11,13 +14,13 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
-import { summaries, whyStopped } from "../../kit/follow.ts";
+import { pollChanges, interruptionError } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { keyPart, nameText } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
-import { type Accepted, type Deleted, deleted } from "../../kit/results.ts";
-import { decideAlone, shareOf } from "./local.ts";
+import { type Accepted, type Deleted, deleteResult } from "../../kit/results.ts";
+import { decideLocally, shareOf } from "./local.ts";
 import type { LimitOptions, RatedPolicy } from "./policy.ts";
 import { policiesOf } from "./policy.ts";
 import type { Reply, TakeStep } from "./procedures.ts";
@@ -27,19 +30,19 @@ import { resultOf } from "./result.ts";
 
 export const LIMIT: Kind = {
   name: "limit",
-  under: "l",
+  keyPrefix: "l",
   requires: { consistency: "linearizable" },
 };
 
 export interface CostOptions {
-  /** How many of the rate the call takes; default 1. */
+  /** How many calls this call counts as. Default: 1. */
   readonly cost?: number | undefined;
 }
 
 export interface Reservation extends Admitted {
-  /** How long to wait before it may happen; 0 unless `waitMs` was given. */
+  /** How long the caller must wait before it proceeds. Always 0 unless `waitMs` was given. */
   readonly delayMs: number;
-  /** Gives back what has not flowed back by itself, because it did not happen. Never throws. */
+  /** Refunds an unused reservation, except for the part that has already refilled. Never throws. */
   cancel(): Promise<Accepted | Refused<"outage">>;
 }
 
@@ -48,47 +51,58 @@ export interface LimitExplanation {
   readonly key: string;
   readonly rate: string;
   readonly remaining: number;
-  /** When everything is free again, if nobody comes. */
+  /** Time until the full capacity is available again, assuming no further calls. */
   readonly resetMs: number;
 }
 
 export interface LimitSummary {
   readonly object: string;
-  /** How many keys have used a part of their rate. */
+  /** The number of keys with recorded usage. */
   readonly keys: number;
 }
 
 export interface LimitHandle {
   readonly name: string;
   /**
-   * Whether it may happen now. `timeoutMs` (default 1 s) is how long the backend may take before `onOutage` decides.
-   * Cost: 1 round trip and flush, shared by all callers of this process; no flush if it is refused.
+   * Admits the call if the rate allows it now. If the backend does not reply within `timeoutMs`
+   * (default 1 s), the `onOutage` policy applies.
+   *
+   * Cost: 1 round trip and flush, shared by all callers in this process. A refusal needs no flush.
    */
   allow(key: Name, options?: CallOptions & CostOptions): Promise<Admitted | NotAdmitted>;
-  /** The same, and it can be given back. With `waitMs` it may also get a place in the future: see `delayMs`. */
+  /**
+   * Like `allow`, but the reservation can be cancelled. With `waitMs`, it may reserve a future slot
+   * (see `delayMs`).
+   */
   reserve(key: Name, options?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted>;
-  /** Waits for its turn, in the order of asking; `limited` at once if that would take more than `waitMs` (default: no limit). */
+  /**
+   * Waits until the rate allows the call. Waiters are admitted in arrival order. Returns `limited`
+   * immediately if the wait would exceed `waitMs` (default: no limit).
+   */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
-  /** Forgets what `key` has used, not what it is within. */
+  /** Clears the usage of `key`. The usage of the `within` limit is unchanged. */
   reset(key: Name, options?: CallOptions): Promise<Deleted>;
-  /** What `key` has left. Without a key: how many there are. */
+  /** Returns the remaining capacity of `key`. Without a key, returns the number of keys in use. */
   explain(key: Name, options?: CallOptions): Promise<LimitExplanation>;
   explain(options?: CallOptions): Promise<LimitSummary>;
-  /** What `explain(key)` says, now and when it has changed, at most once a second. */
+  /** Yields the result of `explain(key)` now and after each change, at most once a second. */
   follow(key: Name, options?: CallOptions): AsyncGenerator<LimitExplanation, void>;
-  /** The same for `explain()`. */
+  /** Yields the result of `explain()` now and after each change, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<LimitSummary, void>;
 }
 
-/** A healthy backend answers in milliseconds. After a second most pauses are over, and a request can still be served. */
+/**
+ * A healthy backend replies in milliseconds. One second outlasts most pauses, and still leaves time
+ * to serve the user's request.
+ */
 const TIMEOUT_MS = 1_000;
 
-/** The limit called `name`. No I/O. Throws INVALID for a name or options that cannot be used. */
+/** Returns the limit called `name`. Does no I/O. Throws INVALID for an invalid name or option. */
 export function limit(on: OnCommitment, name: Name, options: LimitOptions): LimitHandle {
   return new Limit(on, name, options);
 }
 
-type Asked = readonly [reply: Reply, isOutage: boolean];
+type Decision = readonly [reply: Reply, isOutage: boolean];
 
 class Limit implements LimitHandle {
   readonly name: string;
@@ -106,34 +120,34 @@ class Limit implements LimitHandle {
   async allow(key: Name, call?: CallOptions & CostOptions): Promise<Admitted | NotAdmitted> {
     requireCallOptions(this.#object.object, call, { cost: true });
     const step = { ...this.#step(key, call), waitMs: 0 };
-    if (this.#options.share !== true) return this.#result(key, await this.#ask(step, call));
+    if (this.#options.share !== true) return this.#result(key, await this.#decide(step, call));
     const share = shareOf(this.#object.layer, step);
-    const askedAt = this.#object.layer.clock.monotonicMs();
-    const known = share.use(step, askedAt);
+    const requestedAt = this.#object.layer.clock.monotonicMs();
+    const known = share.use(step, requestedAt);
     if (known !== undefined) return this.#result(key, [known, false]);
-    const asked = await this.#ask(share.next(step, askedAt), call);
-    if (!asked[1]) share.keep(step, asked[0], askedAt);
-    return this.#result(key, asked);
+    const decision = await this.#decide(share.next(step, requestedAt), call);
+    if (!decision[1]) share.keep(step, decision[0], requestedAt);
+    return this.#result(key, decision);
   }
 
   async reserve(key: Name, call?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted> {
     const step = this.#step(key, call);
-    const [reply, isOutage] = await this.#ask(step, call);
+    const [reply, isOutage] = await this.#decide(step, call);
     const result = this.#result(key, [reply, isOutage]);
     if (!result.ok) return result;
-    const giveBack: Reservation["cancel"] = async () => {
+    const refund: Reservation["cancel"] = async () => {
       try {
         if (!isOutage) await this.#object.step(take, { ...step, cost: 0, back: reply });
         return { ok: true, duplicate: false };
       } catch (error) {
-        // If it does not arrive, it flows back with time.
+        // If the refund is lost, the capacity still refills over time.
         return { ok: false, reason: "outage", why: String(error) };
       }
     };
-    let cancelling: ReturnType<typeof giveBack> | undefined;
+    let cancelling: ReturnType<typeof refund> | undefined;
     const cancel: Reservation["cancel"] = async () => {
       const duplicate = cancelling !== undefined;
-      const first = await (cancelling ??= giveBack());
+      const first = await (cancelling ??= refund());
       return first.ok ? { ok: true, duplicate } : first;
     };
     return { ...result, delayMs: reply.delayMs, cancel };
@@ -144,19 +158,22 @@ class Limit implements LimitHandle {
     const { waitMs = Infinity, signal } = call ?? {};
     const { layer } = this.#object;
     const endsAt = layer.clock.monotonicMs() + waitMs;
-    const following = layer.follow([signal, layer.closing]);
+    const following = layer.anySignal([signal, layer.closing]);
     try {
       for (;;) {
         const leftMs = Math.max(0, endsAt - layer.clock.monotonicMs());
-        const place = await this.reserve(key, { ...call, waitMs: leftMs });
-        if (!place.ok && (place.reason === "limited" || leftMs === 0)) return place;
-        const pauseMs = place.ok ? place.delayMs : Math.min(leftMs, place.retryAfterMs);
+        const reservation = await this.reserve(key, { ...call, waitMs: leftMs });
+        if (!reservation.ok && (reservation.reason === "limited" || leftMs === 0))
+          return reservation;
+        const pauseMs = reservation.ok
+          ? reservation.delayMs
+          : Math.min(leftMs, reservation.retryAfterMs);
         if (pauseMs > 0) await sleep(layer.clock, pauseMs, following.signal);
         if (following.signal.aborted) {
-          if (place.ok) void place.cancel();
-          throw whyStopped(this.#object, signal);
+          if (reservation.ok) void reservation.cancel();
+          throw interruptionError(this.#object, signal);
         }
-        if (place.ok) return place;
+        if (reservation.ok) return reservation;
       }
     } finally {
       following.stop();
@@ -165,7 +182,7 @@ class Limit implements LimitHandle {
 
   async reset(key: Name, options?: CallOptions): Promise<Deleted> {
     const existed = await this.#object.delete(this.#step(key).keys[0] as never, options);
-    return deleted(`key ${nameText(key, "key")}`, existed);
+    return deleteResult(`key ${nameText(key, "key")}`, existed);
   }
 
   explain(key: Name, options?: CallOptions): Promise<LimitExplanation>;
@@ -188,17 +205,18 @@ class Limit implements LimitHandle {
   follow(key: Name, options: CallOptions = {}): AsyncGenerator<LimitExplanation, void> {
     requireCallOptions(this.#object.object, options, {});
     const read = (): Promise<LimitExplanation> => this.explain(key, options);
-    return summaries(this.#object, options.signal, read, ({ remaining }) => `${remaining}`);
+    return pollChanges(this.#object, options.signal, read, ({ remaining }) => `${remaining}`);
   }
 
   watch(options: CallOptions = {}): AsyncGenerator<LimitSummary, void> {
     requireCallOptions(this.#object.object, options, {});
-    return summaries(this.#object, options.signal, () => this.#summary(options), JSON.stringify);
+    return pollChanges(this.#object, options.signal, () => this.#summary(options), JSON.stringify);
   }
 
   async #summary(options: CallOptions): Promise<LimitSummary> {
     const object = this.#object;
-    // Capital letters are what keys are within; the key of the prefix itself has the deadline.
+    // Count only keys that start with a lowercase letter. Capital letters mark `within` entries,
+    // and the bare prefix is the sweep's key.
     const keys = await object.count(object.key("a"), object.key("{"), options);
     return { object: object.object, keys };
   }
@@ -209,10 +227,13 @@ class Limit implements LimitHandle {
     const { cost = 1, waitMs = 0 } = call ?? {};
     nameText(key, `key of ${object.object}`);
     object.requireCount("cost", cost);
-    const most = Math.min(...policies.map(({ burst }) => burst));
-    if (cost > most)
-      throw object.invalid(`cost ${cost} never fits into ${most} at once`, "Raise rate or burst.");
-    // One text is one part, whatever it contains: users choose their names.
+    const maxCost = Math.min(...policies.map(({ burst }) => burst));
+    if (cost > maxCost)
+      throw object.invalid(
+        `cost ${cost} exceeds the maximum burst of ${maxCost}`,
+        "Raise rate or burst.",
+      );
+    // A string is always a single key part, even if it contains "/", because it may be user input.
     const parts = (typeof key === "string" ? [key] : key).map((part) => keyPart(String(part)));
     const keys = policies.map(({ letter }, i) =>
       object.key(letter + parts.slice(0, parts.length - i).join("/")),
@@ -221,24 +242,27 @@ class Limit implements LimitHandle {
     return { prefix, keys, policies, cost, waitMs: Math.min(waitMs, Number.MAX_SAFE_INTEGER) };
   }
 
-  async #ask(step: TakeStep, { signal, timeoutMs = TIMEOUT_MS }: CallOptions = {}): Promise<Asked> {
+  async #decide(
+    step: TakeStep,
+    { signal, timeoutMs = TIMEOUT_MS }: CallOptions = {},
+  ): Promise<Decision> {
     const { layer } = this.#object;
     try {
       const reply = await this.#object.step(take, step, { signal, timeoutMs });
       return [reply, false];
     } catch (error) {
       if (!isOutage(error)) throw error;
-      return [decideAlone(layer, this.#options.onOutage, step), true];
+      return [decideLocally(layer, this.#options.onOutage, step), true];
     }
   }
 
-  #result(key: Name, [reply, outage]: Asked): Admitted | NotAdmitted {
+  #result(key: Name, [reply, outage]: Decision): Admitted | NotAdmitted {
     const about = { name: this.name, key: nameText(key, "key"), outage };
     return resultOf(about, this.#policies, reply);
   }
 }
 
-/** Whether the backend could not be asked, rather than that the call was wrong. */
+/** Reports whether `error` means that the backend is unavailable, as opposed to a bad call. */
 function isOutage(error: unknown): boolean {
   if (!QuorateError.is(error) || error.code === "ABORTED") return false;
   return error.retry !== "never" || error.outcome === "indefinite" || error.code === "QUOTA";

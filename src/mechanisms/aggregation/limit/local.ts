@@ -1,15 +1,17 @@
 /**
- * What a process decides without the backend: from a share that it has taken ahead, or during an outage.
+ * Admits calls without the backend, either during an outage or from a share. A share is capacity
+ * that this process has taken in advance.
  *
  * Invariants:
- * I1 a share ends a twentieth of the period after it was asked for, so no period has more than 5 % above the rate.
- * I2 what is left of a share goes back with the next call.
+ * - I1 A share expires at most 1/20 of a period after it was requested, so no period exceeds the
+ *   rate by more than 5 %.
+ * - I2 The next request to the backend refunds the unused part of a share.
  */
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import { lru } from "../../kit/lru.ts";
 import type { State } from "./algorithms.ts";
 import type { LimitOptions } from "./policy.ts";
-import type { Ask, Reply, TakeStep } from "./procedures.ts";
+import type { TakeRequest, Reply, TakeStep } from "./procedures.ts";
 import { decide } from "./procedures.ts";
 
 const PERIOD_SHARE = 1 / 20;
@@ -17,39 +19,46 @@ const SHARE_MS_MAX = 5_000;
 const OUTAGE_SHARE = 1 / 10;
 const OUTAGE_RETRY_MS = 1_000;
 
-/** What one process has ahead for equal calls. */
+/** Capacity that this process has taken in advance for calls with identical parameters. */
 class Share {
   #reply: Reply | undefined;
-  #has = 0;
+  #available = 0;
   #used = 0;
-  #endsAt = -Infinity;
+  #expiresAt = -Infinity;
 
-  /** Admits a call, if there is enough. */
-  use({ cost }: Ask, now: number): Reply | undefined {
-    if (this.#reply === undefined || this.#has < cost || now >= this.#endsAt) return undefined;
-    this.#has -= cost;
+  /** Admits a call from the share. Returns undefined if the share is too small or has expired. */
+  use({ cost }: TakeRequest, now: number): Reply | undefined {
+    if (this.#reply === undefined || this.#available < cost || now >= this.#expiresAt)
+      return undefined;
+    this.#available -= cost;
     this.#used += cost;
-    const left = this.#reply.left.map((each) => ({ ...each, free: each.free + this.#has }));
+    const left = this.#reply.left.map((each) => ({ ...each, free: each.free + this.#available }));
     return { ...this.#reply, left };
   }
 
-  /** What the next call asks for besides: a busy process takes more ahead, an idle one nothing. */
-  next<S extends Ask>(step: S, now: number): S {
-    const most = Math.floor(Math.min(...step.policies.map(({ count }) => count)) * PERIOD_SHARE);
-    const ahead = now < this.#endsAt ? Math.min(most, 2 * this.#used + step.cost) : 0;
-    const back = this.#has > 0 && this.#reply ? { ...this.#reply, taken: this.#has } : undefined;
-    this.#has = 0;
+  /**
+   * Extends `step` to refund the current share and request a new one. A busy process requests a
+   * larger share, and an idle process requests none.
+   */
+  next<S extends TakeRequest>(step: S, now: number): S {
+    const maxShare = Math.floor(
+      Math.min(...step.policies.map(({ count }) => count)) * PERIOD_SHARE,
+    );
+    const ahead = now < this.#expiresAt ? Math.min(maxShare, 2 * this.#used + step.cost) : 0;
+    const back =
+      this.#available > 0 && this.#reply ? { ...this.#reply, taken: this.#available } : undefined;
+    this.#available = 0;
     return { ...step, ahead, back };
   }
 
-  keep({ cost, policies }: Ask, reply: Reply, askedAt: number): void {
-    // Calls of the same moment each bring a share: the first one says when all of it ends.
-    if (this.#has === 0) {
+  keep({ cost, policies }: TakeRequest, reply: Reply, requestedAt: number): void {
+    // Concurrent calls each receive a share. The first reply sets the expiry for all of them.
+    if (this.#available === 0) {
       const lastsMs = Math.min(...policies.map(({ periodMs }) => periodMs)) * PERIOD_SHARE;
-      this.#endsAt = askedAt + Math.min(SHARE_MS_MAX, lastsMs);
+      this.#expiresAt = requestedAt + Math.min(SHARE_MS_MAX, lastsMs);
       [this.#reply, this.#used] = [reply, 0];
     }
-    this.#has += Math.max(0, reply.taken - cost);
+    this.#available += Math.max(0, reply.taken - cost);
   }
 }
 
@@ -57,8 +66,8 @@ export function shareOf({ keyspace, prefix }: CommitmentLayer, step: TakeStep): 
   return lru(keyspace, `limit share ${prefix}${JSON.stringify(step)}`, new Share());
 }
 
-/** Decides during an outage. */
-export function decideAlone(
+/** Applies the `onOutage` policy to a call. */
+export function decideLocally(
   { keyspace, prefix, clock }: CommitmentLayer,
   onOutage: LimitOptions["onOutage"],
   step: TakeStep,

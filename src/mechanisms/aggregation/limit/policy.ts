@@ -1,6 +1,6 @@
-/** What a limit is made with, checked before anything is sent. */
+/** The options of a rate limit. They are validated before any request is sent. */
 import type { OptionNames } from "../../../contract/call-options.ts";
-import { requireKnownOptions, shownValue } from "../../../contract/call-options.ts";
+import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import type { Rate } from "../../kit/rate.ts";
 import { parseRate } from "../../kit/rate.ts";
@@ -9,26 +9,40 @@ import { RULES } from "./algorithms.ts";
 
 export interface LimitOptions {
   readonly rate: Rate;
-  /** How many may come at once after a rest; default: as many as the rate has in its period. Only for `token-bucket`. */
+  /**
+   * The number of calls allowed at once after an idle period. Default: the calls per period of
+   * `rate`. Only for `token-bucket`.
+   */
   readonly burst?: number | undefined;
   /**
-   * What happens to calls while the backend does not answer. `open`: they are admitted. `closed`: they are refused, with the
-   * reason `outage`. `local-share`: each process admits a tenth of the rate by itself.
+   * How to treat calls while the backend is unavailable.
+   * - `open`: admit them.
+   * - `closed`: refuse them with the reason `outage`.
+   * - `local-share`: each process admits a tenth of the rate on its own.
    */
   readonly onOutage: "open" | "closed" | "local-share";
   /**
-   * `token-bucket` (default): in any span of time `burst`, and what the rate gives in it. `sliding-log`: never more than the rate
-   * in any period; stores each call, so the rate is at most 1,000. `sliding-counter`: the same for any rate, but a call may
-   * count for a sixteenth of the period longer. `fixed-window`: begins anew with each period.
+   * How calls are counted.
+   * - `token-bucket` (default): admits at most `burst + rate * duration` calls in any interval.
+   * - `sliding-log`: never exceeds the rate in any period. It stores every call, so the rate is
+   *   limited to 1,000 per period.
+   * - `sliding-counter`: like `sliding-log`, but for any rate. A call may count for an extra 1/16
+   *   of the period.
+   * - `fixed-window`: resets the count at the start of each period.
    */
   readonly algorithm?: Algorithm | undefined;
-  /** Limits everything together that has the same key without its last part. A call needs room in both. */
+  /**
+   * A combined limit for all keys that differ only in their last part. A call must fit both limits.
+   */
   readonly within?: { readonly rate: Rate; readonly burst?: number | undefined } | undefined;
-  /** Most calls need no round trip; a period may then have up to 5 % more than the rate. Only for `token-bucket`. */
+  /**
+   * Takes capacity in advance, so that most calls need no round trip. A period may then exceed the
+   * rate by up to 5 %. Only for `token-bucket`.
+   */
   readonly share?: boolean | undefined;
 }
 
-/** A policy, the rate as it was given, and what the keys begin with. */
+/** A policy with its original rate string and the first letter of its stored keys. */
 export type RatedPolicy = Policy & { readonly rate: Rate; readonly letter: string };
 
 const LOG_MAX = 1_000;
@@ -42,27 +56,29 @@ const NAMES: OptionNames<LimitOptions> = {
   share: true,
 };
 
-/** The policy of each key, then that of what it is within. Throws INVALID (definite). */
+/**
+ * Returns the per-key policy, followed by the `within` policy if any. Throws INVALID (definite).
+ */
 export function policiesOf(on: PrimitiveObject, options: LimitOptions): readonly RatedPolicy[] {
   const { algorithm = "token-bucket", onOutage, within, share = false } = { ...options };
   requireKnownOptions(on.object, options, NAMES);
   const algorithms = Object.keys(RULES);
   if (!algorithms.includes(algorithm))
-    throw on.invalid(`algorithm is ${shownValue(algorithm)}`, `Use ${algorithms.join(", ")}.`);
+    throw on.invalid(`algorithm is ${formatValue(algorithm)}`, `Use ${algorithms.join(", ")}.`);
   if (!["open", "closed", "local-share"].includes(onOutage)) {
-    const remedy = `Say what happens while the backend does not answer: "open" admits, "closed" refuses, "local-share" lets each process admit a tenth of the rate.`;
-    throw on.invalid(`onOutage is ${shownValue(onOutage)}`, remedy);
+    const remedy = `Choose how to treat calls while the backend is unavailable: "open" admits them, "closed" refuses them, "local-share" lets each process admit a tenth of the rate.`;
+    throw on.invalid(`onOutage is ${formatValue(onOutage)}`, remedy);
   }
   return [options, ...(within === undefined ? [] : [within])].map(({ rate, burst }, i) => {
     if (i > 0) requireKnownOptions(`${on.object}, within`, within, { rate: true, burst: true });
     const parsed = parseRate(rate);
     if (parsed === undefined)
-      throw on.invalid(`rate is ${shownValue(rate)}`, 'Give a rate as "100/min".');
+      throw on.invalid(`rate is ${formatValue(rate)}`, 'Give a rate such as "100/min".');
     const [{ count, periodMs }, letter] = [parsed, algorithm.slice(-1)];
     if (algorithm === "sliding-log" && count > LOG_MAX)
-      throw on.invalid(`rate ${rate} is too high for a log`, "Use sliding-counter.");
+      throw on.invalid(`rate ${rate} is too high for sliding-log`, "Use sliding-counter.");
     if (algorithm !== "token-bucket" && (burst !== undefined || share))
-      throw on.invalid(`burst and share do not go with ${algorithm}`, "Use the token bucket.");
+      throw on.invalid(`burst and share cannot be used with ${algorithm}`, "Use the token bucket.");
     on.requireCount("burst", burst ?? count);
     const own = { algorithm, rate, count, periodMs };
     return { ...own, burst: burst ?? count, letter: i === 0 ? letter : letter.toUpperCase() };

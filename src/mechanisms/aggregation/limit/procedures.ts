@@ -1,39 +1,41 @@
 /**
- * Limits in the keyspace: one entry of a few numbers for each key.
+ * The procedures of rate limits. Each key is stored as one entry that holds a few numbers.
  *
  * Invariants:
- * I1 a step counts against all of its keys or against none; a refusal writes nothing.
- * I2 time never goes back for a key, whichever clock it came from.
+ * - I1 A step counts against all of its keys or against none. A refusal writes nothing.
+ * - I2 The time of a key never goes backwards, even if its calls use different clocks.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
-import { sweepLater, sweepOf } from "../../kit/sweep.ts";
+import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import type { Policy, State } from "./algorithms.ts";
 import { RULES } from "./algorithms.ts";
 
-export interface Ask {
-  /** All must have room. */
+export interface TakeRequest {
+  /** The call must fit every policy. */
   readonly policies: readonly Policy[];
-  /** 0: only looks. */
+  /** A cost of 0 reads the state without taking capacity. */
   readonly cost: number;
-  /** How long the caller would wait for its turn, ms. */
+  /** The longest delay that the caller accepts. */
   readonly waitMs: number;
-  /** Taken besides, if there is plenty. */
+  /** Extra capacity to take in advance, if plenty is available. */
   readonly ahead?: number | undefined;
-  /** Was taken earlier, with that reply, and not used. */
+  /** Unused capacity to refund, from an earlier reply. */
   readonly back?: Pick<Reply, "taken" | "left"> | undefined;
 }
 
 export interface Reply {
   readonly ok: boolean;
-  /** How long until it may happen; if refused, until it would fit. */
+  /** How long the caller must wait before it proceeds or, if refused, before it retries. */
   readonly delayMs: number;
-  /** If refused: the policy with the longest wait. */
+  /** If the call was refused, the index of the policy with the longest wait. */
   readonly refusedBy: number;
   readonly taken: number;
-  /** For each policy: what is left, how long until all of it is free, and what `giveBack` has to know. */
+  /**
+   * For each policy: the remaining capacity, the time until it is full, and the data for `refund`.
+   */
   readonly left: readonly {
     readonly free: number;
     readonly resetMs: number;
@@ -41,22 +43,28 @@ export interface Reply {
   }[];
 }
 
-/** The part of what is left that one share may take: near the end of the budget nobody holds what others need. */
+/**
+ * The largest fraction of the remaining capacity that one share may take. This keeps a process from
+ * hoarding capacity when little is left.
+ */
 const SHARE_OF_FREE = 1 / 8;
 
-/** Decides one step on the states of its keys. `states` is undefined if nothing changes. */
+/**
+ * Admits or refuses a request, given the states of its keys. The returned `states` is undefined if
+ * nothing changes.
+ */
 export function decide(
   found: readonly State[],
-  { policies, cost, waitMs, ahead = 0, back }: Ask,
+  { policies, cost, waitMs, ahead = 0, back }: TakeRequest,
   backendNow: number,
 ): { readonly reply: Reply; readonly states: readonly State[] | undefined } {
   const now = Math.max(backendNow, ...found.map(([, time = 0]) => time));
   const all = policies.map((policy, i) => {
     const [rules, state, mark] = [RULES[policy.algorithm], found[i] ?? [], back?.left[i]?.mark];
-    const isBack = back !== undefined && mark !== undefined && state.length > 0;
-    const before = isBack ? rules.giveBack(state, now, policy, back.taken, mark) : state;
+    const isRefund = back !== undefined && mark !== undefined && state.length > 0;
+    const before = isRefund ? rules.refund(state, now, policy, back.taken, mark) : state;
     const free = rules.free(before, now, policy);
-    return { policy, rules, before, free, fits: rules.fits(before, now, policy, cost) };
+    return { policy, rules, before, free, fits: rules.availableAt(before, now, policy, cost) };
   });
   const at = Math.max(...all.map(({ fits }) => fits));
   const ok = at - now <= waitMs;
@@ -69,7 +77,7 @@ export function decide(
     const state = states[i] ?? [];
     return {
       free: Math.max(0, Math.floor(rules.free(state, now, policy) + 1e-6)),
-      resetMs: Math.ceil(rules.fits(state, now, policy, policy.burst) - now),
+      resetMs: Math.ceil(rules.availableAt(state, now, policy, policy.burst) - now),
       mark: rules.mark(state, policy, at),
     };
   });
@@ -78,20 +86,20 @@ export function decide(
   return { reply, states: taken > 0 || back !== undefined ? states : undefined };
 }
 
-export interface TakeStep extends Ask {
-  /** What all keys of the limit begin with. */
+export interface TakeStep extends TakeRequest {
+  /** The common prefix of all keys of the limit. */
   readonly prefix: string;
-  /** One for each policy. */
+  /** One key per policy. */
   readonly keys: readonly string[];
 }
 
-/** The steps of all callers of a process. Cost: each reads and writes one key for each policy. */
+/** Takes capacity for a batch of calls. Cost: each step reads and writes one key per policy. */
 export const take: BatchProcedure<TakeStep, Reply> = batchProcedure(
   "aggregation/limit/take@1",
-  (tx, { prefix, keys, ...ask }) => {
+  (tx, { prefix, keys, ...request }) => {
     const kvs = keys.map((key) => tx.get(key as Bytes));
     const found = kvs.map((kv) => stateOf(kv, tx.now));
-    const { reply, states = [] } = decide(found, ask, tx.now);
+    const { reply, states = [] } = decide(found, request, tx.now);
     for (const [i, state] of states.entries()) {
       const [key, [end = 0]] = [keys[i] as Bytes, state];
       if (end > tx.now) {
@@ -103,16 +111,20 @@ export const take: BatchProcedure<TakeStep, Reply> = batchProcedure(
   },
 );
 
-/** A clock that is further ahead is wrong: what it wrote would block the key until then. */
-const CLOCKS_APART_MS = 60_000;
+/**
+ * Entries with a timestamp further in the future than this are ignored. They come from a faulty
+ * clock and would block the key until that time.
+ */
+const CLOCK_SKEW_MS_MAX = 60_000;
 
-/** Anybody can write below the prefix: what is no state says nothing. */
+/** Parses an entry. Any client can write under the prefix, so a malformed entry counts as empty. */
 function stateOf(kv: KeyValue | undefined, now: number): State {
   const state = kv?.value.split(" ").map(Number) ?? [];
   const [, time = Infinity] = state;
-  return state.every(Number.isFinite) && time <= now + CLOCKS_APART_MS ? state : [];
+  return state.every(Number.isFinite) && time <= now + CLOCK_SKEW_MS_MAX ? state : [];
 }
 
-export const sweep: ReturnType<typeof sweepOf> = sweepOf("aggregation/limit/sweep@1", (kv) =>
-  Number(kv.value.split(" ", 1)[0]),
+export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
+  "aggregation/limit/sweep@1",
+  (kv) => Number(kv.value.split(" ", 1)[0]),
 );

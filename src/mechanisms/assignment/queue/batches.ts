@@ -1,16 +1,19 @@
-/** Jobs in batches: one call of the handler for many jobs. Each of them keeps its own claim, retries and result. */
+/** Passes many jobs to one handler call. Each job keeps its own claim, retries and result. */
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { Handler, RunningJob } from "./worker.ts";
 
-/** Returns nothing, or a list with the result of each job. An Error in it is a failed attempt of that job alone. */
+/**
+ * Handles a batch. It may return an array with one result per job. An Error in the array fails the
+ * attempt of that job only.
+ */
 export type BatchHandler<T> = (
   jobs: readonly RunningJob<T>[],
 ) => void | readonly unknown[] | Promise<void | readonly unknown[]>;
 
 export interface BatchOptions {
-  /** How many jobs the handler gets at most. */
+  /** The maximum number of jobs in a batch. */
   readonly size: number;
-  /** How long the first job waits for others, ms; default 50. */
+  /** How long to wait for a batch to fill after its first job arrives. Default: 50. */
   readonly waitMs?: number | undefined;
   readonly signal?: AbortSignal | undefined;
 }
@@ -21,7 +24,7 @@ interface Batch<T> {
   readonly results: Promise<void | readonly unknown[]>;
 }
 
-/** A handler of single jobs that collects them. */
+/** Returns a single-job handler that collects jobs into batches and passes them to `handler`. */
 export function inBatches<T>(
   clock: Clock,
   handler: BatchHandler<T>,

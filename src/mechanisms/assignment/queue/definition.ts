@@ -1,7 +1,10 @@
-/** What a queue is: a plain value that producers and workers share. It has no connection and no handler. */
+/**
+ * Queue definitions. A definition is a plain value that producers and workers share. It has no
+ * connection and no handler.
+ */
 import { fail } from "../../../base/errors.ts";
 import type { OptionNames } from "../../../contract/call-options.ts";
-import { requireKnownOptions, shownValue } from "../../../contract/call-options.ts";
+import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
 import { parseRate, type Rate } from "../../kit/rate.ts";
 import { nameText, type Name } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
@@ -11,46 +14,61 @@ import { isDefinition } from "../../kit/definition.ts";
 
 export const QUEUE: Kind = {
   name: "queue",
-  under: "q",
+  keyPrefix: "q",
   requires: { consistency: "linearizable" },
 };
 
-/** `T`: the payload as the handler gets it. */
+/** `T` is the payload type that the handler receives. */
 export interface QueueOptions<T> {
-  /** Jobs with an equal key start in the order in which they were added. A delayed job or a parent joins when its wait ends. */
+  /**
+   * Returns the ordering key of a job. Jobs with the same key start in the order they were added. A
+   * delayed job or a parent takes its position when its wait ends.
+   */
   readonly key?: ((payload: T) => string) | undefined;
-  /** For each key: how many jobs run at once (default 1), and how many start in a period. */
+  /** Limits for each key: the number of concurrent jobs (default 1), and the rate of job starts. */
   readonly perKey?:
     | { readonly concurrency?: number | undefined; readonly rate?: Rate | undefined }
     | undefined;
-  /** Tenants take turns, however many jobs one of them has. */
+  /** Returns the tenant of a job. Tenants take turns, regardless of how many jobs each has. */
   readonly fairBy?: ((payload: T) => string) | undefined;
-  /** The share of a tenant, from 0.1 to 10,000; default 1. A tenant with 2 has two jobs for each one of the others. */
+  /**
+   * Returns the weight of a tenant, from 0.1 to 10,000. A tenant with weight 2 starts twice as many
+   * jobs as a tenant with the default weight of 1.
+   */
   readonly weight?: ((tenant: string) => number) | undefined;
-  /** How many jobs of the whole queue run at once. On etcd this works with up to about 100 workers. */
+  /**
+   * The maximum number of concurrent jobs across all workers. On etcd, this option supports up to
+   * about 100 workers.
+   */
   readonly concurrency?: number | undefined;
-  /** How many jobs of the whole queue start in a period. */
+  /** The maximum rate of job starts across all workers. */
   readonly rate?: Rate | undefined;
   /**
-   * How often a job is tried (default 5). The delay between two attempts doubles from `minMs` (default 1,000) up to `maxMs`
-   * (default 60,000).
+   * The retry policy. A job gets 5 attempts by default. The delay between attempts doubles from
+   * `minMs` (default 1,000) up to `maxMs` (default 60,000).
    */
   readonly retry?: RetryOptions | undefined;
-  /** How long one attempt may take, ms. Then it fails and its signal aborts; later jobs do not wait for it. Default: no limit. */
+  /**
+   * The timeout of one attempt. On timeout, the attempt fails and its signal aborts. Later jobs do
+   * not wait for its handler to return. Default: no limit.
+   */
   readonly timeoutMs?: number | undefined;
-  /** How long a worker may be silent before others get its jobs, ms; default 10,000. Jobs may take longer than that. */
+  /**
+   * How long a worker may be unresponsive before other workers take its jobs. This does not limit
+   * how long a job may run. Default: 10,000.
+   */
   readonly claimMs?: number | undefined;
-  /** How long the result of a job is kept, ms; default 0, not at all. */
+  /** How long the result of a job is kept. Default: 0 (not kept). */
   readonly keepResultMs?: number | undefined;
-  /** How long a job is kept that has failed for good, ms; default 14 days. */
+  /** How long a permanently failed job is kept. Default: 14 days. */
   readonly keepFailedMs?: number | undefined;
 }
 
-/** `In`: what `add` takes. `Out`: what the handler gets. */
+/** `In` is the payload type that `add` accepts. `Out` is the type that the handler receives. */
 export interface QueueDefinition<In = unknown, Out = In> extends QueueOptions<Out> {
   readonly kind: "queue";
   readonly name: string;
-  /** A schema of any library that follows Standard Schema. */
+  /** The payload schema, from any library that implements Standard Schema. */
   readonly payload?: StandardSchema<In, Out> | undefined;
 }
 
@@ -72,7 +90,7 @@ const NAMES: OptionNames<QueueOptions<never> & { readonly payload: unknown }> = 
   timeoutMs: true,
 };
 
-/** Defines a queue. Throws INVALID for a name or option that cannot be used. */
+/** Defines a queue. Throws INVALID for an invalid name or option. */
 export function defineQueue<In, Out = In>(
   name: Name,
   options: QueueOptions<Out> & { readonly payload: StandardSchema<In, Out> },
@@ -85,7 +103,9 @@ export function defineQueue(name: Name, options: QueueOptions<never> = {}): obje
   return definition;
 }
 
-/** `given` if it is a definition, else the queue of that name with these options. */
+/**
+ * Returns `given` if it is a definition. Otherwise defines a queue with that name and `options`.
+ */
 export function definitionOf(
   given: Pick<QueueDefinition, "kind" | "name"> | Name,
   options?: QueueOptions<unknown>,
@@ -95,7 +115,7 @@ export function definitionOf(
     : defineQueue(given as Name, options);
 }
 
-/** The options as numbers, with their defaults. */
+/** The parsed options of a queue, with defaults applied. */
 export interface QueuePolicy {
   readonly retry: readonly [attempts: number, minMs: number, maxMs: number];
   readonly keep: readonly [resultMs: number, failedMs: number];
@@ -108,12 +128,13 @@ export interface QueuePolicy {
 }
 
 type Named = QueueOptions<never> & { readonly name: string };
-const KNOWN = new WeakMap<Named, QueuePolicy>();
+const POLICY_CACHE = new WeakMap<Named, QueuePolicy>();
 
-/** Throws INVALID for options that cannot be used. */
+/** Returns the policy of a definition, and caches it. Throws INVALID for invalid options. */
 export function policyOf(definition: Named, kind = "queue"): QueuePolicy {
-  const policy = KNOWN.get(definition) ?? readPolicy(definition, `${kind} ${definition.name}`);
-  KNOWN.set(definition, policy);
+  const policy =
+    POLICY_CACHE.get(definition) ?? readPolicy(definition, `${kind} ${definition.name}`);
+  POLICY_CACHE.set(definition, policy);
   return policy;
 }
 
@@ -122,12 +143,12 @@ function readPolicy(definition: Named, label: string): QueuePolicy {
   requireKnownOptions(`${label}, perKey`, perKey, { concurrency: true, rate: true });
   const { claimMs = 10_000, keepResultMs = 0, keepFailedMs = 14 * DAY_MS } = definition;
   const { attempts, minMs, maxMs } = parseRetry(label, RETRY, definition.retry);
-  const wrong = (what: string, given: unknown, remedy: string): Error =>
-    fail("INVALID", { object: label, what: `${what} is ${shownValue(given)}`, remedy });
+  const invalid = (what: string, given: unknown, remedy: string): Error =>
+    fail("INVALID", { object: label, what: `${what} is ${formatValue(given)}`, remedy });
   const rateOf = (what: string, rate: string | undefined): QueuePolicy["rate"] => {
     if (rate === undefined) return undefined;
     const parsed = parseRate(rate);
-    if (parsed === undefined) throw wrong(what, rate, 'Give a rate as "100/min".');
+    if (parsed === undefined) throw invalid(what, rate, 'Give a rate such as "100/min".');
     return [parsed.count, parsed.periodMs];
   };
   const keyRate = rateOf("perKey.rate", perKey.rate);
@@ -135,23 +156,28 @@ function readPolicy(definition: Named, label: string): QueuePolicy {
   const counts = { concurrency, "perKey.concurrency": slots };
   for (const [what, given] of Object.entries(counts))
     if (given !== undefined && !(Number.isSafeInteger(given) && given >= 1))
-      throw wrong(what, given, "Give a positive whole number.");
+      throw invalid(what, given, "Give a positive whole number.");
   for (const [what, given] of Object.entries({ keepResultMs, keepFailedMs }))
-    if (!isDuration(given)) throw wrong(what, given, "Give milliseconds, up to 100 years.");
+    if (!isDuration(given))
+      throw invalid(what, given, "Give a duration in milliseconds, at most 100 years.");
   if (!(claimMs >= 100 && isDuration(claimMs)))
-    throw wrong("claimMs", claimMs, "Give milliseconds, 100 or more.");
+    throw invalid("claimMs", claimMs, "Give at least 100 milliseconds.");
   if (
     timeoutMs !== undefined &&
     !(isDuration(timeoutMs) && timeoutMs > 0 && timeoutMs <= 24 * DAY_MS)
   )
-    throw wrong("timeoutMs", timeoutMs, "Give milliseconds above 0, up to 24 days.");
+    throw invalid(
+      "timeoutMs",
+      timeoutMs,
+      "Give a positive duration in milliseconds, at most 24 days.",
+    );
   for (const what of ["key", "fairBy", "weight"] as const)
     if (!["function", "undefined"].includes(typeof definition[what]))
-      throw wrong(what, definition[what], "Give a function.");
+      throw invalid(what, definition[what], "Give a function.");
   if (definition.perKey !== undefined && definition.key === undefined)
-    throw wrong("key", undefined, "perKey needs a key, as (payload) => payload.userId.");
+    throw invalid("key", undefined, "perKey needs a key, such as (payload) => payload.userId.");
   if (definition.weight !== undefined && definition.fairBy === undefined)
-    throw wrong("fairBy", undefined, "weight needs fairBy, as (payload) => payload.tenant.");
+    throw invalid("fairBy", undefined, "weight needs fairBy, such as (payload) => payload.tenant.");
   const [retry, keep] = [[attempts, minMs, maxMs] as const, [keepResultMs, keepFailedMs] as const];
   const rate = rateOf("rate", definition.rate);
   return { retry, keep, slots, keyRate, concurrency, rate, claimMs, timeoutMs };

@@ -1,30 +1,34 @@
 /**
- * Flows: jobs that wait for their children, in any queues of one namespace.
+ * Flows: trees of jobs in which a parent waits for its children. A flow can span the queues of one
+ * namespace.
  *
  * Invariants:
- * I1 a parent has one outcome for each child. Its counts follow from these outcomes, so no end is counted twice.
- * I2 a parent neither starts nor fails because of a child before all of its descendants are added.
- * I3 the root of a flow that is partly added has a deadline.
- * I4 a move crosses one link at most. A deadline does the rest, so no transaction grows with the flow.
- * I5 a link counts only if both ends name each other: deadlines run as the system, and records can be forged.
+ * - I1 A parent stores one outcome per child. Its counts are derived from these outcomes, so no
+ *   child is counted twice.
+ * - I2 A child cannot start or fail its parent until all of the parent's descendants are added.
+ * - I3 The root of a partly added flow has a deadline.
+ * - I4 A state change crosses at most one parent-child link. Scheduled procedures propagate it
+ *   further, so transaction size does not depend on flow size.
+ * - I5 A link is valid only if parent and child refer to each other. This matters because users can
+ *   forge records, and scheduled procedures run with full permissions.
  */
 import type { Jobs, JobToAdd } from "./jobs.ts";
 import type { ChildPolicy, Job, JobRef } from "./layout.ts";
-import { jobName, queueOf, shownName, triesText } from "./layout.ts";
+import { jobName, queueOf, formatJobNumber, triesText } from "./layout.ts";
 
-/** What a parent knows about its children as a whole. */
+/** A parent's summary of its children. */
 export interface Family {
-  /** How many were added, and how many of them have not ended. */
+  /** The number of children added. `pending` counts the children that have not ended. */
   added: number;
   pending: number;
-  /** How many have failed with the policy `fail-parent`, and with `start-parent`. */
+  /** The number of failed `fail-parent` children. `starting` is the same for `start-parent`. */
   failing: number;
   starting: number;
-  /** Why the parent fails. */
+  /** The error to fail the parent with. */
   error?: string | undefined;
-  /** Set while descendants are being added. The root fails at this instant, ms. */
+  /** Set while descendants are being added. An incomplete root fails at this time, in ms. */
   openUntil?: number | undefined;
-  /** The parent does not start earlier, ms. */
+  /** The earliest start time of the parent, in ms. */
   readonly runAt: number;
 }
 
@@ -41,10 +45,13 @@ export type FlowPart =
   | (JobToAdd & { readonly prefix: string; readonly onFailure: ChildPolicy })
   | "end";
 
-/** How long the process that adds a flow may be silent between two pages, ms. */
+/** The longest allowed gap between two pages of a flow that is being added. */
 const OPEN_MS = 30_000;
 
-/** Adds one page of a flow. `open`: the parents whose "end" has not come yet, the root first; it is updated. */
+/**
+ * Adds one page of a flow. `open` is the stack of parents whose "end" has not arrived, root first.
+ * This function updates `open` in place.
+ */
 export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[]): void {
   for (const part of parts) {
     const parent = part === "end" ? open.pop() : open.at(-1);
@@ -52,9 +59,9 @@ export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[])
     const jobs = root.other(parent.prefix);
     const family = familyOf(jobs, parent.name);
     if (family === undefined) {
-      // The parent was cancelled between two pages: its descendants are left out.
+      // The parent was cancelled between two pages, so skip its descendants.
       if (part !== "end" && part.job.isParent === true) open.push(parent);
-    } else if (part === "end") review(jobs, parent.name, { ...family, openUntil: undefined });
+    } else if (part === "end") updateParent(jobs, parent.name, { ...family, openUntil: undefined });
     else {
       const { prefix, job, onFailure } = part;
       const index = family.added++;
@@ -71,19 +78,23 @@ export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[])
   root.settleAt(openUntil, name);
 }
 
-/** Lets a parent wait for its children. Without `known` it is new, and has none yet. */
+/** Blocks a parent until its children end. Omit `known` for a new parent with no children yet. */
 export function block(jobs: Jobs, name: string, runAt: number, known?: Family): void {
   const openUntil = jobs.tx.now + OPEN_MS;
   jobs.put(`h${name}`, triesText({ count: 0 }));
-  review(jobs, name, known ?? { added: 0, pending: 0, failing: 0, starting: 0, runAt, openUntil });
+  updateParent(
+    jobs,
+    name,
+    known ?? { added: 0, pending: 0, failing: 0, starting: 0, runAt, openUntil },
+  );
 }
 
 export function familyOf(jobs: Jobs, name: string): Family | undefined {
   return jobs.getJson(`m${name}`) as Family | undefined;
 }
 
-/** Records that a child has ended, or was queued again. */
-export function tellParent(own: Jobs, name: string, { parent }: Job, outcome: Outcome): void {
+/** Records in the parent that a child has ended or was requeued. */
+export function notifyParent(own: Jobs, name: string, { parent }: Job, outcome: Outcome): void {
   if (parent === undefined) return;
   const [jobs, key] = [own.other(parent.prefix), entryKey(parent.name, parent.index)];
   const family = familyOf(jobs, parent.name);
@@ -100,13 +111,13 @@ export function tellParent(own: Jobs, name: string, { parent }: Job, outcome: Ou
   count(outcome, 1);
   const what = outcome.state === "failed" ? `failed: ${outcome.error ?? ""}` : "was cancelled";
   if (family.failing > failing)
-    family.error = `child ${shownName(name)} of ${queueOf(entry)} ${what}`.slice(0, 2_000);
+    family.error = `child ${formatJobNumber(name)} of ${queueOf(entry)} ${what}`.slice(0, 2_000);
   jobs.putJson(key, { prefix, name, onFailure, ...outcome });
-  review(jobs, parent.name, family);
+  updateParent(jobs, parent.name, family);
 }
 
-/** Stores the counts, and unblocks the parent if they allow it. */
-function review(jobs: Jobs, name: string, family: Family): void {
+/** Stores the child counts, and unblocks the parent if it no longer needs to wait. */
+function updateParent(jobs: Jobs, name: string, family: Family): void {
   jobs.putJson(`m${name}`, family);
   if (family.openUntil !== undefined || jobs.get(`h${name}`) === undefined) return;
   if (family.failing > 0) return jobs.settleAt(jobs.tx.now, name);
@@ -117,19 +128,19 @@ function review(jobs: Jobs, name: string, family: Family): void {
   else jobs.admit(name, job, { count: 0 });
 }
 
-/** Fails a blocked parent if a child asks for that, or if its flow was never completed. */
+/** Fails a blocked parent if a `fail-parent` child failed, or if adding its flow timed out. */
 export function failIfDue(jobs: Jobs, name: string, { openUntil, failing, error }: Family): void {
   const job = jobs.get(`h${name}`) === undefined ? undefined : jobs.job(name);
   const isOpen = openUntil !== undefined;
   if (job === undefined || (isOpen ? openUntil > jobs.tx.now : failing === 0)) return;
   jobs.delete(`h${name}`);
-  if (isOpen) disown(jobs, name, true);
+  if (isOpen) detachChildren(jobs, name, true);
   const why = isOpen ? "the process that added the flow stopped before the last job" : error;
   jobs.end(name, job, { count: 0, error: why }, { is: "failed" }, false);
 }
 
-/** Ends the links of a parent to its children. `cancels`: also cancels those that are not done. */
-export function disown(jobs: Jobs, name: string, cancels: boolean): void {
+/** Detaches the children from a parent. If `cancels` is true, also cancels unfinished children. */
+export function detachChildren(jobs: Jobs, name: string, cancels: boolean): void {
   if (familyOf(jobs, name) === undefined) return;
   jobs.delete(`m${name}`);
   jobs.settleAt(jobs.tx.now, name, cancels ? "cancel" : "forget");

@@ -1,13 +1,13 @@
-/** Jobs as users see them. */
+/** The public view of jobs. */
 import { text } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { pages, type Paging } from "../../kit/pages.ts";
+import { readPages, type Paging } from "../../kit/pages.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import type { ChildEntry, Outcome } from "./flows.ts";
-import { type JobState, queueOf, shownId, shownName } from "./layout.ts";
-import type { Found } from "./procedures.ts";
+import { type JobState, queueOf, formatJobId, formatJobNumber } from "./layout.ts";
+import type { FoundJob } from "./procedures.ts";
 
 export const PAGING: Paging = { limit: 32, isSnapshot: false };
 
@@ -18,26 +18,26 @@ export const CHILD_STATES: readonly ChildInfo["state"][] = [
   "cancelled",
 ];
 
-/** A job as it is now. */
+/** The current state of a job. */
 export interface JobInfo {
-  /** The id given to `add`, or the number. */
+  /** The id given to `add`, or `number` if none was given. */
   readonly id: string;
-  /** `#` and a number: names this very job, also after another one got its id. */
+  /** The job number, such as `#17`. It identifies this job even after another job reuses the id. */
   readonly number: string;
   readonly state: JobState;
   readonly payload: unknown;
   readonly addedAt: Date;
   /** The planned time, if a schedule has added the job. */
   readonly plannedAt?: Date | undefined;
-  /** When a delayed job is to run. */
+  /** When a delayed job becomes due. */
   readonly runAt?: Date | undefined;
   readonly endedAt?: Date | undefined;
-  /** How many attempts were begun, and how many of them ended because the worker stopped reporting. */
+  /** The number of attempts started. `expired` counts the attempts whose claim expired. */
   readonly attempts: number;
   readonly expired: number;
-  /** Of the last attempt that failed. */
+  /** The error of the last failed attempt. */
   readonly error?: string | undefined;
-  /** The last progress that a handler reported, and the last lines that its attempts logged. */
+  /** The last progress that a handler reported. `logs` holds the most recent log lines. */
   readonly progress?: unknown;
   readonly logs?: readonly string[] | undefined;
   readonly parent?: { readonly queue: string; readonly number: string } | undefined;
@@ -50,11 +50,11 @@ export interface ChildInfo extends Outcome {
   readonly number: string;
 }
 
-export function infoOf({ name, state, job, tries, runAt, notes }: Found): JobInfo {
+export function infoOf({ name, state, job, tries, runAt, notes }: FoundJob): JobInfo {
   const { payload, parent, end, keep } = job;
   const info = {
-    id: shownId(name, job),
-    number: shownName(name),
+    id: formatJobId(name, job),
+    number: formatJobNumber(name),
     state,
     payload,
     addedAt: dateOf(job.addedAt),
@@ -67,7 +67,7 @@ export function infoOf({ name, state, job, tries, runAt, notes }: Found): JobInf
     progress: notes?.progress,
     logs: notes && [...notes.earlier, ...notes.lines],
     result: end?.result,
-    parent: parent && { queue: queueOf(parent), number: shownName(parent.name) },
+    parent: parent && { queue: queueOf(parent), number: formatJobNumber(parent.name) },
   };
   const known = Object.entries(info).filter(([, value]) => value !== undefined);
   return Object.fromEntries(known) as typeof info;
@@ -78,13 +78,13 @@ export async function* childrenOf(
   parent: string,
   call: CallOptions,
 ): AsyncGenerator<ChildInfo, void> {
-  for await (const { kvs } of pages(on, `o${parent}/`, call, PAGING))
+  for await (const { kvs } of readPages(on, `o${parent}/`, call, PAGING))
     yield* kvs.flatMap((kv) => childOf(kv) ?? []);
 }
 
-/** Returns undefined for a child that its parent no longer sees. */
+/** Decodes a child entry. Returns undefined for a child that `onFailure: "remove"` hides. */
 export function childOf({ value }: KeyValue): ChildInfo | undefined {
   const { prefix, name, onFailure, ...outcome } = JSON.parse(text(value)) as ChildEntry;
   if (onFailure === "remove" && ["failed", "cancelled"].includes(outcome.state)) return undefined;
-  return { queue: queueOf({ prefix, name }), number: shownName(name), ...outcome };
+  return { queue: queueOf({ prefix, name }), number: formatJobNumber(name), ...outcome };
 }

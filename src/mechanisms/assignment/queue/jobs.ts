@@ -1,11 +1,12 @@
 /**
- * The jobs of one queue within a transaction, and the moves that they can make.
+ * The state transitions of a queue's jobs within a transaction.
  *
  * Invariants:
- * I1 each job has its record and exactly one entry that says where it is.
- * I2 a job with an ordering key has a slot while it is ready or claimed, and between two attempts. Nothing else has one.
- * I3 jobs are parked only while every slot of their key is taken.
- * I4 a tenant stands in the line exactly while it has ready jobs.
+ * - I1 Each job has a record and exactly one state entry.
+ * - I2 A job holds a slot of its ordering key exactly while it is ready, claimed, or waiting for a
+ *   retry or for the key's rate limit.
+ * - I3 Jobs are parked only while every slot of their key is taken.
+ * - I4 A tenant is in the tenant queue if and only if it has ready jobs.
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
@@ -13,40 +14,51 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { RULES, type Policy, type State } from "../../aggregation/limit/algorithms.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { Start } from "../../kit/when.ts";
-import { block, disown, tellParent } from "./flows.ts";
+import { block, detachChildren, notifyParent } from "./flows.ts";
 import type { Job, Tries } from "./layout.ts";
-import { instant, jobName, jobRecord, PLACES, priorityText, triesOf, triesText } from "./layout.ts";
+import {
+  encodeInstant,
+  jobName,
+  jobRecord,
+  STATE_LETTERS,
+  priorityText,
+  triesOf,
+  triesText,
+} from "./layout.ts";
 
-/** How far apart the deadlines are that move delayed jobs, and at least those that delete what is over, ms. */
+/**
+ * Deadlines are rounded up to a multiple of this for delayed jobs, and of at least `KEPT_STEP_MS`
+ * for deletions.
+ */
 const DELAYED_STEP_MS = 100;
 const KEPT_STEP_MS = 1_000;
-/** What is deleted may be late by this share of the time that it was kept. */
+/** A deletion may be late by this fraction of the retention period. */
 const LATE_SHARE = 1 / 64;
-/** Parked jobs that one end lets in at most. */
-const LET_IN_MAX = 2;
-/** One job of a tenant with weight 1, in tickets. */
-const TURN = 1_000_000;
+/** The maximum number of jobs that are unparked when one job ends. */
+const UNPARK_MAX = 2;
+/** How far one job advances the ticket of a tenant with weight 1. */
+const TICKETS_PER_JOB = 1_000_000;
 const TICKET_DIGITS = 10;
 
 export interface Entry {
-  /** The key without the prefix of the queue and without what was asked for. */
+  /** The rest of the key, after the queue's prefix and the scanned prefix. */
   readonly rest: string;
   readonly value: Bytes;
   readonly modRevision: number;
 }
 
-/** What is taken of an ordering key. */
+/** The slots in use and the rate-limit state of an ordering key. */
 interface KeyUsage {
   readonly slots: number;
   readonly rate: State;
 }
 
-/** Nothing is kept of a cancelled job. */
+/** How a job ended. A cancelled job is deleted immediately. */
 type End = { readonly is: "done" | "failed" | "cancelled"; readonly result?: unknown };
 
 export type NewJob = Omit<Job, "addedAt">;
 
-/** A job to be added. It is stored like this if it follows a running job with the same id. */
+/** A job to add. The replacement for a running job is also stored in this form. */
 export interface JobToAdd extends Start {
   readonly job: NewJob;
 }
@@ -57,11 +69,14 @@ export interface QueueArgs {
 
 export interface SettleArgs extends QueueArgs {
   readonly name: string;
-  /** What to do with the children of a parent that is gone. Absent: see whether the parent has failed. */
+  /**
+   * What to do with the children of a removed parent. If absent, check whether the parent must
+   * fail.
+   */
   readonly children?: "cancel" | "forget" | undefined;
 }
 
-/** The procedures that moves set deadlines for. */
+/** The procedures that state transitions schedule to run later. */
 export interface Deadlines {
   readonly ripen: Procedure<QueueArgs, void>;
   readonly settle: Procedure<SettleArgs, void>;
@@ -76,7 +91,7 @@ export class Jobs {
     [this.tx, this.prefix, this.#deadlines] = [tx, prefix, deadlines];
   }
 
-  /** Another queue in the same transaction. */
+  /** Returns the jobs of another queue in the same transaction. */
   other(prefix: string): Jobs {
     return new Jobs(this.tx, prefix, this.#deadlines);
   }
@@ -88,7 +103,7 @@ export class Jobs {
   putJson(part: string, value: object): void {
     this.put(part, utf8(JSON.stringify(value)));
   }
-  /** A value that is numbers with spaces between them. Empty if the key does not exist. */
+  /** Reads a value of space-separated numbers. Returns an empty array if the key does not exist. */
   numbers(part: string): readonly number[] {
     return this.get(part)?.value.split(" ").map(Number) ?? [];
   }
@@ -101,8 +116,8 @@ export class Jobs {
   delete(part: string): void {
     this.tx.delete((this.prefix + part) as Bytes);
   }
-  /** The first entries that begin with `part`, in order. */
-  front(part: string, limit: number): readonly Entry[] {
+  /** Returns the first `limit` entries whose keys start with `part`, in key order. */
+  scan(part: string, limit: number): readonly Entry[] {
     const from = (this.prefix + part) as Bytes;
     return this.tx
       .range(from, prefixEnd(from), { limit })
@@ -114,7 +129,7 @@ export class Jobs {
     return kv === undefined ? undefined : jobRecord.decode(kv);
   }
 
-  /** Makes a job and returns its name. */
+  /** Creates a job and returns its name. */
   create(given: NewJob, { atMs, delayMs }: Start): string {
     const runAt = atMs ?? this.tx.now + delayMs;
     const number = Number(this.get("n")?.value ?? 0) + 1;
@@ -128,30 +143,35 @@ export class Jobs {
     return name;
   }
 
-  /** Lets a job run as soon as it is its turn. Its delay is over, if it had one. */
+  /** Makes a due job ready, or parks the job if it must wait for a slot of its ordering key. */
   admit(name: string, job: Job, { slot, ...tries }: Tries): void {
     const { key } = job;
     if (key !== undefined && slot !== true) {
-      const taken = this.#taken(key);
-      if (taken.slots >= (job.slots ?? 1) || this.front(`p${key}/`, 1).length > 0)
+      const usage = this.#keyUsage(key);
+      if (usage.slots >= (job.slots ?? 1) || this.scan(`p${key}/`, 1).length > 0)
         return this.put(`p${key}/${name}`, triesText(tries));
-      this.#setTaken(key, { ...taken, slots: taken.slots + 1 });
+      this.#setKeyUsage(key, { ...usage, slots: usage.slots + 1 });
     }
     this.ready(name, job, tries);
   }
 
-  /** It has what it needs, and waits for a worker. */
+  /** Marks a job as ready to be claimed, and wakes a worker. */
   ready(name: string, { tenant = "", weight, priority }: Job, tries: Tries): void {
     this.put(`r${tenant}/${priorityText(priority)}${name}`, triesText(tries));
     if (this.get(`g${tenant}`) === undefined) {
-      // As if it had just been served: it can neither save up turns while it is away nor gain any by going.
-      const [first] = this.front("t", 1);
-      this.#stand(tenant, (first === undefined ? 0 : ticketOf(first)) + turnsOf(1, weight), weight);
+      // Enqueue the tenant as if it had just been served. It then gains no turns by being idle, or
+      // by leaving and rejoining.
+      const [first] = this.scan("t", 1);
+      this.#enqueueTenant(
+        tenant,
+        (first === undefined ? 0 : ticketOf(first)) + ticketsFor(1, weight),
+        weight,
+      );
     }
     this.wake();
   }
 
-  /** Wakes one of the workers that wait, or the one that is given. */
+  /** Wakes `worker`, or by default the first idle worker, by removing it from the idle list. */
   wake(worker?: string): void {
     const waiting = this.get("b")?.value.split(" ") ?? [];
     const left = waiting.filter((each, at) => (worker === undefined ? at > 0 : each !== worker));
@@ -160,7 +180,7 @@ export class Jobs {
     else this.put("b", left.join(" "));
   }
 
-  /** Adds a worker to those that wait for jobs. */
+  /** Adds a worker to the idle list. */
   markIdle(worker: string): void {
     const waiting = this.get("b")?.value;
     if (waiting?.split(" ").includes(worker) === true) return;
@@ -168,12 +188,15 @@ export class Jobs {
   }
 
   delay(name: string, tries: Tries, atMs: number): void {
-    this.put(`d${instant(atMs)}${name}`, triesText(tries));
-    this.put(`i${name}`, instant(atMs));
-    this.#dueAt("d", atMs);
+    this.put(`d${encodeInstant(atMs)}${name}`, triesText(tries));
+    this.put(`i${name}`, encodeInstant(atMs));
+    this.#scheduleRipen("d", atMs);
   }
 
-  /** Ends a job whose entry has been deleted, whatever the reason. `hasSlot`: of its ordering key. */
+  /**
+   * Ends a job. The caller must already have deleted its state entry. `hasSlot` is true if the job
+   * holds a slot of its ordering key.
+   */
   end(name: string, job: Job, tries: Tries, { is, result }: End, hasSlot = true): void {
     const [keepResultMs = 0, keepFailedMs = 0] = job.keep;
     const keepMs = is === "done" ? keepResultMs : keepFailedMs;
@@ -181,11 +204,11 @@ export class Jobs {
     if (is !== "cancelled" && keepMs > 0) {
       const until = this.tx.now + keepMs;
       this.put(`j${name}`, jobRecord.encode({ ...job, end: { is, result, until } }));
-      this.put(PLACES[is] + instant(until) + name, triesText(tries));
-      this.#dueAt(PLACES[is], until);
+      this.put(STATE_LETTERS[is] + encodeInstant(until) + name, triesText(tries));
+      this.#scheduleRipen(STATE_LETTERS[is], until);
     } else this.forget(name, job, is === "cancelled");
     if (job.key !== undefined && hasSlot) this.#freeSlot(job.key);
-    tellParent(this, name, job, {
+    notifyParent(this, name, job, {
       state: is,
       result,
       error: is === "failed" ? tries.error : undefined,
@@ -197,9 +220,9 @@ export class Jobs {
     this.create(replacement, start);
   }
 
-  /** Deletes the record with all that belongs to it, and the id unless another job has it. */
+  /** Deletes a job's record and related keys. Keeps the id entry if another job now has the id. */
   forget(name: string, { id, isParent, hasNotes }: Job, isCancelled = false): void {
-    if (isParent === true) disown(this, name, isCancelled);
+    if (isParent === true) detachChildren(this, name, isCancelled);
     if (hasNotes === true) this.delete(`l${name}`);
     this.delete(`j${name}`);
     if (id !== undefined && this.get(`u${id}`)?.value === name) this.delete(`u${id}`);
@@ -210,39 +233,39 @@ export class Jobs {
     this.tx.due(atMs, `${prefix}m${name}`, this.#deadlines.settle, { prefix, name, children });
   }
 
-  /** Sees to it that what is due at `atMs` will be moved, a little later at most. */
-  #dueAt(letter: string, atMs: number): void {
+  /** Schedules `ripen` to run at `atMs` or slightly later. */
+  #scheduleRipen(letter: string, atMs: number): void {
     const lateMs = 2 ** Math.floor(Math.log2(Math.max(1, atMs - this.tx.now) * LATE_SHARE));
     const step = letter === "d" ? DELAYED_STEP_MS : Math.max(KEPT_STEP_MS, lateMs);
     const dueAt = Math.ceil(atMs / step) * step;
     this.tx.due(dueAt, this.prefix, this.#deadlines.ripen, { prefix: this.prefix });
   }
 
-  #taken(key: string): KeyUsage {
+  #keyUsage(key: string): KeyUsage {
     const [slots = 0, ...rate] = this.numbers(`k${key}`);
     return { slots, rate };
   }
 
-  #setTaken(key: string, { slots, rate }: KeyUsage): void {
+  #setKeyUsage(key: string, { slots, rate }: KeyUsage): void {
     const [until = 0] = rate;
     if (slots > 0 || until > this.tx.now) this.put(`k${key}`, [slots, ...rate].join(" "));
     else this.delete(`k${key}`);
-    // Nobody else would delete it once the rate no longer says anything.
+    // If the key is idle, schedule its deletion for when its rate-limit state expires.
     if (slots > 0 || until <= this.tx.now) return;
-    this.put(`z${instant(until)}${key}`, "");
-    this.#dueAt("z", until);
+    this.put(`z${encodeInstant(until)}${key}`, "");
+    this.#scheduleRipen("z", until);
   }
 
-  /** Deletes what is known of an idle key whose rate no longer says anything. */
-  tidy(key: string): void {
-    const taken = this.#taken(key);
-    if (taken.slots === 0) this.#setTaken(key, taken);
+  /** Deletes the usage of an idle ordering key if its rate-limit state has expired. */
+  expireKeyUsage(key: string): void {
+    const usage = this.#keyUsage(key);
+    if (usage.slots === 0) this.#setKeyUsage(key, usage);
   }
 
   #freeSlot(key: string): void {
-    const taken = this.#taken(key);
-    let slots = Math.max(0, taken.slots - 1);
-    for (const { rest: name, value } of this.front(`p${key}/`, LET_IN_MAX)) {
+    const usage = this.#keyUsage(key);
+    let slots = Math.max(0, usage.slots - 1);
+    for (const { rest: name, value } of this.scan(`p${key}/`, UNPARK_MAX)) {
       const job = this.job(name);
       if (job !== undefined && slots >= (job.slots ?? 1)) break;
       this.delete(`p${key}/${name}`);
@@ -250,61 +273,72 @@ export class Jobs {
       slots++;
       this.ready(name, job, triesOf(value));
     }
-    this.#setTaken(key, { ...taken, slots });
+    this.#setKeyUsage(key, { ...usage, slots });
   }
 
-  /** Counts the start of a job against the rate of its key. Returns when it may start, if not now. */
-  startsAt({ key, rate }: Job): number | undefined {
+  /**
+   * Counts a job start against the rate of its key and returns undefined. If the rate is exhausted,
+   * returns the earliest start time instead.
+   */
+  chargeKeyRate({ key, rate }: Job): number | undefined {
     if (key === undefined || rate === undefined) return undefined;
-    const taken = this.#taken(key);
-    const counted = count(taken.rate, this.tx.now, rate);
+    const usage = this.#keyUsage(key);
+    const counted = chargeRate(usage.rate, this.tx.now, rate);
     if (typeof counted === "number") return counted;
-    this.#setTaken(key, { ...taken, rate: counted });
+    this.#setKeyUsage(key, { ...usage, rate: counted });
     return undefined;
   }
 
-  /** The tenant whose turn it is, and how many jobs it may have before the next one. */
+  /**
+   * Returns the next tenant to serve, and how many jobs it may start before another tenant's turn.
+   */
   nextTenant(): { readonly tenant: string; readonly turns: number } | undefined {
-    const [first, second] = this.front("t", 2);
+    const [first, second] = this.scan("t", 2);
     if (first === undefined) return undefined;
     const tenant = first.rest.slice(TICKET_DIGITS + 1);
     if (second === undefined) return { tenant, turns: Infinity };
     const ahead = ticketOf(second) - ticketOf(first);
-    return { tenant, turns: Math.floor(ahead / turnsOf(1, Number(first.value))) + 1 };
+    return { tenant, turns: Math.floor(ahead / ticketsFor(1, Number(first.value))) + 1 };
   }
 
-  /** After `served` jobs of a tenant: it goes back in the line, or leaves it if it has none that is ready. */
-  wasServed(tenant: string, served: number): void {
+  /**
+   * Moves a tenant back in the tenant queue after `served` of its jobs were taken. Removes the
+   * tenant if it has no ready jobs left.
+   */
+  requeueTenant(tenant: string, served: number): void {
     const ticket = this.get(`g${tenant}`)?.value;
     if (ticket === undefined) return;
     const weight = Number(this.get(`t${ticket}/${tenant}`)?.value ?? 1);
-    const isEmpty = this.front(`r${tenant}/`, 1).length === 0;
-    // Alone in the line it needs no other ticket.
-    if (!isEmpty && (served === 0 || this.front("t", 2).length === 1)) return;
+    const isEmpty = this.scan(`r${tenant}/`, 1).length === 0;
+    // The ticket can stay if nothing was served or there is no other tenant.
+    if (!isEmpty && (served === 0 || this.scan("t", 2).length === 1)) return;
     this.delete(`t${ticket}/${tenant}`);
     this.delete(`g${tenant}`);
     if (!isEmpty)
-      this.#stand(tenant, Number.parseInt(ticket, 36) + turnsOf(served, weight), weight);
+      this.#enqueueTenant(tenant, Number.parseInt(ticket, 36) + ticketsFor(served, weight), weight);
   }
 
-  #stand(tenant: string, at: number, weight = 1): void {
+  #enqueueTenant(tenant: string, at: number, weight = 1): void {
     const ticket = at.toString(36).padStart(TICKET_DIGITS, "0");
     this.put(`t${ticket}/${tenant}`, String(weight));
     this.put(`g${tenant}`, ticket);
   }
 }
 
-/** Counts one against a rate. Returns the new state, or the instant at which it fits. */
-export function count(state: State, now: number, rate: readonly number[]): State | number {
+/**
+ * Counts one job start against a rate and returns the new state. If the rate is exhausted, returns
+ * the earliest start time instead.
+ */
+export function chargeRate(state: State, now: number, rate: readonly number[]): State | number {
   const [most = 1, periodMs = 1] = rate;
   const policy: Policy = { algorithm: "sliding-counter", count: most, periodMs, burst: most };
   const rules = RULES[policy.algorithm];
-  const at = rules.fits(state, now, policy, 1);
+  const at = rules.availableAt(state, now, policy, 1);
   return at > now ? at : rules.take(state, now, policy, 1, at);
 }
 
-function turnsOf(jobs: number, weight = 1): number {
-  return Math.max(1, Math.round((jobs * TURN) / weight));
+function ticketsFor(jobs: number, weight = 1): number {
+  return Math.max(1, Math.round((jobs * TICKETS_PER_JOB) / weight));
 }
 
 function ticketOf({ rest }: Entry): number {

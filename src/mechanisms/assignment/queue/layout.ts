@@ -1,33 +1,39 @@
 /**
- * Keys and values of a queue. Each job has its record and exactly one entry that says where it is.
+ * The keys and values of a queue. All keys are relative to the queue's prefix.
  *
- * Below the prefix of the queue:
- * - `j<job>`: the record
- * - `r<tenant>/<priority><job>`: ready
- * - `d<instant><job>`: delayed, or waits for its next attempt; `i<job>` is the instant
- * - `p<key>/<job>`: parked, because as many jobs of its ordering key as allowed are ahead of it
- * - `h<job>`: blocked, because it waits for its children
- * - `c<worker>/<job>`: claimed; its token is the revision that wrote this entry
- * - `f<instant><job>`, `e<instant><job>`: failed for good, or done; deleted at the instant
+ * Each job has a record, `j<job>`, and exactly one of these state entries:
+ * - `r<tenant>/<priority><job>`: ready.
+ * - `d<instant><job>`: delayed, or waiting for a retry. `i<job>` also stores the instant.
+ * - `p<key>/<job>`: parked, because all slots of its ordering key are taken.
+ * - `h<job>`: blocked until its children end.
+ * - `c<worker>/<job>`: claimed. The fencing token comes from the revision of this entry.
+ * - `f<instant><job>`: permanently failed, and kept until the instant.
+ * - `e<instant><job>`: done, and kept until the instant.
  *
- * Besides:
- * - `n`: the last number that a job got
- * - `u<id>`: the job of an id; `v<id>`: the job that follows it, if it runs
- * - `k<key>`: the slots of an ordering key that are taken; `z<instant><key>`: when the rate of an idle key can be forgotten
- * - `t<ticket>/<tenant>`: the line of tenants that have ready jobs; `g<tenant>`: the ticket of a tenant
- * - `w<worker>`: until when the claims of a worker hold, its last turn, and how many claims it has
- * - `b`: the workers that wait for jobs. A worker that is removed from it asks for jobs
- * - `x<job>`: why a running job was cancelled; `l<job>`: its progress and log
- * - `m<job>`: the counts of the children of a parent; `o<job>/<index>`: the outcome of one child
- * - `q`: exists while the queue is paused; `a`: the starts that count against the rate of the whole queue
+ * Other keys:
+ * - `n`: the last job number assigned.
+ * - `u<id>`: the job that has this id.
+ * - `v<id>`: the replacement for the running job with this id.
+ * - `k<key>`: the slots in use and the rate-limit state of an ordering key.
+ * - `z<instant><key>`: when the rate-limit state of an idle key expires.
+ * - `t<ticket>/<tenant>`: the tenant queue, which orders the tenants that have ready jobs.
+ * - `g<tenant>`: a tenant's ticket, which is its position in the tenant queue.
+ * - `w<worker>`: a worker's claim deadline, last turn number and claim count.
+ * - `b`: the list of idle workers. A worker polls for jobs when it is removed from the list.
+ * - `x<job>`: why a running job was cancelled.
+ * - `l<job>`: a job's progress and log.
+ * - `m<job>`: a parent's child counts.
+ * - `o<job>/<index>`: the outcome of one child.
+ * - `q`: exists while the queue is paused.
+ * - `a`: the rate-limit state of the whole queue.
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
-import { nameIn } from "../../kit/name.ts";
+import { decodeKeyPart } from "../../kit/name.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
-/** The letter of the entries of each state. */
-export const PLACES = {
+/** The first letter of the state entry's key, for each job state. */
+export const STATE_LETTERS = {
   ready: "r",
   delayed: "d",
   parked: "p",
@@ -36,12 +42,12 @@ export const PLACES = {
   failed: "f",
   done: "e",
 } as const;
-export type JobState = keyof typeof PLACES;
+export type JobState = keyof typeof STATE_LETTERS;
 
 export const CHILD_POLICIES = ["fail-parent", "start-parent", "ignore", "remove"] as const;
 export type ChildPolicy = (typeof CHILD_POLICIES)[number];
 
-/** A job of any queue. */
+/** A reference to a job in any queue. */
 export interface JobRef {
   readonly prefix: string;
   readonly name: string;
@@ -51,25 +57,25 @@ export interface Job {
   readonly payload?: unknown;
   readonly addedAt: number;
   readonly plannedAt?: number | undefined;
-  /** Given by the caller. */
+  /** The id that the caller chose. */
   readonly id?: string | undefined;
   readonly priority?: number | undefined;
   readonly tenant?: string | undefined;
   readonly weight?: number | undefined;
-  /** The ordering key, how many of it may run at once, and how many may start in how many ms. */
+  /** The ordering key. `slots` is its concurrency, and `rate` is its `[count, periodMs]`. */
   readonly key?: string | undefined;
   readonly slots?: number | undefined;
   readonly rate?: readonly number[] | undefined;
-  /** Attempts, the shortest and the longest delay between two, ms. */
+  /** The retry policy: `[attempts, minMs, maxMs]`. */
   readonly retry: readonly number[];
   readonly timeoutMs?: number | undefined;
-  /** How long a result and a failed job are kept, ms. */
+  /** The retention periods: `[keepResultMs, keepFailedMs]`. */
   readonly keep: readonly number[];
   readonly parent?: (JobRef & { readonly index: number }) | undefined;
-  /** Whether it has children, and progress or a log. Other jobs never touch those keys. */
+  /** These two flags let jobs without children, progress or a log skip the related keys. */
   readonly isParent?: boolean | undefined;
   readonly hasNotes?: boolean | undefined;
-  /** How it ended, and when the record is deleted, ms. */
+  /** How the job ended. `until` is when the record is deleted, in ms. */
   readonly end?:
     | { readonly is: "done" | "failed"; readonly until: number; readonly result?: unknown }
     | undefined;
@@ -98,7 +104,10 @@ export const jobRecord: StoredRecord<Job> = record(
   }),
 );
 
-/** Progress and log of a job. A report replaces the `lines` of its claim, so a repeated report adds nothing. */
+/**
+ * The progress and log of a job. A report replaces the `lines` of its claim, so a resent report
+ * does not duplicate lines.
+ */
 export interface Notes {
   readonly claim: number;
   readonly progress?: unknown;
@@ -108,15 +117,15 @@ export interface Notes {
 
 export const LOG_LINES_MAX = 100;
 
-/** What has happened to a job so far; the value of the entry that says where it is. */
+/** The attempt history of a job, stored as the value of its state entry. */
 export interface Tries {
-  /** Attempts that were begun. */
+  /** The number of attempts started. */
   readonly count: number;
-  /** How many of them ended because the worker stopped reporting. */
+  /** The number of attempts that ended because the worker stopped reporting. */
   readonly expired?: number | undefined;
-  /** Of the last failed attempt. */
+  /** The error of the last failed attempt. */
   readonly error?: string | undefined;
-  /** It has a slot of its ordering key although it is delayed. */
+  /** Set if the job holds a slot of its ordering key while it is delayed. */
   readonly slot?: true | undefined;
 }
 
@@ -131,27 +140,27 @@ export function triesOf(value: Bytes): Tries {
   return typeof read === "number" ? { count: read } : (read as Tries);
 }
 
-/** The name of a job in keys: sorts as its number does. */
+/** Encodes a job number as the name used in keys. Names sort in numeric order. */
 export function jobName(number: number): string {
   const digits = number.toString(36);
   return String.fromCharCode(96 + digits.length) + digits;
 }
 
-/** What people see: `#17`. */
-export function shownName(name: string): string {
+/** Formats a job name as the number that users see, such as `#17`. */
+export function formatJobNumber(name: string): string {
   return `#${Number.parseInt(name.slice(1), 36)}`;
 }
 
-/** The id that the caller gave, or the name. */
-export function shownId(name: string, { id }: Job): string {
-  return id === undefined ? shownName(name) : text(id as Bytes);
+/** Returns the id that the caller chose, or else the job number. */
+export function formatJobId(name: string, { id }: Job): string {
+  return id === undefined ? formatJobNumber(name) : text(id as Bytes);
 }
 
 export function queueOf({ prefix }: JobRef): string {
-  return nameIn(text(prefix.slice("q/".length, -1) as Bytes));
+  return decodeKeyPart(text(prefix.slice("q/".length, -1) as Bytes));
 }
 
-/** The job of an entry; `rest` is its key after the letter. */
+/** Returns the job name in an entry's key. `rest` is the key after its first letter. */
 export function jobAt(letter: string, rest: string): string {
   if ("def".includes(letter)) return afterInstant(rest);
   return rest.slice(rest.lastIndexOf("/") + 1 + (letter === "r" ? priorityText().length : 0));
@@ -159,37 +168,41 @@ export function jobAt(letter: string, rest: string): string {
 
 const INSTANT_DIGITS = 9;
 
-/** An instant in keys: sorts as the time does. */
-export function instant(atMs: number): string {
+/** Encodes a time for use in keys. Encoded times sort chronologically. */
+export function encodeInstant(atMs: number): string {
   return Math.ceil(Math.min(atMs, 36 ** INSTANT_DIGITS - 1))
     .toString(36)
     .padStart(INSTANT_DIGITS, "0");
 }
 
-/** The instant of an entry `<instant><job>`, ms. */
+/** Returns the time in an `<instant><job>` key, in ms. */
 export function instantOf(part: string): number {
   return Number.parseInt(part.slice(0, INSTANT_DIGITS), 36);
 }
 
-/** The job of an entry `<instant><job>`. */
+/** Returns the job name in an `<instant><job>` key. */
 export function afterInstant(part: string): string {
   return part.slice(INSTANT_DIGITS);
 }
 
 export const PRIORITY_MAX = 500;
 
-/** The highest priority sorts first. */
+/** Encodes a priority so that the highest priority sorts first. */
 export function priorityText(priority = 0): string {
   return (PRIORITY_MAX - priority).toString(36).padStart(2, "0");
 }
 
-/** The delay before the next attempt, ms: doubles, never falls from one attempt to the next, is never above the longest. */
+/**
+ * Returns the delay before the next attempt, in ms. The delay doubles with each attempt, never
+ * decreases, and never exceeds `maxMs`.
+ */
 export function retryDelay(
   name: string,
   attempt: number,
   [, minMs = 0, maxMs = 0]: readonly number[],
 ): number {
-  // Each job has its own share from a half to one, so that jobs which failed together do not return together.
-  const share = 0.5 + ((Number.parseInt(name.slice(1), 36) * 0.618_033_988_749_895) % 1) / 2;
-  return Math.ceil(Math.min(maxMs, minMs * 2 ** Math.min(attempt - 1, 64)) * share);
+  // Each job has a fixed jitter factor from 0.5 to 1, so jobs that fail together do not retry
+  // together.
+  const jitter = 0.5 + ((Number.parseInt(name.slice(1), 36) * 0.618_033_988_749_895) % 1) / 2;
+  return Math.ceil(Math.min(maxMs, minMs * 2 ** Math.min(attempt - 1, 64)) * jitter);
 }

@@ -1,10 +1,12 @@
 /**
- * The steps of a queue: what producers and workers ask for, and what happens when time has passed.
+ * The procedures of a queue. They handle requests from producers and workers, and deadlines. A
+ * worker's request is called a turn.
  *
- * Invariants, beside those of the moves (`jobs.ts`):
- * I1 only the claim that a job has now can end it: a claim that was taken away ends nothing and frees nothing.
- * I2 a turn that arrives after a later one, or after the worker's claims have run out, changes nothing.
- * Cost: a turn reads some 6 keys for each job that it takes or ends, and writes as many.
+ * Invariants, in addition to those in `jobs.ts`:
+ * - I1 Only the current claim can end a job. A report with a stale claim has no effect.
+ * - I2 A turn has no effect if it arrives out of order, or after the worker's claims have expired.
+ *
+ * Cost: a turn reads and writes about 6 keys for each job that it claims or ends.
  */
 import { text, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
@@ -12,60 +14,60 @@ import { procedure, type Procedure, type Tx } from "../../../contract/procedure.
 import type { KeyValue } from "../../../contract/requests.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import type { ChildEntry, FlowPart } from "./flows.ts";
-import { addParts, block, failIfDue, familyOf, tellParent } from "./flows.ts";
-import { count, Jobs, type QueueArgs, type JobToAdd, type SettleArgs } from "./jobs.ts";
+import { addParts, block, failIfDue, familyOf, notifyParent } from "./flows.ts";
+import { chargeRate, Jobs, type QueueArgs, type JobToAdd, type SettleArgs } from "./jobs.ts";
 import type { Job, JobRef, JobState, Notes, Tries } from "./layout.ts";
 import {
   afterInstant,
-  instant,
+  encodeInstant,
   instantOf,
   jobRecord,
   LOG_LINES_MAX,
-  PLACES,
+  STATE_LETTERS,
   priorityText,
   retryDelay,
   triesOf,
   triesText,
 } from "./layout.ts";
 
-/** What a worker says about one of its jobs. */
+/** A worker's report on one of its jobs. */
 export interface Report {
   readonly job: string;
-  /** The revision of its claim. */
+  /** The revision of the worker's claim on the job. */
   readonly claim: number;
-  /** `release`: it was not begun, or must not count as an attempt. `progress`: it goes on. */
+  /** `release` returns the job without using an attempt. `progress` means it is still running. */
   readonly is: "done" | "failed" | "release" | "progress";
   readonly value?: unknown;
   readonly error?: string | undefined;
-  /** Failed for good, whatever attempts are left. */
+  /** Fails the job permanently, even if it has attempts left. */
   readonly final?: boolean | undefined;
   readonly retryAfterMs?: number | undefined;
   readonly retryAtMs?: number | undefined;
-  /** With `progress`: the log of this attempt. */
+  /** The log of this attempt. Only in `progress` reports. */
   readonly lines?: readonly string[] | undefined;
 }
 
 export interface Turn {
   readonly do: "turn";
   readonly worker: string;
-  /** Counts the worker's turns, from 1 on. */
+  /** The sequence number of this turn, starting at 1. */
   readonly turn: number;
   readonly claimMs: number;
   readonly reports: readonly Report[];
-  /** How many jobs it can begin. */
+  /** The number of jobs that the worker can start. */
   readonly want: number;
-  /** It ends: nothing is kept for it. */
+  /** True if the worker is stopping, so its entry can be deleted. */
   readonly leaves?: boolean | undefined;
-  /** Of the whole queue. */
+  /** `concurrency` and `rate` are limits for the whole queue. */
   readonly concurrency?: number | undefined;
   readonly rate?: readonly number[] | undefined;
 }
 
 interface AddStep extends JobToAdd {
   readonly do: "add";
-  /** Takes the place of the job that has its id. */
+  /** Replaces an existing job with the same id. */
   readonly replace?: boolean | undefined;
-  /** Of a parent: the first page of its descendants. `extend` carries the other pages. */
+  /** For a parent, the first page of its descendants. `extend` steps carry the other pages. */
   readonly parts?: readonly FlowPart[] | undefined;
 }
 
@@ -78,14 +80,14 @@ export type QueueStep = QueueArgs &
         readonly open: readonly JobRef[];
         readonly parts: readonly FlowPart[];
       }
-    /** After a lost reply: the claims of a worker, apart from those that it knows. Reads only. */
+    /** Returns the worker's claims that are not in `knows`. Read-only. Used after a lost reply. */
     | { readonly do: "claims"; readonly worker: string; readonly knows: Record<string, number> }
     | { readonly do: "cancel"; readonly name: string; readonly reason: string }
     | { readonly do: "retry" | "look"; readonly name: string }
     | { readonly do: "pause" | "resume" }
   );
 
-export interface Claimed {
+export interface ClaimedJob {
   readonly name: string;
   /** The revision of the claim. */
   readonly claim: number;
@@ -93,58 +95,64 @@ export interface Claimed {
   readonly job: Job;
 }
 
-export interface Found {
+export interface FoundJob {
   readonly name: string;
   readonly state: JobState;
   readonly job: Job;
   readonly tries: Tries;
-  /** The key of the entry that says where it is. Absent while it runs. */
+  /** The key of the job's state entry. Absent while the job is running. */
   readonly entry?: string | undefined;
-  /** Of a delayed job, ms. */
+  /** When a delayed job becomes due, in ms. */
   readonly runAt?: number | undefined;
   readonly notes?: Notes | undefined;
 }
 
-export type QueueAnswer =
+export type QueueReply =
   | { readonly is: "added"; readonly name: string }
   /** The flow needs more pages. */
   | { readonly is: "open"; readonly open: readonly JobRef[] }
-  /** A parent cannot be queued again. */
+  /** The parent cannot be requeued because of its children. */
   | { readonly is: "children"; readonly why: string }
   /** Another job has the id. */
   | { readonly is: "taken"; readonly name: string }
   | {
       readonly is: "claimed";
       readonly tokenBase: number;
-      readonly jobs: readonly Claimed[];
-      /** A rate lets no more start for so long. */
+      readonly jobs: readonly ClaimedJob[];
+      /** How long until the queue's rate limit allows another job to start. */
       readonly pauseMs?: number | undefined;
-      /** It got all that it wanted, or all that fits into one reply, and there are more. */
+      /** True if more jobs are ready than the worker requested or one reply can hold. */
       readonly more?: boolean | undefined;
     }
-  /** The claims of the worker have run out. */
+  /** The worker's claims have expired. */
   | { readonly is: "lost" }
-  | { readonly is: "found"; readonly found: Found }
+  | { readonly is: "found"; readonly found: FoundJob }
   | { readonly is: "ok"; readonly duplicate?: boolean | undefined }
-  /** The step found no job to act on. `exists`: there is one, but in the wrong state. */
+  /** The step found no job to act on. `exists` is true if the job is in the wrong state. */
   | { readonly is: "none"; readonly exists?: boolean | undefined };
 
-/** A turn takes no further job once the payloads are that long together, in bytes. */
+/** A turn stops claiming jobs once their payloads total this many bytes. */
 const PAYLOAD_BYTES = 1_048_576;
-/** Workers that are looked at, at most. */
+/** The maximum number of worker entries that one step reads. */
 const WORKERS_MAX = 900;
-/** Claims of one worker, at most. */
+/** The maximum number of claims that a `claims` step reads. */
 const CLAIMS_MAX = 10_000;
-/** What one deadline moves at most, of the 96 keys that it may read and write: a delayed job needs 7 of them. */
+/**
+ * The maximum number of entries per run of `ripen`. A run may read and write 96 keys, and a delayed
+ * job needs 7.
+ */
 const PAGE = 8;
-/** Ending a job needs up to 30: it may let others in, and unblock its parent or be followed by another job. */
+/**
+ * The maximum number of jobs that one scheduled run ends. Ending a job needs up to 30 keys, because
+ * it may unpark jobs, unblock a parent or create a replacement.
+ */
 const ENDED_PAGE = 3;
-/** Jobs that one turn looks at beyond those that it wants, because the rate of their key refuses them. */
+/** How many extra jobs a turn examines, to get past jobs whose key is rate-limited. */
 const REFUSED_MAX = 4;
 
-/** What a test replaces to see that it notices. */
+/** Functions that tests replace to inject bugs. */
 export interface QueueRules {
-  /** The claim that a report is about; undefined if the worker has lost it. */
+  /** Returns the claim that a report refers to, or undefined if the worker has lost it. */
   readonly claimOf: (jobs: Jobs, worker: string, report: Report) => KeyValue | undefined;
 }
 
@@ -155,20 +163,20 @@ export const RULES: QueueRules = {
   },
 };
 
-/** Moves what is due: delayed jobs become ready, and what was kept long enough is deleted. */
+/** Admits delayed jobs that are due, and deletes expired entries. */
 export const ripen: Procedure<QueueArgs, void> = procedure(
   "assignment/queue/ripen@1",
   (tx, { prefix }) => {
     const jobs = jobsOf(tx, prefix);
     let left = PAGE;
     for (const letter of ["d", "e", "f", "z"]) {
-      const front = left === 0 ? [] : jobs.front(letter, left);
+      const front = left === 0 ? [] : jobs.scan(letter, left);
       const due = front.filter(({ rest }) => instantOf(rest) <= tx.now);
       left -= due.length;
       for (const { rest, value } of due) {
         jobs.delete(letter + rest);
         const name = afterInstant(rest);
-        if (letter === "z") jobs.tidy(name);
+        if (letter === "z") jobs.expireKeyUsage(name);
         if (letter === "d") jobs.delete(`i${name}`);
         const job = letter === "z" ? undefined : jobs.job(name);
         if (job === undefined) continue;
@@ -181,7 +189,7 @@ export const ripen: Procedure<QueueArgs, void> = procedure(
   ({ prefix }) => prefix,
 );
 
-/** Takes the jobs away from a worker that no longer reports. */
+/** Expires the claims of a worker that has stopped reporting. */
 export const expire: Procedure<QueueArgs & { readonly worker: string }, void> = procedure(
   "assignment/queue/expire@1",
   (tx, { prefix, worker }) => {
@@ -192,7 +200,7 @@ export const expire: Procedure<QueueArgs & { readonly worker: string }, void> = 
     if (until > tx.now) return again(until);
     jobs.delete(`w${worker}`);
     jobs.wake(worker);
-    const claims = jobs.front(`c${worker}/`, ENDED_PAGE);
+    const claims = jobs.scan(`c${worker}/`, ENDED_PAGE);
     for (const { rest: name, value } of claims) {
       jobs.delete(`c${worker}/${name}`);
       const job = jobs.job(name);
@@ -205,7 +213,10 @@ export const expire: Procedure<QueueArgs & { readonly worker: string }, void> = 
   ({ prefix }) => prefix,
 );
 
-/** Carries the end of a job across one link of its flow: fails a parent, or releases a page of children. */
+/**
+ * Propagates the end of a job by one level of its flow. Either fails a parent, or detaches or
+ * cancels one page of children.
+ */
 export const settle: Procedure<SettleArgs, void> = procedure(
   "assignment/queue/settle@1",
   (tx, { prefix, name, children }) => {
@@ -214,7 +225,7 @@ export const settle: Procedure<SettleArgs, void> = procedure(
     if (family !== undefined) return failIfDue(jobs, name, family);
     if (children === undefined) return;
     const page = children === "cancel" ? ENDED_PAGE : 8 * PAGE;
-    const entries = jobs.front(`o${name}/`, page);
+    const entries = jobs.scan(`o${name}/`, page);
     for (const { rest, value } of entries) {
       jobs.delete(`o${name}/${rest}`);
       if (children === "forget") continue;
@@ -232,7 +243,7 @@ function jobsOf(tx: Tx, prefix: string): Jobs {
   return new Jobs(tx, prefix, { ripen, settle });
 }
 
-/** Ends an attempt. After a `failure` of the handler the next one is delayed; otherwise it can begin at once. */
+/** Ends an unsuccessful attempt. The retry is delayed only if the worker reported a `failure`. */
 function endAttempt(jobs: Jobs, name: string, job: Job, tries: Tries, failure?: Report): void {
   const isReplaced = job.id !== undefined && jobs.get(`v${job.id}`) !== undefined;
   if (isReplaced || jobs.get(`x${name}`) !== undefined)
@@ -245,8 +256,8 @@ function endAttempt(jobs: Jobs, name: string, job: Job, tries: Tries, failure?: 
   jobs.delay(name, job.key === undefined ? tries : { ...tries, slot: true }, runAt);
 }
 
-/** The steps of all callers and workers of a process. */
-export const queueSteps: BatchProcedure<QueueStep, QueueAnswer> = batchProcedure(
+/** Applies a batch of steps from the producers and workers in one process. */
+export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
   "assignment/queue/steps@3",
   (tx, step) => {
     const jobs = jobsOf(tx, step.prefix);
@@ -264,7 +275,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueAnswer> = batchProcedure
       case "retry":
         return retry(jobs, nameOf(jobs, step.name));
       case "look":
-        return look(jobs, nameOf(jobs, step.name));
+        return inspect(jobs, nameOf(jobs, step.name));
       case "pause":
         if (jobs.get("q") !== undefined) return { is: "ok", duplicate: true };
         jobs.put("q", "");
@@ -278,7 +289,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueAnswer> = batchProcedure
   },
 );
 
-function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): QueueAnswer {
+function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): QueueReply {
   const { id } = job;
   const known = id === undefined ? undefined : jobs.get(`u${id}`)?.value;
   if (id !== undefined && known !== undefined && jobs.job(known)?.end === undefined) {
@@ -294,31 +305,31 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): Queue
   return extend(jobs, [{ prefix: jobs.prefix, name }], parts ?? []);
 }
 
-function extend(jobs: Jobs, open: JobRef[], parts: readonly FlowPart[]): QueueAnswer {
+function extend(jobs: Jobs, open: JobRef[], parts: readonly FlowPart[]): QueueReply {
   const name = open[0]?.name ?? "";
   if (familyOf(jobs, name)?.openUntil === undefined) {
     const what = "the flow was cancelled, or timed out, while it was being added";
-    throw fail("CANCELLED", { object: "queue", what, remedy: "Add it again." });
+    throw fail("CANCELLED", { object: "queue", what, remedy: "Add the flow again." });
   }
   addParts(jobs, open, parts);
   return open.length === 0 ? { is: "added", name } : { is: "open", open };
 }
 
-/** `given`: `#` and the name of a job, or the id of its caller. */
+/** Returns the name of a job. `given` is either `#<name>` or an id that the caller chose. */
 function nameOf(jobs: Jobs, given: string): string {
   return given.startsWith("#") ? given.slice(1) : (jobs.get(`u${given}`)?.value ?? "");
 }
 
-/** Where a job is. It does not search the claims, so the `tries` of a running job are empty. */
-function find(jobs: Jobs, name: string): Found | undefined {
+/** Finds a job and its state. Claims are not searched, so `tries` is empty for a running job. */
+function find(jobs: Jobs, name: string): FoundJob | undefined {
   const job = jobs.job(name);
   if (job === undefined) return undefined;
   const { end, tenant = "", priority, key } = job;
-  const at = (state: JobState, entry: string, runAt?: number): Found | undefined => {
+  const at = (state: JobState, entry: string, runAt?: number): FoundJob | undefined => {
     const kv = jobs.get(entry);
     return kv && { name, state, job, tries: triesOf(kv.value), entry, runAt };
   };
-  if (end !== undefined) return at(end.is, PLACES[end.is] + instant(end.until) + name);
+  if (end !== undefined) return at(end.is, STATE_LETTERS[end.is] + encodeInstant(end.until) + name);
   const delayed = jobs.get(`i${name}`)?.value;
   if (delayed !== undefined) return at("delayed", `d${delayed}${name}`, instantOf(delayed));
   const waits =
@@ -328,18 +339,18 @@ function find(jobs: Jobs, name: string): Found | undefined {
   return waits ?? { name, state: "running", job, tries: { count: 0 } };
 }
 
-function look(jobs: Jobs, name: string): QueueAnswer {
+function inspect(jobs: Jobs, name: string): QueueReply {
   const found = find(jobs, name);
   if (found === undefined) return { is: "none" };
   const notes = found.job.hasNotes === true ? (jobs.getJson(`l${name}`) as Notes) : undefined;
   let claim: KeyValue | undefined;
   if (found.state === "running")
-    for (const { rest } of jobs.front("w", WORKERS_MAX)) claim ??= jobs.get(`c${rest}/${name}`);
+    for (const { rest } of jobs.scan("w", WORKERS_MAX)) claim ??= jobs.get(`c${rest}/${name}`);
   const tries = claim === undefined ? found.tries : triesOf(claim.value);
   return { is: "found", found: { ...found, tries, notes } };
 }
 
-function cancel(jobs: Jobs, name: string, reason: string): QueueAnswer {
+function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
   const found = find(jobs, name);
   if (found === undefined || found.state === "done")
     return { is: "none", exists: found !== undefined };
@@ -351,15 +362,15 @@ function cancel(jobs: Jobs, name: string, reason: string): QueueAnswer {
     return { is: "ok", duplicate };
   }
   jobs.delete(entry);
-  if (state === "ready") jobs.wasServed(job.tenant ?? "", 0);
+  if (state === "ready") jobs.requeueTenant(job.tenant ?? "", 0);
   if (state === "delayed") jobs.delete(`i${name}`);
   if (state === "failed") jobs.forget(name, job, true);
   else jobs.end(name, job, tries, { is: "cancelled" }, state === "ready" || tries.slot === true);
   return { is: "ok" };
 }
 
-/** Queues a failed job again, with all of its attempts. */
-function retry(jobs: Jobs, name: string): QueueAnswer {
+/** Requeues a failed job and resets its attempt count. */
+function retry(jobs: Jobs, name: string): QueueReply {
   const job = jobs.job(name);
   if (job?.end?.is !== "failed") return { is: "none", exists: job !== undefined };
   const { end, ...fresh } = job;
@@ -375,41 +386,41 @@ function retry(jobs: Jobs, name: string): QueueAnswer {
     const why = `${family.failing} of its children failed or were cancelled: ${remedy}`;
     return { is: "children", why };
   }
-  jobs.delete(`f${instant(end.until)}${name}`);
+  jobs.delete(`f${encodeInstant(end.until)}${name}`);
   jobs.put(`j${name}`, jobRecord.encode(fresh));
   if (id !== undefined) jobs.put(`u${id}`, name);
-  tellParent(jobs, name, job, { state: "pending" });
+  notifyParent(jobs, name, job, { state: "pending" });
   if (family === undefined) jobs.admit(name, fresh, { count: 0 });
   else block(jobs, name, jobs.tx.now, family);
   return { is: "ok" };
 }
 
-function takeTurn(jobs: Jobs, step: Turn & QueueArgs): QueueAnswer {
+function takeTurn(jobs: Jobs, step: Turn & QueueArgs): QueueReply {
   const { prefix, worker, turn, claimMs, want, leaves } = step;
   const { tx } = jobs;
-  const [, lastTurn, had = 0] = jobs.numbers(`w${worker}`);
+  const [, lastTurn, previousCount = 0] = jobs.numbers(`w${worker}`);
   const isNew = lastTurn === undefined;
   if (isNew ? turn !== 1 : lastTurn >= turn) return { is: "lost" };
-  let has = had;
+  let claimCount = previousCount;
   for (const report of step.reports) {
     const claim = RULES.claimOf(jobs, worker, report);
     const job = claim === undefined ? undefined : jobs.job(report.job);
     if (claim === undefined || job === undefined) continue;
-    if (applyReport(jobs, job, report, claim)) has--;
+    if (applyReport(jobs, job, report, claim)) claimCount--;
   }
-  const { taken, pauseMs, more } = take(jobs, step, has);
-  has += taken.length;
-  if (leaves === true && has === 0) {
+  const { taken, pauseMs, more } = claimJobs(jobs, step, claimCount);
+  claimCount += taken.length;
+  if (leaves === true && claimCount === 0) {
     jobs.delete(`w${worker}`);
     jobs.wake(worker);
   } else {
     const until = Math.ceil(tx.now + claimMs);
-    jobs.put(`w${worker}`, `${until} ${turn} ${has}`);
+    jobs.put(`w${worker}`, `${until} ${turn} ${claimCount}`);
     if (isNew) tx.due(until, `${prefix}w${worker}`, expire, { prefix, worker });
     if (want > taken.length) jobs.markIdle(worker);
     else jobs.wake(worker);
   }
-  // Others may have room for what this worker leaves behind.
+  // If ready jobs remain, wake another worker to take them.
   const isMore = (more || taken.length === want) && jobs.nextTenant() !== undefined;
   if (isMore) jobs.wake();
   return { is: "claimed", tokenBase: tx.tokenBase, jobs: taken, pauseMs, more: isMore };
@@ -435,9 +446,9 @@ function applyReport(jobs: Jobs, job: Job, report: Report, claim: KeyValue): boo
   return true;
 }
 
-function claimsOf(jobs: Jobs, worker: string, knows: Record<string, number>): QueueAnswer {
+function claimsOf(jobs: Jobs, worker: string, knows: Record<string, number>): QueueReply {
   const unknown = jobs
-    .front(`c${worker}/`, CLAIMS_MAX)
+    .scan(`c${worker}/`, CLAIMS_MAX)
     .flatMap(({ rest: name, value, modRevision: claim }) => {
       const job = knows[name] === claim ? undefined : jobs.job(name);
       return job === undefined ? [] : { name, claim, attempt: triesOf(value).count, job };
@@ -445,44 +456,51 @@ function claimsOf(jobs: Jobs, worker: string, knows: Record<string, number>): Qu
   return { is: "claimed", tokenBase: jobs.tx.tokenBase, jobs: unknown };
 }
 
-interface Taken {
-  readonly taken: readonly Claimed[];
+interface ClaimResult {
+  readonly taken: readonly ClaimedJob[];
   readonly pauseMs?: number | undefined;
-  /** There may be more than fit into one reply. */
+  /** True if claiming stopped at a per-turn limit, so more jobs may be ready. */
   readonly more: boolean;
 }
 
-/** Claims jobs that are ready: tenants take turns, and within one the highest priority and the oldest go first. */
-function take(jobs: Jobs, { worker, want, concurrency, rate }: Turn, has: number): Taken {
+/** Claims ready jobs. Tenants take turns. A tenant's jobs go by priority, then oldest first. */
+function claimJobs(
+  jobs: Jobs,
+  { worker, want, concurrency, rate }: Turn,
+  claimCount: number,
+): ClaimResult {
   const { tx } = jobs;
-  const taken: Claimed[] = [];
+  const taken: ClaimedJob[] = [];
   if (want === 0 || jobs.get("q") !== undefined) return { taken, more: false };
-  let most = want;
+  let limit = want;
   if (concurrency !== undefined) {
-    const others = jobs.front("w", WORKERS_MAX).filter(({ rest }) => rest !== worker);
-    const running = others.reduce((sum, { value }) => sum + Number(value.split(" ")[2]), has);
-    most = Math.min(want, concurrency - running);
+    const others = jobs.scan("w", WORKERS_MAX).filter(({ rest }) => rest !== worker);
+    const running = others.reduce(
+      (sum, { value }) => sum + Number(value.split(" ")[2]),
+      claimCount,
+    );
+    limit = Math.min(want, concurrency - running);
   }
-  let [bytes, pauseMs, left] = [0, 0, most + REFUSED_MAX];
+  let [bytes, pauseMs, left] = [0, 0, limit + REFUSED_MAX];
   let started: readonly number[] = (rate && jobs.numbers("a")) ?? [];
-  while (taken.length < most && bytes < PAYLOAD_BYTES && pauseMs === 0 && left > 0) {
+  while (taken.length < limit && bytes < PAYLOAD_BYTES && pauseMs === 0 && left > 0) {
     const next = jobs.nextTenant();
     if (next === undefined) break;
     const { tenant } = next;
-    const room = Math.min(most - taken.length, next.turns, left);
+    const room = Math.min(limit - taken.length, next.turns, left);
     let served = 0;
-    for (const { rest, value } of jobs.front(`r${tenant}/`, room)) {
+    for (const { rest, value } of jobs.scan(`r${tenant}/`, room)) {
       if (bytes >= PAYLOAD_BYTES) break;
       const name = rest.slice(2);
       const kv = jobs.get(`j${name}`);
       const job = kv === undefined ? undefined : jobRecord.decode(kv);
       const tries = triesOf(value);
-      const counted = rate === undefined ? started : count(started, tx.now, rate);
+      const counted = rate === undefined ? started : chargeRate(started, tx.now, rate);
       if (typeof counted === "number") {
         pauseMs = counted - tx.now;
         break;
       }
-      const startsAt = job === undefined ? undefined : jobs.startsAt(job);
+      const startsAt = job === undefined ? undefined : jobs.chargeKeyRate(job);
       if (startsAt === undefined) started = counted;
       jobs.delete(`r${tenant}/${rest}`);
       served++;
@@ -496,11 +514,11 @@ function take(jobs: Jobs, { worker, want, concurrency, rate }: Turn, has: number
       taken.push({ name, claim: tx.commitRevision, attempt, job });
       bytes += kv.value.length;
     }
-    jobs.wasServed(tenant, served);
+    jobs.requeueTenant(tenant, served);
     left -= served;
     if (served === 0) break;
   }
   if (rate !== undefined && taken.length > 0) jobs.put("a", started.join(" "));
-  const more = bytes >= PAYLOAD_BYTES || (most > 0 && left === 0);
+  const more = bytes >= PAYLOAD_BYTES || (limit > 0 && left === 0);
   return { taken, pauseMs: pauseMs > 0 ? pauseMs : undefined, more };
 }

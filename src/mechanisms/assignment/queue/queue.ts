@@ -1,22 +1,30 @@
 /**
- * Queue: jobs that any process adds and any worker does.
+ * Queue: any process can add jobs, and any worker can run them.
  *
- * Guarantee: an added job is done at least once, unless it is cancelled or all of its attempts fail. One worker at a time has a
- * valid claim on it. Its effect happens once if the receiver deduplicates by `id`, and never late if it checks `token`.
- * Source: start-time fair queueing (Goyal, Vin, Cheng 1996) for tenants; SQS and Sidekiq for claims with a deadline.
+ * Guarantee: an added job completes at least once, unless it is cancelled or all of its attempts
+ * fail. Only one worker at a time has a valid claim on a job. The job's effect happens once if the
+ * receiver deduplicates by `id`. The receiver can reject stale workers by checking `token`.
+ *
+ * Source: start-time fair queueing (Goyal, Vin, Cheng 1996) for tenants; SQS and Sidekiq for claims
+ * with a deadline.
  */
 import {
   requireCallOptions,
   requireKnownOptions,
-  requireWork,
-  shownValue,
+  requireCallback,
+  formatValue,
 } from "../../../contract/call-options.ts";
-import { later } from "../../../contract/sql.ts";
+import { deferCall } from "../../../contract/sql.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
-import { summaries, until, type WaitOptions } from "../../kit/follow.ts";
-import { afterStaged, includingStaged, join, type TxOptions } from "../../kit/sql-transaction.ts";
+import { pollChanges, waitForKey, type WaitOptions } from "../../kit/follow.ts";
+import {
+  waitForStaged,
+  retryAfterStaged,
+  joinTransaction,
+  type TxOptions,
+} from "../../kit/sql-transaction.ts";
 import { prefixEnd, type Name } from "../../kit/name.ts";
 import {
   objectOf,
@@ -25,7 +33,7 @@ import {
   type PrimitiveObject,
   type Refused,
 } from "../../kit/object.ts";
-import { pages } from "../../kit/pages.ts";
+import { readPages } from "../../kit/pages.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
@@ -39,26 +47,36 @@ import {
   type QueueDefinition,
   type QueueOptions,
 } from "./definition.ts";
-import { jobAt, jobName, jobRecord, type JobState, PLACES, shownName } from "./layout.ts";
-import { type Found, type QueueAnswer, type QueueStep, queueSteps } from "./procedures.ts";
+import {
+  jobAt,
+  jobName,
+  jobRecord,
+  type JobState,
+  STATE_LETTERS,
+  formatJobNumber,
+} from "./layout.ts";
+import { type FoundJob, type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
 import { CHILD_STATES, type ChildInfo, childOf, infoOf, type JobInfo, PAGING } from "./job-info.ts";
 import { startWorker, type Handler, type Work, type WorkOptions } from "./worker.ts";
 
 /**
- * With `tx`, the job appears about 50 ms after the commit. A job whose `id` exists by then is not
- * added, although `add` has returned `duplicate: false`. Without an `id` the job gets a random one.
+ * With `tx`, the job is added about 50 ms after the commit, and `id` defaults to a random id. If
+ * the id is in use by then, the job is dropped even though `add` returned `duplicate: false`.
  */
 export interface AddOptions extends TxOptions, JobOptions {
-  /** No other job has this id while this one waits or runs: adding it again does nothing, and says so. */
+  /**
+   * A deduplication id. While a job with this id is waiting or running, `add` does nothing and
+   * returns `duplicate: true`.
+   */
   readonly id?: string | undefined;
   /**
-   * Takes the place of a job with the same `id`, and the delay begins anew: of many changes only the last one is worked on. If that
-   * job runs already, this one follows it.
+   * Replaces a waiting job with the same `id` and restarts the delay, which debounces updates. If
+   * that job is already running, the new job runs after it.
    */
   readonly replace?: boolean | undefined;
 }
 
-/** `duplicate`: a job with this id already waits or runs, so nothing was added. */
+/** `duplicate` is true if nothing was added because a job with this id is waiting or running. */
 export type Added = Accepted & { readonly id: string };
 
 /** "done": the job has already succeeded. */
@@ -68,22 +86,22 @@ type CancelOptions = CallOptions & { readonly reason?: string | undefined };
 
 export type JobResult =
   | { readonly ok: true; readonly value: unknown }
-  /** "not-found": it was cancelled, or is no longer kept. "timeout": it has not ended. */
+  /** "not-found": the job was cancelled or is no longer kept. "timeout": the job has not ended. */
   | Refused<"failed" | "not-found" | "timeout">;
 
 export type Retried =
   | { readonly ok: true }
-  /** "taken": another job has its id now. "children": they would fail it again. */
+  /** "taken": another job now has the id. "children": the job's children would fail it again. */
   | Refused<"not-found" | "not-failed" | "taken" | "children">;
 
-/** How many jobs are in which state. */
+/** The number of jobs in each state. */
 export interface QueueSummary {
   readonly object: string;
   readonly ready: number;
   readonly delayed: number;
-  /** They wait for others with the same key. */
+  /** Jobs that are waiting for earlier jobs with the same key. */
   readonly parked: number;
-  /** They wait for their children. */
+  /** Jobs that are waiting for their children. */
   readonly blocked: number;
   readonly running: number;
   readonly failed: number;
@@ -91,50 +109,63 @@ export interface QueueSummary {
   readonly paused: boolean;
 }
 
-/** A job is named by the id given to `add`, or by its number, as in `#17`. */
+/** Methods identify a job by the id given to `add`, or by its number, such as `#17`. */
 export interface QueueHandle<In = unknown, Out = In> {
   readonly name: string;
   /**
-   * Adds a job. Throws INVALID for a payload that does not fit. Cost: one round trip and flush for all callers of the process.
-   * Many `children` are added in pages. If that stops halfway, the error is indefinite and the flow is cancelled.
+   * Adds a job. Throws INVALID for an invalid payload.
+   *
+   * A job with many `children` is added in pages. If a later page fails, the flow is cancelled and
+   * the error is indefinite.
+   *
+   * Cost: one round trip and flush, shared by all callers in this process.
    */
   add(payload: In, options?: AddOptions): Promise<Added>;
-  /** Starts a worker in this process: `handler` is called for each job. If it throws, the job is tried again later. */
+  /**
+   * Starts a worker in this process that calls `handler` for each job. If `handler` throws, the job
+   * is retried later.
+   */
   work(handler: Handler<Out>, options?: WorkOptions): Work;
-  /** Starts a worker that gets many jobs at once, one batch after the other. If `handler` throws, all of them have failed. */
+  /**
+   * Starts a worker that handles one batch of jobs at a time. If `handler` throws, the attempt
+   * fails for every job in the batch.
+   */
   workBatches(handler: BatchHandler<Out>, options: BatchOptions): Work;
   get(id: string, options?: CallOptions): Promise<JobInfo | undefined>;
-  /** Waits for the end of a job; needs `keepResultMs`. */
+  /** Waits for a job to end and returns its result. Requires `keepResultMs`. */
   result(id: string, options?: WaitOptions): Promise<JobResult>;
   /**
-   * A job that waits never runs; one that runs sees its signal aborted, and is not tried again; a failed one is deleted. Its
-   * children are cancelled right afterwards.
+   * Cancels a job, and then its children. A waiting job never runs. A running job has its signal
+   * aborted and is not retried. A failed job is deleted.
    */
   cancel(id: string, options?: CancelOptions): Promise<Cancelled>;
-  /** Queues a failed job again, with all of its attempts. */
+  /** Requeues a failed job and resets its attempt count. */
   retry(id: string, options?: CallOptions): Promise<Retried>;
-  /** Queues all failed jobs again, and returns how many. Not atomic. */
+  /** Requeues all failed jobs and returns their count. Not atomic. */
   retryAll(options?: CallOptions): Promise<number>;
-  /** Cancels the jobs that were in this state when the call listed them, and returns how many. Not atomic. */
+  /** Lists the jobs in `state`, cancels them and returns their count. Not atomic. */
   cancelAll(state: Exclude<JobState, "done">, options?: CallOptions): Promise<number>;
-  /** Lists jobs. One that moves meanwhile may be missed. Cost: two round trips for 32 jobs. */
+  /**
+   * Lists jobs. A job that changes state during the listing may be missed. Cost: two round trips
+   * per 32 jobs.
+   */
   list(options?: ListOptions<JobState>): AsyncGenerator<Listed<JobInfo>, void>;
-  /** The children of a job, for as long as the job is kept. */
+  /** Lists the children of a job. Yields nothing once the job has been deleted. */
   children(
     id: string,
     options?: ListOptions<ChildInfo["state"]>,
   ): AsyncGenerator<Listed<ChildInfo>, void>;
-  /** The job now and after changes, at most once a second, until it has ended. */
+  /** Yields the job now and after each change, at most once a second, until the job ends. */
   follow(id: string, options?: CallOptions): AsyncGenerator<JobInfo, void>;
-  /** No job begins until `resume`, in any process. */
+  /** Stops all workers from starting jobs until `resume` is called. */
   pause(options?: CallOptions): Promise<Accepted>;
   resume(options?: CallOptions): Promise<Accepted>;
   explain(options?: CallOptions): Promise<QueueSummary>;
-  /** The summary now and after changes, at most once a second. */
+  /** Yields the summary now and after each change, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<QueueSummary, void>;
 }
 
-/** The queue of this name or definition. No I/O. */
+/** Returns the queue with this name or definition. Does no I/O. */
 export function queue<In, Out = In>(
   on: OnCommitment,
   given: QueueDefinition<In, Out>,
@@ -157,7 +188,9 @@ export function queue(
   return new Queue(on, definitionOf(given, options));
 }
 
-/** Other primitives keep a queue under a `kind` of their own. */
+/**
+ * Implements `QueueHandle`. Other primitives, such as the outbox, reuse it with their own `kind`.
+ */
 export class Queue<In, Out> implements QueueHandle<In, Out> {
   readonly name: string;
   readonly #on: PrimitiveObject;
@@ -180,35 +213,38 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     const { job, ...start } = await prepareJob(on, this.#definition, payload, options);
     const parts = job.isParent === true && (await prepareParts(on, this.#definition, children));
     if (parts !== false && (replace === true || options.tx !== undefined))
-      throw on.invalid("children cannot go with replace or tx", "Add a job that adds the flow.");
+      throw on.invalid(
+        "children cannot be used with replace or tx",
+        "Add a single job whose handler adds the flow.",
+      );
     if (options.tx !== undefined) {
       const named = { ...job, id: job.id ?? randomId(on.layer.entropy) };
       const step = { do: "add", prefix: on.prefix, job: named, ...start, replace } as const;
-      await (await join(on, options)).stage(later(queueSteps, [step]));
+      await (await joinTransaction(on, options)).stage(deferCall(queueSteps, [step]));
       return { ok: true, duplicate: false, id: id ?? named.id };
     }
     let call: CallOptions = { signal: options.signal, timeoutMs: options.timeoutMs };
     const hasKeyedChild = parts && parts.some((p) => p !== "end" && p.job.key !== undefined);
-    if (this.#definition.key !== undefined || hasKeyedChild) call = await afterStaged(on, call);
-    const answer = await (parts === false
+    if (this.#definition.key !== undefined || hasKeyedChild) call = await waitForStaged(on, call);
+    const reply = await (parts === false
       ? this.#step({ do: "add", job, ...start, replace }, call)
       : addFlow(on, { job, ...start }, parts, call));
-    const number = "name" in answer ? shownName(answer.name) : "";
-    return { ok: true, duplicate: answer.is !== "added", id: id ?? number };
+    const number = "name" in reply ? formatJobNumber(reply.name) : "";
+    return { ok: true, duplicate: reply.is !== "added", id: id ?? number };
   }
 
   work(handler: Handler<Out>, options: WorkOptions = {}): Work {
     const on = this.#on;
     requireKnownOptions(on.object, options, { concurrency: true, signal: true });
     on.requireCount("concurrency", options.concurrency ?? 1);
-    requireWork(on.object, handler);
+    requireCallback(on.object, handler);
     return startWorker(on, this.#definition, handler, options);
   }
 
   workBatches(handler: BatchHandler<Out>, options: BatchOptions): Work {
     requireKnownOptions(this.#on.object, options, { size: true, waitMs: true, signal: true });
     this.#on.requireCount("size", options.size);
-    requireWork(this.#on.object, handler);
+    requireCallback(this.#on.object, handler);
     const each = inBatches(this.#on.layer.clock, handler, options);
     return this.work(each, { concurrency: options.size, signal: options.signal });
   }
@@ -227,34 +263,38 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     if (keepMs === 0)
       throw this.#on.invalid("keeps no results", "Define the queue with keepResultMs.");
     if (found === undefined) return gone;
-    const end = await until(this.#on, this.#on.key(`j${found.name}`), options, (kv) =>
+    const end = await waitForKey(this.#on, this.#on.key(`j${found.name}`), options, (kv) =>
       kv === undefined ? "gone" : jobRecord.decode(kv).end,
     );
     if (end === "gone") return gone;
     if (end === undefined) return { ok: false, reason: "timeout", why: `${id} has not ended` };
     if (end.is === "done") return { ok: true, value: end.result };
-    const failed = await this.get(shownName(found.name), call);
-    return { ok: false, reason: "failed", why: failed?.error ?? "it has failed" };
+    const failed = await this.get(formatJobNumber(found.name), call);
+    return { ok: false, reason: "failed", why: failed?.error ?? "the job failed" };
   }
 
   async cancel(id: string, options: CancelOptions = {}): Promise<Cancelled> {
     requireCallOptions(this.#on.object, options, { reason: true });
     const { reason = "no reason given", signal, timeoutMs } = options;
     const step = { do: "cancel", name: this.#nameOf(id), reason: errorText(reason) } as const;
-    const answer = await this.#step(step, { signal, timeoutMs });
-    if (answer.is !== "none") return accepted(answer);
-    if (answer.exists !== true) return notFound(`job ${id}`);
+    const reply = await this.#step(step, { signal, timeoutMs });
+    if (reply.is !== "none") return toAccepted(reply);
+    if (reply.exists !== true) return notFound(`job ${id}`);
     return { ok: false, reason: "done", why: `job ${id} is already done` };
   }
 
   async retry(id: string, options?: CallOptions): Promise<Retried> {
-    const answer = await this.#step({ do: "retry", name: this.#nameOf(id) }, options);
-    if (answer.is === "ok") return { ok: true };
-    if (answer.is === "children") return { ok: false, reason: "children", why: answer.why };
-    if (answer.is === "none" && answer.exists !== true) return notFound(`job ${id}`);
-    if (answer.is !== "taken")
+    const reply = await this.#step({ do: "retry", name: this.#nameOf(id) }, options);
+    if (reply.is === "ok") return { ok: true };
+    if (reply.is === "children") return { ok: false, reason: "children", why: reply.why };
+    if (reply.is === "none" && reply.exists !== true) return notFound(`job ${id}`);
+    if (reply.is !== "taken")
       return { ok: false, reason: "not-failed", why: `job ${id} has not failed` };
-    return { ok: false, reason: "taken", why: `job ${shownName(answer.name)} has its id now` };
+    return {
+      ok: false,
+      reason: "taken",
+      why: `job ${formatJobNumber(reply.name)} now has the same id`,
+    };
   }
 
   async retryAll(options: CallOptions = {}): Promise<number> {
@@ -264,7 +304,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
       if (!retried.ok && retried.reason === "children") parents.push(Number(id.slice(1)));
       return retried.ok;
     });
-    // Children go first, and have higher numbers than their parents.
+    // Children must be requeued before their parents, and have higher numbers, so sort descending.
     for (const number of parents.toSorted((x, y) => y - x))
       if ((await this.retry(`#${number}`, options)).ok) count++;
     return count;
@@ -277,7 +317,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   async *list(options: ListOptions<JobState> = {}): AsyncGenerator<Listed<JobInfo>, void> {
     const part = options?.state === undefined ? "j" : this.#letterOf(options.state);
     yield* listItems(this.#on, options, {
-      states: Object.keys(PLACES),
+      states: Object.keys(STATE_LETTERS),
       part,
       paging: PAGING,
       read: (kvs, call) =>
@@ -300,7 +340,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   async *follow(id: string, options: CallOptions = {}): AsyncGenerator<JobInfo, void> {
     let number = id;
     const read = async (): Promise<JobInfo | "gone"> => (await this.get(number, options)) ?? "gone";
-    for await (const job of summaries(this.#on, options.signal, read, JSON.stringify)) {
+    for await (const job of pollChanges(this.#on, options.signal, read, JSON.stringify)) {
       if (job === "gone") return;
       yield job;
       if (job.endedAt !== undefined) return;
@@ -309,22 +349,22 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   }
 
   async pause(options?: CallOptions): Promise<Accepted> {
-    return accepted(await this.#step({ do: "pause" }, options));
+    return toAccepted(await this.#step({ do: "pause" }, options));
   }
   async resume(options?: CallOptions): Promise<Accepted> {
-    return accepted(await this.#step({ do: "resume" }, options));
+    return toAccepted(await this.#step({ do: "resume" }, options));
   }
 
   async explain(options: CallOptions = {}): Promise<QueueSummary> {
     const on = this.#on;
     requireCallOptions(on.object, options, {});
     const success = ["r", "d", "p", "h", "c", "f", "w", "q"].map((letter) => {
-      const key = on.inStore(on.key(letter));
+      const key = on.withNamespace(on.key(letter));
       return { kind: "range", key, end: prefixEnd(key), countOnly: true } as const;
     });
     const request = { kind: "txn", compare: [], success, failure: [] } as const;
-    const answers = (await withObjectName(on, on.layer.keyspace.call(request, options))).responses;
-    const counts = answers.map((each) => (each.kind === "range" ? each.count : 0));
+    const replies = (await withObjectName(on, on.layer.keyspace.call(request, options))).responses;
+    const counts = replies.map((each) => (each.kind === "range" ? each.count : 0));
     const [ready = 0, delayed = 0, parked = 0, blocked = 0, ...others] = counts;
     const [running = 0, failed = 0, workers = 0, pauses] = others;
     const paused = pauses === 1;
@@ -333,7 +373,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
 
   watch(options: CallOptions = {}): AsyncGenerator<QueueSummary, void> {
     requireCallOptions(this.#on.object, options, {});
-    return summaries(this.#on, options.signal, () => this.explain(options), JSON.stringify);
+    return pollChanges(this.#on, options.signal, () => this.explain(options), JSON.stringify);
   }
 
   async #changeAll(
@@ -342,7 +382,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     change: (id: string) => Promise<boolean>,
   ): Promise<number> {
     requireCallOptions(this.#on.object, call, {});
-    // All are listed first: a job that fails again meanwhile must not be retried for ever.
+    // List all jobs first. Otherwise a job that keeps failing could be retried forever.
     const all = [];
     for await (const ids of this.#numbers(this.#letterOf(state), call)) all.push(ids);
     let changed = 0;
@@ -351,20 +391,20 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   }
 
   async *#numbers(letter: string, call: CallOptions): AsyncGenerator<readonly string[], void> {
-    for await (const { kvs } of pages(this.#on, letter, call, PAGING))
+    for await (const { kvs } of readPages(this.#on, letter, call, PAGING))
       yield kvs.map(({ key }) => this.#numberAt(letter, key));
   }
 
   #numberAt(letter: string, key: string): string {
-    const { length } = this.#on.inStore(this.#on.key(letter));
-    return shownName(jobAt(letter, key.slice(length)));
+    const { length } = this.#on.withNamespace(this.#on.key(letter));
+    return formatJobNumber(jobAt(letter, key.slice(length)));
   }
 
   #letterOf(state: JobState): string {
-    if (Object.hasOwn(PLACES, state)) return PLACES[state];
+    if (Object.hasOwn(STATE_LETTERS, state)) return STATE_LETTERS[state];
     throw this.#on.invalid(
-      `state is ${shownValue(state)}`,
-      `Use ${Object.keys(PLACES).join(", ")}.`,
+      `state is ${formatValue(state)}`,
+      `Use ${Object.keys(STATE_LETTERS).join(", ")}.`,
     );
   }
 
@@ -376,21 +416,21 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
       : `#${jobName(Number(number))}`;
   }
 
-  async #find(id: string, options?: CallOptions): Promise<Found | undefined> {
-    const answer = await this.#step({ do: "look", name: this.#nameOf(id) }, options);
-    return answer.is === "found" ? answer.found : undefined;
+  async #find(id: string, options?: CallOptions): Promise<FoundJob | undefined> {
+    const reply = await this.#step({ do: "look", name: this.#nameOf(id) }, options);
+    return reply.is === "found" ? reply.found : undefined;
   }
 
-  #step(step: StepOf<QueueStep>, options?: CallOptions): Promise<QueueAnswer> {
+  #step(step: StepOf<QueueStep>, options?: CallOptions): Promise<QueueReply> {
     const given = { ...step, prefix: this.#on.prefix } as QueueStep;
-    const ask = (): Promise<QueueAnswer> => this.#on.step(queueSteps, given, options);
+    const send = (): Promise<QueueReply> => this.#on.step(queueSteps, given, options);
     const isById = (step.do === "look" || step.do === "cancel") && !step.name.startsWith("#");
-    return isById ? includingStaged(this.#on, ask, options) : ask();
+    return isById ? retryAfterStaged(this.#on, send, options) : send();
   }
 }
 
-function accepted(answer: QueueAnswer): Accepted {
-  return { ok: true, duplicate: answer.is === "ok" && answer.duplicate === true };
+function toAccepted(reply: QueueReply): Accepted {
+  return { ok: true, duplicate: reply.is === "ok" && reply.duplicate === true };
 }
 
 type StepOf<S> = S extends unknown ? Omit<S, "prefix"> : never;

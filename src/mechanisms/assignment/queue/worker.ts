@@ -1,12 +1,15 @@
 /**
- * A worker: claims jobs, runs the handler for each, and reports what came of them.
+ * The queue worker. It claims jobs, runs the handler for each, and reports the outcomes.
  *
- * One call at a time carries everything that the worker has to say: a turn. Each turn extends all of its claims.
+ * The worker sends one request at a time, called a turn. A turn delivers reports, claims new jobs
+ * and renews all of the worker's claims.
  *
  * Invariants:
- * I1 the signals of all jobs abort before the claims can run out, counted from when the last good turn was sent.
- * I2 after its claims were lost, a worker goes on under a new name.
- * I3 a job stays known until a turn has carried its report: a repeated reply starts nothing twice.
+ * - I1 The signals of all jobs abort before their claims can expire. The time is measured from when
+ *   the last successful turn was sent.
+ * - I2 A worker that loses its claims continues under a new name.
+ * - I3 The worker tracks a job until its final report is delivered, so a duplicate reply cannot
+ *   start the job twice.
  */
 import { text } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
@@ -21,41 +24,47 @@ import { dateOf } from "../../kit/date-of.ts";
 import { follow } from "../../kit/follow.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { validated } from "../../kit/standard-schema.ts";
+import { validateWithSchema } from "../../kit/standard-schema.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import { isDuration } from "../../../contract/retry-options.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
 import { policyOf, type QueueDefinition } from "./definition.ts";
-import { LOG_LINES_MAX, shownId } from "./layout.ts";
-import { queueSteps, type Claimed, type Report } from "./procedures.ts";
+import { LOG_LINES_MAX, formatJobId } from "./layout.ts";
+import { queueSteps, type ClaimedJob, type Report } from "./procedures.ts";
 import { type ChildInfo, childrenOf } from "./job-info.ts";
 
-/** What a handler is given. */
+/** The argument passed to a job handler. */
 export interface RunningJob<T> {
   readonly payload: T;
-  /** The id given to `add`, or `#` and a number that is unique only in this queue. The same at each attempt. */
+  /**
+   * The id given to `add`, or else a number such as `#17` that is unique only within this queue. It
+   * is identical for all attempts.
+   */
   readonly id: string;
-  /** 1 for the first. */
+  /** The attempt number, starting at 1. */
   readonly attempt: number;
   /** The planned time, if a schedule has added the job. */
   readonly plannedAt?: Date | undefined;
-  /** Larger for each later claim of the job: a guarded resource refuses a worker that has been replaced. */
+  /** Increases with each claim of the job, so a guarded resource can reject a replaced worker. */
   readonly token: FencingToken;
-  /** Aborts when the job was cancelled, took too long, or is no longer this worker's, and when the connection is closed. */
+  /** Aborts if the job is cancelled or times out, the claim is lost, or the connection closes. */
   readonly signal: AbortSignal;
-  /** Shows others how far it is: any JSON data. */
+  /** Reports the job's progress to other processes. `value` can be any JSON data. */
   readonly progress: (value: unknown) => void;
-  /** Adds a line to the log of the job. The last 100 lines are kept with it, each cut at 1,000 characters. */
+  /** Appends to the job's log. The last 100 lines are kept, each truncated to 1,000 characters. */
   readonly log: (line: string) => void;
-  /** Its children with their results, in the order in which they were given. Cost: one round trip for 32. */
+  /**
+   * Returns the job's children and their results, in the order given to `add`. Cost: one round trip
+   * per 32 children.
+   */
   readonly children: () => Promise<readonly ChildInfo[]>;
 }
 
-/** Thrown by a handler that knows better than the retry policy. */
+/** An error that a handler can throw to override the retry policy. */
 export class JobError extends Error {
   override readonly name = "JobError";
-  /** False: the job fails for good. Otherwise: when the next attempt starts, if one is left. */
+  /** When to start the next attempt, if any is left. `false` fails the job permanently. */
   readonly retry: false | When;
 
   constructor(message: string, options: Pick<JobError, "retry"> & { readonly cause?: unknown }) {
@@ -72,40 +81,40 @@ export class JobError extends Error {
 export type Handler<T> = (job: RunningJob<T>) => unknown;
 
 export interface WorkOptions {
-  /** How many jobs run at once in this worker; default 1. */
+  /** The maximum number of concurrent jobs in this worker. Default: 1. */
   readonly concurrency?: number | undefined;
-  /** Aborting it stops the worker: no job begins any more, those that run are finished. */
+  /** Stops the worker. The worker finishes its running jobs and starts no new ones. */
   readonly signal?: AbortSignal | undefined;
 }
 
 export interface Work {
-  /** Resolves when the worker has stopped and its jobs have ended. Rejects if it cannot go on. */
+  /** Resolves when the worker has stopped and its jobs have ended. Rejects on a fatal error. */
   readonly done: Promise<void>;
 }
 
-/** Jobs and reports of one turn, at most. */
+/** The maximum number of new jobs, and of reports, in one turn. */
 const TURN_MAX = 64;
 const EXTEND_SHARE = 1 / 3;
 const SAFE_SHARE = 0.9;
 const RETRY_MS = 50;
 const RETRY_MS_MAX = 2_000;
-/** After a turn was too large, each good turn raises the limit by this factor. */
+/** Each successful turn grows the turn size limit by this factor, up to `TURN_MAX`. */
 const GROWTH = 1.02;
 
-/** What a worker keeps when it goes on under a new name. */
+/** The state that all incarnations of a worker share. */
 interface WorkerState<T> {
   readonly on: PrimitiveObject;
   readonly definition: QueueDefinition<unknown, T>;
   readonly handler: Handler<T>;
   readonly concurrency: number;
-  /** Aborts when no job may begin any more. */
+  /** Aborts when the worker must stop starting jobs. */
   readonly stop: AbortSignal;
-  /** Handlers that have neither ended nor timed out, also those without a claim. */
+  /** The number of handlers that have not ended or timed out, even if their claim was lost. */
   running: number;
-  /** Jobs and reports that the backend takes in one turn, as far as is known. */
-  most: number;
-  /** Called when a handler ends whose claim was lost. */
-  onRoom?: () => void;
+  /** The current estimate of how many jobs and reports the backend accepts in one turn. */
+  turnLimit: number;
+  /** Called when a handler ends after its claim was lost. */
+  onCapacity?: () => void;
 }
 
 export function startWorker<T>(
@@ -115,7 +124,7 @@ export function startWorker<T>(
   { concurrency = 1, signal }: WorkOptions,
 ): Work {
   const { layer } = on;
-  const { signal: stop, stop: unfollow } = layer.follow([signal, layer.closing]);
+  const { signal: stop, stop: unfollow } = layer.anySignal([signal, layer.closing]);
   const worker: WorkerState<T> = {
     on,
     definition,
@@ -123,62 +132,66 @@ export function startWorker<T>(
     concurrency,
     stop,
     running: 0,
-    most: TURN_MAX,
+    turnLimit: TURN_MAX,
   };
   // Closing the connection waits for the last reports.
-  const ends = [layer.working(), layer.busy(), unfollow];
-  const live = async (): Promise<void> => {
+  const ends = [layer.trackCallback(), layer.keepProcessAlive(), unfollow];
+  const run = async (): Promise<void> => {
     try {
       while (!stop.aborted) await new Incarnation(worker).run();
-      while (worker.running > 0) await new Promise<void>((resolve) => (worker.onRoom = resolve));
+      while (worker.running > 0)
+        await new Promise<void>((resolve) => (worker.onCapacity = resolve));
     } catch (error) {
       if (!stop.aborted) throw error;
     } finally {
       for (const end of ends) end();
     }
   };
-  return { done: live() };
+  return { done: run() };
 }
 
-/** A worker under one name. */
+/** One run of a worker under one name. It ends when the worker stops or loses its claims. */
 class Incarnation<T> {
-  readonly #crew: WorkerState<T>;
+  readonly #worker: WorkerState<T>;
   readonly #name: string;
   readonly #lost = new AbortController();
-  /** `own` aborts when this job alone has to stop. */
+  /** The claimed jobs by name. `own` aborts only that job. */
   readonly #jobs = new Map<string, { readonly claim: number; readonly own: AbortController }>();
-  /** Reasons of cancelled jobs, of all workers. */
+  /** Cancellation reasons by job name, including the jobs of other workers. */
   readonly #cancelled = new Map<string, string>();
-  /** Reports that no turn has delivered yet, the oldest first. */
+  /** Undelivered reports, oldest first. */
   readonly #reports = new Map<string, Report>();
   #turn = 0;
-  /** When to ask for jobs, if there is room, and when to extend the claims. */
-  #asksAt = 0;
-  #extendsAt = 0;
+  /** When to poll for jobs next, if the worker has free capacity. */
+  #pollAt = 0;
+  #renewAt = 0;
   #safeUntil = Infinity;
   #cancelCheck = (): void => {};
   #wake = (): void => {};
-  /** The reply to a turn may have been lost. */
-  #missed = false;
+  /** True if the reply to a turn may have been lost. */
+  #isReplyLost = false;
 
   constructor(worker: WorkerState<T>) {
-    this.#crew = worker;
+    this.#worker = worker;
     this.#name = id63(worker.on.layer.entropy).toString(36);
-    worker.onRoom = () => this.#ask();
+    worker.onCapacity = () => this.#pollNow();
   }
 
-  /** Works until it is stopped or has lost its claims. */
+  /** Runs jobs until the worker is stopped or loses its claims. */
   async run(): Promise<void> {
-    const { on, stop } = this.#crew;
+    const { on, stop } = this.#worker;
     const forget = onAbort(stop, () => this.#wake());
-    const watches = [this.#keep(() => this.#watchIdle()), this.#keep(() => this.#watchCancels())];
+    const watches = [
+      this.#keepWatching(() => this.#watchIdle()),
+      this.#keepWatching(() => this.#watchCancels()),
+    ];
     let retryMs = RETRY_MS;
     try {
       while (!this.#lost.signal.aborted) {
-        const leaves = stop.aborted && this.#jobs.size === 0 && !this.#missed;
-        const turnsAt = this.#room > 0 && !stop.aborted ? this.#asksAt : Infinity;
-        const waitMs = Math.min(turnsAt, this.#extendsAt) - on.layer.clock.monotonicMs();
-        if (!leaves && !this.#missed && waitMs > 0 && this.#reports.size === 0) {
+        const leaves = stop.aborted && this.#jobs.size === 0 && !this.#isReplyLost;
+        const turnsAt = this.#capacity > 0 && !stop.aborted ? this.#pollAt : Infinity;
+        const waitMs = Math.min(turnsAt, this.#renewAt) - on.layer.clock.monotonicMs();
+        if (!leaves && !this.#isReplyLost && waitMs > 0 && this.#reports.size === 0) {
           const cancel = on.layer.clock.after(waitMs, () => this.#wake());
           await new Promise<void>((resolve) => (this.#wake = resolve));
           cancel();
@@ -189,14 +202,15 @@ class Incarnation<T> {
           if (leaves) return;
           retryMs = RETRY_MS;
         } catch (error) {
-          this.#asksAt = 0;
-          const isSmaller = this.#shrinks(error);
-          if (!isSmaller && !this.#canGoOn(error)) throw error;
-          // The backend accepts a new worker only with its turn 1.
-          if (this.#turn === 1 && !this.#missed) this.#turn = 0;
+          this.#pollAt = 0;
+          const isSmaller = this.#shrinkTurn(error);
+          if (!isSmaller && !this.#canRetry(error)) throw error;
+          // The backend registers a new worker only on turn 1, so reuse that number.
+          if (this.#turn === 1 && !this.#isReplyLost) this.#turn = 0;
           if (isSmaller) continue;
-          if (retryMs === RETRY_MS) warn(on, "a worker waits for the backend", String(error));
-          // No turn has succeeded, so no deadline would end these retries.
+          if (retryMs === RETRY_MS) warn(on, "a worker is waiting for the backend", String(error));
+          // Give up if the worker is stopped before any turn has succeeded. There is no claim
+          // deadline yet to end the retries.
           if (stop.aborted && this.#safeUntil === Infinity) return;
           await sleep(on.layer.clock, retryMs, this.#lost.signal);
           retryMs = Math.min(2 * retryMs, RETRY_MS_MAX);
@@ -204,63 +218,63 @@ class Incarnation<T> {
       }
     } finally {
       forget();
-      this.#lose("its worker has stopped");
+      this.#lose("the worker has stopped");
       await Promise.all(watches);
     }
   }
 
   async #takeTurn(leaves: boolean): Promise<void> {
-    const { on, definition, stop } = this.#crew;
+    const { on, definition, stop } = this.#worker;
     const { clock } = on.layer;
-    const most = Math.floor(this.#crew.most);
-    const sent = [...this.#reports].slice(0, most);
+    const limit = Math.floor(this.#worker.turnLimit);
+    const sent = [...this.#reports].slice(0, limit);
     const reports = sent.map(([, report]) => report);
-    // Claims of a lost reply may fill the room already.
-    const want = stop.aborted || this.#missed ? 0 : Math.min(this.#room, most);
+    // Request no jobs after a lost reply, because that turn may have filled the worker's capacity.
+    const want = stop.aborted || this.#isReplyLost ? 0 : Math.min(this.#capacity, limit);
     const sentAt = clock.monotonicMs();
-    this.#asksAt = Infinity;
+    this.#pollAt = Infinity;
     const { claimMs, concurrency, rate } = policyOf(definition);
     const [{ prefix }, worker, turn] = [on, this.#name, ++this.#turn];
     const step = { prefix, worker, turn, claimMs, reports, want, leaves, concurrency, rate };
     const call = { timeoutMs: claimMs * EXTEND_SHARE };
-    let answer = await on.step(queueSteps, { do: "turn", ...step }, call);
-    if (answer.is !== "claimed") return this.#lose("its worker was silent for too long");
+    let reply = await on.step(queueSteps, { do: "turn", ...step }, call);
+    if (reply.is !== "claimed") return this.#lose("the worker was unresponsive for too long");
     for (const [key, report] of sent)
       if (this.#reports.get(key) === report) this.#reports.delete(key);
-    this.#crew.most = Math.min(TURN_MAX, this.#crew.most * GROWTH);
+    this.#worker.turnLimit = Math.min(TURN_MAX, this.#worker.turnLimit * GROWTH);
     for (const { job, claim, is } of reports)
       if (is !== "progress" && this.#jobs.get(job)?.claim === claim) this.#jobs.delete(job);
-    this.#keepUntil(sentAt + claimMs * SAFE_SHARE);
-    if (this.#missed) {
-      // This turn has overtaken the lost one, so the claims are final.
+    this.#setClaimDeadline(sentAt + claimMs * SAFE_SHARE);
+    if (this.#isReplyLost) {
+      // The backend now rejects the lost turn if it arrives late, so the list of claims is final.
       const knows = Object.fromEntries([...this.#jobs].map(([name, { claim }]) => [name, claim]));
-      answer = await on.step(queueSteps, { do: "claims", prefix, worker, knows }, call);
-      [this.#missed, this.#asksAt] = [false, 0];
+      reply = await on.step(queueSteps, { do: "claims", prefix, worker, knows }, call);
+      [this.#isReplyLost, this.#pollAt] = [false, 0];
     }
-    // The reply may have come late, after a pause: no job begins on claims whose time may be over.
-    this.#check();
-    if (this.#lost.signal.aborted || answer.is !== "claimed") return;
-    this.#extendsAt = sentAt + claimMs * EXTEND_SHARE;
-    const { jobs, pauseMs = Infinity, more } = answer;
-    this.#asksAt = more === true ? 0 : Math.min(this.#asksAt, sentAt + pauseMs);
-    for (const job of jobs) this.#begin(job, answer.tokenBase);
+    // The process may have been paused. Do not start jobs whose claims may have expired.
+    this.#checkClaims();
+    if (this.#lost.signal.aborted || reply.is !== "claimed") return;
+    this.#renewAt = sentAt + claimMs * EXTEND_SHARE;
+    const { jobs, pauseMs = Infinity, more } = reply;
+    this.#pollAt = more === true ? 0 : Math.min(this.#pollAt, sentAt + pauseMs);
+    for (const job of jobs) this.#begin(job, reply.tokenBase);
   }
 
-  get #room(): number {
-    return Math.max(0, this.#crew.concurrency - this.#crew.running);
+  get #capacity(): number {
+    return Math.max(0, this.#worker.concurrency - this.#worker.running);
   }
 
-  #ask(): void {
-    this.#asksAt = 0;
+  #pollNow(): void {
+    this.#pollAt = 0;
     this.#wake();
   }
 
-  /** Makes the next turn smaller if this one was refused for its size; returns whether it could. */
-  #shrinks(error: unknown): boolean {
+  /** Shrinks the next turn if `error` says that the last was too large. Returns true if it did. */
+  #shrinkTurn(error: unknown): boolean {
     const isLarge = QuorateError.is(error, "TOO_LARGE");
     if (!isLarge && !QuorateError.is(error, "TOO_MANY_OPERATIONS")) return false;
     const [first] = this.#reports.values();
-    if (this.#crew.most >= 2) this.#crew.most /= 2;
+    if (this.#worker.turnLimit >= 2) this.#worker.turnLimit /= 2;
     else if (!isLarge || first?.value === undefined) return false;
     else {
       const failed = { is: "failed", error: "the result is too large", final: true } as const;
@@ -269,53 +283,53 @@ class Incarnation<T> {
     return true;
   }
 
-  /** Whether another turn can help after `error`. */
-  #canGoOn(error: unknown): boolean {
+  /** Reports whether the turn can be retried after `error`, and prepares for that retry. */
+  #canRetry(error: unknown): boolean {
     if (!QuorateError.is(error)) return false;
-    // Where each read is a round trip, a large turn may never be in time.
-    if (error.code === "TIMEOUT") this.#crew.most = Math.max(1, this.#crew.most / 2);
-    this.#missed ||= error.outcome === "indefinite";
+    // On backends where each read is a round trip, a large turn may always time out.
+    if (error.code === "TIMEOUT") this.#worker.turnLimit = Math.max(1, this.#worker.turnLimit / 2);
+    this.#isReplyLost ||= error.outcome === "indefinite";
     return error.retry !== "never" || error.outcome === "indefinite" || error.code === "QUOTA";
   }
 
-  /** Claims hold until then, by this process's clock. */
-  #keepUntil(safeUntil: number): void {
-    const { clock } = this.#crew.on.layer;
+  /** Records that the claims are valid until `safeUntil` on the local clock, and sets a timer. */
+  #setClaimDeadline(safeUntil: number): void {
+    const { clock } = this.#worker.on.layer;
     this.#safeUntil = safeUntil;
     this.#cancelCheck();
-    this.#cancelCheck = clock.after(safeUntil - clock.monotonicMs(), () => this.#check());
+    this.#cancelCheck = clock.after(safeUntil - clock.monotonicMs(), () => this.#checkClaims());
   }
 
-  #check(): void {
-    if (this.#crew.on.layer.clock.monotonicMs() >= this.#safeUntil)
-      this.#lose("its claim could not be extended in time");
+  #checkClaims(): void {
+    if (this.#worker.on.layer.clock.monotonicMs() >= this.#safeUntil)
+      this.#lose("the job's claim could not be extended in time");
   }
 
   #lose(what: string): void {
     this.#cancelCheck();
     if (this.#lost.signal.aborted) return;
     const remedy = "Stop the work: another worker may have begun it.";
-    this.#lost.abort(fail("LOST", { object: this.#crew.on.object, what, remedy }));
+    this.#lost.abort(fail("LOST", { object: this.#worker.on.object, what, remedy }));
     this.#wake();
   }
 
-  /** A claim has two reports at most: its latest progress, then its end. */
+  /** Queues a report. A claim has at most two queued: its latest progress and its outcome. */
   #report(report: Report): void {
     const kind = report.is === "progress" ? "progress" : "end";
     this.#reports.set(`${report.job} ${report.claim} ${kind}`, report);
     this.#wake();
   }
 
-  /** Starts an attempt, and reports what ends it first: the handler or the timeout. */
-  #begin(claimed: Claimed, tokenBase: number): void {
+  /** Starts an attempt. Reports the outcome when the handler ends or times out. */
+  #begin(claimed: ClaimedJob, tokenBase: number): void {
     const { name, claim, attempt, job } = claimed;
     if (this.#jobs.get(name)?.claim === claim) return;
-    const { on, stop } = this.#crew;
+    const { on, stop } = this.#worker;
     const own = new AbortController();
     this.#jobs.set(name, { claim, own });
     if (stop.aborted) return this.#report({ job: name, claim, is: "release" });
-    this.#crew.running++;
-    const id = shownId(name, job);
+    this.#worker.running++;
+    const id = formatJobId(name, job);
     let isOver = false;
     const report = (update: Update, thrown: unknown = update.error): void => {
       if (isOver) return;
@@ -323,49 +337,50 @@ class Incarnation<T> {
       if (update.is === "progress") return;
       isOver = true;
       cancelTimeout?.();
-      this.#crew.running--;
-      if (this.#lost.signal.aborted) this.#crew.onRoom?.();
+      this.#worker.running--;
+      if (this.#lost.signal.aborted) this.#worker.onCapacity?.();
       if (update.is === "failed") warn(on, `job ${id}, attempt ${attempt}`, thrown);
     };
     const timeOut = (): void => {
       const what = `took longer than ${job.timeoutMs} ms`;
       const remedy = "Raise timeoutMs, or do less in one job.";
       own.abort(fail("TIMEOUT", { object: `job ${id} of ${on.object}`, what, remedy }));
-      // A handler that hangs must block neither the next job nor the end of the worker.
+      // Report now, so that a hung handler blocks neither the next job nor shutdown.
       report({ is: "failed", error: what });
     };
     const { clock, closing } = on.layer;
     const cancelTimeout =
       job.timeoutMs === undefined ? undefined : clock.after(job.timeoutMs, timeOut);
-    this.#tellCancelled(name);
+    this.#abortIfCancelled(name);
     this.#callHandler(claimed, tokenBase, own, report).then(report, (error: unknown) =>
       report(closing.aborted && !own.signal.aborted ? { is: "release" } : failureOf(error), error),
     );
   }
 
   async #callHandler(
-    { name, claim, attempt, job }: Claimed,
+    { name, claim, attempt, job }: ClaimedJob,
     tokenBase: number,
     own: AbortController,
     report: (update: Update) => void,
   ): Promise<Update> {
-    const { on, definition, handler } = this.#crew;
-    const parsed = await validated(definition.payload, job.payload);
-    if ("wrong" in parsed) throw new Error(`the payload does not fit: ${parsed.wrong}`);
-    this.#check();
+    const { on, definition, handler } = this.#worker;
+    const parsed = await validateWithSchema(definition.payload, job.payload);
+    if ("problem" in parsed)
+      throw new Error(`the payload does not match the schema: ${parsed.problem}`);
+    this.#checkClaims();
     this.#lost.signal.throwIfAborted();
     let notes: Update = { is: "progress" };
     const note = (changed: Partial<Update>): void => report((notes = { ...notes, ...changed }));
-    // The signal is made when the handler reads it, which short jobs never do.
-    let followed: ReturnType<typeof on.layer.follow> | undefined;
+    // Create the signal lazily, because short jobs rarely read it.
+    let followed: ReturnType<typeof on.layer.anySignal> | undefined;
     const signalOf = (): AbortSignal => {
       if (followed !== undefined) return followed.signal;
-      followed = on.layer.follow([own.signal, this.#lost.signal, on.layer.closing]);
-      return liveSignal(followed.signal, () => this.#check());
+      followed = on.layer.anySignal([own.signal, this.#lost.signal, on.layer.closing]);
+      return liveSignal(followed.signal, () => this.#checkClaims());
     };
     const running: RunningJob<T> = {
       payload: parsed.value,
-      id: shownId(name, job),
+      id: formatJobId(name, job),
       attempt,
       plannedAt: job.plannedAt === undefined ? undefined : dateOf(job.plannedAt),
       token: fencingToken(tokenBase, claim),
@@ -384,24 +399,24 @@ class Incarnation<T> {
     }
   }
 
-  /** Asks for jobs when this worker was taken off the list of idle workers. */
+  /** Polls for jobs whenever this worker is removed from the idle list. */
   async #watchIdle(): Promise<void> {
-    const { on } = this.#crew;
+    const { on } = this.#worker;
     let wasIdle = true;
     for await (const { kv } of follow(on, on.key("b"), { signal: this.#lost.signal })) {
       const isIdle = kv?.value.split(" ").includes(this.#name) === true;
-      if (wasIdle && !isIdle) this.#ask();
+      if (wasIdle && !isIdle) this.#pollNow();
       wasIdle = isIdle;
     }
   }
 
   async #watchCancels(): Promise<void> {
-    const { on } = this.#crew;
+    const { on } = this.#worker;
     const { signal } = this.#lost;
-    const first = on.inStore(on.key("x"));
+    const first = on.withNamespace(on.key("x"));
     const cancel = ({ key, value }: KeyValue): void => {
       this.#cancelled.set(key.slice(first.length), text(value));
-      this.#tellCancelled(key.slice(first.length));
+      this.#abortIfCancelled(key.slice(first.length));
     };
     const range = { key: first, end: prefixEnd(first) };
     const { kvs, revision } = await on.layer.keyspace.call({ kind: "range", ...range }, { signal });
@@ -414,16 +429,16 @@ class Incarnation<T> {
         else this.#cancelled.delete(kv.key.slice(first.length));
   }
 
-  /** Keeps a watch running. Its errors are ignored, because turns report what is wrong with the backend. */
-  async #keep(watch: () => Promise<void>): Promise<void> {
-    const [{ clock }, { signal }] = [this.#crew.on.layer, this.#lost];
+  /** Restarts a watch whenever it fails. Errors are ignored, since turns report backend errors. */
+  async #keepWatching(watch: () => Promise<void>): Promise<void> {
+    const [{ clock }, { signal }] = [this.#worker.on.layer, this.#lost];
     while (!signal.aborted) await watch().catch(() => sleep(clock, RETRY_MS_MAX, signal));
   }
 
-  #tellCancelled(name: string): void {
+  #abortIfCancelled(name: string): void {
     const [reason, job] = [this.#cancelled.get(name), this.#jobs.get(name)];
     if (reason === undefined || job === undefined) return;
-    const [object, what] = [`job of ${this.#crew.on.object}`, `was cancelled: ${reason}`];
+    const [object, what] = [`job of ${this.#worker.on.object}`, `was cancelled: ${reason}`];
     job.own.abort(fail("CANCELLED", { object, what, remedy: "Stop the work." }));
   }
 }
@@ -431,7 +446,7 @@ class Incarnation<T> {
 type Update = Omit<Report, "job" | "claim">;
 
 function failureOf(thrown: unknown): Update {
-  // By name: the ESM and the CommonJS build each have their own class.
+  // Match by name, because the ESM and CommonJS builds each have their own `JobError` class.
   const { name, retry } = (thrown ?? {}) as Partial<JobError>;
   const failure = { is: "failed", error: errorText(thrown) } as const;
   if (name !== "JobError") return failure;
@@ -441,21 +456,21 @@ function failureOf(thrown: unknown): Update {
   return isDuration(retry?.delayMs) ? { ...failure, retryAfterMs: retry.delayMs } : failure;
 }
 
-function successOf(job: Claimed["job"], value: unknown): Update {
+function successOf(job: ClaimedJob["job"], value: unknown): Update {
   const [keepMs = 0] = job.keep;
   if (keepMs === 0 && job.parent === undefined) return { is: "done" };
   try {
     return { is: "done", value: jsonCopy(value) };
   } catch (error) {
-    // It has happened: another attempt would do it again.
-    return { is: "failed", error: `the result is no JSON data: ${String(error)}`, final: true };
+    // Fail permanently. The handler succeeded, so a retry would repeat its effect.
+    return { is: "failed", error: `the result is not JSON data: ${String(error)}`, final: true };
   }
 }
 
 async function allChildren(on: PrimitiveObject, name: string, signal: AbortSignal) {
   const all = [];
   for await (const child of childrenOf(on, name, {})) all.push(child);
-  // Without the claim, the outcomes may have been deleted during the read.
+  // If the claim was lost, the children's outcomes may have been deleted during the read.
   signal.throwIfAborted();
   return all;
 }

@@ -1,17 +1,20 @@
-/** Cron expressions, by croner. A client loads this with its first cron schedule; a process that fires due records has it from the start. */
+/**
+ * Parses cron expressions with croner. Clients load this module lazily, for their first cron
+ * schedule. Processes that fire due records load it at startup.
+ */
 import { Cron } from "croner";
 import { dateOf } from "../../kit/date-of.ts";
-import type { Next } from "./times.ts";
+import type { NextTime } from "./times.ts";
 
-/** Parsed expressions, by time zone and text: a leader needs one at each firing. */
-const PARSED = new Map<string, Next>();
+/** A cache keyed by time zone and expression. It saves the leader a parse at each firing. */
+const PARSED = new Map<string, NextTime>();
 const PARSED_MAX = 1_000;
 
 /**
- * The times of an expression with five fields, or six that begin with seconds. Throws what croner says about an expression or a time
- * zone that is wrong.
+ * Returns the planned times of a cron expression. The expression has five fields, or six with
+ * seconds first. Throws croner's error for an invalid expression or time zone.
  */
-export function cronTimes(cron: string, timeZone: string): Next {
+export function cronTimes(cron: string, timeZone: string): NextTime {
   const key = `${timeZone}\n${cron}`;
   const next = PARSED.get(key) ?? parse(cron, timeZone);
   if (PARSED.size >= PARSED_MAX) PARSED.clear();
@@ -19,9 +22,9 @@ export function cronTimes(cron: string, timeZone: string): Next {
   return next;
 }
 
-function parse(cron: string, timeZone: string): Next {
-  // Croner also takes a date, and a list of names such as @daily.
-  if (cron.includes(":")) throw new TypeError("a date is no cron expression");
+function parse(cron: string, timeZone: string): NextTime {
+  // Croner also accepts dates and aliases such as @daily. Reject the dates.
+  if (cron.includes(":")) throw new TypeError("a date is not a cron expression");
   // UTC needs no time zone data, which is slow to load and to consult.
   const zone = timeZone === "UTC" ? { utcOffset: 0 } : { timezone: timeZone };
   const parsed = new Cron(cron, { ...zone, mode: "5-or-6-parts" });

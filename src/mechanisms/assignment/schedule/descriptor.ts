@@ -1,5 +1,5 @@
-/** The schedule as data: for docs, the command line and `explain`. */
-import { changed, type Descriptor, reads, writes } from "../../kit/descriptor.ts";
+/** Describes the schedule for the docs, the CLI and `explain`. */
+import { changeResult, type Descriptor, readMethod, writeMethod } from "../../kit/descriptor.ts";
 import {
   date,
   flag,
@@ -20,22 +20,23 @@ export const scheduleDescriptor: Descriptor = {
   ...SCHEDULE,
   mechanism: "assignment",
   layer: "commitment",
-  summary: "Work at planned times, each of which is run by one process",
+  summary: "Runs work at planned times, in one process each time",
   answers: {
     who: "all processes that can do the work",
     shape: "centralised: one record in the backend",
     what: "which process runs a planned time",
-    how: "the first one that claims it runs it, and extends its claim meanwhile",
-    failure: "after the deadline of the claim another process runs it again, with a higher token",
-    speed: "a run begins two round trips and one flush after its time, and costs two flushes",
+    how: "the first process to claim a planned time runs it, and renews the claim during the run",
+    failure: "when the claim expires, another process repeats the run with a higher token",
+    speed:
+      "a run starts two round trips and one flush after its planned time, and costs two flushes",
   },
   guarantee:
-    "one process at a time runs a planned time, and none runs it again after it has ended. Work whose process died is run again. With addTo, a planned time adds one job, in the transaction that marks it as fired",
+    "only one process at a time runs a planned time, and a finished run is not repeated. If the process dies, the work runs again. With addTo, a planned time adds one job, in the transaction that marks the time as fired",
   failureModes: [
-    "a process that dies during the work may have done half of it: make the work repeatable, or guard what it writes to with the token",
-    "work that blocks the event loop for longer than claimMs loses its run: raise claimMs",
-    "each schedule that a process works on costs it a watch: for thousands of them, use addTo",
-    "a one-shot schedule stays stored after its run, so that it does not run again, until you delete it",
+    "a process that dies may leave its work half done: make the work idempotent, or guard its writes with the token",
+    "work that blocks the event loop for longer than claimMs loses its claim: raise claimMs",
+    "each worker uses one watch: for thousands of schedules, use addTo",
+    "a one-shot schedule stays stored until you delete it, so that it does not run again",
   ],
   layout: [
     "schedule/<name>/state",
@@ -55,16 +56,23 @@ export const scheduleDescriptor: Descriptor = {
     claimMs: optional(integer),
   }),
   methods: {
-    pause: writes("begin no run until it is resumed", changed),
-    resume: writes("go on with the next planned time", changed),
-    pastTimes: reads("list the planned times of a past span", json, span, { positional }),
-    backfill: writes(
-      "run the planned times of a past span, also those that have run",
+    pause: writeMethod("stop starting runs until the schedule is resumed", changeResult),
+    resume: writeMethod("continue from the next planned time", changeResult),
+    pastTimes: readMethod("list the planned times in a past time range", json, span, {
+      positional,
+    }),
+    backfill: writeMethod(
+      "run the planned times in a past time range, even if they already ran",
       shape({ ok: flag, duplicate: flag, count: integer }),
       span,
       { positional, preview: "pastTimes", cost: "2 round trips, 1 flush" },
     ),
-    delete: writes("delete it, and end its workers", changed, {}, { deletes: true }),
+    delete: writeMethod(
+      "delete the schedule and stop its workers",
+      changeResult,
+      {},
+      { deletes: true },
+    ),
   },
   examples: [
     "list",
@@ -74,5 +82,5 @@ export const scheduleDescriptor: Descriptor = {
   ],
   lists: true,
   handle: schedule,
-  looking: { everyMs: 1_000 },
+  inspectOptions: { everyMs: 1_000 },
 };

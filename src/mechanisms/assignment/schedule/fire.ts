@@ -1,16 +1,19 @@
 /**
- * The firing of a schedule that adds jobs to a queue. A due record runs it, so it needs no process of the user.
+ * Fires a schedule that adds jobs to a queue. A due record (a timer in the backend) triggers this
+ * procedure, so no user process needs to be running.
  *
  * Invariants:
- * I1 one transaction adds the job, moves the schedule past its planned time, and sets the next due record.
- * I2 it writes only to the queue that its due record names: the caller who set that record was allowed to write there.
- * Cost: some 8 reads and 8 writes for each job.
+ * - I1 One transaction adds the job, advances the schedule and sets the next due record.
+ * - I2 The procedure writes only to the queue named in its due record. The caller who set that
+ *   record had permission to write to that queue.
+ *
+ * Cost: about 8 reads and 8 writes per job.
  */
 import { assert } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { utf8 } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { resultOf } from "../../kit/batch.ts";
+import { unwrapStep } from "../../kit/batch.ts";
 import { jobRecord } from "../queue/layout.ts";
 import { queueSteps } from "../queue/procedures.ts";
 import { cronTimes } from "./cron.ts";
@@ -18,13 +21,13 @@ import type { FireArgs } from "./procedures.ts";
 import { FIRE, queuePrefix, withDue } from "./procedures.ts";
 import type { ScheduleState, Target } from "./state.ts";
 import { scheduleState } from "./state.ts";
-import type { Next } from "./times.ts";
-import { decide, jobId, latest, passed, plannedTimes } from "./times.ts";
+import type { NextTime } from "./times.ts";
+import { decide, jobId, latestTime, markStarted, plannedTimes } from "./times.ts";
 
-/** Jobs that one transaction adds at most, of the 96 keys that it may read and write. */
+/** The maximum number of jobs added per transaction, which may read and write only 96 keys. */
 const PAGE = 6;
-/** How often a planned time that waits for the previous job looks at it, ms. */
-const OVERLAP_LOOK_MS = 1_000;
+/** How often to check whether the previous job has ended, while a planned time waits for it. */
+const OVERLAP_POLL_MS = 1_000;
 
 export const fire: Procedure<FireArgs, void> = {
   ...FIRE,
@@ -43,10 +46,10 @@ export const fire: Procedure<FireArgs, void> = {
   },
 };
 
-/** Adds one job, or skips times. Returns the new state, and when there is more to do. */
+/** Adds one job or skips planned times. Returns the new state and the time of the next firing. */
 function advance(
   tx: Tx,
-  next: Next,
+  next: NextTime,
   state: ScheduleState,
   target: Target,
 ): readonly [ScheduleState, number | undefined] {
@@ -59,21 +62,22 @@ function advance(
   const { added, plan } = state;
   if (plan.overlap === "allow" || added?.queue !== target.queue || hasEnded(tx, added)) {
     const job = { at, queue: target.queue, job: addJob(tx, target, at), addedAt: now, backfill };
-    return [{ ...passed(state, at, backfill), added: job }, now];
+    return [{ ...markStarted(state, at, backfill), added: job }, now];
   }
-  // A time that was due before the previous job was added did not come during it. A backfill neither skips nor is skipped.
-  const cameDuring = at > added.addedAt && !backfill && !added.backfill;
-  if (plan.overlap === "wait" || !cameDuring) return [state, now + OVERLAP_LOOK_MS];
-  const skipped = { from: at, to: latest(next, at, now), why: "overlap" } as const;
+  // A time overlaps the previous job only if it became due after that job was added. Backfill jobs
+  // are never skipped and never cause a skip.
+  const overlaps = at > added.addedAt && !backfill && !added.backfill;
+  if (plan.overlap === "wait" || !overlaps) return [state, now + OVERLAP_POLL_MS];
+  const skipped = { from: at, to: latestTime(next, at, now), why: "overlap" } as const;
   return [{ ...state, last: skipped.to, skipped }, now];
 }
 
-/** Returns the name of the job. If the job of that planned time still waits or runs, it stays the only one. */
+/** Adds the job for a planned time, unless it is already waiting or running. Returns its name. */
 function addJob(tx: Tx, target: Target, at: number): string {
   const job = { ...target.job, id: utf8(jobId(target, at)), plannedAt: at };
   const prefix = queuePrefix(target.queue);
   const [outcome] = queueSteps.run(tx, [{ do: "add", prefix, job, delayMs: 0 }]);
-  const added = resultOf(outcome);
+  const added = unwrapStep(outcome);
   assert("name" in added, "an added job has a name");
   return added.name;
 }

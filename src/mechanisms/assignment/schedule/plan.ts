@@ -1,38 +1,42 @@
-/** The options of a schedule, and their checks. */
-import { requireKnownOptions, shownValue } from "../../../contract/call-options.ts";
+/** The options of a schedule and their validation. */
+import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { parseRetry, type RetryOptions } from "../../../contract/retry-options.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
 import { type Plan, RETRY } from "./state.ts";
-import { nextOf } from "./times.ts";
+import { loadPlannedTimes } from "./times.ts";
 
-/** When it runs. */
+/** When a schedule runs. */
 export type ScheduleTimes =
   | {
-      /** Five fields, or six that begin with seconds. */
+      /** A cron expression with five fields, or six with seconds first. */
       readonly cron: string;
-      /** Of the cron expression, as "Europe/Berlin"; default UTC. */
+      /** The time zone of the cron expression, such as "Europe/Berlin". Default: UTC. */
       readonly timeZone?: string | undefined;
     }
-  /** Counted from when the schedule was first stored, not from the start of a process. */
+  /** Runs at a fixed interval from when the schedule was first stored, regardless of restarts. */
   | { readonly everyMs: number }
-  /** Once. An instant that has passed is a missed time. */
+  /** Runs once at this time. A time in the past counts as missed (see `misfire`). */
   | { readonly at: Date }
   /**
-   * Once, this long after the schedule was first stored, by the backend's clock. Storing the same
-   * delay again does not restart it, so any number of processes can declare it.
+   * Runs once, this long after the schedule was first stored, by the backend's clock. Storing the
+   * same delay again does not restart it, so any number of processes can declare the schedule.
    */
   | { readonly delayMs: number };
 
 export type ScheduleOptions = ScheduleTimes & {
   /**
-   * What happens to times that come during a run, or before the previous job has ended. `skip` (default of `work`): they are skipped.
-   * `wait`: they are missed, see `misfire`. `allow` (default of `addTo`, and only there): each adds its job.
+   * The policy for planned times that become due before the previous run or job has ended.
+   * - `skip` (default for `work`): skip them.
+   * - `wait`: treat them as missed (see `misfire`).
+   * - `allow` (only for `addTo`, and its default): add a job for each.
    */
   readonly overlap?: "skip" | "wait" | "allow" | undefined;
   /**
-   * What happens to times at which no process could run it. `latest` (default): the last one is run, the others are skipped. `all`:
-   * each is run, one after the other. `skip`: those that are more than a minute late are skipped.
+   * The policy for planned times that were missed because no process could run them.
+   * - `latest` (default): run the most recent time and skip the others.
+   * - `all`: run every missed time, in order.
+   * - `skip`: like `latest`, but also skip the most recent time if it is over a minute late.
    */
   readonly misfire?: "latest" | "all" | "skip" | undefined;
   /**
@@ -40,32 +44,32 @@ export type ScheduleOptions = ScheduleTimes & {
    * backoff from 1,000 to 60,000 ms. Only for `work`: with `addTo`, the queue's options apply.
    */
   readonly retry?: RetryOptions | undefined;
-  /** How long a silent process keeps a run, ms; default 30,000. Only for `work`. */
+  /** How long an unresponsive process keeps its claim. Default: 30,000. Only for `work`. */
   readonly claimMs?: number | undefined;
 };
 
-/** Throws INVALID for an expression or a time zone that is wrong, and for a date that never comes. */
+/** Throws INVALID if the expression or time zone is invalid, or the expression matches no date. */
 export async function requireCron(on: PrimitiveObject, times: Plan["times"]): Promise<void> {
   if (times.cron === undefined) return;
-  let why = "it names a date that never comes";
+  let why = "it matches no date";
   try {
-    // Its message about an unknown zone is shorter than that of croner.
+    // Check the zone with Intl first, because its error message is shorter than croner's.
     if (times.timeZone !== undefined) Intl.DateTimeFormat("en", { timeZone: times.timeZone });
-    const next = await nextOf(times, 0);
+    const next = await loadPlannedTimes(times, 0);
     if (next(0) !== undefined) return;
   } catch (error) {
     why = error instanceof Error ? error.message : String(error);
     why = why.replaceAll(/^CronPattern: |\.$/g, "");
   }
-  const remedy = 'Give five fields, as "0 2 * * *", and a time zone as "Europe/Berlin".';
-  throw on.invalid(`cannot use cron ${shownValue(times.cron)}: ${why}`, remedy);
+  const remedy = 'Give five fields, such as "0 2 * * *", and a time zone such as "Europe/Berlin".';
+  throw on.invalid(`cannot use cron ${formatValue(times.cron)}: ${why}`, remedy);
 }
 
 const EVERY_MS_MAX = 100 * 365 * 86_400_000;
 const TIMES = { cron: true, timeZone: true, everyMs: true, at: true, delayMs: true };
 const NAMES = { ...TIMES, overlap: true, misfire: true, retry: true, claimMs: true };
 
-/** The plan for `work`. Throws INVALID for options that cannot be used. */
+/** Builds the plan for `work`. Throws INVALID for invalid options. */
 export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
   requireKnownOptions(on.object, options, NAMES);
   const { overlap = "skip", misfire = "latest", retry, claimMs, ...given } = options;
@@ -73,20 +77,27 @@ export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
     readonly [N in "cron" | "timeZone" | "everyMs"]?: unknown;
   };
   if ([cron, everyMs, at, delayMs].filter((each) => each !== undefined).length !== 1)
-    throw on.invalid("has no times, or several", "Give one of cron, everyMs, at and delayMs.");
+    throw on.invalid(
+      "needs exactly one timing option",
+      "Give one of cron, everyMs, at and delayMs.",
+    );
   if (everyMs !== undefined) on.requireCount("everyMs", everyMs);
   if (claimMs !== undefined) on.requireCount("claimMs", claimMs);
   const { atMs } = parseWhen(on.object, { at, delayMs });
-  const wrong = (what: string, value: unknown, accepted: string): Error =>
-    on.invalid(`${what} is ${shownValue(value)}`, `Give ${accepted}.`);
-  if (cron !== undefined && typeof cron !== "string") throw wrong("cron", cron, '"0 2 * * *"');
+  const invalid = (what: string, value: unknown, accepted: string): Error =>
+    on.invalid(`${what} is ${formatValue(value)}`, `Give ${accepted}.`);
+  if (cron !== undefined && typeof cron !== "string") throw invalid("cron", cron, '"0 2 * * *"');
   if (timeZone !== undefined && (typeof timeZone !== "string" || cron === undefined))
-    throw wrong("timeZone", timeZone, 'the zone of a cron expression, as "Europe/Berlin"');
-  if (Number(everyMs) > EVERY_MS_MAX) throw wrong("everyMs", everyMs, "at most 100 years");
+    throw invalid(
+      "timeZone",
+      timeZone,
+      'a zone such as "Europe/Berlin", and only together with cron',
+    );
+  if (Number(everyMs) > EVERY_MS_MAX) throw invalid("everyMs", everyMs, "at most 100 years");
   if (!["skip", "wait", "allow"].includes(overlap))
-    throw wrong("overlap", overlap, '"skip", "wait" or "allow"');
+    throw invalid("overlap", overlap, '"skip", "wait" or "allow"');
   if (!["latest", "all", "skip"].includes(misfire))
-    throw wrong("misfire", misfire, '"latest", "all" or "skip"');
+    throw invalid("misfire", misfire, '"latest", "all" or "skip"');
   const times = {
     cron,
     timeZone,

@@ -1,10 +1,14 @@
 /**
- * Schedules in the keyspace: one record for each.
+ * The procedures of schedules. Each schedule has one record.
  *
  * Invariants:
- * I1 a planned time is claimed once: all times up to `last` are decided, and a claim names the `last` that it saw.
- * I2 only the claim that a record names can end the run. It changes hands only after its deadline, or when it was given back.
- * I3 a schedule that adds jobs has one due record while it is not paused and has times left. No other schedule has one.
+ * - I1 A planned time is claimed once. All times up to `last` are claimed or skipped, and a claim
+ *   succeeds only if the worker saw the current `last`.
+ * - I2 Only the current claim can end a run. Another worker can take over the run only after that
+ *   claim has expired or was released.
+ * - I3 A schedule has one due record if it adds jobs, is not paused and has times left. Otherwise
+ *   it has none.
+ *
  * Cost: each step reads one key and writes at most four.
  */
 import type { Bytes } from "../../../base/bytes.ts";
@@ -16,17 +20,17 @@ import { tokenBase } from "../../kit/token.ts";
 import { QUEUE } from "../queue/definition.ts";
 import type { Plan, ScheduleState, Skipped } from "./state.ts";
 import { planSchema, RETRY, scheduleState } from "./state.ts";
-import { onlyTime, passed } from "./times.ts";
+import { oneShotTime, markStarted } from "./times.ts";
 
 export type ScheduleStep = { readonly key: string } & (
   | { readonly do: "look" }
   | { readonly do: "define"; readonly plan: Plan }
-  /** Claims the planned time `at`, or the run whose claim is over. */
+  /** Claims the planned time `at`, or takes over a run whose claim has expired. */
   | {
       readonly do: "claim";
       readonly last: number;
       readonly at?: number | undefined;
-      /** `at` is of the backfill, whose `last` this is. */
+      /** Set if `at` belongs to a backfill. It is the `backfill.last` that the worker saw. */
       readonly backfilled?: number | undefined;
       readonly claim: string;
       readonly by: string;
@@ -34,7 +38,7 @@ export type ScheduleStep = { readonly key: string } & (
     }
   | { readonly do: "skip"; readonly last: number; readonly skipped: Skipped }
   | { readonly do: "extend"; readonly claim: string; readonly claimMs: number }
-  /** `back`: another process runs it, and this attempt does not count. */
+  /** Ends an attempt. `back` releases the run to another process without using an attempt. */
   | {
       readonly do: "end";
       readonly claim: string;
@@ -47,15 +51,15 @@ export type ScheduleStep = { readonly key: string } & (
   | { readonly do: "delete" }
 );
 
-export interface ScheduleAnswer {
+export interface ScheduleReply {
   readonly now: number;
-  /** Absent: there is no such schedule. */
+  /** Absent if the schedule does not exist. */
   readonly state?: ScheduleState | undefined;
-  /** Whether the step did what it says. */
+  /** Whether the step succeeded. */
   readonly ok: boolean;
-  /** The record already was as the step wanted it. */
+  /** True if the record was already in the requested state. */
   readonly duplicate?: boolean | undefined;
-  /** The fencing token of a claim is the sum of both. */
+  /** The fencing token of a claim is `tokenBase + revision`. */
   readonly revision: number;
   readonly tokenBase: number;
 }
@@ -65,14 +69,17 @@ export interface FireArgs {
   readonly queue: string;
 }
 
-/** The procedure of `fire.ts` without its code, which would load the cron parser into every client. */
+/**
+ * Refers to the procedure in `fire.ts` by name. Importing that file would load the cron parser into
+ * every client.
+ */
 export const FIRE: ProcedureName<FireArgs> = {
   name: "assignment/schedule/fire@1",
   contention: ({ queue }) => queuePrefix(queue),
 };
 
-/** The steps of all callers of a process. */
-export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleAnswer> = batchProcedure(
+/** Applies a batch of steps from the callers in one process. */
+export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchProcedure(
   "assignment/schedule/steps@3",
   (tx, step) => {
     const key = step.key as Bytes;
@@ -83,7 +90,8 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleAnswer> = batch
     if (after !== undefined && after !== before) store(tx, key, after);
     const ok = after !== undefined && didClaim(step, after);
     const state = after ?? before;
-    // On a foreign backend, steps that use the commit revision cannot share a commit.
+    // Read the commit revision only for claims. On third-party backends, steps that use it cannot
+    // share a commit.
     if (step.do !== "claim")
       return { now: tx.now, state, ok, duplicate: after === before, revision: 0, tokenBase: 0 };
     return { now: tx.now, state, ok, revision: tx.commitRevision, tokenBase: tokenBase(tx) };
@@ -91,10 +99,13 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleAnswer> = batch
 );
 
 export function queuePrefix(queue: string): Bytes {
-  return prefixOf(QUEUE.under ?? QUEUE.name, queue);
+  return prefixOf(QUEUE.keyPrefix ?? QUEUE.name, queue);
 }
 
-/** Moves the due record of a schedule to `dueAt`; undefined deletes it. Returns the state to be stored. */
+/**
+ * Moves the schedule's due record to `dueAt`, or deletes the record if `dueAt` is undefined.
+ * Returns the state to store.
+ */
 export function withDue(
   tx: Tx,
   key: string,
@@ -102,44 +113,48 @@ export function withDue(
   dueAt: number | undefined,
 ): ScheduleState {
   const { target } = state.plan;
-  if (state.dueAt !== undefined) tx.undue(state.dueAt, key);
+  if (state.dueAt !== undefined) tx.cancelDue(state.dueAt, key);
   if (target === undefined || dueAt === undefined) return { ...state, dueAt: undefined };
   tx.due(dueAt, key, FIRE, { key, queue: target.queue });
   return { ...state, dueAt };
 }
 
-/** Stores a change. A schedule that adds jobs is fired at once, and that firing works out its next time. */
+/** Stores the state. A schedule that adds jobs then fires immediately, to compute its next time. */
 function store(tx: Tx, key: Bytes, state: ScheduleState): void {
   const { target } = state.plan;
   const fires = target !== undefined && state.paused !== true;
-  // A firing has every permission. So check now: this no-op delete fails unless the caller may write to the queue.
+  // A firing runs with full permissions, so check the caller's permission now. This no-op delete
+  // fails unless the caller may write to the queue.
   if (fires) tx.delete(`${queuePrefix(target.queue)}-${key}` as Bytes);
   tx.put(key, scheduleState.encode(withDue(tx, key, state, fires ? tx.now : undefined)));
 }
 
-function remove(tx: Tx, key: Bytes, state: ScheduleState | undefined): ScheduleAnswer {
-  if (state?.dueAt !== undefined) tx.undue(state.dueAt, key);
+function remove(tx: Tx, key: Bytes, state: ScheduleState | undefined): ScheduleReply {
+  if (state?.dueAt !== undefined) tx.cancelDue(state.dueAt, key);
   tx.delete(key);
   return { now: tx.now, ok: state !== undefined, revision: 0, tokenBase: 0 };
 }
 
-/** A claim can also end a run that has no attempt left. */
+/** Returns false if a claim step got no claim because it ended a run with no attempts left. */
 function didClaim(step: ScheduleStep, { run }: ScheduleState): boolean {
   return step.do !== "claim" || run?.claim === step.claim;
 }
 
-/** Storing the same plan again changes nothing. With new times, those up to now are over, and so is a backfill. */
+/**
+ * Applies a plan. An identical plan changes nothing. If the times changed, the schedule restarts
+ * from now and any backfill is dropped.
+ */
 function define(tx: Tx, given: Plan, state: ScheduleState | undefined): ScheduleState {
   const plan = planSchema.read(given) ?? given;
   const same = (a: unknown, b: unknown): boolean => JSON.stringify(a) === JSON.stringify(b);
   if (state !== undefined && same(state.plan, plan)) return state;
   if (state !== undefined && same(state.plan.times, plan.times)) return { ...state, plan };
   const since = Math.floor(tx.now);
-  const at = onlyTime(plan.times, since) ?? Infinity;
+  const at = oneShotTime(plan.times, since) ?? Infinity;
   return { ...state, plan, since, last: Math.min(since, at - 1), backfill: undefined };
 }
 
-/** The state after a step; undefined if the step came too late. */
+/** Returns the state after a step, or undefined if the step no longer applies. */
 function change(
   tx: Tx,
   step: Exclude<ScheduleStep, { readonly do: "define" | "delete" }>,
@@ -164,13 +179,13 @@ function change(
   const { how, error } = step;
   if (how === "back")
     return { ...state, run: { ...run, attempt: run.attempt - 1, claim: "", until: now } };
-  if (how === "done" || run.attempt >= plan.attempts) return ended(now, state, error);
+  if (how === "done" || run.attempt >= plan.attempts) return endRun(now, state, error);
   const { minMs = RETRY.minMs, maxMs = RETRY.maxMs } = plan;
   const delayMs = Math.min(minMs * 2 ** Math.min(run.attempt - 1, 64), maxMs);
   return { ...state, run: { ...run, claim: "", until: now + delayMs, error } };
 }
 
-/** Asking again for the backfill that is under way changes nothing. */
+/** Starts a backfill if none is in progress. Repeating the current backfill changes nothing. */
 function beginBackfill(state: ScheduleState, from: number, to: number): ScheduleState | undefined {
   const { backfill } = state;
   if (backfill === undefined) return { ...state, backfill: { from, to, last: from - 1 } };
@@ -189,16 +204,16 @@ function claim(
     const backfill = backfilled !== undefined;
     if (backfill && state.backfill?.last !== backfilled) return undefined;
     const begun = { at, attempt: 1, claim: id, by, startedAt: now, until, backfill };
-    return { ...passed(state, at, backfill), run: begun };
+    return { ...markStarted(state, at, backfill), run: begun };
   }
-  // Its own claim: the reply was lost, so the attempt has not begun.
+  // The worker is resending its claim after a lost reply, so this is not a new attempt.
   if (run.claim === id) return { ...state, run: { ...run, until } };
   if (run.until > now) return undefined;
-  if (run.attempt >= plan.attempts) return ended(now, state, "its process ended during the run");
+  if (run.attempt >= plan.attempts) return endRun(now, state, "its process ended during the run");
   return { ...state, run: { ...run, attempt: run.attempt + 1, claim: id, by, until } };
 }
 
-function ended(now: number, state: ScheduleState, error: string | undefined): ScheduleState {
+function endRun(now: number, state: ScheduleState, error: string | undefined): ScheduleState {
   const { run, ...others } = state;
   if (run === undefined) return state;
   const { at, attempt, by, startedAt, backfill } = run;

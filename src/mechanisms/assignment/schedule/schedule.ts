@@ -1,22 +1,24 @@
 /**
- * The schedule: each planned time is run by one of the processes that work on it, or adds one job to a queue.
+ * Schedule: at each planned time, either one worker runs the work or one job is added to a queue.
  *
- * Guarantee: a planned time is claimed once. If the process that runs it dies or is cut off, another one runs it again, with the same
- * `plannedAt` and a higher token. Time is that of the backend.
+ * Guarantee: a planned time is claimed once. If the process that runs it dies or is partitioned,
+ * another process runs it again with the same `plannedAt` and a higher token. All times use the
+ * backend's clock.
+ *
  * Source: "Distributed Periodic Scheduling with Cron" (Google, Site Reliability Engineering, 2016).
  */
-import { requireKnownOptions, requireWork } from "../../../contract/call-options.ts";
+import { requireKnownOptions, requireCallback } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { changes } from "../../kit/follow.ts";
+import { watchKey } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
 import { prepareJob } from "../queue/producer.ts";
 import type { QueueDefinition } from "../queue/definition.ts";
 import { definitionOf, QUEUE } from "../queue/definition.ts";
-import { type Accepted, type Deleted, deleted, notFound } from "../../kit/results.ts";
+import { type Accepted, type Deleted, deleteResult, notFound } from "../../kit/results.ts";
 import { instantMs } from "../../kit/when.ts";
 import type { ScheduleOptions } from "./plan.ts";
 import { planOf, requireCron } from "./plan.ts";
@@ -24,8 +26,8 @@ import { scheduleSteps } from "./procedures.ts";
 import type { Plan } from "./state.ts";
 import { scheduleState } from "./state.ts";
 import type { ScheduleExplanation, ScheduleStatus } from "./status.ts";
-import { explained, shown } from "./status.ts";
-import { nextOf } from "./times.ts";
+import { explanationOf, statusOf } from "./status.ts";
+import { loadPlannedTimes } from "./times.ts";
 import type { ScheduledWork, ScheduleWorkOptions, WorkerOptions } from "./work.ts";
 import { Worker } from "./work.ts";
 
@@ -33,8 +35,8 @@ export const SCHEDULE: Kind = { name: "schedule", requires: { consistency: "line
 
 export interface ScheduleWorker {
   /**
-   * Resolves when the worker has ended: it was asked to, the connection was closed, or no planned time is left. Rejects with INVALID
-   * for times that cannot be, and with errors of the backend that no retry can mend.
+   * Resolves when the worker stops because its signal aborted, the connection closed, or no planned
+   * time is left. Rejects with INVALID for invalid times, or with a non-retryable backend error.
    */
   readonly done: Promise<void>;
 }
@@ -45,21 +47,27 @@ export type Backfilled =
   /** "not-found": no such schedule is stored. "busy": another backfill is under way. */
   | Refused<"not-found" | "busy">;
 
-/** Planned times of one backfill, at most. */
+/** The maximum number of planned times in one backfill. */
 const BACKFILL_MAX = 10_000;
 
 export interface ScheduleHandle {
   readonly name: string;
   /**
-   * Runs `work` at each planned time that no other process has claimed, one at a time. Stores the times; the latest call counts for
-   * all processes. Cost of a run: two flushes, and about five round trips of each process.
+   * Stores the schedule and starts a worker. The worker runs `work` at each planned time that no
+   * other process has claimed, one run at a time. The most recently stored schedule applies to all
+   * processes.
+   *
+   * Cost per run: two flushes, and about five round trips per process.
    */
   work(work: ScheduledWork, options?: ScheduleWorkOptions): ScheduleWorker;
   /**
-   * Stores the schedule, so that each planned time adds one job to `queue`, also after this process has ended. The job has the time in
-   * `plannedAt`. Storing the same again changes nothing; otherwise the latest call counts. So it is safe to repeat after any error.
+   * Stores a schedule that adds one job to `queue` at each planned time, even after this process
+   * has exited. The job's `plannedAt` holds the time.
    *
-   * Throws INVALID (definite) for times that never come and for a payload that does not fit. Cost: one round trip and flush.
+   * The latest call wins, and an identical call changes nothing, so it is safe to retry after any
+   * error. Throws INVALID (definite) if the times never occur or the payload is invalid.
+   *
+   * Cost: one round trip and flush.
    */
   addTo<In, Out>(
     queue: QueueDefinition<In, Out> | Name,
@@ -67,34 +75,42 @@ export interface ScheduleHandle {
     options?: CallOptions,
   ): Promise<Accepted>;
   /**
-   * Runs each planned time from `from` to `to` (both included), oldest first, whether or not it has run before. Returns when the
-   * request is stored. Times that are due go first. While the schedule is paused, the backfill waits.
+   * Runs each planned time between `from` and `to` inclusive, oldest first, even if it already ran.
+   * Returns once the request is stored. Regular runs take priority, and the backfill waits while
+   * the schedule is paused.
    *
-   * Throws INVALID (definite) for more than 10,000 times. After an indefinite error it may have begun: `explain` shows it.
+   * Throws INVALID (definite) for more than 10,000 times. After an indefinite error, use `explain`
+   * to see whether the backfill has started.
+   *
    * Cost: two round trips and one flush.
    */
   backfill(from: Date, to: Date, options?: CallOptions): Promise<Backfilled>;
-  /** The planned times that `backfill` would run. Those in the future are left out. Changes nothing. Cost: one round trip. */
+  /**
+   * Yields the planned times that `backfill` would run, which excludes future times. Read-only.
+   * Cost: one round trip.
+   */
   pastTimes(
     from: Date,
     to: Date,
     options?: CallOptions,
   ): AsyncGenerator<{ readonly plannedAt: Date }, void>;
-  /** No run begins until `resume`. A run that has begun goes on. */
+  /** Prevents new runs until `resume` is called. A run in progress continues. */
   pause(options?: CallOptions): Promise<Accepted | Refused<"not-found">>;
-  /** Goes on with the next planned time: those up to now are skipped. */
+  /** Resumes from the next planned time. Times that have already passed are skipped. */
   resume(options?: CallOptions): Promise<Accepted | Refused<"not-found">>;
-  /** Deletes what is stored, and ends its workers. Jobs that it has added stay. */
+  /**
+   * Deletes the schedule and stops its workers. Jobs that were already added stay in their queue.
+   */
   delete(options?: CallOptions): Promise<Deleted>;
-  /** The next times, the last run, and what was skipped. */
+  /** Returns the next planned times, the last run and the most recently skipped times. */
   explain(options?: CallOptions): Promise<ScheduleExplanation>;
-  /** The status now and at each change. */
+  /** Yields the current status and then every change. */
   watch(options?: CallOptions): AsyncGenerator<ScheduleStatus, void>;
 }
 
 /**
- * The schedule called `name`. No I/O. Only `work` and `addTo` need its options. Throws INVALID for options
- * that cannot be used.
+ * Returns the schedule called `name`. Does no I/O. Only `work` and `addTo` need `options`. Throws
+ * INVALID for invalid options.
  */
 export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions): ScheduleHandle {
   const object = objectOf(on, SCHEDULE, name);
@@ -108,17 +124,17 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
   };
   const requirePlan = (): Plan => {
     if (plan !== undefined) return plan;
-    throw object.invalid("has no times", 'Give them, as { cron: "0 2 * * *" }.');
+    throw object.invalid("has no times", 'Give options such as { cron: "0 2 * * *" }.');
   };
   return {
     name: object.name,
     work: (work, given = {}) => {
-      requireWork(object.object, work);
+      requireCallback(object.object, work);
       requireKnownOptions(object.object, given, { signal: true, onError: true });
       if (plan?.overlap === "allow")
         throw object.invalid(
-          'cannot work with overlap "allow"',
-          "For runs side by side, use addTo and a queue.",
+          'overlap "allow" cannot be used with work()',
+          "For concurrent runs, use addTo and a queue.",
         );
       const { signal, onError } = given;
       return {
@@ -153,9 +169,10 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
     },
     pause: (call) => toggle("pause", call),
     resume: (call) => toggle("resume", call),
-    delete: async (call) => deleted(object.object, (await step("delete", call)).ok),
-    explain: async (call) => await explained(object, await step("look", call)),
-    watch: (call) => changes(object, key, call, ({ kv }) => shown(kv && scheduleState.decode(kv))),
+    delete: async (call) => deleteResult(object.object, (await step("delete", call)).ok),
+    explain: async (call) => await explanationOf(object, await step("look", call)),
+    watch: (call) =>
+      watchKey(object, key, call, ({ kv }) => statusOf(kv && scheduleState.decode(kv))),
   };
 }
 
@@ -169,7 +186,7 @@ async function begin(
   await new Worker(on, work, options).run(plan);
 }
 
-/** Undefined: there is no such schedule. */
+/** Returns the past planned times in a range, or undefined if the schedule does not exist. */
 async function pastTimes(
   on: PrimitiveObject,
   from: Date,
@@ -178,16 +195,16 @@ async function pastTimes(
 ): Promise<readonly number[] | undefined> {
   const fromMs = instantMs(on.object, "from", from);
   const toMs = instantMs(on.object, "to", to);
-  if (fromMs > toMs) throw on.invalid("from is after to", "Give the earlier instant first.");
+  if (fromMs > toMs) throw on.invalid("from is after to", "Give the earlier time first.");
   const { state, now } = await on.step(scheduleSteps, { do: "look", key: on.key("state") }, call);
   if (state === undefined) return undefined;
-  const next = await nextOf(state.plan.times, state.since);
+  const next = await loadPlannedTimes(state.plan.times, state.since);
   const times: number[] = [];
   for (let at = next(fromMs - 1); at !== undefined && at <= Math.min(toMs, now); at = next(at))
     if (times.push(at) > BACKFILL_MAX)
       throw on.invalid(
-        `has more than ${BACKFILL_MAX} planned times in that span`,
-        "Give a shorter one.",
+        `has more than ${BACKFILL_MAX} planned times in that range`,
+        "Give a shorter range.",
       );
   return times;
 }

@@ -1,4 +1,4 @@
-/** The record of a schedule. */
+/** The stored record of a schedule. */
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
 import type { Schema } from "../../kit/schema.ts";
@@ -8,9 +8,9 @@ import type { NewJob } from "../queue/jobs.ts";
 /** The defaults of the option `retry`. */
 export const RETRY = { attempts: 3, minMs: 1_000, maxMs: 60_000 } as const;
 
-/** What the user has asked for. */
+/** The user's configuration of a schedule. */
 export interface Plan {
-  /** One of `cron`, `everyMs`, `at` and `delayMs`. */
+  /** Exactly one of `cron`, `everyMs`, `at` and `delayMs` is set. */
   readonly times: {
     readonly cron?: string | undefined;
     readonly timeZone?: string | undefined;
@@ -23,7 +23,7 @@ export interface Plan {
   readonly attempts: number;
   readonly minMs?: number | undefined;
   readonly maxMs?: number | undefined;
-  /** Absent: workers of the schedule run it. */
+  /** Set by `addTo`. If absent, the schedule's own workers run the work. */
   readonly target?: Target | undefined;
 }
 
@@ -35,7 +35,7 @@ export interface Target {
   readonly job: NewJob;
 }
 
-/** Past planned times that are to be run: the first and the last one. Those up to `last` were begun. */
+/** A range of past planned times to run, inclusive. The times up to `last` have been started. */
 export interface Backfill {
   readonly from: number;
   readonly to: number;
@@ -46,7 +46,7 @@ interface AddedJob {
   /** The planned time. */
   readonly at: number;
   readonly queue: string;
-  /** Its name in the keys of the queue. */
+  /** The job's name in the queue's keys. */
   readonly job: string;
   readonly addedAt: number;
   readonly backfill: boolean;
@@ -57,37 +57,40 @@ interface Run {
   readonly at: number;
   readonly attempt: number;
   readonly by: string;
-  /** When its first attempt began. */
+  /** When the first attempt started. */
   readonly startedAt: number;
   readonly error?: string | undefined;
   readonly backfill?: boolean | undefined;
 }
 
-/** Planned times that were not run: the first one, the last one, and why. */
+/** An inclusive range of planned times that were skipped, and the reason. */
 export interface Skipped {
   readonly from: number;
   readonly to: number;
   readonly why: "missed" | "overlap" | "paused";
 }
 
-/** All instants are ms since 1970, by the clock of the backend. */
+/** All times are Unix milliseconds on the backend's clock. */
 export interface ScheduleState {
   readonly plan: Plan;
   /** When the times of the plan were stored. */
   readonly since: number;
-  /** Every planned time up to here was claimed or skipped. */
+  /** Every planned time up to and including this time was claimed or skipped. */
   readonly last: number;
-  /** `claim` may end it until `until`, and later if nobody else has claimed it; "": it waits for another attempt. */
+  /**
+   * The current run. Its claim expires at `until`, but can still end the run if no other worker has
+   * taken over. `claim` is "" while the run waits for its next attempt.
+   */
   readonly run?: (Run & { readonly claim: string; readonly until: number }) | undefined;
-  /** The run that has ended last. */
+  /** The most recently ended run. */
   readonly ended?: (Run & { readonly endedAt: number; readonly ok: boolean }) | undefined;
   readonly skipped?: Skipped | undefined;
   readonly paused?: boolean | undefined;
   readonly resumedAt?: number | undefined;
   readonly backfill?: Backfill | undefined;
-  /** The job that it has added last. */
+  /** The most recently added job. */
   readonly added?: AddedJob | undefined;
-  /** The time of its due record, if it has one. */
+  /** The time of the schedule's due record, if any. */
   readonly dueAt?: number | undefined;
 }
 

@@ -1,19 +1,19 @@
-/** What `explain` and `watch` show of a schedule. */
+/** The public view of a schedule, as returned by `explain` and `watch`. */
 import { dateOf } from "../../kit/date-of.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import type { ScheduleTimes } from "./plan.ts";
-import type { ScheduleAnswer } from "./procedures.ts";
+import type { ScheduleReply } from "./procedures.ts";
 import type { ScheduleState } from "./state.ts";
-import { jobId, nextOf, onlyTime } from "./times.ts";
+import { jobId, loadPlannedTimes, oneShotTime } from "./times.ts";
 
 /** A run that has begun. */
 export interface ScheduleRun {
   readonly plannedAt: Date;
   readonly startedAt: Date;
   readonly attempt: number;
-  /** Service and host. */
+  /** The worker, as `service@host`. */
   readonly by: string;
-  /** What the last attempt has thrown. */
+  /** The error of the last attempt. */
   readonly error?: string | undefined;
 }
 
@@ -21,7 +21,7 @@ export interface ScheduleStatus {
   readonly paused: boolean;
   readonly running?: ScheduleRun | undefined;
   readonly last?: (ScheduleRun & { readonly endedAt: Date; readonly ok: boolean }) | undefined;
-  /** The planned times that were skipped last: the first one, the last one, and why. */
+  /** The most recently skipped range of planned times, and the reason. */
   readonly skipped?:
     | {
         readonly firstAt: Date;
@@ -29,9 +29,9 @@ export interface ScheduleStatus {
         readonly why: "missed" | "overlap" | "paused";
       }
     | undefined;
-  /** The job that it has added last. `queue.get(id)` shows its state. */
+  /** The most recently added job. `queue.get(id)` returns its state. */
   readonly added?: { readonly plannedAt: Date; readonly id: string } | undefined;
-  /** The backfill that is under way: its first and last planned time, and the one that was begun last. */
+  /** The backfill in progress. `reachedAt` is the planned time that it started most recently. */
   readonly backfill?:
     | { readonly firstAt: Date; readonly lastAt: Date; readonly reachedAt?: Date | undefined }
     | undefined;
@@ -39,23 +39,23 @@ export interface ScheduleStatus {
 
 export interface ScheduleExplanation extends ScheduleStatus {
   readonly object: string;
-  /** What is stored. Absent: there is no such schedule. */
+  /** The stored times. Absent if the schedule does not exist. */
   readonly times?: ScheduleTimes | undefined;
   readonly overlap?: "skip" | "wait" | "allow" | undefined;
   readonly misfire?: "latest" | "all" | "skip" | undefined;
-  /** The queue that it adds jobs to. */
+  /** The queue that the schedule adds jobs to. */
   readonly queue?: string | undefined;
-  /** The next five planned times. Empty while it is paused. */
+  /** The next five planned times. Empty while the schedule is paused. */
   readonly next: readonly { readonly plannedAt: Date }[];
 }
 
-export async function explained(
+export async function explanationOf(
   on: PrimitiveObject,
-  { state, now }: ScheduleAnswer,
+  { state, now }: ScheduleReply,
 ): Promise<ScheduleExplanation> {
   const times: Date[] = [];
   if (state !== undefined && state.paused !== true) {
-    const next = await nextOf(state.plan.times, state.since);
+    const next = await loadPlannedTimes(state.plan.times, state.since);
     for (let at = next(now); at !== undefined && times.length < 5; at = next(at))
       times.push(dateOf(at));
   }
@@ -67,11 +67,11 @@ export async function explained(
     misfire: plan?.misfire,
     queue: plan?.target?.queue,
     next: times.map((plannedAt) => ({ plannedAt })),
-    ...shown(state),
+    ...statusOf(state),
   };
 }
 
-export function shown(state: ScheduleState | undefined): ScheduleStatus {
+export function statusOf(state: ScheduleState | undefined): ScheduleStatus {
   const { run, ended, skipped, added, backfill, plan, paused = false } = state ?? {};
   const runOf = ({ at, startedAt, attempt, by, error }: NonNullable<typeof run | typeof ended>) => {
     return { plannedAt: dateOf(at), startedAt: dateOf(startedAt), attempt, by, error };
@@ -97,7 +97,7 @@ export function shown(state: ScheduleState | undefined): ScheduleStatus {
 
 function timesOf({ plan, since }: ScheduleState): ScheduleTimes {
   const { cron, timeZone = "UTC", everyMs } = plan.times;
-  const at = onlyTime(plan.times, since) ?? 0;
+  const at = oneShotTime(plan.times, since) ?? 0;
   if (cron !== undefined) return { cron, timeZone };
   return everyMs === undefined ? { at: dateOf(at) } : { everyMs };
 }

@@ -1,7 +1,6 @@
 /**
- * The worker of a schedule: waits for the next planned time, claims it, and runs it while it holds the claim.
- *
- * Each process that works on a schedule has one. Which of them gets a planned time is decided by the record.
+ * The schedule worker. It waits for the next planned time, claims it, and runs the work while it
+ * holds the claim. Workers in different processes compete for the claim in the schedule's record.
  */
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/ports/clock.ts";
@@ -9,43 +8,47 @@ import { id63 } from "../../../base/ports/entropy.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { whileClaimed } from "../../kit/claim.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { until } from "../../kit/follow.ts";
+import { waitForKey } from "../../kit/follow.ts";
 import { liveSignal } from "../../kit/live-signal.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
 import { isTransient } from "../../kit/transient.ts";
 import { type FencingToken, fencingToken } from "../../kit/token.ts";
-import type { ScheduleAnswer, ScheduleStep } from "./procedures.ts";
+import type { ScheduleReply, ScheduleStep } from "./procedures.ts";
 import { scheduleSteps } from "./procedures.ts";
 import type { Plan, ScheduleState } from "./state.ts";
 import { scheduleState } from "./state.ts";
-import { decide, nextOf } from "./times.ts";
+import { decide, loadPlannedTimes } from "./times.ts";
 
-/** What the work is given. */
+/** The argument passed to the work function. */
 export interface ScheduledRun {
-  /** The same at each attempt. */
+  /** The planned time. It is identical for all attempts. */
   readonly plannedAt: Date;
-  /** 1, or more after an attempt that threw or whose process died. */
+  /** The attempt number, starting at 1. It increases after the work throws or its process dies. */
   readonly attempt: number;
-  /** Larger for each later run and attempt: give it to whatever the work writes to. */
+  /** Increases with each run and attempt. Pass it to the resources that the work writes to. */
   readonly token: FencingToken;
   /**
-   * Aborts when this process has lost the run (LOST), or is asked to stop (CANCELLED, SHUTDOWN). Work that is asked to stop and
-   * throws is run again by another process. Work that returns is done.
+   * Aborts when this process loses the claim (LOST) or the worker is stopped (CANCELLED, SHUTDOWN).
+   * If the work throws after a stop, another process runs it again. If the work returns, the run is
+   * done.
    */
   readonly signal: AbortSignal;
 }
 
 export interface ScheduleWorkOptions {
-  /** Ends the worker: aborts the signal of the work, and waits until it has ended. */
+  /** Stops the worker. The worker aborts the work's signal and waits for the work to end. */
   readonly signal?: AbortSignal | undefined;
-  /** Called with what the work throws, in place of the logger. `explain` shows the last error in any case. */
+  /**
+   * Receives errors thrown by the work, instead of the logger. `explain` shows the last error
+   * either way.
+   */
   readonly onError?: ((error: unknown, run: ScheduledRun) => void) | undefined;
 }
 
 export type ScheduledWork = (run: ScheduledRun) => unknown;
 
-/** The options of `work`, with `claimMs` of the handle. */
+/** The options of `work`, plus the schedule's `claimMs`. */
 export type WorkerOptions = ScheduleWorkOptions & { readonly claimMs: number | undefined };
 
 type WithoutKey<S> = S extends unknown ? Omit<S, "key"> : never;
@@ -59,9 +62,9 @@ export class Worker {
   readonly #on: PrimitiveObject;
   readonly #work: ScheduledWork;
   readonly #options: WorkerOptions;
-  /** Of the next run. A lost reply to a claim is recognised by it. */
+  /** The claim id for the next run. It lets the worker recognise its claim after a lost reply. */
   #claim: string;
-  /** Aborts with the reason for which the work is to stop. */
+  /** Aborts when the worker must stop. The work's signal receives the same reason. */
   readonly #stopping = new AbortController();
 
   constructor(on: PrimitiveObject, work: ScheduledWork, options: WorkerOptions) {
@@ -75,12 +78,12 @@ export class Worker {
     return id63(this.#on.layer.entropy).toString(36);
   }
 
-  /** Works until it is asked to stop, or no planned time is left. Throws errors that no retry can mend. */
+  /** Runs until the worker is stopped or no planned time is left. Throws non-retryable errors. */
   async run(plan: Plan): Promise<void> {
     const { layer, object } = this.#on;
     const stop = (code: "CANCELLED" | "SHUTDOWN", reason: unknown): void => {
-      const what = "its work is asked to stop";
-      const remedy = "Finish and return, or throw so that another process runs it again.";
+      const what = "the worker is stopping";
+      const remedy = "Finish and return, or throw so that another process runs the work again.";
       this.#stopping.abort(fail(code, { object, what, remedy }, reason));
     };
     const { signal } = this.#options;
@@ -90,14 +93,14 @@ export class Worker {
       onAbort(signal, () => stop("CANCELLED", signal?.reason)),
       onAbort(layer.closing, () => stop("SHUTDOWN", layer.closing.reason)),
     ];
-    const idle = layer.busy();
+    const idle = layer.keepProcessAlive();
     try {
-      // The plan is stored once: a later one of another process counts for this worker, too.
-      let seen = await this.#untilAnswered({ do: "define", plan });
+      // Store the plan only once. If another process stores a newer plan, this worker follows it.
+      let seen = await this.#stepWithRetry({ do: "define", plan });
       while (seen !== undefined && (await this.#turn(seen)))
-        seen = await this.#untilAnswered({ do: "look" });
+        seen = await this.#stepWithRetry({ do: "look" });
     } catch (error) {
-      // Who closes the connection wants it to end: that is no error.
+      // Ignore errors caused by closing the connection.
       if (!layer.closing.aborted || !QuorateError.is(error)) throw error;
     } finally {
       idle();
@@ -105,33 +108,35 @@ export class Worker {
     }
   }
 
-  /** Does the next thing; false if there will be nothing to do any more. */
-  async #turn({ state, now }: ScheduleAnswer): Promise<boolean> {
+  /** Waits, skips or runs once, depending on the state. Returns false if the worker should exit. */
+  async #turn({ state, now }: ScheduleReply): Promise<boolean> {
     if (state === undefined) return false;
     const { run, last, paused } = state;
     if (paused === true) return await this.#wait(state, Infinity);
     if (run !== undefined && run.until > now && run.claim !== this.#claim)
       return await this.#wait(state, run.until - now);
     if (run !== undefined) return await this.#perform({ last });
-    // Another process has called `addTo`: the backend fires it now.
+    // Another process has called `addTo`, so the backend now fires the schedule.
     if (state.plan.target !== undefined) return await this.#wait(state, Infinity);
-    const next = decide(await nextOf(state.plan.times, state.since), state, now);
+    const next = decide(await loadPlannedTimes(state.plan.times, state.since), state, now);
     if (next.do === "run") {
       const backfilled = next.backfill ? state.backfill?.last : undefined;
       return await this.#perform({ last, at: next.at, backfilled });
     }
     if (next.do === "skip")
-      return (await this.#untilAnswered({ do: "skip", last, skipped: next.skipped })) !== undefined;
+      return (await this.#stepWithRetry({ do: "skip", last, skipped: next.skipped })) !== undefined;
     return next.until !== undefined && (await this.#wait(state, next.until - now));
   }
 
-  /** Waits for `waitMs`, or until the record says something else than `state`. */
+  /** Waits for `waitMs`, or until the stored record differs from `state`. */
   async #wait(state: ScheduleState, waitMs: number): Promise<boolean> {
     const { signal } = this.#stopping;
-    const shown = shownState(state);
-    await this.#retried(() =>
-      until(this.#on, this.#on.key("state"), { signal, waitMs: Math.max(1, waitMs) }, (kv) =>
-        kv !== undefined && shownState(scheduleState.decode(kv)) === shown ? undefined : true,
+    const signature = stateSignature(state);
+    await this.#retry(() =>
+      waitForKey(this.#on, this.#on.key("state"), { signal, waitMs: Math.max(1, waitMs) }, (kv) =>
+        kv !== undefined && stateSignature(scheduleState.decode(kv)) === signature
+          ? undefined
+          : true,
       ),
     );
     return true;
@@ -145,11 +150,11 @@ export class Worker {
     const { claimMs = CLAIM_MS } = this.#options;
     const mine = { claim: this.#claim, claimMs };
     const by = `${identity.service}@${identity.host}`;
-    // Closing the connection waits until the run has ended or was given back.
-    const ended = this.#on.layer.working();
+    // Closing the connection waits until the run has ended or was released.
+    const ended = this.#on.layer.trackCallback();
     try {
       let takenAt = 0;
-      const claimed = await this.#retried(() => {
+      const claimed = await this.#retry(() => {
         takenAt = clock.monotonicMs();
         return this.#step({ do: "claim", ...what, ...mine, by });
       });
@@ -164,11 +169,11 @@ export class Worker {
     return true;
   }
 
-  async #workOn({ state, ...claimed }: ScheduleAnswer, held: AbortSignal): Promise<void> {
+  async #workOn({ state, ...claimed }: ScheduleReply, held: AbortSignal): Promise<void> {
     const { at = 0, attempt = 0 } = state?.run ?? {};
     const token = fencingToken(claimed.tokenBase, claimed.revision);
-    const { signal: followed, stop } = this.#on.layer.follow([this.#stopping.signal, held]);
-    // Right also for the first look after the process was paused.
+    const { signal: followed, stop } = this.#on.layer.anySignal([this.#stopping.signal, held]);
+    // Recheck the claim on every read, so the signal is accurate right after a process pause.
     const signal = liveSignal(followed, () => void held.aborted);
     const run: ScheduledRun = { plannedAt: dateOf(at), attempt, token, signal };
     let end: { readonly how: "done" | "failed" | "back"; readonly error?: string };
@@ -177,32 +182,36 @@ export class Worker {
       await this.#work(run);
       end = { how: "done" };
     } catch (error) {
-      const isAsked = this.#stopping.signal.aborted;
-      end = isAsked ? { how: "back" } : { how: "failed", error: errorText(error) };
-      if (!isAsked && this.#options.onError === undefined)
+      const isStopping = this.#stopping.signal.aborted;
+      end = isStopping ? { how: "back" } : { how: "failed", error: errorText(error) };
+      if (!isStopping && this.#options.onError === undefined)
         warn(this.#on, `run of ${run.plannedAt.toISOString()}, attempt ${attempt}`, error);
-      if (!isAsked) this.#options.onError?.(error, run);
+      if (!isStopping) this.#options.onError?.(error, run);
     } finally {
       stop();
     }
-    // Until this is stored another process may run it again. It counts if nobody has done so yet, however late it is.
-    await this.#retried(() => this.#step({ do: "end", claim: this.#claim, ...end }), true);
+    // Keep retrying, because another process may repeat the run until the outcome is stored. A late
+    // outcome is accepted if no other process has taken over.
+    await this.#retry(() => this.#step({ do: "end", claim: this.#claim, ...end }), true);
     this.#claim = this.#newClaim();
   }
 
-  #step(step: Step): Promise<ScheduleAnswer> {
-    // A step that writes is not aborted: nobody would know whether it counts.
+  #step(step: Step): Promise<ScheduleReply> {
+    // Only reads can be aborted. An aborted write would have an unknown outcome.
     const options = step.do === "look" ? { signal: this.#stopping.signal } : {};
     const given = { key: this.#on.key("state"), ...step } as ScheduleStep;
     return this.#on.step(scheduleSteps, given, options);
   }
 
-  #untilAnswered(step: Step): Promise<ScheduleAnswer | undefined> {
-    return this.#retried(() => this.#step(step));
+  #stepWithRetry(step: Step): Promise<ScheduleReply | undefined> {
+    return this.#retry(() => this.#step(step));
   }
 
-  /** Repeats `call` while the backend is away; undefined: the worker is asked to stop. */
-  async #retried<T>(call: () => Promise<T>, mustEnd = false): Promise<T | undefined> {
+  /**
+   * Retries `call` while the backend is unavailable or full. Returns undefined if the worker is
+   * stopped, unless `mustEnd` is true.
+   */
+  async #retry<T>(call: () => Promise<T>, mustEnd = false): Promise<T | undefined> {
     const { signal } = this.#stopping;
     for (let delayMs = RETRY_MS; mustEnd || !signal.aborted; delayMs *= 2) {
       try {
@@ -210,7 +219,8 @@ export class Worker {
       } catch (error) {
         if (signal.aborted && !mustEnd) return undefined;
         if (!isTransient(error) && !QuorateError.is(error, "QUOTA")) throw error;
-        if (delayMs === RETRY_MS) warn(this.#on, "a worker waits for the backend", String(error));
+        if (delayMs === RETRY_MS)
+          warn(this.#on, "a worker is waiting for the backend", String(error));
         const pauseMs = Math.min(delayMs, RETRY_MS_MAX);
         await sleep(this.#on.layer.clock, pauseMs, mustEnd ? undefined : signal);
       }
@@ -219,7 +229,7 @@ export class Worker {
   }
 }
 
-/** What a waiting worker reacts to: everything but the extensions of a claim. */
-function shownState({ run, ...others }: ScheduleState): string {
+/** Serialises the state for change detection. Claim renewals do not count as changes. */
+function stateSignature({ run, ...others }: ScheduleState): string {
   return JSON.stringify([others, run?.claim, run?.attempt]);
 }

@@ -1,13 +1,14 @@
-/** A backend that has no such lease has ended the session before its next renewal found out. */
+/** Ends a session when a call, rather than the heartbeat, discovers that the lease is gone. */
 import { QuorateError } from "../../../base/errors.ts";
 import type { Session } from "../../../contract/layer.ts";
 
 /**
- * What a call under the lease of `session` has failed with, as its caller should know it. LEASE_NOT_FOUND is the end of
- * the session: EXPIRED, or how else it has ended; the next call opens another one.
+ * Translates the error of a call that used the session's lease. For LEASE_NOT_FOUND, ends the
+ * session and returns its abort reason, which is EXPIRED unless the session had already ended.
+ * Returns other errors unchanged.
  */
-export function endedBy(session: Session, error: unknown): unknown {
+export function toSessionError(session: Session, error: unknown): unknown {
   if (!QuorateError.is(error, "LEASE_NOT_FOUND")) return error;
-  session.gone();
+  session.markExpired();
   return session.signal.reason;
 }

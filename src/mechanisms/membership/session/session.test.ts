@@ -1,4 +1,4 @@
-/** The session against an embedded backend, on time that the test moves. */
+/** Tests the session against an embedded backend with a manual clock. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fail, QuorateError } from "../../../base/errors.ts";
@@ -10,8 +10,8 @@ import { hostEntropy } from "../../../host/entropy.ts";
 import type { Cancel, Clock } from "../../../base/ports/clock.ts";
 import { openSession } from "./session.ts";
 
-/** A clock that moves only when told to. */
-class MovedClock implements Clock {
+/** A clock that only the test advances. */
+class ManualClock implements Clock {
   #now = 1_000;
   readonly #timers = new Set<{ readonly at: number; readonly fire: () => void }>();
 
@@ -30,7 +30,7 @@ class MovedClock implements Clock {
     setImmediate(fire);
   }
 
-  /** Moves on, firing each timer at its instant and letting what follows settle. */
+  /** Advances the clock. Fires each timer at its due time and lets the resulting work settle. */
   async run(ms: number): Promise<void> {
     const until = this.#now + ms;
     for (;;) {
@@ -47,8 +47,8 @@ class MovedClock implements Clock {
     await settle();
   }
 
-  /** The process was stopped: time passes, no timer fires. */
-  stopFor(ms: number): void {
+  /** Simulates a paused process: time passes, but no timer fires. */
+  pauseFor(ms: number): void {
     this.#now += ms;
   }
 }
@@ -57,8 +57,8 @@ async function settle(): Promise<void> {
   for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));
 }
 
-async function world(): Promise<{ readonly clock: MovedClock; readonly keyspace: Keyspace }> {
-  const clock = new MovedClock();
+async function setUp(): Promise<{ readonly clock: ManualClock; readonly keyspace: Keyspace }> {
+  const clock = new ManualClock();
   const procedures = procedureSet([]);
   const driver = await openDriver({
     disk: undefined,
@@ -70,54 +70,54 @@ async function world(): Promise<{ readonly clock: MovedClock; readonly keyspace:
   return { clock, keyspace: embeddedKeyspace({ driver, clock, guarantee: MEMORY_GUARANTEE }) };
 }
 
-async function leases(keyspace: Keyspace): Promise<number> {
+async function countLeases(keyspace: Keyspace): Promise<number> {
   return (await keyspace.call({ kind: "leases" })).ids.length;
 }
 
 describe("session", { timeout: 120_000 }, () => {
-  test("[SES-1] renewal keeps it for far longer than its time to live (embedded backend)", async () => {
-    const { clock, keyspace } = await world();
+  test("[SES-1] renewals keep a session alive far beyond its TTL", async () => {
+    const { clock, keyspace } = await setUp();
     const session = await openSession(keyspace, clock, { ttlMs: 3_000 });
     await clock.run(60_000);
     assert.equal(session.signal.aborted, false);
     assert.ok(session.remainingMs() > 0 && session.remainingMs() <= 2_700);
-    assert.equal(await leases(keyspace), 1);
+    assert.equal(await countLeases(keyspace), 1);
     await session.end();
     await keyspace.close();
   });
 
-  test("[SES-1] one renewal without an answer does not end it (a backend that is silent for a third of the time to live)", async () => {
-    const { clock, keyspace } = await world();
-    const asked: number[] = [];
+  test("[SES-1] a renewal that times out is retried, and the session survives", async () => {
+    const { clock, keyspace } = await setUp();
+    const renewalTimes: number[] = [];
     const silent: Keyspace = {
       ...keyspace,
       call: async (request, options) => {
         if (request.kind !== "leaseKeepAlive") return keyspace.call(request, options);
-        asked.push(clock.monotonicMs());
-        if (asked.length > 1) return keyspace.call(request, options);
+        renewalTimes.push(clock.monotonicMs());
+        if (renewalTimes.length > 1) return keyspace.call(request, options);
         await new Promise<void>((resolve) => void clock.after(options?.timeoutMs ?? 0, resolve));
-        throw fail("TIMEOUT", { object: "leaseKeepAlive", what: "had no answer", remedy: "" });
+        throw fail("TIMEOUT", { object: "leaseKeepAlive", what: "got no reply", remedy: "" });
       },
     };
     const session = await openSession(silent, clock, { ttlMs: 3_000 });
     await clock.run(6_000);
     assert.equal(session.signal.aborted, false);
     assert.deepEqual(
-      asked.slice(0, 3).map((each) => each - 1_000),
+      renewalTimes.slice(0, 3).map((each) => each - 1_000),
       [1_000, 2_100, 3_100],
     );
     await session.end();
     await keyspace.close();
   });
 
-  test("[SES-2] time left counts from the moment of sending (slow answer)", async () => {
-    const { clock, keyspace } = await world();
+  test("[SES-2] the remaining time counts from when the request was sent, not from the reply", async () => {
+    const { clock, keyspace } = await setUp();
     const slow: Keyspace = {
       ...keyspace,
       call: async (request, options) => {
-        const answer = await keyspace.call(request, options);
-        if (request.kind === "leaseGrant") clock.stopFor(500);
-        return answer;
+        const response = await keyspace.call(request, options);
+        if (request.kind === "leaseGrant") clock.pauseFor(500);
+        return response;
       },
     };
     const session = await openSession(slow, clock, { ttlMs: 3_000 });
@@ -126,18 +126,18 @@ describe("session", { timeout: 120_000 }, () => {
     await keyspace.close();
   });
 
-  test("[SES-3] without answers it aborts with LOST before the backend can end it (cut off)", async () => {
-    const { clock, keyspace } = await world();
-    let cut = false;
-    const cuttable: Keyspace = {
+  test("[SES-3] a partitioned session aborts with LOST before the backend expires its lease", async () => {
+    const { clock, keyspace } = await setUp();
+    let isPartitioned = false;
+    const partitionable: Keyspace = {
       ...keyspace,
       call: (request, options) =>
-        cut && request.kind === "leaseKeepAlive"
+        isPartitioned && request.kind === "leaseKeepAlive"
           ? new Promise<never>(() => {})
           : keyspace.call(request, options),
     };
-    const session = await openSession(cuttable, clock, { ttlMs: 3_000 });
-    cut = true;
+    const session = await openSession(partitionable, clock, { ttlMs: 3_000 });
+    isPartitioned = true;
     await clock.run(2_699);
     assert.equal(session.signal.aborted, false);
     await clock.run(2);
@@ -145,17 +145,17 @@ describe("session", { timeout: 120_000 }, () => {
     assert.equal(session.signal.reason.outcome, "definite");
     assert.match(session.signal.reason.help, /sessionTtlMs \(3000\)/);
     assert.equal(session.remainingMs(), 0);
-    assert.equal(await leases(keyspace), 1);
+    assert.equal(await countLeases(keyspace), 1);
     await clock.run(2_000);
-    assert.equal(await leases(keyspace), 0);
+    assert.equal(await countLeases(keyspace), 0);
     await keyspace.close();
   });
 
-  test("[SES-4] a process that was stopped past its time finds it lost at its first look, before any timer (stopped process)", async () => {
-    const { clock, keyspace } = await world();
+  test("[SES-4] a process paused beyond the TTL sees its session as lost before any timer fires", async () => {
+    const { clock, keyspace } = await setUp();
     const session = await openSession(keyspace, clock, { ttlMs: 3_000 });
     await clock.run(1_500);
-    clock.stopFor(11_200);
+    clock.pauseFor(11_200);
     assert.equal(session.remainingMs(), 0);
     assert.ok(QuorateError.is(session.signal.reason, "LOST"));
     assert.match(
@@ -165,8 +165,8 @@ describe("session", { timeout: 120_000 }, () => {
     await keyspace.close();
   });
 
-  test("[SES-5] a lease that the backend no longer has ends it with EXPIRED (revoked)", async () => {
-    const { clock, keyspace } = await world();
+  test("[SES-5] a session whose lease was revoked aborts with EXPIRED at the next renewal", async () => {
+    const { clock, keyspace } = await setUp();
     const session = await openSession(keyspace, clock, { ttlMs: 3_000 });
     await keyspace.call({ kind: "leaseRevoke", id: session.lease });
     await clock.run(1_001);
@@ -175,14 +175,14 @@ describe("session", { timeout: 120_000 }, () => {
     await keyspace.close();
   });
 
-  test("[SES-6] ending revokes the lease and aborts with SHUTDOWN (embedded backend)", async () => {
-    const { clock, keyspace } = await world();
+  test("[SES-6] ending a session revokes its lease and aborts its signal with SHUTDOWN", async () => {
+    const { clock, keyspace } = await setUp();
     const session = await openSession(keyspace, clock, { ttlMs: 3_000 });
     const ending = session.end();
     await settle();
     await ending;
     assert.ok(QuorateError.is(session.signal.reason, "SHUTDOWN"));
-    assert.equal(await leases(keyspace), 0);
+    assert.equal(await countLeases(keyspace), 0);
     await keyspace.close();
   });
 });

@@ -1,12 +1,17 @@
 /**
- * The session: one lease and one heartbeat for everything that a connection holds.
+ * A session keeps all of a connection's holds alive with one lease and one heartbeat.
  *
- * Invariants: I1 time left is counted from the moment the last successful renewal was *sent*, on the monotonic clock, so
- * it never exceeds what the backend grants. I2 `signal` aborts a margin before the lease can end. In a process that was
- * paused past that point, `aborted` is true at the first look, also on a copy of the signal. I3 a lost session never comes back; the next
- * call opens another.
+ * Invariants:
+ * - I1 The remaining time counts from when the last successful renewal was *sent*, on the monotonic
+ *   clock. It therefore never exceeds the time that the backend granted.
+ * - I2 `signal` aborts a safety margin before the lease can expire. If the process was paused past
+ *   that point, `aborted` is true on the first read, even through a saved reference to the signal.
+ * - I3 A lost session never recovers. The next call opens a new session.
+ *
+ * Assumes: the drift between the client's and the backend's monotonic clocks is smaller than the
+ * margin.
+ *
  * Source: Gray and Cheriton, "Leases" (SOSP 1989); Burrows, Chubby (OSDI 2006) §2.8.
- * Assumes: monotonic clocks of client and backend run at the same rate to within the margin.
  */
 import type { QuorateError } from "../../../base/errors.ts";
 import { fail } from "../../../base/errors.ts";
@@ -15,11 +20,14 @@ import type { Session } from "../../../contract/layer.ts";
 import type { Cancel, Clock } from "../../../base/ports/clock.ts";
 import { liveSignal } from "../../kit/live-signal.ts";
 
-/** Share of the time to live after which a renewal is sent, and share kept as a margin for clock rates. */
+/** Fractions of the TTL: the interval between renewals, and the safety margin for clock drift. */
 const RENEW_SHARE = 1 / 3;
 const MARGIN_SHARE = 1 / 10;
-/** Share after which a renewal that failed is sent again: another third later its answer would come too late. */
-const AGAIN_SHARE = 1 / 30;
+/**
+ * The delay before a failed renewal is retried, as a fraction of the TTL. After a full renewal
+ * interval, the reply would arrive too late.
+ */
+const RETRY_SHARE = 1 / 30;
 
 export interface SessionOptions {
   readonly ttlMs: number;
@@ -28,11 +36,13 @@ export interface SessionOptions {
 
 /** A session that its owner can end. */
 export interface OwnedSession extends Session {
-  /** Revokes the lease, which releases what it holds; bounded in time, never throws. */
+  /** Revokes the lease, which releases all holds. Takes bounded time and never throws. */
   end(): Promise<void>;
 }
 
-/** Grants a lease and keeps it. Cost: one flush to open, one round trip each third of the time to live. */
+/**
+ * Obtains a lease and keeps renewing it. Cost: one flush to open, then three round trips per TTL.
+ */
 export async function openSession(
   keyspace: Keyspace,
   clock: Clock,
@@ -45,7 +55,7 @@ export async function openSession(
   );
   const session = new Heartbeat(keyspace, clock, granted.id, granted.ttlMs, sentAt);
   const stopObserving = keyspace.observe((state) => {
-    if (state === "closed") session.stopped();
+    if (state === "closed") session.onBackendStopped();
   });
   session.signal.addEventListener("abort", stopObserving, { once: true });
   return session;
@@ -58,11 +68,11 @@ class Heartbeat implements OwnedSession {
   readonly #clock: Clock;
   readonly #controller = new AbortController();
   readonly signal: AbortSignal = liveSignal(this.#controller.signal, () => void this.#check());
-  #isOver = false;
+  #hasEnded = false;
   #endsAt: number;
   #holds = 0;
   #cancelRenew: Cancel = () => {};
-  #cancelGuard: Cancel = () => {};
+  #cancelExpiryTimer: Cancel = () => {};
   readonly #cancelTurns: Cancel | undefined;
   #renewing = false;
 
@@ -72,14 +82,15 @@ class Heartbeat implements OwnedSession {
     this.lease = lease;
     this.ttlMs = ttlMs;
     this.#endsAt = sentAt + ttlMs * (1 - MARGIN_SHARE);
-    this.#schedule(RENEW_SHARE);
-    this.#guard();
-    // After a pause other timers can be in front of the guard; what was combined with the signal must know before they run.
+    this.#scheduleRenewal(RENEW_SHARE);
+    this.#startExpiryTimer();
+    // After a pause, other timers may fire before the expiry timer. Check on every event-loop turn,
+    // so that derived signals abort before those timers run.
     this.#cancelTurns = clock.eachTurn?.(() => void this.#check());
   }
 
   remainingMs(): number {
-    if (this.#isOver) return 0;
+    if (this.#hasEnded) return 0;
     return Math.max(0, this.#endsAt - this.#clock.monotonicMs());
   }
 
@@ -87,12 +98,15 @@ class Heartbeat implements OwnedSession {
     return this.#holds++;
   }
 
-  gone(): void {
-    this.#lose(this.#expired());
+  markExpired(): void {
+    this.#lose(this.#expiredError());
   }
 
-  /** The backend has stopped: another process may open the store, or another store in its place. */
-  stopped(): void {
+  /**
+   * Ends the session with LOST because the backend has stopped. Another process may now reopen or
+   * replace the store.
+   */
+  onBackendStopped(): void {
     this.#lose(
       fail("LOST", {
         object: this.#object(),
@@ -103,44 +117,47 @@ class Heartbeat implements OwnedSession {
   }
 
   async end(): Promise<void> {
-    const held = !this.#isOver;
+    const held = !this.#hasEnded;
     this.#lose(
       fail("SHUTDOWN", {
         object: this.#object(),
         what: "was ended with its connection",
-        remedy: "Connect again to hold things.",
+        remedy: "Connect again to open a new session.",
       }),
     );
     if (!held) return;
-    // Whether or not the revoke arrives, the lease ends by itself.
+    // Errors are ignored, because the lease expires even if the revocation never arrives.
     await this.#keyspace
       .call({ kind: "leaseRevoke", id: this.lease }, { timeoutMs: 1_000 })
       .catch(() => {});
   }
 
-  #schedule(share: number): void {
+  #scheduleRenewal(share: number): void {
     this.#cancelRenew = this.#clock.after(this.ttlMs * share, () => void this.#renew(), {
       idle: true,
     });
   }
 
-  /** Fires when the time is over, or late if the process was stopped: either way nothing may be held any more. */
-  #guard(): void {
-    this.#cancelGuard = this.#clock.after(
+  /**
+   * Starts the timer that ends the session at its deadline. If a renewal has moved the deadline,
+   * the timer restarts.
+   */
+  #startExpiryTimer(): void {
+    this.#cancelExpiryTimer = this.#clock.after(
       this.#endsAt - this.#clock.monotonicMs(),
       () => {
-        if (!this.#check()) this.#guard();
+        if (!this.#check()) this.#startExpiryTimer();
       },
       { idle: true },
     );
   }
 
-  /** Ends the session if its time is over. */
+  /** Ends the session if its deadline has passed. Returns true if the session has ended. */
   #check(): boolean {
-    if (this.#isOver) return true;
+    if (this.#hasEnded) return true;
     const overMs = this.#clock.monotonicMs() - this.#endsAt;
     if (overMs < 0) return false;
-    this.#lose(this.#lost(overMs + this.ttlMs * (1 - MARGIN_SHARE)));
+    this.#lose(this.#lostError(overMs + this.ttlMs * (1 - MARGIN_SHARE)));
     return true;
   }
 
@@ -148,7 +165,7 @@ class Heartbeat implements OwnedSession {
     if (this.#check() || this.#renewing) return;
     this.#renewing = true;
     const sentAt = this.#clock.monotonicMs();
-    let share = AGAIN_SHARE;
+    let share = RETRY_SHARE;
     try {
       const timeoutMs = Math.max(1, this.ttlMs * RENEW_SHARE);
       const renewed = await this.#keyspace.call(
@@ -158,40 +175,43 @@ class Heartbeat implements OwnedSession {
       if (this.#check()) return;
       share = RENEW_SHARE;
       if (renewed.ttlMs > 0) this.#endsAt = sentAt + this.ttlMs * (1 - MARGIN_SHARE);
-      else this.#lose(this.#expired());
+      else this.#lose(this.#expiredError());
     } catch {
-      // Not renewed: the next attempt comes soon, or the guard ends the session in time.
+      // The renewal is retried soon. If no retry succeeds, the expiry timer ends the session.
     } finally {
       this.#renewing = false;
-      if (!this.#isOver) this.#schedule(share);
+      if (!this.#hasEnded) this.#scheduleRenewal(share);
     }
   }
 
-  /** What kept the renewals from the backend, where that is known; else this process may have been too slow itself. */
-  #lost(stoppedMs: number): QuorateError {
-    const trouble = this.#keyspace.trouble?.();
-    const what = `renewal stopped for ${seconds(stoppedMs)}, the lease was ${seconds(this.ttlMs)}`;
+  /**
+   * Returns the LOST error. It includes the connection error if one is known. Otherwise it suggests
+   * that the event loop was blocked.
+   */
+  #lostError(stoppedMs: number): QuorateError {
+    const cause = this.#keyspace.connectionError?.();
+    const what = `renewal stopped for ${formatSeconds(stoppedMs)}, the lease was ${formatSeconds(this.ttlMs)}`;
     const remedy = `Move long work off the event loop, check the connection, or raise sessionTtlMs (${this.ttlMs}).`;
-    const said =
-      trouble === undefined
+    const description =
+      cause === undefined
         ? { what, remedy }
-        : { what: `${what}; ${trouble.object} ${trouble.failure.what}`, remedy: trouble.help };
-    return fail("LOST", { object: this.#object(), ...said }, trouble);
+        : { what: `${what}; ${cause.object} ${cause.failure.what}`, remedy: cause.help };
+    return fail("LOST", { object: this.#object(), ...description }, cause);
   }
 
-  #expired(): QuorateError {
+  #expiredError(): QuorateError {
     return fail("EXPIRED", {
       object: this.#object(),
       what: "the backend no longer has its lease: it expired or was revoked",
-      remedy: "Acquire again; what was guarded by the token is refused.",
+      remedy: "Acquire again to get a new fencing token.",
     });
   }
 
   #lose(reason: QuorateError): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
     this.#cancelRenew();
-    this.#cancelGuard();
+    this.#cancelExpiryTimer();
     this.#cancelTurns?.();
     this.#controller.abort(reason);
   }
@@ -201,6 +221,6 @@ class Heartbeat implements OwnedSession {
   }
 }
 
-function seconds(ms: number): string {
+function formatSeconds(ms: number): string {
   return `${(ms / 1_000).toFixed(1)} s`;
 }

@@ -1,58 +1,63 @@
 /**
- * Arriving and waiting for the others: what barrier and double barrier have in common.
+ * The client side of the barrier and the double barrier: arrive, then wait for the other parties.
  *
- * Invariants: I1 whoever stops waiting is taken out of the generation, unless it was completed first: then it has met.
- * I2 all who wait watch one key, so the last arrival wakes everybody by one change.
+ * Invariants:
+ * - I1 A party that stops waiting withdraws its arrival. If the generation completed first, the
+ *   party passes instead.
+ * - I2 All waiters watch the same key, so the last arrival wakes them with one write.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { OnCommitment, Session } from "../../../contract/layer.ts";
-import { keepingAlive, until, whyStopped } from "../../kit/follow.ts";
+import { keepingAlive, waitForKey, interruptionError } from "../../kit/follow.ts";
 import { type Name, prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject } from "../../kit/object.ts";
-import { about, runProcedure, objectOf, withObjectName } from "../../kit/object.ts";
-import { endedBy } from "../../membership/session/ended-by.ts";
+import { attachObjectName, runProcedure, objectOf, withObjectName } from "../../kit/object.ts";
+import { toSessionError } from "../../membership/session/ended-by.ts";
 import type { CallTime } from "../../kit/call-time.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
 import type { CallOptions, ProcedureResult, WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { contenderKey, decodeRecord, describe } from "../contention/layout.ts";
-import { inSessions } from "../../kit/sessions.ts";
+import { retryAcrossSessions } from "../../kit/sessions.ts";
 import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
-import type { Arrived, DepartArgs, Departed, Present } from "./procedures.ts";
+import type { ArriveReply, DepartArgs, DepartReply, StoredArrival } from "./procedures.ts";
 import {
   arrive,
   depart,
-  hasMet,
-  meetingState,
+  wasCounted,
+  barrierState,
   PARTIES_MAX,
   stateKey,
   survey,
 } from "./procedures.ts";
 
-/** How long after `timeoutMs` it may take to learn whether the others have met with this one. */
-const LATE_MS = 250;
+/** The extra time after `timeoutMs` to find out whether the generation completed. */
+const GRACE_MS = 250;
 
 export interface BarrierOptions {
-  /** How many must arrive, 1 to 90. The first arrival stores it, and what is stored counts. */
+  /**
+   * The number of parties, from 1 to 90. The first arrival stores it, and later arrivals use the
+   * stored number.
+   */
   readonly parties: number;
   readonly label?: string | undefined;
 }
 
-/** Not enough came in time. */
+/** Too few parties arrived within `waitMs`. */
 export interface BarrierRefused {
   readonly ok: false;
   readonly reason: "timeout";
   /** One line for a log. */
   readonly why: string;
-  /** Who had arrived, this one included. */
+  /** The number of parties that had arrived, including the caller. */
   readonly arrived: number;
   readonly parties: number;
 }
 
-/** A party as it says it is. */
-export interface MeetingParty {
+/** A party, as its record describes it. */
+export interface BarrierParty {
   readonly who: string;
   readonly service: string | undefined;
   readonly host: string | undefined;
@@ -61,50 +66,50 @@ export interface MeetingParty {
   readonly sinceMs: number | undefined;
 }
 
-/** A barrier as data. */
-export interface MeetingExplanation {
+/** The state of a barrier, as `explain` returns it. */
+export interface BarrierExplanation {
   readonly object: string;
   readonly parties: number;
-  /** The last generation that is complete; 0: none yet. */
+  /** The last completed generation, or 0 if there is none. */
   readonly generation: number;
-  /** Who waits for the others. */
-  readonly arrived: readonly MeetingParty[];
-  /** Of a double barrier: who of that generation has not left. */
-  readonly inside: readonly MeetingParty[];
+  /** The parties that are waiting. */
+  readonly arrived: readonly BarrierParty[];
+  /** For a double barrier: the parties of the last completed generation that have not left. */
+  readonly inside: readonly BarrierParty[];
 }
 
-export interface MeetingChange {
-  /** The first change has the kind "state". */
+export interface BarrierChange {
+  /** The first event is always `current`. */
   readonly kind: "current" | "arrived" | "gone" | "complete";
   readonly revision: number;
-  /** Of a completed one. */
+  /** For `complete`: the generation that was completed. */
   readonly generation: number | undefined;
-  /** Of who arrived or went. */
+  /** For `arrived` and `gone`: the name of the party. */
   readonly who: string | undefined;
-  /** With the kind "state": the barrier as it was when the watch began. */
-  readonly state?: MeetingExplanation | undefined;
+  /** For `current`: the state of the barrier when the watch began. */
+  readonly state?: BarrierExplanation | undefined;
 }
 
-export interface Meeting extends PrimitiveObject {
+export interface BarrierObject extends PrimitiveObject {
   readonly parties: number;
   readonly label: string | undefined;
   readonly stays: boolean;
 }
 
-/** One that has met. */
-export interface Met {
+/** A party's arrival in one generation. */
+export interface Arrival {
   readonly ok: true;
   readonly generation: number;
   readonly id: string;
   readonly session: Session;
 }
 
-export function meeting(
+export function barrierObject(
   on: OnCommitment,
   kind: Kind,
   name: Name,
   options: BarrierOptions,
-): Meeting {
+): BarrierObject {
   requireKnownOptions(kind.name, options, { parties: true, label: true });
   const { parties, label } = options;
   const object = objectOf(on, kind, name);
@@ -113,96 +118,121 @@ export function meeting(
   return Object.assign(object, { parties, label, stays: kind.name === "double-barrier" });
 }
 
-/** Arrives and waits for the others. If its session is lost meanwhile, it arrives again in the next one. */
-export async function meet(
-  on: Meeting,
+/**
+ * Arrives and waits for the other parties. If the session is lost during the wait, arrives again
+ * with a new session.
+ */
+export async function arriveAndWait(
+  on: BarrierObject,
   options: QueueingOptions = {},
-): Promise<Met | BarrierRefused> {
+): Promise<Arrival | BarrierRefused> {
   requireCallOptions(on.object, options, { waitMs: true });
   const { signal } = options;
-  const done = on.layer.busy();
-  let last: Met | undefined;
-  const arriveAgain = async (
+  const done = on.layer.keepProcessAlive();
+  let last: Arrival | undefined;
+  const attempt = async (
     session: Session,
     time: CallTime,
-  ): Promise<Met | BarrierRefused | Error> => {
+  ): Promise<Arrival | BarrierRefused | Error> => {
     if (last !== undefined) {
-      // The lease may live on for a while: who arrives again must not count twice.
+      // The old lease may not have expired yet. Withdraw its arrival, so that the party is not
+      // counted twice.
       const { generation, id } = last;
       const before = { prefix: on.prefix, id, generation };
-      if ((await withObjectName(on, takeOut(on, before, time.answerMs, signal))).result.passed)
+      if (
+        (await withObjectName(on, withdrawArrival(on, before, time.requestTimeoutMs, signal)))
+          .result.passed
+      )
         return last;
       last = undefined;
     }
-    const arrived = await arriveIn(on, session, signal, time);
+    const arrived = await sendArrival(on, session, signal, time);
     if (arrived instanceof Error) return arrived;
     const { result, revision } = arrived;
     last = { ok: true, generation: result.generation, id: arrived.id, session };
-    return result.complete ? last : await others(on, last, { ...result, revision }, signal, time);
+    return result.complete
+      ? last
+      : await waitForParties(on, last, { ...result, revision }, signal, time);
   };
   try {
-    const met = await inSessions(on, options, arriveAgain, Infinity);
-    if (met instanceof Error) throw met;
-    return met;
+    const arrival = await retryAcrossSessions(on, options, attempt, Infinity);
+    if (arrival instanceof Error) throw arrival;
+    return arrival;
   } finally {
     done();
   }
 }
 
-/** Returns the error if it may have arrived though the call failed: it must not arrive again. Throws the others. */
-async function arriveIn(
-  on: Meeting,
+/**
+ * Sends one arrival, and throws definite errors. An indefinite error is returned instead, to
+ * prevent a retry: the arrival may have been counted.
+ */
+async function sendArrival(
+  on: BarrierObject,
   session: Session,
   signal: AbortSignal | undefined,
   time: CallTime,
-): Promise<(ProcedureResult<Arrived> & { readonly id: string }) | Error> {
+): Promise<(ProcedureResult<ArriveReply> & { readonly id: string }) | Error> {
   const { layer, prefix, parties, stays } = on;
   const id = contenderKey("" as Bytes, session.lease, session.nextHold());
   const record = { layout: 1 as const, ...layer.identity, label: on.label };
   const args = { prefix, id, lease: session.lease.toString(), record, parties, stays };
   try {
-    return { ...(await runProcedure(on, arrive, args, { signal, timeoutMs: time.answerMs })), id };
+    return {
+      ...(await runProcedure(on, arrive, args, { signal, timeoutMs: time.requestTimeoutMs })),
+      id,
+    };
   } catch (error) {
-    const known = about(on, endedBy(session, error));
+    const known = attachObjectName(on, toSessionError(session, error));
     if (!QuorateError.is(error) || error.outcome === "definite") throw known;
-    undoLateJoin(layer, session, () => takeOut(on, { prefix, id, generation: 0 }, session.ttlMs));
+    undoLateJoin(layer, session, () =>
+      withdrawArrival(on, { prefix, id, generation: 0 }, session.ttlMs),
+    );
     return known as Error;
   }
 }
 
-async function others(
-  on: Meeting,
-  met: Met,
-  first: Arrived & { readonly revision: number },
+async function waitForParties(
+  on: BarrierObject,
+  arrival: Arrival,
+  first: ArriveReply & { readonly revision: number },
   signal: AbortSignal | undefined,
   time: CallTime,
-): Promise<Met | BarrierRefused> {
+): Promise<Arrival | BarrierRefused> {
   const { layer, prefix } = on;
-  const { generation, id, session } = met;
-  const following = layer.follow([signal, session.signal, layer.closing]);
+  const { generation, id, session } = arrival;
+  const following = layer.anySignal([signal, session.signal, layer.closing]);
   try {
-    const [waitMs, timeoutMs] = [Math.max(0, time.waitMs), time.answerMs];
+    const [waitMs, timeoutMs] = [Math.max(0, time.waitMs), time.requestTimeoutMs];
     const waiting = { signal: following.signal, waitMs, timeoutMs };
-    const says = (kv: KeyValue | undefined): boolean | undefined =>
-      kv === undefined ? undefined : hasMet(meetingState.decode(kv), generation, id);
-    const counted = await until(on, stateKey(prefix), waiting, says, first.revision).catch(
-      (error: unknown) => {
-        // Who stops waiting has to be taken out first.
-        if (!following.signal.aborted) throw error;
-      },
-    );
-    if (counted === true) return met;
-    // The call takes the arrival out, and arrives again.
+    const isCounted = (kv: KeyValue | undefined): boolean | undefined =>
+      kv === undefined ? undefined : wasCounted(barrierState.decode(kv), generation, id);
+    const counted = await waitForKey(
+      on,
+      stateKey(prefix),
+      waiting,
+      isCounted,
+      first.revision,
+    ).catch((error: unknown) => {
+      // An abort is handled below, because the arrival must be withdrawn first.
+      if (!following.signal.aborted) throw error;
+    });
+    if (counted === true) return arrival;
+    // `arriveAndWait` withdraws this arrival and retries with a new session.
     if (session.signal.aborted) throw session.signal.reason;
-    if (counted === false) throw lostArrival(on.object);
-    if (time.isOver) {
-      if ((await giveUp(on, met, LATE_MS)).passed) return met;
-      throw time.timeout(on.object, `${first.parties} parties had not arrived`, layer.keyspace);
+    if (counted === false) throw lostArrivalError(on.object);
+    if (time.hasTimedOut) {
+      if ((await stopWaiting(on, arrival, GRACE_MS)).passed) return arrival;
+      throw time.timeoutError(
+        on.object,
+        `${first.parties} parties had not arrived`,
+        layer.keyspace,
+      );
     }
-    const { passed, absent, arrived } = await giveUp(on, met);
-    if (passed) return met;
-    if (following.signal.aborted) throw whyStopped(on, signal);
-    if (absent) throw lostArrival(on.object);
+    const { passed, absent, arrived } = await stopWaiting(on, arrival);
+    if (passed) return arrival;
+    if (following.signal.aborted) throw interruptionError(on, signal);
+    if (absent) throw lostArrivalError(on.object);
     const { parties } = first;
     const why = `${arrived} of ${parties} had arrived`;
     return { ok: false, reason: "timeout", why, arrived, parties };
@@ -211,53 +241,53 @@ async function others(
   }
 }
 
-async function giveUp(
-  on: Meeting,
-  { generation, id, session }: Met,
+async function stopWaiting(
+  on: BarrierObject,
+  { generation, id, session }: Arrival,
   timeoutMs = session.ttlMs,
-): Promise<Departed> {
-  const leave = (answerMs: number): Promise<ProcedureResult<Departed>> =>
-    takeOut(on, { prefix: on.prefix, id, generation }, answerMs);
+): Promise<DepartReply> {
+  const leave = (requestTimeoutMs: number): Promise<ProcedureResult<DepartReply>> =>
+    withdrawArrival(on, { prefix: on.prefix, id, generation }, requestTimeoutMs);
   try {
     return (await leave(timeoutMs)).result;
   } catch (error) {
     void retryRelease(on.layer, session, () => leave(session.ttlMs));
-    throw about(on, error);
+    throw attachObjectName(on, error);
   }
 }
 
-function lostArrival(object: string): QuorateError {
+function lostArrivalError(object: string): QuorateError {
   return fail("LOST", {
     object,
-    what: "the arrival was taken away while it waited",
-    remedy: "Arrive again; somebody deleted its key or revoked the lease.",
+    what: "the party's arrival was deleted during the wait",
+    remedy: "Arrive again. Another client deleted the party's key or revoked its lease.",
   });
 }
 
-/** Takes the arrival `id` out of a generation; 0: whatever there is of it. */
-function takeOut(
-  { layer }: Meeting,
+/** Removes the arrival `id` from a generation. Pass generation 0 if it is unknown. */
+function withdrawArrival(
+  { layer }: BarrierObject,
   args: DepartArgs,
   timeoutMs: number,
   signal?: AbortSignal | undefined,
-): Promise<ProcedureResult<Departed>> {
+): Promise<ProcedureResult<DepartReply>> {
   return layer.keyspace.run(depart, args, { prefix: layer.prefix, timeoutMs, signal });
 }
 
-/** Reads who is there. Cost: one round trip, no flush. */
-export async function explainMeeting(
-  on: Meeting,
+/** Reads the state of a barrier. Cost: one round trip, no flush. */
+export async function explainBarrier(
+  on: BarrierObject,
   options?: CallOptions,
-): Promise<MeetingExplanation> {
-  return (await readMeeting(on, options)).state;
+): Promise<BarrierExplanation> {
+  return (await readBarrier(on, options)).state;
 }
 
-async function readMeeting(
-  on: Meeting,
+async function readBarrier(
+  on: BarrierObject,
   options?: CallOptions,
-): Promise<{ readonly state: MeetingExplanation; readonly revision: number }> {
+): Promise<{ readonly state: BarrierExplanation; readonly revision: number }> {
   const { result, revision } = await runProcedure(on, survey, { prefix: on.prefix }, options);
-  const parties = (all: readonly Present[]): MeetingParty[] =>
+  const parties = (all: readonly StoredArrival[]): BarrierParty[] =>
     all.map(({ key, record }) => ({
       who: describe(record, key),
       service: record.service,
@@ -277,22 +307,25 @@ async function readMeeting(
   return { state, revision };
 }
 
-/** Who arrives, who goes, what is completed, in commit order. Bound: as `Keyspace.watch`. */
-export function meetingChanges(
-  on: Meeting,
+/**
+ * Yields the current state, then each arrival, departure and completed generation in commit order.
+ * The limits of `Keyspace.watch` apply.
+ */
+export function watchBarrier(
+  on: BarrierObject,
   options: { readonly signal?: AbortSignal | undefined } = {},
-): AsyncGenerator<MeetingChange, void> {
+): AsyncGenerator<BarrierChange, void> {
   requireKnownOptions(on.object, options, { signal: true });
   return keepingAlive(on.layer, follow(on, options.signal));
 }
 
 async function* follow(
-  on: Meeting,
+  on: BarrierObject,
   signal: AbortSignal | undefined,
-): AsyncGenerator<MeetingChange, void> {
+): AsyncGenerator<BarrierChange, void> {
   const { keyspace, prefix } = on.layer;
   const from = (prefix + on.prefix) as Bytes;
-  const first = await readMeeting(on, { signal }).catch((error: unknown) => {
+  const first = await readBarrier(on, { signal }).catch((error: unknown) => {
     if (signal?.aborted !== true) throw error;
   });
   if (first === undefined) return;
@@ -307,8 +340,8 @@ async function* follow(
       const { kind, kv, prevKv } = event;
       const revision = kv.modRevision;
       if (isState(event)) {
-        const generation = kind === "put" ? meetingState.decode(kv).generation : 0;
-        // The first arrival stores the number of parties, which completes nothing.
+        const generation = kind === "put" ? barrierState.decode(kv).generation : 0;
+        // Skip the write with which the first arrival stores the number of parties.
         if (generation > 0) yield { kind: "complete", revision, generation, who: undefined };
       } else if (kind === "put" || !completed.has(revision)) {
         const who = describe(decodeRecord(prevKv ?? kv), kv.key.slice(prefix.length));

@@ -1,54 +1,63 @@
 /**
- * The barrier: nobody goes on until all parties have arrived; then it begins anew with the next generation.
+ * The barrier: no party continues until all parties have arrived. The next generation then begins.
  *
- * Guarantee: as the backend's consistency. A party whose session ends before the last one arrives does not count; one that
- * dies afterwards has met. Bound: 90 parties, because the last arrival clears all of them in one transaction.
- * Source: the barrier recipe of ZooKeeper; cyclic as `CyclicBarrier` (Lea, JSR-166), without its broken state: who stops
- * waiting is taken out, and the others wait on.
+ * Guarantee: the backend's consistency level applies. A party is not counted if its session ends
+ * before the last party arrives. A party that dies later still counts.
+ *
+ * Limit: 90 parties, because the last party deletes all arrivals in one transaction.
+ *
+ * Source: the ZooKeeper barrier recipe. The barrier is reusable like `CyclicBarrier` (Lea,
+ * JSR-166), but has no broken state. If a party stops waiting, the others keep waiting.
  */
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
 import type {
   BarrierOptions,
-  MeetingChange,
-  MeetingExplanation,
+  BarrierChange,
+  BarrierExplanation,
   BarrierRefused,
 } from "./arrival.ts";
-import { explainMeeting, meet, meeting, meetingChanges } from "./arrival.ts";
+import { explainBarrier, arriveAndWait, barrierObject, watchBarrier } from "./arrival.ts";
 import type { Name } from "../../kit/name.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 
 export const BARRIER: Kind = { name: "barrier", requires: { consistency: "linearizable" } };
 
-/** All have arrived. */
+/** All parties have arrived. */
 export interface AllArrived {
   readonly ok: true;
-  /** Counts the meetings at this barrier, from 1. */
+  /** The number of the completed generation, starting at 1. */
   readonly generation: number;
 }
 
 export interface BarrierHandle {
   readonly name: string;
-  /** Arrives and waits for the others, at most `waitMs` (default: for ever). Aborting rejects with ABORTED (definite). */
+  /**
+   * Arrives and waits at most `waitMs` (default: no limit) for the other parties. Throws ABORTED
+   * (definite) if `signal` aborts first.
+   */
   arrive(options?: QueueingOptions): Promise<AllArrived | BarrierRefused>;
-  /** The present state, then who arrives and goes, and each completed generation. */
+  /** Yields the current state, then each arrival, departure and completed generation. */
   watch(options?: {
     readonly signal?: AbortSignal | undefined;
-  }): AsyncGenerator<MeetingChange, void>;
-  explain(options?: CallOptions): Promise<MeetingExplanation>;
+  }): AsyncGenerator<BarrierChange, void>;
+  explain(options?: CallOptions): Promise<BarrierExplanation>;
 }
 
-/** The barrier called `name`. No I/O. Throws INVALID for an empty name or parties out of range. */
+/**
+ * Returns a handle for the barrier `name`, without I/O. Throws INVALID if the name is empty or
+ * `parties` is out of range.
+ */
 export function barrier(on: OnCommitment, name: Name, options: BarrierOptions): BarrierHandle {
-  const it = meeting(on, BARRIER, name, options);
+  const object = barrierObject(on, BARRIER, name, options);
   return {
-    name: it.name,
+    name: object.name,
     arrive: async (given) => {
-      const met = await meet(it, given);
-      return met.ok ? { ok: true, generation: met.generation } : met;
+      const arrival = await arriveAndWait(object, given);
+      return arrival.ok ? { ok: true, generation: arrival.generation } : arrival;
     },
-    watch: (given) => meetingChanges(it, given),
-    explain: (given) => explainMeeting(it, given),
+    watch: (given) => watchBarrier(object, given),
+    explain: (given) => explainBarrier(object, given),
   };
 }

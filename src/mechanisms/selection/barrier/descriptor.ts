@@ -1,6 +1,6 @@
-/** The barrier as data: for docs, the command line and `explain`. */
-import { type Descriptor, writes } from "../../kit/descriptor.ts";
-import { flag, integer, means, optional, shape, text } from "../../kit/schema.ts";
+/** Describes the barrier for the docs, the CLI and `explain`. */
+import { type Descriptor, writeMethod } from "../../kit/descriptor.ts";
+import { flag, integer, withHelp, optional, shape, text } from "../../kit/schema.ts";
 import { barrier, BARRIER } from "./barrier.ts";
 
 export const barrierDescriptor: Descriptor = {
@@ -10,17 +10,17 @@ export const barrierDescriptor: Descriptor = {
   session: true,
   summary: "Nobody continues until all parties have arrived",
   answers: {
-    who: "any process with a session at the backend, as many as there are parties",
-    shape: "centralised: the backend counts who has arrived",
-    what: "when everybody may continue",
+    who: "a fixed number of parties, each with a session at the backend",
+    shape: "centralised: the backend counts the arrivals",
+    what: "when the parties may continue",
     how: "the last party to arrive completes a generation, and the next one begins",
-    failure: "the arrival of a dead party is deleted with its lease, and the others wait on",
-    speed: "one round trip and one shared flush to arrive; one event wakes all of them",
+    failure: "its arrival is deleted when its lease expires, and the other parties keep waiting",
+    speed: "one round trip and one shared flush to arrive; one event wakes all parties",
   },
-  guarantee: "nobody continues before all parties of its generation have arrived",
+  guarantee: "no party continues before all parties of its generation have arrived",
   failureModes: [
     "a party that never arrives keeps the others waiting: set waitMs",
-    "an arrival with an indefinite error is taken back, but may have completed the generation",
+    "after an indefinite error the arrival is withdrawn, but it may already have completed the generation",
   ],
   layout: [
     "barrier/<name>/state",
@@ -29,11 +29,11 @@ export const barrierDescriptor: Descriptor = {
     'value: JSON {"layout":1,"service","host","pid","label","since"}',
   ],
   options: shape({
-    parties: means("how many must arrive", integer),
-    label: means("a description that others see", optional(text)),
+    parties: withHelp("how many parties must arrive", integer),
+    label: withHelp("a description that others see", optional(text)),
   }),
   methods: {
-    arrive: writes(
+    arrive: writeMethod(
       "arrive and wait for the others",
       shape({ ok: flag, generation: optional(integer), why: optional(text) }),
       {},
@@ -42,5 +42,5 @@ export const barrierDescriptor: Descriptor = {
   },
   examples: ["release arrive --parties 1", "release arrive --parties 1 --wait-ms 1000"],
   handle: barrier,
-  looking: { parties: 1 },
+  inspectOptions: { parties: 1 },
 };

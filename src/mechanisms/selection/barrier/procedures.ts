@@ -1,11 +1,14 @@
 /**
- * Meeting as procedures: parties arrive in a generation; the last one completes it. Barrier and double barrier share them.
+ * The backend side of the barrier and the double barrier. Parties arrive in a generation, and the
+ * last party completes it.
  *
- * Invariants: I1 a generation is completed by the step in which the last party arrives, so nobody sees it half complete.
- * I2 arrivals of a generation that is complete are never counted again: the next ones lie under the next number.
- * I3 an arrival is attached to its session's lease: a dead party's is gone before the generation can be completed by it.
- * Cost: `arrive` reads the state and the arrivals of one generation, writes one key; the last arrival of a barrier
- * removes all of them, which bounds the parties.
+ * Invariants:
+ * - I1 The last arrival and the completion of its generation are one atomic step.
+ * - I2 An arrival counts for only one generation, because each generation has its own key prefix.
+ * - I3 An arrival is attached to its session's lease, so it stops counting when the lease expires.
+ *
+ * Cost: `arrive` reads the state and the arrivals of one generation, and writes one key. The last
+ * party at a barrier also deletes all arrivals, which limits the number of parties.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
@@ -17,15 +20,18 @@ import type { ContenderRecord, SeenRecord } from "../contention/layout.ts";
 import { decodeRecord, encodeRecord } from "../contention/layout.ts";
 import { prefixEnd } from "../../kit/name.ts";
 
-/** What a transaction of any backend can remove and condition at once. */
+/** Every backend can compare and delete this many keys in one transaction. */
 export const PARTIES_MAX = 90;
 
-/** What the one key says that everybody who waits awaits. */
-export interface MeetingState {
+/** The value of the state key, which all waiters watch. */
+export interface BarrierState {
   readonly parties: number;
-  /** The last generation that is complete. */
+  /** The last completed generation. */
   readonly generation: number;
-  /** Who met in it: an arrival that had gone with its session must not take itself for one of them. */
+  /**
+   * The ids of that generation's arrivals. A party whose session expired uses them to detect that
+   * it was not counted.
+   */
   readonly met: readonly string[];
 }
 
@@ -33,63 +39,70 @@ export function stateKey(prefix: string): Bytes {
   return `${prefix}state` as Bytes;
 }
 
-/** Where the parties of a generation lie. */
+/** Returns the key prefix of a generation's arrivals. */
 function generationPrefix(prefix: string, generation: number): Bytes {
   return `${prefix}at/${generation}/` as Bytes;
 }
 
-export const meetingState: StoredRecord<MeetingState> = record(
+export const barrierState: StoredRecord<BarrierState> = record(
   "barrier",
   shape({ parties: integer, generation: integer, met: list(text) }),
 );
 
-/** Whether the arrival `id` of `generation` met the others; undefined: that generation is not complete. */
-export function hasMet(state: MeetingState, generation: number, id: string): boolean | undefined {
+/**
+ * Reports whether `generation` completed with the arrival `id`. Returns undefined if the generation
+ * is not complete.
+ */
+export function wasCounted(
+  state: BarrierState,
+  generation: number,
+  id: string,
+): boolean | undefined {
   if (state.generation < generation) return undefined;
-  // Of an older generation nothing is known but that it was complete.
+  // The ids of older generations are not stored, so assume that the arrival was counted.
   return state.generation > generation || state.met.includes(id);
 }
 
-function stored(tx: Tx, prefix: string): MeetingState | undefined {
+function readState(tx: Tx, prefix: string): BarrierState | undefined {
   const kv = tx.get(stateKey(prefix));
-  return kv === undefined ? undefined : meetingState.decode(kv);
+  return kv === undefined ? undefined : barrierState.decode(kv);
 }
 
-function present(tx: Tx, prefix: string, generation: number): readonly KeyValue[] {
+function readArrivals(tx: Tx, prefix: string, generation: number): readonly KeyValue[] {
   const from = generationPrefix(prefix, generation);
   return tx.byAge(from, prefixEnd(from));
 }
 
 export interface ArriveArgs {
   readonly prefix: string;
-  /** Names the arrival within its generation. */
+  /** Identifies the arrival within its generation. */
   readonly id: string;
-  /** The session's lease, decimal. */
+  /** The session's lease id in decimal. */
   readonly lease: string;
   readonly record: Omit<ContenderRecord, "since">;
   readonly parties: number;
-  /** Whether who has met stays inside, to leave later. */
+  /** True for a double barrier, where a party's key remains until the party leaves. */
   readonly stays: boolean;
 }
 
-export interface Arrived {
-  /** The generation in which it arrived. */
+export interface ArriveReply {
+  /** The generation that the party joined. */
   readonly generation: number;
   readonly complete: boolean;
   readonly arrived: number;
-  /** The stored number of parties, which counts. */
+  /** The stored number of parties, which overrides the caller's number. */
   readonly parties: number;
 }
 
-export const arrive: Procedure<ArriveArgs, Arrived> = procedure(
+export const arrive: Procedure<ArriveArgs, ArriveReply> = procedure(
   "selection/barrier/arrive@1",
   (tx, args) => {
     const { prefix } = args;
-    const before = stored(tx, prefix);
+    const before = readState(tx, prefix);
     const { parties, generation: last } = before ?? { parties: args.parties, generation: 0 };
     const generation = last + 1;
     const key = (generationPrefix(prefix, generation) + args.id) as Bytes;
-    const others = present(tx, prefix, generation).filter((kv) => kv.key !== key);
+    const others = readArrivals(tx, prefix, generation).filter((kv) => kv.key !== key);
     const arrived = others.length + 1;
     const complete = arrived >= parties;
     if (complete || before === undefined) {
@@ -97,7 +110,7 @@ export const arrive: Procedure<ArriveArgs, Arrived> = procedure(
       const met = complete ? [...suffixes, args.id] : [];
       const reached = complete ? generation : last;
       const state = { ...before, parties, generation: reached, met };
-      tx.put(stateKey(prefix), meetingState.encode(state));
+      tx.put(stateKey(prefix), barrierState.encode(state));
     }
     if (!complete || args.stays) {
       const value = encodeRecord({ ...args.record, layout: 1, since: tx.now });
@@ -112,32 +125,32 @@ export const arrive: Procedure<ArriveArgs, Arrived> = procedure(
 export interface DepartArgs {
   readonly prefix: string;
   readonly id: string;
-  /** 0: whichever it arrived in; for who does not know. */
+  /** The generation of the arrival, or 0 if the caller does not know it. */
   readonly generation: number;
 }
 
-export interface Departed {
-  /** The generation was complete before it could leave. */
+export interface DepartReply {
+  /** True if the generation had already completed with this arrival. */
   readonly passed: boolean;
-  /** It was not there: its session has ended. */
+  /** True if the arrival had already been deleted, for example because its session ended. */
   readonly absent: boolean;
-  /** Who had arrived, it included. */
+  /** The number of parties that had arrived, including the caller. */
   readonly arrived: number;
 }
 
-/** Gives up waiting, unless its generation has been completed meanwhile. */
-export const depart: Procedure<DepartArgs, Departed> = procedure(
+/** Withdraws an arrival, unless its generation is already complete. */
+export const depart: Procedure<DepartArgs, DepartReply> = procedure(
   "selection/barrier/depart@1",
   (tx, { prefix, id, generation }) => {
-    const state = stored(tx, prefix);
+    const state = readState(tx, prefix);
     const last = state?.generation ?? 0;
-    const met = state && generation !== 0 ? hasMet(state, generation, id) : undefined;
+    const met = state && generation !== 0 ? wasCounted(state, generation, id) : undefined;
     if (met !== undefined) return { passed: met, absent: !met, arrived: 0 };
-    const there = present(tx, prefix, last + 1);
-    const own = there.find((kv) => kv.key.endsWith(`/${id}`));
+    const arrivals = readArrivals(tx, prefix, last + 1);
+    const own = arrivals.find((kv) => kv.key.endsWith(`/${id}`));
     if (own !== undefined) tx.delete(own.key);
     else if (generation === 0) tx.delete((generationPrefix(prefix, last) + id) as Bytes);
-    return { passed: false, absent: own === undefined, arrived: there.length };
+    return { passed: false, absent: own === undefined, arrived: arrivals.length };
   },
   (args) => args.prefix,
 );
@@ -148,46 +161,46 @@ export interface LeaveArgs {
   readonly generation: number;
 }
 
-/** Who is still inside. */
-export interface Inside {
+/** The number of parties that are still inside, and the key of the oldest. */
+export interface LeaveReply {
   readonly inside: number;
   readonly oldest?: string | undefined;
 }
 
-/** Leaves a complete generation; says who is still inside. Repeated, it only looks. */
-export const leaveMeeting: Procedure<LeaveArgs, Inside> = procedure(
+/** Removes a party from a completed generation, and counts the remaining parties. Idempotent. */
+export const leaveGeneration: Procedure<LeaveArgs, LeaveReply> = procedure(
   "selection/barrier/leave@1",
   (tx, { prefix, id, generation }) => {
     const key = (generationPrefix(prefix, generation) + id) as Bytes;
-    const there = present(tx, prefix, generation);
-    const others = there.filter((kv) => kv.key !== key);
-    if (others.length < there.length) tx.delete(key);
+    const arrivals = readArrivals(tx, prefix, generation);
+    const others = arrivals.filter((kv) => kv.key !== key);
+    if (others.length < arrivals.length) tx.delete(key);
     return { inside: others.length, oldest: others[0]?.key };
   },
   (args) => args.prefix,
 );
 
-/** What `explain` shows. */
-export interface Survey {
+/** The data for `explain`. */
+export interface BarrierSnapshot {
   readonly parties?: number | undefined;
   readonly generation: number;
   readonly now: number;
-  readonly arrived: readonly Present[];
-  readonly inside: readonly Present[];
+  readonly arrived: readonly StoredArrival[];
+  readonly inside: readonly StoredArrival[];
 }
 
-export interface Present {
+export interface StoredArrival {
   readonly key: string;
   readonly record: SeenRecord;
 }
 
-export const survey: Procedure<{ readonly prefix: string }, Survey> = procedure(
+export const survey: Procedure<{ readonly prefix: string }, BarrierSnapshot> = procedure(
   "selection/barrier/survey@1",
   (tx, { prefix }) => {
-    const state = stored(tx, prefix);
+    const state = readState(tx, prefix);
     const generation = state?.generation ?? 0;
-    const all = (of: number): readonly Present[] =>
-      present(tx, prefix, of).map((kv) => ({ key: kv.key, record: decodeRecord(kv) }));
+    const all = (of: number): readonly StoredArrival[] =>
+      readArrivals(tx, prefix, of).map((kv) => ({ key: kv.key, record: decodeRecord(kv) }));
     const arrived = all(generation + 1);
     const inside = generation === 0 ? [] : all(generation);
     return { parties: state?.parties, generation, now: tx.now, arrived, inside };

@@ -12,15 +12,15 @@ import { fail, QuorateError } from "../../../base/errors.ts";
 import {
   type OptionNames,
   requireCallOptions,
-  requireWork,
+  requireCallback,
 } from "../../../contract/call-options.ts";
 import { CallTime } from "../../kit/call-time.ts";
-import { about, withObjectName } from "../../kit/object.ts";
+import { attachObjectName, withObjectName } from "../../kit/object.ts";
 import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
 import { Held, isCausedByAbort } from "../../kit/session-hold.ts";
 import { shouldRejoin } from "../../kit/sessions.ts";
 import { fencingToken } from "../../kit/token.ts";
-import { endedBy } from "../../membership/session/ended-by.ts";
+import { toSessionError } from "../../membership/session/ended-by.ts";
 import {
   type Acquirable,
   type AcquireOptions,
@@ -58,10 +58,10 @@ async function run<H extends Held, C, T>(
   work: (held: H) => T | Promise<T>,
   options?: WaitOptions & C,
 ): Promise<T> {
-  requireWork(recipe.on.object, work);
+  requireCallback(recipe.on.object, work);
   const held = await acquire(recipe, options);
   // Makes close() wait for the work and the release.
-  const done = recipe.on.layer.working();
+  const done = recipe.on.layer.trackCallback();
   try {
     held.signal.throwIfAborted();
     return await work(held);
@@ -78,11 +78,11 @@ async function tryRun<H extends Held, C, T>(
   work: (held: H) => T | Promise<T>,
   options?: AcquireOptions & C,
 ): Promise<RunResult<T>> {
-  requireWork(recipe.on.object, work);
+  requireCallback(recipe.on.object, work);
   const held = await tryAcquire(recipe, options);
   if (!held.ok) return held;
   const { signal, token } = held;
-  const done = recipe.on.layer.working();
+  const done = recipe.on.layer.trackCallback();
   try {
     signal.throwIfAborted();
     return { ok: true, value: await work(held), token };
@@ -128,10 +128,10 @@ async function contend<H extends Held, C>(
   const { signal, waitMs = 0 } = options;
   const mayWait = waitMs > 0;
   const time = new CallTime(on.layer.clock, options, 0);
-  const done = on.layer.busy();
+  const done = on.layer.keepProcessAlive();
   try {
     for (;;) {
-      const session = await withObjectName(on, on.layer.session(signal, time.answerMs));
+      const session = await withObjectName(on, on.layer.session(signal, time.requestTimeoutMs));
       try {
         const held = heldKeys(on, options.within);
         return await joinAndWait(recipe, { on, session, claim, held, mayWait, time, signal });
@@ -165,7 +165,7 @@ async function joinAndWait<H extends Held, C>(
     if (position.state === "waits") {
       const why = ticket.whyBlocked(position);
       // Reaching timeoutMs is an error. Reaching waitMs is a result.
-      if (time.isOver) throw time.timeout(object, why, layer.keyspace);
+      if (time.hasTimedOut) throw time.timeoutError(object, why, layer.keyspace);
       await retryRelease(layer, session, release);
       return notHeld("timeout", why, position.holder);
     }
@@ -179,7 +179,7 @@ async function joinAndWait<H extends Held, C>(
   } catch (error) {
     // Leave the queue (I2). Once timeoutMs has passed, the caller does not wait for the reply.
     const left = retryRelease(layer, session, release);
-    if (!time.isOver) await left;
+    if (!time.hasTimedOut) await left;
     throw error;
   }
 }
@@ -191,7 +191,7 @@ async function join(ticket: Ticket, { on, session }: Attempt): Promise<PositionR
   } catch (error) {
     if (QuorateError.is(error) && error.outcome === "indefinite")
       undoLateJoin(on.layer, session, () => ticket.leave(0));
-    throw about(on, endedBy(session, error));
+    throw attachObjectName(on, toSessionError(session, error));
   }
 }
 
@@ -203,7 +203,7 @@ async function waitForTurn(
 ): Promise<PositionReply> {
   if (joined.result.state !== "waits") return joined;
   const { on, session, time } = attempt;
-  const { signal, stop } = on.layer.follow([attempt.signal, session.signal, on.layer.closing]);
+  const { signal, stop } = on.layer.anySignal([attempt.signal, session.signal, on.layer.closing]);
   let last = joined;
   try {
     while (last.result.state === "waits" && time.waitMs > 0) {
@@ -211,15 +211,15 @@ async function waitForTurn(
       else
         await waitForEvent(on.layer, ticket.triggers(last.result), last.revision, time, [signal]);
       throwIfStopped(attempt);
-      if (time.isOver) break;
+      if (time.hasTimedOut) break;
       last = await ticket.check(Number(joined.result.created), signal);
     }
     return last;
   } catch (error) {
     // If an abort or the timeout interrupted a request, report that cause instead of the request's error.
     throwIfStopped(attempt);
-    if (time.isOver) return last;
-    throw about(on, error);
+    if (time.hasTimedOut) return last;
+    throw attachObjectName(on, error);
   } finally {
     stop();
   }

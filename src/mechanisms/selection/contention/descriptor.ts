@@ -26,7 +26,7 @@ export function acquireMethods(
   const method = { input: claim, result: HELD, holds: true, waits: true } as const;
   const cost = `1 round trip, 1 flush; ${wakeUp} if it has to wait`;
   return {
-    tryAcquire: { ...method, does: "acquire it if it is free in time", cost },
-    acquire: { ...method, does: "wait until it is acquired", cost },
+    tryAcquire: { ...method, summary: "acquire it if it is free in time", cost },
+    acquire: { ...method, summary: "wait until it is acquired", cost },
   };
 }

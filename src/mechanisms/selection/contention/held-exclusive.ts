@@ -63,7 +63,7 @@ export class HeldExclusive extends Held {
       this.assertHeld();
       const { result, revision } = await this.#sendHandOver(to, {
         signal,
-        timeoutMs: time.answerMs,
+        timeoutMs: time.requestTimeoutMs,
       });
       if (result.state === "done") {
         await this.end(`was handed over to ${result.to}`);
@@ -73,7 +73,7 @@ export class HeldExclusive extends Held {
       this.#markNotApplied();
       if (time.waitMs <= 0) {
         const why = to === undefined ? "nobody waits for it" : `${to} does not wait for it`;
-        if (time.isOver) throw time.timeout(object, why, layer.keyspace);
+        if (time.hasTimedOut) throw time.timeoutError(object, why, layer.keyspace);
         return { ok: false, reason: "nobody", why: `${object}: ${why}` };
       }
       const signals = [this.ending, this.session.signal, signal];
@@ -124,7 +124,7 @@ export class HeldExclusive extends Held {
   /** Watches the holder's own key after revision `after`, and aborts `signal` when `revoke` marks the key. */
   async #watchForRevoke(after: number): Promise<void> {
     const { layer, object } = this.#on;
-    const { signal, stop } = layer.follow([this.ending, this.session.signal]);
+    const { signal, stop } = layer.anySignal([this.ending, this.session.signal]);
     try {
       for await (const { kv } of follow(this.#on, this.key as Bytes, { signal, after })) {
         if (kv === undefined) return;

@@ -240,7 +240,7 @@ export const leave: Procedure<LeaveArgs, { readonly left: boolean }> = procedure
     const { expiresAt } = decodeRecord(kv);
     if (args.semaphore !== undefined) deleteUnusedPermits(tx, args.semaphore as Bytes, kv.key);
     tx.delete(kv.key);
-    if (expiresAt !== undefined) tx.undue(expiresAt, args.key);
+    if (expiresAt !== undefined) tx.cancelDue(expiresAt, args.key);
     return { left: true };
   },
   (args) => args.key,
@@ -280,7 +280,7 @@ export const extend: Procedure<ExtendArgs, { readonly expiresAt?: number }> = pr
     const record = kv === undefined ? {} : decodeRecord(kv);
     if (kv === undefined || record.expiresAt === undefined || record.layout !== 1) return {};
     const expiresAt = Math.ceil(tx.now + args.ttlMs);
-    tx.undue(record.expiresAt, args.key);
+    tx.cancelDue(record.expiresAt, args.key);
     tx.put(kv.key, updateRecord(kv, { expiresAt }), { lease: kv.lease });
     tx.due(expiresAt, args.key, expire, { key: args.key });
     return { expiresAt };

@@ -143,7 +143,7 @@ export class SingleTicket implements Ticket {
     args: A,
     signal?: AbortSignal,
   ): Promise<ProcedureResult<R>> {
-    const timeoutMs = this.#attempt.time.answerMs;
+    const timeoutMs = this.#attempt.time.requestTimeoutMs;
     return runProcedure(this.#on, procedure, args, { signal, timeoutMs });
   }
 }

@@ -29,7 +29,7 @@ export async function waitForEvent(
 ): Promise<void> {
   if (triggers.length === 0 || waitMs <= 0) return;
   const finished = new AbortController();
-  const { signal } = layer.follow([...signals, finished.signal]);
+  const { signal } = layer.anySignal([...signals, finished.signal]);
   try {
     const watches = triggers.map(async (trigger) => {
       const { isPrefix = false, without, matches = () => true } = trigger;

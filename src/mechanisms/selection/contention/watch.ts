@@ -4,7 +4,7 @@ import type { WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { keepingAlive } from "../../kit/follow.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { about } from "../../kit/object.ts";
+import { attachObjectName } from "../../kit/object.ts";
 import { type ContenderInfo, contenderInfo } from "./explain.ts";
 import { decodeRecord, isContender } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";
@@ -41,7 +41,7 @@ async function* readEvents(
   signal: AbortSignal | undefined,
 ): AsyncGenerator<LockEvent, void> {
   const { keyspace } = on.layer;
-  const prefix = on.inStore(on.prefix);
+  const prefix = on.withNamespace(on.prefix);
   const range = { key: prefix, end: prefixEnd(prefix) };
   try {
     const { kvs, revision } = await keyspace.call({ kind: "range", ...range }, { signal });
@@ -55,7 +55,7 @@ async function* readEvents(
     for await (const { events } of keyspace.watch(request, { signal }))
       for (const event of events) if (isContender(prefix, event.kv.key)) yield eventOf(on, event);
   } catch (error) {
-    if (signal?.aborted !== true) throw about(on, error);
+    if (signal?.aborted !== true) throw attachObjectName(on, error);
   }
 }
 

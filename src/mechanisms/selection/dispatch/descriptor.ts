@@ -1,7 +1,7 @@
-/** The dispatch as data: for docs, the command line and `explain`. */
-import { type Descriptor, type Method, reads, writes } from "../../kit/descriptor.ts";
+/** Describes the dispatch for the docs, the CLI and `explain`. */
+import { type Descriptor, type Method, readMethod, writeMethod } from "../../kit/descriptor.ts";
 import type { Schema } from "../../kit/schema.ts";
-import { flag, integer, json, list, means, optional, shape, text } from "../../kit/schema.ts";
+import { flag, integer, json, list, withHelp, optional, shape, text } from "../../kit/schema.ts";
 import { DISPATCH, dispatch } from "./dispatch.ts";
 
 const candidates: Schema<readonly string[]> = {
@@ -34,15 +34,15 @@ const job = shape({
 });
 const search = {
   job: text,
-  to: means("the candidates, best first", candidates),
-  respondMs: means("how long each candidate has to respond", integer),
-  payload: means("what candidates see of the job", optional(json)),
+  to: withHelp("the candidates, best first", candidates),
+  respondMs: withHelp("how long each candidate has to respond", integer),
+  payload: withHelp("job data that candidates can read", optional(json)),
 };
 
-function response(does: string): Method {
-  const offerId = means("respond only to the offer with this id", optional(text));
-  return writes(
-    does,
+function response(summary: string): Method {
+  const offerId = withHelp("respond only to the offer with this id", optional(text));
+  return writeMethod(
+    summary,
     result,
     { job: text, taker: text, offerId },
     { positional: ["job", "taker"] },
@@ -55,10 +55,10 @@ export const dispatchDescriptor: Descriptor = {
   layer: "commitment",
   summary: "Offers a job to one candidate at a time until one accepts",
   answers: {
-    who: "those who offer jobs and those who take them, through any process",
+    who: "clients that offer or take jobs, through any process",
     shape: "centralised: one record for each job and for each occupied taker",
-    what: "who takes a job, when candidates may decline or stay silent",
-    how: "an offer reserves one candidate until a deadline, and accepting binds job and taker in one step",
+    what: "which candidate takes a job, when candidates may decline or not respond",
+    how: "an offer reserves one candidate until a deadline, and accepting assigns the job in one atomic step",
     failure:
       "the search continues in the backend, and a taker keeps its job and finds it after the restart",
     speed: "one round trip for each response; a silent candidate costs respondMs",
@@ -66,32 +66,32 @@ export const dispatchDescriptor: Descriptor = {
   guarantee: "no job has two takers, no taker has two jobs, and only an open offer can be accepted",
   failureModes: [
     "a taker that accepts and never returns keeps the job until somebody calls release or cancel",
-    "a candidate that is offline delays the job by respondMs: offer only to those who are online",
-    "jobs that wait for the same candidate get it in no particular order",
+    "an offline candidate delays the job by respondMs: offer only to candidates that are online",
+    "jobs that wait for the same candidate are offered in no particular order",
     "a job that is offered again more than keepMs after its end may be done again",
   ],
   layout: [
     "dispatch/<name>/j/<job>: state, candidates, taker, deadline, payload",
-    "dispatch/<name>/t/<taker>: the job that it is offered or has taken",
-    "dispatch/<name>/j/: there is a deadline that deletes ended jobs",
+    "dispatch/<name>/t/<taker>: the taker's offered or accepted job",
+    "dispatch/<name>/j/: marks that a cleanup of ended jobs is scheduled",
   ],
   options: shape({
-    keepMs: means("how long an ended job is remembered (default: 1 hour)", optional(integer)),
+    keepMs: withHelp("how long an ended job is remembered (default: 1 hour)", optional(integer)),
   }),
   methods: {
-    offer: writes("find a taker for a job", result, search, {
+    offer: writeMethod("find a taker for a job", result, search, {
       positional: ["job"],
       needs: ["to", "respondMs"],
       waits: true,
       cost: "2 round trips, 1 flush, 1 watch",
     }),
-    offersFor: reads(
+    offersFor: readMethod(
       "follow the offers for a taker",
       offer,
       { taker: text },
       { positional: ["taker"], streams: true, cost: "1 watch, up to 2 round trips for each offer" },
     ),
-    current: reads(
+    current: readMethod(
       "show the offer or job that a taker has",
       offer,
       { taker: text },
@@ -101,14 +101,14 @@ export const dispatchDescriptor: Descriptor = {
     decline: response("pass an offer on to the next candidate"),
     complete: response("end an accepted job and free its taker"),
     release: response("give an accepted job to the remaining candidates"),
-    cancel: writes(
-      "end a job for good and free its taker",
+    cancel: writeMethod(
+      "cancel a job permanently and free its taker",
       result,
       { job: text },
       { positional: ["job"] },
     ),
-    get: reads("show the state of a job", job, { job: text }, { positional: ["job"] }),
-    follow: reads(
+    get: readMethod("show the state of a job", job, { job: text }, { positional: ["job"] }),
+    follow: readMethod(
       "follow a job until it has ended",
       job,
       { job: text },
@@ -122,5 +122,5 @@ export const dispatchDescriptor: Descriptor = {
     "rides complete ride-1 bob",
   ],
   handle: dispatch,
-  looking: {},
+  inspectOptions: {},
 };

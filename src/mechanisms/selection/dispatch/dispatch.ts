@@ -1,7 +1,9 @@
 /**
- * Dispatch: offers a job to one candidate at a time until one accepts. No job has two takers, and no taker has two jobs.
+ * Dispatch: offers a job to one candidate at a time until one accepts. That candidate is the job's
+ * taker. No job has two takers, and no taker has two jobs.
  *
- * Jobs and takers are ids that belong to no process. Every call can be made from any process, and repeated after an error.
+ * Jobs and takers are ids, and are not tied to a process. Any process can make any call, and can
+ * retry it after an error.
  */
 import { after } from "../../../base/bytes.ts";
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
@@ -10,7 +12,7 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { keepingAlive, follow, summaries } from "../../kit/follow.ts";
+import { keepingAlive, follow, pollChanges } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
@@ -27,27 +29,30 @@ import { offerFor, offersFor, respond } from "./taking.ts";
 export const DISPATCH: Kind = { name: "dispatch", requires: { consistency: "linearizable" } };
 
 export interface DispatchOptions {
-  /** How long a job is remembered after its end, at least. Afterwards its id names a new job. Default 1 hour. */
+  /**
+   * The minimum time to keep an ended job. Once the job is deleted, its id can start a new job.
+   * Default: 1 hour.
+   */
   readonly keepMs?: number | undefined;
 }
 
 export interface DispatchedJob<T = unknown> {
   readonly job: string;
   readonly state: DispatchState;
-  /** When it got that state, by the backend's clock. */
+  /** When the job entered this state, by the backend's clock. */
   readonly changedAt: Date;
-  /** While `offered`: who may respond. Afterwards: who accepted. */
+  /** The candidate that has the open offer, or that accepted the job. */
   readonly taker: string | undefined;
   /** While `offered`: the deadline to respond. */
   readonly expiresAt: Date | undefined;
-  /** The candidates that have had the offer, in order. */
+  /** The candidates that have received the offer, in order. */
   readonly asked: readonly string[];
-  /** The other candidates. */
+  /** The candidates that have not received the offer. */
   readonly remaining: readonly string[];
   readonly payload: T | undefined;
 }
 
-/** `taker`: who had accepted the job, if anybody. */
+/** The result of `cancel`. `taker` is set if a candidate had accepted the job. */
 export type DispatchCancelResult = (Accepted | Refused<"completed">) & {
   readonly taker: string | undefined;
 };
@@ -67,22 +72,35 @@ export interface DispatchExplanation {
 export interface DispatchHandle<T = unknown> {
   readonly name: string;
   /**
-   * Offers `job` to one candidate after the other and waits for the result. Busy candidates are skipped.
+   * Offers `job` to one candidate at a time and waits for the result. Busy candidates are skipped.
    *
-   * If the job is known, the call returns the result of the stored search and does not change it. Only after `nobody` does it start
-   * a new one. The search outlives the call and the process, so ABORTED, TIMEOUT and CLOSED are indefinite: use `cancel` to end it.
+   * If the job already exists, returns the result of its search. A new search starts only if the
+   * previous search ended with `nobody`.
+   *
+   * The search outlives the call and the process, so ABORTED, TIMEOUT and CLOSED are indefinite.
+   * Use `cancel` to end the search.
+   *
    * Cost: 2 round trips, 1 flush and 1 watch. The round trips repeat every 10 s.
    */
   offer(job: string, options: OfferOptions<T>): Promise<OfferResult>;
-  /** Ends the job for good and frees its taker. It also works before the job is offered. */
+  /**
+   * Cancels the job permanently and frees its taker. A job can be cancelled before it is offered.
+   */
   cancel(job: string, options?: CallOptions): Promise<DispatchCancelResult>;
   /**
-   * The offers for `taker`, until `signal` aborts or the connection is closed. It survives outages. A job that the taker accepted
-   * outside this loop arrives with `accepted: true`, so a restarted process finds its job. Run one loop for each taker.
-   * Cost: 1 watch, and 2 round trips for each accepted offer.
+   * Yields the offers for `taker` until `signal` aborts or the connection closes. Continues after
+   * outages. Run one loop per taker.
+   *
+   * If the taker accepted a job outside this loop, the offer has `accepted: true`. This lets a
+   * restarted process find its job.
+   *
+   * Cost: 1 watch, and 2 round trips per accepted offer.
    */
   offersFor(taker: string, options?: CallOptions): AsyncGenerator<Offer<T>, void>;
-  /** The open or accepted offer that `taker` has now, for clients that poll. Cost: 1 round trip, 2 if there is an offer. */
+  /**
+   * Returns the open or accepted offer of `taker`, for clients that poll. Cost: 1 round trip, or 2
+   * if there is an offer.
+   */
   current(taker: string, options?: CallOptions): Promise<Offer<T> | undefined>;
   /** Takes the job, if its offer to `taker` is still open. The taker is busy until `complete`, `release` or `cancel`. */
   accept(job: string, taker: string, options?: TakerOptions): Promise<TakerResult>;
@@ -92,20 +110,26 @@ export interface DispatchHandle<T = unknown> {
   complete(job: string, taker: string, options?: TakerOptions): Promise<TakerResult>;
   /** Gives an accepted job back and frees its taker. The search continues with the remaining candidates. */
   release(job: string, taker: string, options?: TakerOptions): Promise<TakerResult>;
-  /** The state of one job; undefined if it is not known. Cost: 1 round trip. */
+  /** Returns the state of a job, or undefined if the job is unknown. Cost: 1 round trip. */
   get(job: string, options?: CallOptions): Promise<DispatchedJob<T> | undefined>;
   /** Counts open offers and busy takers. Cost: 1 round trip for each 1,000 of them. */
   explain(options?: CallOptions): Promise<DispatchExplanation>;
-  /** What `get` returns, now and at each change, until the job is completed or cancelled. Cost: 1 round trip and 1 watch. */
+  /**
+   * Yields the job's current state, then each change, until the job is completed or cancelled.
+   * Cost: 1 round trip and 1 watch.
+   */
   follow(job: string, options?: CallOptions): AsyncGenerator<DispatchedJob<T>, void>;
-  /** What `explain` returns, now and when it has changed, at most once a second. */
+  /** Yields the result of `explain` now and after changes, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<DispatchExplanation, void>;
 }
 
 const KEEP_MS = 3_600_000;
 const KEYS_PER_READ = 1_000;
 
-/** The dispatch called `name`. `T` is the type of payloads. No I/O. Throws INVALID for a name or options that cannot be used. */
+/**
+ * Returns a handle for the dispatch `name`, without I/O. `T` is the payload type. Throws INVALID
+ * for an invalid name or option.
+ */
 export function dispatch<T = unknown>(
   on: OnCommitment,
   name: Name,
@@ -140,13 +164,13 @@ export function dispatch<T = unknown>(
     get: async (job, call) => {
       requireId(object, "the job", job);
       const { kv } = await object.read(jobKey({ prefix, job }), call);
-      return kv === undefined ? undefined : shown(job, kv);
+      return kv === undefined ? undefined : decodeJob(job, kv);
     },
     explain: (call) => explain(object, call),
     follow: (job, call) => keepingAlive(layer, followJob<T>(object, job, call)),
     watch: (call) => {
       requireCallOptions(object.object, call, {});
-      return summaries(object, call?.signal, () => explain(object, call), JSON.stringify);
+      return pollChanges(object, call?.signal, () => explain(object, call), JSON.stringify);
     },
   };
 }
@@ -161,8 +185,8 @@ async function* followJob<T>(
   let last = "";
   for await (const { kv } of follow(on, jobKey({ prefix: on.prefix, job }), call)) {
     if (kv === undefined) continue;
-    const found = shown<T>(job, kv);
-    // Each retry of a waiting job writes it, without a change that users can see.
+    const found = decodeJob<T>(job, kv);
+    // Skip duplicates. Each retry rewrites a waiting job without a visible change.
     const text = JSON.stringify(found);
     if (text !== last) yield found;
     last = text;
@@ -170,7 +194,7 @@ async function* followJob<T>(
   }
 }
 
-function shown<T>(job: string, kv: KeyValue): DispatchedJob<T> {
+function decodeJob<T>(job: string, kv: KeyValue): DispatchedJob<T> {
   const { state, since, taker, until, asked, search } = jobRecord.decode(kv);
   return {
     job,
@@ -187,7 +211,7 @@ function shown<T>(job: string, kv: KeyValue): DispatchedJob<T> {
 async function explain(on: PrimitiveObject, call?: CallOptions): Promise<DispatchExplanation> {
   requireCallOptions(on.object, call, {});
   const counts = { object: on.object, offered: 0, taken: 0 };
-  const first = on.inStore(takerKey(on.prefix, ""));
+  const first = on.withNamespace(takerKey(on.prefix, ""));
   for (let key = first; ;) {
     const range = { kind: "range", key, end: prefixEnd(first), limit: KEYS_PER_READ } as const;
     const { kvs, more } = await withObjectName(on, on.layer.keyspace.call(range, call));

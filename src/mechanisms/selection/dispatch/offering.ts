@@ -1,15 +1,15 @@
-/** The offering side of a dispatch: starts the search for a taker and waits for its end. */
+/** Implements `offer()`: starts the search for a taker and waits for the result. */
 import { must } from "../../../base/assert.ts";
 import { fail } from "../../../base/errors.ts";
-import { requireKnownOptions, shownValue } from "../../../contract/call-options.ts";
-import { argsText, DATA_DEPTH_MAX, dataOf, isTooDeep } from "../../../contract/json-data.ts";
+import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
+import { encodeArgs, DATA_DEPTH_MAX, decodeData, isTooDeep } from "../../../contract/json-data.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
-import { until, whyStopped } from "../../kit/follow.ts";
+import { waitForKey, interruptionError } from "../../kit/follow.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import { isTransient } from "../../kit/transient.ts";
 import type { Accepted } from "../../kit/results.ts";
@@ -22,16 +22,19 @@ export interface OfferOptions<T = unknown> extends WaitOptions {
   readonly to: readonly string[];
   /** How long each candidate has to respond. */
   readonly respondMs: number;
-  /** What candidates see of the job: JSON data of at most 16 KiB. */
+  /** Job data that candidates can read. It must be JSON of at most 16 KiB. */
   readonly payload?: T | undefined;
 }
 
-/** `pending`: `waitMs` is over, and the search continues. */
+/**
+ * The result of `offer`. The reason `pending` means that `waitMs` has passed and the search
+ * continues.
+ */
 export type OfferResult =
   | (Accepted & { readonly taker: string })
   | Refused<"nobody" | "cancelled" | "pending">;
 
-/** The payload is written again with each change of its job. */
+/** The limit is low because every change of a job rewrites its payload. */
 const PAYLOAD_BYTES_MAX = 16_384;
 /** How often a waiting call checks that its job still exists. */
 const CHECK_MS = 10_000;
@@ -43,26 +46,26 @@ export async function offer(
   keepMs: number,
 ): Promise<OfferResult> {
   const { prefix, layer } = on;
-  const search = searchOf(on, options);
+  const search = parseSearch(on, options);
   let step: JobStep = { do: "offer", prefix, job, search, keepMs };
   const { signal } = options;
   const isStopped = (): boolean => signal?.aborted === true || layer.closing.aborted;
-  if (isStopped()) throw whyStopped(on, signal);
+  if (isStopped()) throw interruptionError(on, signal);
   const time = new CallTime(layer.clock, options, Infinity);
   for (;;) {
     let cause: unknown;
     try {
-      const { job: found } = await send(on, step, { signal, timeoutMs: time.answerMs });
-      if (found === undefined) throw forgotten(on, job);
-      if (!isPending(found) || (time.waitMs <= 0 && !time.isOver))
+      const { job: found } = await send(on, step, { signal, timeoutMs: time.requestTimeoutMs });
+      if (found === undefined) throw jobDeletedError(on, job);
+      if (!isPending(found) || (time.waitMs <= 0 && !time.hasTimedOut))
         return resultOf(job, found, search);
-      // The search is stored. A second `offer` step could start another one.
+      // Only poll from now on, because a second `offer` step could start a new search.
       step = { do: "poll", prefix, job };
       const waitMs = Math.max(0, Math.min(time.waitMs, CHECK_MS));
-      const ended = await until(
+      const ended = await waitForKey(
         on,
         jobKey(step),
-        { signal, waitMs, timeoutMs: time.answerMs },
+        { signal, waitMs, timeoutMs: time.requestTimeoutMs },
         endOfSearch,
       );
       if (ended !== undefined) return resultOf(job, ended, search);
@@ -72,10 +75,10 @@ export async function offer(
       if (!isStopped() && time.waitMs > 0)
         await sleep(layer.clock, Math.min(BACKOFF_MS, time.waitMs), signal);
     }
-    if (layer.closing.aborted) throw stoppedWaiting(on, job, "CLOSED", layer.closing.reason);
-    if (isStopped()) throw stoppedWaiting(on, job, "ABORTED", signal?.reason);
-    if (time.isOver || (cause !== undefined && time.waitMs <= 0))
-      throw stoppedWaiting(on, job, "TIMEOUT", cause);
+    if (layer.closing.aborted) throw stoppedWaitingError(on, job, "CLOSED", layer.closing.reason);
+    if (isStopped()) throw stoppedWaitingError(on, job, "ABORTED", signal?.reason);
+    if (time.hasTimedOut || (cause !== undefined && time.waitMs <= 0))
+      throw stoppedWaitingError(on, job, "TIMEOUT", cause);
   }
 }
 
@@ -114,7 +117,7 @@ function resultOf(name: string, { state, taker, asked, search }: Job, own: Searc
   }
 }
 
-function searchOf(on: PrimitiveObject, options: OfferOptions): Search {
+function parseSearch(on: PrimitiveObject, options: OfferOptions): Search {
   requireKnownOptions(on.object, options, {
     to: true,
     respondMs: true,
@@ -125,7 +128,7 @@ function searchOf(on: PrimitiveObject, options: OfferOptions): Search {
   });
   const { to, respondMs } = options;
   if (!Array.isArray(to))
-    throw on.invalid(`to is ${shownValue(to)}`, 'Give a list of ids, such as ["ann", "bob"].');
+    throw on.invalid(`to is ${formatValue(to)}`, 'Give a list of ids, such as ["ann", "bob"].');
   if (to.length > CANDIDATES_MAX)
     throw on.invalid(
       `to has ${to.length} candidates`,
@@ -133,13 +136,13 @@ function searchOf(on: PrimitiveObject, options: OfferOptions): Search {
     );
   for (const each of to) requireId(on, "a candidate", each);
   requireDuration(on, "respondMs", respondMs);
-  const payload = argsText(options.payload, jobSteps.name);
+  const payload = encodeArgs(options.payload, jobSteps.name);
   if (payload.length > PAYLOAD_BYTES_MAX)
     throw on.invalid(
       `payload has ${payload.length} bytes`,
       `Give at most ${PAYLOAD_BYTES_MAX}, and store the rest elsewhere.`,
     );
-  const data = dataOf(payload);
+  const data = decodeData(payload);
   if (isTooDeep(data))
     throw on.invalid(
       `payload is nested deeper than ${DATA_DEPTH_MAX} levels`,
@@ -153,7 +156,7 @@ function searchOf(on: PrimitiveObject, options: OfferOptions): Search {
   };
 }
 
-function stoppedWaiting(
+function stoppedWaitingError(
   { object }: PrimitiveObject,
   job: string,
   code: "ABORTED" | "TIMEOUT" | "CLOSED",
@@ -164,7 +167,7 @@ function stoppedWaiting(
   return fail(code, { object, what, remedy, outcome: "indefinite" }, cause);
 }
 
-function forgotten({ object }: PrimitiveObject, job: string): Error {
+function jobDeletedError({ object }: PrimitiveObject, job: string): Error {
   const what = `${job} ended and was deleted before this process saw the result`;
   return fail("EXPIRED", { object, what, remedy: "Raise keepMs.", outcome: "indefinite" });
 }

@@ -1,15 +1,17 @@
 /**
- * Dispatch in the keyspace: one record for each job, and one for each taker that has an offer or a job.
+ * The backend side of dispatch. There is one record per job, and one per taker that has an offer or
+ * a job.
  *
- * The job holds its candidates and its deadline, so the search continues without the process that started it.
+ * A job's record includes its candidates and deadline, so the search continues without the process
+ * that started it.
  *
  * Invariants:
- * I1 a job is offered to or taken by a taker exactly while the record of that taker names the job.
- * I2 an offer can be accepted only before its deadline, whether or not that deadline has fired.
- * I3 a pending job has exactly one deadline. No other job has one.
- * I4 a search asks each candidate at most once. So the id of the search and the taker identify an offer.
+ * - I1 A taker's record names a job if and only if that job is offered to or taken by the taker.
+ * - I2 An offer cannot be accepted after its deadline, even if the deadline has not fired yet.
+ * - I3 A pending job has exactly one deadline. Other jobs have none.
+ * - I4 A search asks each candidate at most once, so the search id and the taker identify an offer.
  *
- * Cost: a step reads the job, and its candidates in groups until one is free.
+ * Cost: a step reads the job, then reads candidates in groups until it finds a free candidate.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { utf8 } from "../../../base/bytes.ts";
@@ -20,18 +22,24 @@ import { batchProcedure } from "../../kit/batch.ts";
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
 import { flag, integer, json, list, oneOf, optional, shape, text } from "../../kit/schema.ts";
-import { sweepLater, sweepOf } from "../../kit/sweep.ts";
+import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 
-/** One procedure must be able to read them all. */
+/** One procedure must be able to read the records of all candidates. */
 export const CANDIDATES_MAX = 64;
-/** Where procedures run in the client, this many candidates share a round trip. */
+/**
+ * The number of candidates to read per round trip, on backends where the client runs procedures.
+ */
 const CANDIDATES_PER_READ = 8;
-/** How often a waiting job looks whether a candidate has become free. */
+/** How often a waiting job checks for a free candidate. */
 const RETRY_MS = 250;
 
 /**
- * `offered`: a candidate may respond. `waiting`: the remaining candidates are considering other offers. `taken`: a candidate has
- * accepted and is busy with it. `nobody`: the search ended without a taker.
+ * The state of a job.
+ *
+ * - `offered`: a candidate has an open offer.
+ * - `waiting`: the remaining candidates are considering other offers.
+ * - `taken`: a candidate has accepted the job and is working on it.
+ * - `nobody`: the search ended without a taker.
  */
 export type DispatchState = "offered" | "waiting" | "taken" | "completed" | "cancelled" | "nobody";
 
@@ -47,12 +55,12 @@ export interface Job {
   readonly state: DispatchState;
   readonly search: Search;
   readonly keepMs: number;
-  /** The candidates that have had the offer, in order. */
+  /** The candidates that have received the offer, in order. */
   readonly asked: readonly string[];
   readonly taker?: string | undefined;
-  /** When it got its state. */
+  /** When the job entered this state. */
   readonly since: number;
-  /** The deadline, while it is pending. */
+  /** The deadline of a pending job. */
   readonly until: number;
 }
 
@@ -73,7 +81,7 @@ export const takerRecord: StoredRecord<{ readonly job: string; readonly accepted
   record("dispatch", shape({ job: text, accepted: flag }));
 
 export interface JobName {
-  /** What all keys of the dispatch begin with. */
+  /** The key prefix of the dispatch. */
   readonly prefix: string;
   readonly job: string;
 }
@@ -96,7 +104,7 @@ export type JobStep = JobName &
 export interface JobReply {
   /** False if the step was refused. */
   readonly ok: boolean;
-  /** The job already was as the step wanted it. */
+  /** True if the job was already in the requested state. */
   readonly duplicate: boolean;
   /** The job after the step. */
   readonly job?: Job | undefined;
@@ -105,7 +113,7 @@ export interface JobReply {
 
 const PICKING: ReadonlySet<JobStep["do"]> = new Set(["offer", "decline", "release"]);
 
-/** The steps of all callers of a process. */
+/** Runs a batch of steps from the callers in one process. */
 export const jobSteps: BatchProcedure<JobStep, JobReply> = {
   ...batchProcedure("selection/dispatch/steps@2", (tx, step) => {
     const before = readJob(tx, step);
@@ -118,12 +126,13 @@ export const jobSteps: BatchProcedure<JobStep, JobReply> = {
       now: tx.now,
     };
   }),
-  // On etcd and PostgreSQL, steps that pick a candidate conflict often. An accept must not miss its deadline behind them.
+  // On etcd and PostgreSQL, steps that pick a candidate often conflict. Keep them separate, so that
+  // they cannot delay an accept past its deadline.
   contention: (steps) =>
     steps.some((step) => PICKING.has(step.do)) ? "dispatch picks" : "dispatch responses",
 };
 
-/** Runs at the deadline of a pending job. */
+/** Continues the search when the deadline of a pending job has passed. */
 export const moveOn: Procedure<JobName, void> = procedure(
   "selection/dispatch/move-on@1",
   (tx, name) => {
@@ -134,8 +143,9 @@ export const moveOn: Procedure<JobName, void> = procedure(
 );
 
 /** Deletes jobs `keepMs` after their end. */
-export const sweep: ReturnType<typeof sweepOf> = sweepOf("selection/dispatch/sweep@1", (kv) =>
-  keptUntil(jobRecord.decode(kv)),
+export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
+  "selection/dispatch/sweep@1",
+  (kv) => keptUntil(jobRecord.decode(kv)),
 );
 
 export function jobKey({ prefix, job }: JobName): Bytes {
@@ -146,17 +156,17 @@ export function takerKey(prefix: string, taker: string): Bytes {
   return `${prefix}t/${utf8(taker)}` as Bytes;
 }
 
-/** Whether the search for a taker goes on. */
+/** Reports whether the search for a taker is still running. */
 export function isPending({ state }: Job): boolean {
   return state === "offered" || state === "waiting";
 }
 
-/** The taker that the job keeps from other jobs. */
+/** Returns the taker that has the job's open offer or is working on the job. */
 export function occupiedBy(job: Job | undefined): string | undefined {
   return job?.state === "offered" || job?.state === "taken" ? job.taker : undefined;
 }
 
-/** The job after `step`; undefined if the step is refused. Writes nothing. */
+/** Returns the job as it is after `step`, or undefined if the step is refused. Writes nothing. */
 function decide(tx: Tx, step: JobStep, job: Job | undefined): Job | undefined {
   switch (step.do) {
     case "offer": {
@@ -169,9 +179,9 @@ function decide(tx: Tx, step: JobStep, job: Job | undefined): Job | undefined {
     case "cancel": {
       if (job?.state === "completed") return undefined;
       if (job?.state === "cancelled") return job;
-      // An unknown job is stored as cancelled, because its offer may still be on the way.
+      // Store an unknown job as cancelled, because its `offer` request may still be in flight.
       const known = job ?? newJob(tx, { id: "", to: [], respondMs: 0 }, step.keepMs);
-      return changed(tx, known, "cancelled", known.state === "taken" ? known.taker : undefined);
+      return withState(tx, known, "cancelled", known.state === "taken" ? known.taker : undefined);
     }
     default:
       return job === undefined ? undefined : respond(tx, step, job);
@@ -184,10 +194,10 @@ function respond(tx: Tx, step: JobName & TakerStep, job: Job): Job | undefined {
   switch (step.do) {
     case "accept":
       if (job.state === "taken") return job;
-      return job.state === "offered" ? changed(tx, job, "taken", taker) : undefined;
+      return job.state === "offered" ? withState(tx, job, "taken", taker) : undefined;
     case "complete":
       if (job.state === "completed") return job;
-      return job.state === "taken" ? changed(tx, job, "completed", taker) : undefined;
+      return job.state === "taken" ? withState(tx, job, "completed", taker) : undefined;
     case "decline":
       return job.state === "offered" ? nextOffer(tx, step, job) : undefined;
     case "release":
@@ -195,7 +205,10 @@ function respond(tx: Tx, step: JobName & TakerStep, job: Job): Job | undefined {
   }
 }
 
-/** The job offered to its first free candidate, or waiting for one, or without a taker. */
+/**
+ * Returns the job with an offer to the first free candidate. If no candidate is free, the state is
+ * `waiting` or `nobody`.
+ */
 function nextOffer(tx: Tx, { prefix }: JobName, job: Job): Job {
   const now = Math.floor(tx.now);
   const { to, respondMs } = job.search;
@@ -207,20 +220,23 @@ function nextOffer(tx: Tx, { prefix }: JobName, job: Job): Job {
     const taker = group[kvs.indexOf(undefined)];
     if (taker !== undefined)
       return {
-        ...changed(tx, job, "offered", taker),
+        ...withState(tx, job, "offered", taker),
         asked: [...job.asked, taker],
         until: now + respondMs,
       };
     mayBecomeFree ||= kvs.some((kv) => kv !== undefined && !takerRecord.decode(kv).accepted);
   }
-  const waiting = job.state === "waiting" ? job : changed(tx, job, "waiting");
+  const waiting = job.state === "waiting" ? job : withState(tx, job, "waiting");
   // The wait is limited, because other jobs may always get the candidates first.
   if (mayBecomeFree && now < waiting.since + 2 * respondMs)
     return { ...waiting, until: now + RETRY_MS };
-  return changed(tx, job, "nobody");
+  return withState(tx, job, "nobody");
 }
 
-/** The only function that writes a job. It keeps the taker's record and the deadline in step with it (I1, I3). */
+/**
+ * Writes a job, and updates its deadline and the taker's record to match (I1, I3). No other
+ * function writes a job.
+ */
 function store(tx: Tx, { prefix, job }: JobName, before: Job | undefined, after: Job): void {
   const key = jobKey({ prefix, job });
   const [freed, occupied] = [occupiedBy(before), occupiedBy(after)];
@@ -231,7 +247,7 @@ function store(tx: Tx, { prefix, job }: JobName, before: Job | undefined, after:
       takerKey(prefix, occupied),
       takerRecord.encode({ job, accepted: after.state === "taken" }),
     );
-  if (before !== undefined && isPending(before)) tx.undue(before.until, key);
+  if (before !== undefined && isPending(before)) tx.cancelDue(before.until, key);
   if (isPending(after)) tx.due(after.until, key, moveOn, { prefix, job });
   else if (after.state !== "taken") sweepLater(tx, sweep, `${prefix}j/`, keptUntil(after));
 }
@@ -245,7 +261,7 @@ function newJob(tx: Tx, search: Search, keepMs: number): Job {
   return { state: "waiting", search, keepMs, asked: [], since: Math.floor(tx.now), until: 0 };
 }
 
-function changed(tx: Tx, job: Job, state: DispatchState, taker?: string): Job {
+function withState(tx: Tx, job: Job, state: DispatchState, taker?: string): Job {
   return { ...job, state, taker, since: Math.floor(tx.now) };
 }
 

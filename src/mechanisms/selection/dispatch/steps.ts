@@ -1,11 +1,11 @@
-/** What the offering side and the taking side share: sending a step, and retrying it. */
+/** Helpers for sending dispatch steps to the backend. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { requireId } from "../../kit/arguments.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import type { JobReply, JobStep } from "./procedures.ts";
 import { jobSteps } from "./procedures.ts";
 
-/** The pause before a call that failed is sent again. */
+/** The delay before a failed request is retried. */
 export const BACKOFF_MS = 200;
 
 export async function send(

@@ -1,4 +1,4 @@
-/** The taking side of a dispatch: the offers for one taker, and its responses. */
+/** The taker's side of a dispatch: receives offers and responds to them. */
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { sleep } from "../../../base/ports/clock.ts";
@@ -13,24 +13,34 @@ import { occupiedBy, takerKey, takerRecord } from "./procedures.ts";
 import { BACKOFF_MS, send } from "./steps.ts";
 
 export interface TakerOptions extends CallOptions {
-  /** The `id` of the offer that the taker saw. With it, a late response cannot apply to a newer offer of the same job. */
+  /**
+   * The `id` of the offer to respond to. It prevents a late response from applying to a newer offer
+   * of the same job.
+   */
   readonly offerId?: string | undefined;
 }
 
 /**
- * `expired`: the offer has timed out, or was declined or released. `taken`: the job was accepted, see `taker`.
- * `not-offered`: this taker has had no offer of the job. `not-accepted`: the offer is still open.
+ * A refused response. The reasons include:
+ *
+ * - `expired`: the offer timed out, or was declined or released.
+ * - `taken`: `taker` has accepted the job.
+ * - `not-offered`: the job has not been offered to this taker.
+ * - `not-accepted`: the offer is still open.
  */
 export interface TakerRefused extends Refused<
   "expired" | "taken" | "completed" | "cancelled" | "not-found" | "not-offered" | "not-accepted"
 > {
-  /** With `taken` and `completed`: who accepted the job. */
+  /** For `taken` and `completed`: the taker that accepted the job. */
   readonly taker?: string | undefined;
 }
 
 export type TakerResult = Accepted | TakerRefused;
 
-/** One job, offered to one taker. The methods are those of the handle, for exactly this offer. */
+/**
+ * An offer of one job to one taker. The methods work as on `DispatchHandle`, but apply only to this
+ * offer.
+ */
 export interface Offer<T = unknown> {
   /** Pass it as `offerId` to respond from another process. */
   readonly id: string;
@@ -39,7 +49,10 @@ export interface Offer<T = unknown> {
   readonly payload: T | undefined;
   /** The deadline to accept, by the backend's clock. It no longer matters once the offer is accepted. */
   readonly expiresAt: Date;
-  /** The taker has this job already: it accepted before a restart, in another process, or with a lost reply. */
+  /**
+   * True if the taker has already accepted, for example before a restart, in another process, or in
+   * a call whose reply was lost.
+   */
   readonly accepted: boolean;
   accept(options?: CallOptions): Promise<TakerResult>;
   decline(options?: CallOptions): Promise<TakerResult>;
@@ -49,7 +62,7 @@ export interface Offer<T = unknown> {
 
 export async function respond(
   on: PrimitiveObject,
-  verb: TakerStep["do"],
+  action: TakerStep["do"],
   job: string,
   taker: string,
   options?: TakerOptions,
@@ -58,12 +71,12 @@ export async function respond(
   const { offerId, ...call } = options ?? {};
   requireId(on, "the taker", taker);
   if (offerId !== undefined) requireId(on, "offerId", offerId);
-  const step = { do: verb, prefix: on.prefix, job, taker, offerId };
+  const step = { do: action, prefix: on.prefix, job, taker, offerId };
   const reply = await send(on, step, call);
   return reply.ok ? { ok: true, duplicate: reply.duplicate } : refusalOf(step, reply);
 }
 
-/** The open or accepted offer that `taker` has now. */
+/** Returns the open or accepted offer of `taker`. */
 export async function offerFor<T>(
   on: PrimitiveObject,
   taker: string,
@@ -76,7 +89,10 @@ export async function offerFor<T>(
     : await currentOffer(on, takerRecord.decode(kv).job, taker, call);
 }
 
-/** Yields each offer once. If it is accepted and the loop has not learned that from `accept`, yields it once more. */
+/**
+ * Yields each offer once. Yields an offer again if it becomes accepted without a successful call of
+ * its `accept` method.
+ */
 export async function* offersFor<T>(
   on: PrimitiveObject,
   taker: string,
@@ -84,7 +100,7 @@ export async function* offersFor<T>(
 ): AsyncGenerator<Offer<T>, void> {
   requireCallOptions(on.object, options, {});
   requireId(on, "the taker", taker);
-  const { signal, stop } = on.layer.follow([options?.signal, on.layer.closing]);
+  const { signal, stop } = on.layer.anySignal([options?.signal, on.layer.closing]);
   let last: { readonly id: string; knowsAccepted: Promise<boolean> } | undefined;
   try {
     for await (const offer of watchOffers<T>(on, taker, {
@@ -109,7 +125,10 @@ export async function* offersFor<T>(
   }
 }
 
-/** The offer of `taker`, now and after each change of the taker's record. It may repeat an offer. */
+/**
+ * Yields the offer of `taker` now and after each change of the taker's record. May yield
+ * duplicates.
+ */
 async function* watchOffers<T>(
   on: PrimitiveObject,
   taker: string,
@@ -119,7 +138,7 @@ async function* watchOffers<T>(
     try {
       for await (const { kv } of follow(on, takerKey(on.prefix, taker), call)) {
         if (kv === undefined) continue;
-        // The change is old if the loop was busy, so the job decides whether the offer still stands.
+        // The event may be stale if the consumer was busy, so read the job again.
         const offer = await currentOffer<T>(on, takerRecord.decode(kv).job, taker, call);
         if (offer !== undefined) yield offer;
       }
@@ -151,10 +170,10 @@ function offerOf<T>(
   { search, state, until }: Job,
 ): Offer<T> {
   const method =
-    (verb: TakerStep["do"]) =>
+    (action: TakerStep["do"]) =>
     async (call?: CallOptions): Promise<TakerResult> => {
       requireCallOptions(on.object, call, {});
-      return await respond(on, verb, job, taker, { ...call, offerId: search.id });
+      return await respond(on, action, job, taker, { ...call, offerId: search.id });
     };
   return {
     id: search.id,

@@ -1,4 +1,4 @@
-/** The double barrier as data: for docs, the command line and `explain`. */
+/** Describes the double barrier for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
 import { integer, optional, shape, text } from "../../kit/schema.ts";
 import { doubleBarrier, DOUBLE_BARRIER } from "./double-barrier.ts";
@@ -10,18 +10,19 @@ export const doubleBarrierDescriptor: Descriptor = {
   session: true,
   summary: "Parties begin together and end together",
   answers: {
-    who: "any process with a session at the backend, as many as there are parties",
-    shape: "centralised: the backend counts who has entered and who has not left",
-    what: "when all may begin together, and when all have ended",
-    how: "the last party to enter completes a generation; who leaves waits for the oldest that is inside",
-    failure: "a dead party is gone when its lease ends; the others do not wait for it to leave",
-    speed: "as a barrier to enter; to leave, one wake-up for each party that is still inside",
+    who: "a fixed number of parties, each with a session at the backend",
+    shape: "centralised: the backend tracks the parties that have entered and not left",
+    what: "when the parties may begin, and when all have finished",
+    how: "the last party to enter completes a generation; a party that leaves waits for the oldest party still inside",
+    failure:
+      "it is removed when its lease expires, and the other parties stop waiting for it to leave",
+    speed: "entering costs the same as a barrier; leaving costs one wake-up per party still inside",
   },
   guarantee:
     "nobody is inside before all parties have entered; leave returns when nobody is inside",
   failureModes: [
     "a party that never enters keeps the others waiting: set waitMs",
-    "a party that is paused past its lease counts as gone though it may still run: its signal is aborted at its first look",
+    "a party that is paused past its lease is removed, but may still resume: it then finds its signal aborted",
   ],
   layout: [
     "double-barrier/<name>/state",
@@ -32,7 +33,7 @@ export const doubleBarrierDescriptor: Descriptor = {
   options: shape({ parties: integer, label: optional(text) }),
   methods: {
     enter: {
-      does: "enter and wait for the others",
+      summary: "enter and wait for the others",
       input: shape({}),
       result: shape({ generation: integer }),
       holds: true,
@@ -41,5 +42,5 @@ export const doubleBarrierDescriptor: Descriptor = {
     },
   },
   handle: doubleBarrier,
-  looking: { parties: 1 },
+  inspectOptions: { parties: 1 },
 };

@@ -1,29 +1,31 @@
 /**
- * The double barrier: parties begin together and end together. `enter` waits until all have come, the membership's
- * `leave` until all have left.
+ * The double barrier: parties begin together and end together. `enter` waits until all parties have
+ * arrived, and `leave` waits until all have left.
  *
- * Guarantee: as the backend's consistency. A party whose session ends counts as gone, before and after. Generations may
- * overlap: who comes while others are inside gathers for the next one.
- * Source: the double barrier recipe of ZooKeeper.
+ * Guarantee: the backend's consistency level applies. A party is removed when its session ends,
+ * whether it is waiting or inside. Generations may overlap: a party that arrives while others are
+ * inside joins the next generation.
+ *
+ * Source: the ZooKeeper double barrier recipe.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions, ProcedureResult } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { until, whyStopped } from "../../kit/follow.ts";
+import { waitForKey, interruptionError } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import { about, type Kind } from "../../kit/object.ts";
+import { attachObjectName, type Kind } from "../../kit/object.ts";
 import type {
   BarrierOptions,
-  Meeting,
-  MeetingChange,
-  MeetingExplanation,
-  Met,
+  BarrierObject,
+  BarrierChange,
+  BarrierExplanation,
+  Arrival,
   BarrierRefused,
 } from "../barrier/arrival.ts";
-import { explainMeeting, meet, meeting, meetingChanges } from "../barrier/arrival.ts";
-import type { Inside } from "../barrier/procedures.ts";
-import { leaveMeeting } from "../barrier/procedures.ts";
+import { explainBarrier, arriveAndWait, barrierObject, watchBarrier } from "../barrier/arrival.ts";
+import type { LeaveReply } from "../barrier/procedures.ts";
+import { leaveGeneration } from "../barrier/procedures.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
 import { retryRelease } from "../../kit/retry-release.ts";
 
@@ -38,52 +40,61 @@ export type AllLeft =
       readonly ok: false;
       readonly reason: "timeout";
       readonly why: string;
-      /** How many are still inside; this one is not. */
+      /** The number of parties still inside. The caller has left. */
       readonly inside: number;
     };
 
-/** Being inside, together with the others of a generation. Disposal leaves without waiting for them. */
+/** A party's place inside the barrier. Disposal leaves without waiting for the other parties. */
 export interface BarrierEntry extends AsyncDisposable {
   readonly ok: true;
   readonly generation: number;
-  /** Aborts when the session is lost: the others may take this party for gone. */
+  /** Aborts when the session is lost. The other parties may then continue without this party. */
   readonly signal: AbortSignal;
-  /** Leaves and waits for the others, at most `waitMs` (default: for ever). Aborting rejects with ABORTED (definite). */
+  /**
+   * Leaves and waits at most `waitMs` (default: no limit) for the other parties to leave. Throws
+   * ABORTED (definite) if `signal` aborts first.
+   */
   leave(options?: Omit<QueueingOptions, "timeoutMs">): Promise<AllLeft>;
 }
 
 export interface DoubleBarrierHandle {
   readonly name: string;
-  /** Comes and waits for the others, at most `waitMs` (default: for ever). Aborting rejects with ABORTED (definite). */
+  /**
+   * Arrives and waits at most `waitMs` (default: no limit) for the other parties. Throws ABORTED
+   * (definite) if `signal` aborts first.
+   */
   enter(options?: QueueingOptions): Promise<BarrierEntry | BarrierRefused>;
-  /** The present state, then who comes and goes, and each completed generation. */
+  /** Yields the current state, then each arrival, departure and completed generation. */
   watch(options?: {
     readonly signal?: AbortSignal | undefined;
-  }): AsyncGenerator<MeetingChange, void>;
-  explain(options?: CallOptions): Promise<MeetingExplanation>;
+  }): AsyncGenerator<BarrierChange, void>;
+  explain(options?: CallOptions): Promise<BarrierExplanation>;
 }
 
-/** The double barrier called `name`. No I/O. Throws INVALID for an empty name or parties out of range. */
+/**
+ * Returns a handle for the double barrier `name`, without I/O. Throws INVALID if the name is empty
+ * or `parties` is out of range.
+ */
 export function doubleBarrier(
   on: OnCommitment,
   name: Name,
   options: BarrierOptions,
 ): DoubleBarrierHandle {
-  const it = meeting(on, DOUBLE_BARRIER, name, options);
+  const object = barrierObject(on, DOUBLE_BARRIER, name, options);
   return {
-    name: it.name,
+    name: object.name,
     enter: async (given) => {
-      const met = await meet(it, given);
-      return met.ok ? membership(it, met) : met;
+      const arrival = await arriveAndWait(object, given);
+      return arrival.ok ? createEntry(object, arrival) : arrival;
     },
-    watch: (given) => meetingChanges(it, given),
-    explain: (given) => explainMeeting(it, given),
+    watch: (given) => watchBarrier(object, given),
+    explain: (given) => explainBarrier(object, given),
   };
 }
 
-function membership(on: Meeting, met: Met): BarrierEntry {
-  const { session, generation } = met;
-  let done: (() => void) | undefined = on.layer.busy();
+function createEntry(on: BarrierObject, arrival: Arrival): BarrierEntry {
+  const { session, generation } = arrival;
+  let done: (() => void) | undefined = on.layer.keepProcessAlive();
   const left = (): void => {
     done?.();
     done = undefined;
@@ -96,47 +107,53 @@ function membership(on: Meeting, met: Met): BarrierEntry {
     },
     leave: async (given = {}) => {
       requireKnownOptions(on.object, given, { waitMs: true, signal: true });
-      return await leave(on, met, given).finally(left);
+      return await leave(on, arrival, given).finally(left);
     },
-    [Symbol.asyncDispose]: () => depart(on, met).finally(left),
+    [Symbol.asyncDispose]: () => leaveWithoutWaiting(on, arrival).finally(left),
   };
 }
 
-/** One step out; told until the backend knows. */
-async function depart(on: Meeting, met: Met): Promise<void> {
-  await retryRelease(on.layer, met.session, () => goneFrom(on, met));
+/** Leaves the barrier. The request is retried until the backend confirms it or the session ends. */
+async function leaveWithoutWaiting(on: BarrierObject, arrival: Arrival): Promise<void> {
+  await retryRelease(on.layer, arrival.session, () => sendLeave(on, arrival));
 }
 
-function goneFrom(
-  { layer, prefix }: Meeting,
-  { generation, id, session }: Met,
-): Promise<ProcedureResult<Inside>> {
+function sendLeave(
+  { layer, prefix }: BarrierObject,
+  { generation, id, session }: Arrival,
+): Promise<ProcedureResult<LeaveReply>> {
   const args = { prefix, id, generation };
-  const how = { prefix: layer.prefix, timeoutMs: session.ttlMs };
-  return layer.keyspace.run(leaveMeeting, args, how);
+  const options = { prefix: layer.prefix, timeoutMs: session.ttlMs };
+  return layer.keyspace.run(leaveGeneration, args, options);
 }
 
 async function leave(
-  on: Meeting,
-  met: Met,
+  on: BarrierObject,
+  arrival: Arrival,
   { waitMs = Infinity, signal }: Omit<QueueingOptions, "timeoutMs">,
 ): Promise<AllLeft> {
   const { layer } = on;
   const endsAt = layer.clock.monotonicMs() + waitMs;
   try {
     for (;;) {
-      const { result, revision } = await goneFrom(on, met);
+      const { result, revision } = await sendLeave(on, arrival);
       const { inside, oldest } = result;
       if (oldest === undefined) return { ok: true };
-      if (signal?.aborted === true || layer.closing.aborted) throw whyStopped(on, signal);
+      if (signal?.aborted === true || layer.closing.aborted) throw interruptionError(on, signal);
       const leftMs = endsAt - layer.clock.monotonicMs();
       if (leftMs <= 0)
         return { ok: false, reason: "timeout", why: `${inside} still inside`, inside };
       const waiting = { waitMs: leftMs, signal };
-      await until(on, oldest as Bytes, waiting, (kv) => kv === undefined || undefined, revision);
+      await waitForKey(
+        on,
+        oldest as Bytes,
+        waiting,
+        (kv) => kv === undefined || undefined,
+        revision,
+      );
     }
   } catch (error) {
-    void depart(on, met);
-    throw about(on, error);
+    void leaveWithoutWaiting(on, arrival);
+    throw attachObjectName(on, error);
   }
 }

@@ -1,5 +1,5 @@
 /** Describes the election for the docs, the CLI and `explain`. */
-import { type Descriptor, reads } from "../../kit/descriptor.ts";
+import { type Descriptor, readMethod } from "../../kit/descriptor.ts";
 import { flag, integer, json, optional, shape, text } from "../../kit/schema.ts";
 import { LOCK_ANSWERS, HELD, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { election, ELECTION } from "./election.ts";
@@ -26,15 +26,15 @@ export const electionDescriptor: Descriptor = {
   options: shape({ label: optional(text), etcdName: optional(flag) }),
   methods: {
     campaign: {
-      does: "wait until this process leads",
+      summary: "wait until this process leads",
       input: shape({ value: optional(text), priority: optional(integer) }),
       result: HELD,
       holds: true,
       waits: true,
       cost: "1 round trip, 1 flush; 1 round trip more if it has to wait",
     },
-    leader: reads("show who leads", json),
+    leader: readMethod("show who leads", json),
   },
   handle: election,
-  looking: {},
+  inspectOptions: {},
 };

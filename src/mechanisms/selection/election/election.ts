@@ -13,7 +13,7 @@ import { sleep } from "../../../base/ports/clock.ts";
 import {
   requireCallOptions,
   requireKnownOptions,
-  requireWork,
+  requireCallback,
 } from "../../../contract/call-options.ts";
 import { type CallOptions, hasMissedEvents } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
@@ -203,7 +203,7 @@ async function lead(
   const { closing, clock } = on.layer;
   if (closing.aborted) throw closing.reason;
   // Aborting and closing the connection both end the loop without an error.
-  const { signal: stopping, stop } = on.layer.follow([given.signal, closing]);
+  const { signal: stopping, stop } = on.layer.anySignal([given.signal, closing]);
   let delayMs = RETRY_MS;
   try {
     while (!stopping.aborted) {
@@ -225,7 +225,7 @@ async function lead(
 }
 
 function requireLead(object: string, work: unknown, given: LeadOptions | undefined): void {
-  requireWork(object, work);
+  requireCallback(object, work);
   if (given !== undefined)
     requireKnownOptions(object, given, { signal: true, value: true, priority: true });
   if (given?.signal !== undefined) return;
@@ -247,7 +247,7 @@ async function leadOnce(
   signal.addEventListener("abort", onAbort, { once: true });
   // The signal may have aborted before the listener was added.
   if (signal.aborted) onAbort();
-  const done = on.layer.working();
+  const done = on.layer.trackCallback();
   try {
     if (held.signal.aborted) return false;
     await work(leadership(on, held));
@@ -315,7 +315,7 @@ async function* readOnChange(
   const { keyspace, prefix } = on.layer;
   const from = (prefix + on.prefix) as Bytes;
   const over = new AbortController();
-  const following = on.layer.follow([signal, over.signal]);
+  const following = on.layer.anySignal([signal, over.signal]);
   try {
     const range = { key: from, end: prefixEnd(from) };
     const changes = keyspace.watch(range, { signal: following.signal });

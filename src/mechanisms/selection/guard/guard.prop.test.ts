@@ -1,11 +1,11 @@
-/** The guard: what a resource accepts never goes back. */
+/** Tests which fencing tokens a guard accepts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../../test/support/properties.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { accepts, guard } from "./guard.ts";
 
-test("[GRD-1] [GRD-2] [GRD-3] higher wins, equal only for the same holder, lower never (table)", () => {
+test("[GRD-1] [GRD-2] [GRD-3] a guard accepts only a higher token, or the same token from the same holder", () => {
   const last = { token: 5, holder: "a" };
   assert.equal(accepts(undefined, 1, "a"), true);
   assert.equal(accepts(last, 6, "b"), true);
@@ -14,7 +14,7 @@ test("[GRD-1] [GRD-2] [GRD-3] higher wins, equal only for the same holder, lower
   assert.equal(accepts(last, 4, "a"), false);
 });
 
-test("[GRD-3] accepted tokens never fall, whatever is tried (any sequence)", () => {
+test("[GRD-3] accepted tokens never decrease in any sequence of attempts", () => {
   const tries = fc.array(
     fc.record({ token: fc.integer({ min: 1, max: 9 }), holder: fc.constantFrom("a", "b") }),
   );

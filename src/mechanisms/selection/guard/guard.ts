@@ -1,25 +1,29 @@
 /**
- * The rule by which a resource refuses an owner that has been replaced.
+ * The fencing check, with which a resource refuses a holder that has been replaced.
  *
- * Rules: GRD-1 a higher token is accepted and remembered. GRD-2 the same token only from the same holder. GRD-3 a lower
- * one never. Source: Burrows, Chubby (OSDI 2006) §2.4 (sequencers).
+ * Rules:
+ * - GRD-1 A higher token is accepted and stored.
+ * - GRD-2 The same token is accepted only from the same holder.
+ * - GRD-3 A lower token is never accepted.
+ *
+ * Source: Burrows, Chubby (OSDI 2006) §2.4 (sequencers).
  */
 import type { QuorateError } from "../../../base/errors.ts";
 import { fail } from "../../../base/errors.ts";
 
-/** The highest token that a resource has accepted, and from whom. */
+/** The highest token that a resource has accepted, and its holder. */
 export interface Guarded {
   readonly token: number;
   readonly holder: string;
 }
 
-/** Whether a write with `token` of `holder` is accepted after `last`. */
+/** Reports whether `holder` may write with `token`, given the last accepted token. */
 export function accepts(last: Guarded | undefined, token: number, holder: string): boolean {
   if (last === undefined || token > last.token) return true;
   return token === last.token && holder === last.holder;
 }
 
-/** The failure of an owner that has been replaced. */
+/** Returns the error for a holder that has been replaced. */
 export function staleToken(
   object: string,
   token: number,
@@ -30,11 +34,14 @@ export function staleToken(
     object,
     what: `token ${token} of ${holder} is refused, ${last?.token ?? 0} has been accepted`,
     holder: last?.holder,
-    remedy: "Stop: somebody else owns it now. Acquire again before writing.",
+    remedy: "Stop: another holder has taken over. Acquire again before writing.",
   });
 }
 
-/** A guard for a resource in this process: `admit` throws STALE_TOKEN (definite) for a replaced owner. */
+/**
+ * Returns an in-memory guard for a resource in this process. `admit` throws STALE_TOKEN (definite)
+ * if the holder has been replaced.
+ */
 export function guard(object: string): { admit(token: number, holder: string): void } {
   let last: Guarded | undefined;
   return {
@@ -45,13 +52,16 @@ export function guard(object: string): { admit(token: number, holder: string): v
   };
 }
 
-/** Who writes: what `acquire` returns and `run` passes to its callback, or a token and a name for its holder. */
+/**
+ * Identifies a writer. It is either a hold from `acquire` or `run`, or a token with the name of its
+ * holder.
+ */
 export type Owner = Guarded | { readonly token: number; readonly key: string };
 
-/** Throws INVALID unless `owner` has a token and a holder. */
+/** Returns the token and holder of `owner`. Throws INVALID if either is missing or invalid. */
 export function ownerOf(object: string, owner: Owner): Guarded {
   const { token, key, holder = key } = (owner ?? {}) as Partial<Guarded & { key: string }>;
-  const remedy = "Give the token and the key of what is held.";
+  const remedy = "Give the token and the key of the hold.";
   if (token === undefined || !Number.isSafeInteger(token) || token < 0)
     throw fail("INVALID", { object, what: `token is ${String(token)}`, remedy });
   if (typeof holder !== "string")

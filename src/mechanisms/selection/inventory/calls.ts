@@ -1,22 +1,24 @@
 /**
- * Sends a step until it has a final reply: after overdue holds were ended, an SQL transaction was settled, or stock came back.
+ * Sends inventory steps, and retries them until the reply is final. A step may have to wait for
+ * overdue holds to expire, for an SQL transaction to end, or for stock to become free.
  *
- * Invariant: after an attempt with an unknown outcome, no error of the same call is definite until the backend has replied again.
+ * Invariant: after an attempt with an unknown outcome, the call's errors are indefinite until the
+ * backend replies again.
  */
 import { QuorateError } from "../../../base/errors.ts";
-import type { LaterCall } from "../../../contract/sql.ts";
-import { later } from "../../../contract/sql.ts";
+import type { DeferredCall } from "../../../contract/sql.ts";
+import { deferCall } from "../../../contract/sql.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
-import { resultOf } from "../../kit/batch.ts";
+import { unwrapStep } from "../../kit/batch.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
-import { until } from "../../kit/follow.ts";
+import { waitForKey } from "../../kit/follow.ts";
 import type { TxOptions } from "../../kit/sql-transaction.ts";
-import { join } from "../../kit/sql-transaction.ts";
+import { joinTransaction } from "../../kit/sql-transaction.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { withObjectName } from "../../kit/object.ts";
 import { isTransient } from "../../kit/transient.ts";
@@ -25,11 +27,11 @@ import { freeOf, holdRecord, stateOf, totalsRecord, unitRecord } from "./layout.
 import type { ConfirmStep, HoldStep, Reply, Shortage, Step } from "./procedures.ts";
 import { inventorySteps } from "./procedures.ts";
 
-/** A waiter renews its entry this often, ms. The entry lasts twice as long. */
+/** The interval at which a waiter renews its entry, in ms. The entry lasts twice as long. */
 const RENEW_MS = 10_000;
 const RETRY_MS = 250;
 
-/** Runs a step. `attempt` sends it once. */
+/** Repeats a step until its reply is final. `attempt` sends the step once. */
 export async function send<S extends Step>(
   on: PrimitiveObject,
   first: S,
@@ -39,31 +41,34 @@ export async function send<S extends Step>(
 ): Promise<Reply> {
   const time = new CallTime(on.layer.clock, { timeoutMs }, Infinity);
   for (let step = first; ;) {
-    const reply = await attempt(step, { signal, timeoutMs: time.answerMs });
+    const reply = await attempt(step, { signal, timeoutMs: time.requestTimeoutMs });
     if (reply.is !== "again" && reply.is !== "busy") return reply;
     if (reply.is === "again") step = { ...first, since: reply.since };
     else {
       const waitMs = Math.max(0, time.waitMs);
-      const isSettled = await until(on, on.key(`h${reply.id}`), { signal, waitMs }, (kv) =>
+      const isSettled = await waitForKey(on, on.key(`h${reply.id}`), { signal, waitMs }, (kv) =>
         kv === undefined || holdRecord.decode(kv).state !== "confirming" ? true : undefined,
       );
       const why = `an open SQL transaction is confirming hold ${reply.id}`;
-      if (isSettled !== true) throw time.timeout(on.object, why, on.layer.keyspace);
+      if (isSettled !== true) throw time.timeoutError(on.object, why, on.layer.keyspace);
     }
-    if (time.isOver)
-      throw time.timeout(on.object, "other holds had to end first", on.layer.keyspace);
+    if (time.hasTimedOut)
+      throw time.timeoutError(on.object, "other holds had to end first", on.layer.keyspace);
   }
 }
 
-/** Stops the deadline of a hold now. It is sold if `options.tx` commits, and held as before if not. */
+/**
+ * Confirms a hold within `options.tx`, and suspends its expiry. A commit sells the hold. A rollback
+ * restores it.
+ */
 export async function confirmInTransaction(
   on: PrimitiveObject,
   first: ConfirmStep,
   options: TxOptions,
 ): Promise<Reply> {
-  const joined = await join(on, options);
-  const settle = (transaction: string, part?: Portion): LaterCall =>
-    later(inventorySteps, [[on.prefix, { do: "settle", id: first.id, transaction, part }]]);
+  const joined = await joinTransaction(on, options);
+  const settle = (transaction: string, part?: Portion): DeferredCall =>
+    deferCall(inventorySteps, [[on.prefix, { do: "settle", id: first.id, transaction, part }]]);
   const attempt = async (step: ConfirmStep): Promise<Reply> => {
     const [outcome] = await joined.prepare(
       inventorySteps,
@@ -76,12 +81,12 @@ export async function confirmInTransaction(
         return { onCommit, onRollback: settle(transaction) };
       },
     );
-    return resultOf(outcome);
+    return unwrapStep(outcome);
   };
   return await withObjectName(on, send(on, first, options, attempt));
 }
 
-/** Tries to hold until `waitMs` is over, or until sales have made it impossible. */
+/** Retries a hold until it succeeds, `waitMs` has passed, or the requested stock is sold. */
 export async function holdOrWait(
   on: PrimitiveObject,
   step: HoldStep,
@@ -95,14 +100,15 @@ export async function holdOrWait(
   try {
     for (;;) {
       try {
-        // The hold of a lost attempt may have ended meanwhile, and its id must not be used again.
+        // Use a new id. An attempt whose reply was lost may have created a hold that has since
+        // ended.
         const attempt = { ...step, id: randomId(on.layer.entropy) };
-        const reply = await send(on, attempt, { signal, timeoutMs: time.answerMs });
+        const reply = await send(on, attempt, { signal, timeoutMs: time.requestTimeoutMs });
         isInDoubt = false;
         if (reply.is !== "short" || !reply.canSucceedLater || time.waitMs <= 0) return reply;
         hasWaited = true;
         await waitForStock(on, step, reply, time, signal);
-        if (time.isOver) throw time.timeout(on.object, reply.why, keyspace);
+        if (time.hasTimedOut) throw time.timeoutError(on.object, reply.why, keyspace);
       } catch (error) {
         if (!QuorateError.is(error)) throw error;
         isInDoubt ||= error.outcome === "indefinite";
@@ -114,12 +120,12 @@ export async function holdOrWait(
       }
     }
   } finally {
-    // If this fails, the entry ends with its own deadline.
+    // If the delete fails, the waiter's entry expires by itself.
     if (hasWaited) on.delete(on.key(`w/${step.id}`)).catch(() => {});
   }
 }
 
-/** Returns when another attempt may have another result, or when the waiter's entry has to be renewed. */
+/** Waits until a retry may give a different result, or until the waiter's entry must be renewed. */
 async function waitForStock(
   on: PrimitiveObject,
   { id, wanted }: HoldStep,
@@ -133,9 +139,9 @@ async function waitForStock(
     return wanted <= freeOf(totals) || wanted > totals.total - totals.sold;
   };
   const entry = { do: "wait", id, wanted, forMs: 2 * RENEW_MS } as const;
-  await send(on, entry, { signal, timeoutMs: time.answerMs });
+  await send(on, entry, { signal, timeoutMs: time.requestTimeoutMs });
   const waitMs = Math.max(0, Math.min(RENEW_MS, time.waitMs));
-  await until(on, on.key(unit === undefined ? "" : `u${unit}`), { signal, waitMs }, (kv) =>
+  await waitForKey(on, on.key(unit === undefined ? "" : `u${unit}`), { signal, waitMs }, (kv) =>
     kv === undefined || hasChanged(kv) ? true : undefined,
   );
 }

@@ -1,17 +1,23 @@
-/** The name and policy of an inventory: a plain value without a connection. The stock itself is data, and is stored. */
+/**
+ * Defines the name and policy of an inventory as a plain value, without a connection. The stock is
+ * stored in the backend.
+ */
 import { fail } from "../../../base/errors.ts";
-import { requireKnownOptions, shownValue } from "../../../contract/call-options.ts";
+import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
 import type { Name } from "../../kit/name.ts";
 import { nameText } from "../../kit/name.ts";
 
 export interface InventoryOptions {
-  /** How long a hold lasts if the call does not say, ms; default 10 minutes. */
+  /** The duration of a hold in ms, unless the call overrides it. Default: 10 minutes. */
   readonly holdMs?: number | undefined;
-  /** How long a hold may last with all its extensions, ms; default 24 hours. */
+  /** The maximum duration of a hold in ms, including extensions. Default: 24 hours. */
   readonly maxHoldMs?: number | undefined;
-  /** How many units one customer may have, held and sold together; default: no limit. */
+  /** The maximum number of held and sold units per customer. Default: no limit. */
   readonly perCustomer?: number | undefined;
-  /** The minimum time for which a hold is remembered after it expired or was voided, ms; default 24 hours. Sales are always kept. */
+  /**
+   * The minimum time to keep an expired or voided hold, in ms. Default: 24 hours. Sales are always
+   * kept.
+   */
   readonly keepMs?: number | undefined;
 }
 
@@ -28,7 +34,7 @@ const DAY_MS = 86_400_000;
 const DURATION_MS_MAX = 3_650 * DAY_MS;
 const NAMES = { holdMs: true, maxHoldMs: true, perCustomer: true, keepMs: true };
 
-/** Defines an inventory. Throws INVALID for a name or option that cannot be used. */
+/** Defines an inventory. Throws INVALID for an invalid name or option. */
 export function defineInventory(given: Name, options: InventoryOptions = {}): InventoryDefinition {
   const name = nameText(given, "inventory");
   const object = `inventory ${name}`;
@@ -44,7 +50,7 @@ export function defineInventory(given: Name, options: InventoryOptions = {}): In
   return { kind: "inventory", name, holdMs, maxHoldMs, perCustomer, keepMs };
 }
 
-/** Throws INVALID unless a hold may last `holdMs`. */
+/** Throws INVALID unless `holdMs` is between 1 and `maxHoldMs`. */
 export function requireHoldMs(object: string, holdMs: unknown, maxHoldMs: number): void {
   if (isDuration(holdMs, maxHoldMs)) return;
   const remedy = `Give milliseconds from 1 to ${maxHoldMs}, or raise maxHoldMs.`;
@@ -56,5 +62,5 @@ function isDuration(value: unknown, maxMs: number): boolean {
 }
 
 function invalid(object: string, name: string, value: unknown, remedy: string): Error {
-  return fail("INVALID", { object, what: `${name} is ${shownValue(value)}`, remedy });
+  return fail("INVALID", { object, what: `${name} is ${formatValue(value)}`, remedy });
 }

@@ -1,12 +1,18 @@
-/** The inventory as data: for docs, the command line and `explain`. */
-import { changed, type Descriptor, listing, reads, writes } from "../../kit/descriptor.ts";
+/** Describes the inventory for the docs, the CLI and `explain`. */
+import {
+  changeResult,
+  type Descriptor,
+  listInput,
+  readMethod,
+  writeMethod,
+} from "../../kit/descriptor.ts";
 import type { Schema } from "../../kit/schema.ts";
 import {
   flag,
   integer,
   json,
   list,
-  means,
+  withHelp,
   oneOf,
   optional,
   shape,
@@ -22,8 +28,14 @@ const units: Schema<Units> = {
     return /^(\[|-?[\d.]+$)/.test(value) ? undefined : value.split(",");
   },
 };
-const holdMs = means("how long the hold lasts from now (default: 10 minutes)", optional(integer));
-const overwrite = means("change the total, or put withdrawn units on sale again", optional(flag));
+const holdMs = withHelp(
+  "how long the hold lasts from now (default: 10 minutes)",
+  optional(integer),
+);
+const overwrite = withHelp(
+  "change the total, or put withdrawn units on sale again",
+  optional(flag),
+);
 const stocked = shape({ ok: flag, total: integer, free: integer });
 const ofHold = { ok: flag, id: text, state: text, for: text, units: list(text), quantity: integer };
 const open = shape({ ...ofHold, line: optional(text), expiresAt: json });
@@ -43,7 +55,7 @@ export const inventoryDescriptor: Descriptor = {
     what: "which customer gets which unit",
     how: "one atomic step checks and takes the stock, and a second one confirms the sale",
     failure: "its holds expire, unless another process confirms or voids them",
-    speed: "one call at a time carries the steps of all callers of a process",
+    speed: "each process batches the steps of its callers and sends one request at a time",
   },
   guarantee:
     "a unit belongs to at most one hold or sale; free, held and sold units add up to the total",
@@ -54,83 +66,86 @@ export const inventoryDescriptor: Descriptor = {
     "on etcd and PostgreSQL all processes compete for the totals: give each section of a large venue its own inventory",
   ],
   layout: [
-    "inv/<name>/: JSON totals; u<unit> a named unit; f<rank> a free unit; c<customer> what a customer has",
+    "inv/<name>/: JSON totals; u<unit> a named unit; f<rank> a free unit; c<customer> a customer's unit count and open holds",
     "h<id> a hold or sale; e<instant><id> its deadline; k<key> its idempotency key; x/<id> an ended hold; w/<id> a waiter",
   ],
   options: shape({
-    perCustomer: means("how many units a customer may have", optional(integer)),
-    maxHoldMs: means("how long a hold may last in all (default: 24 hours)", optional(integer)),
+    perCustomer: withHelp("how many units a customer may have", optional(integer)),
+    maxHoldMs: withHelp(
+      "how long a hold may last with extensions (default: 24 hours)",
+      optional(integer),
+    ),
   }),
   methods: {
-    stock: writes(
+    stock: writeMethod(
       "add new named units, or set the first total",
       stocked,
       { units, overwrite },
       byUnits,
     ),
-    withdraw: writes("take free named units off sale", stocked, { units }, byUnits),
-    hold: writes(
+    withdraw: writeMethod("take free named units off sale", stocked, { units }, byUnits),
+    hold: writeMethod(
       `reserve units, all or none; 5 is a quantity, '["5"]' is a name`,
       shape({ ...open.fields, note: optional(text) }),
       {
         units,
-        for: means("the customer; hold needs it", text),
-        line: means("the line of the basket; each line gets its own hold", optional(text)),
+        for: withHelp("the customer; required for hold", text),
+        line: withHelp("the line of the basket; each line gets its own hold", optional(text)),
         holdMs,
-        waitMs: means(
+        waitMs: withHelp(
           "how long to wait for units that others hold (default: 0)",
           optional(integer),
         ),
       },
       byUnits,
     ),
-    extend: writes("move the deadline of a hold", open, { id: text, holdMs }, byId),
-    confirm: writes(
+    extend: writeMethod("move the deadline of a hold", open, { id: text, holdMs }, byId),
+    confirm: writeMethod(
       "turn a hold into a sale",
       closed,
       {
         id: text,
-        key: means("the id of the payment; confirm needs it", text),
-        only: means("sell this part and return the rest", optional(units)),
-        onExpired: means("what to do with an expired hold", optional(oneOf("refuse", "retake"))),
+        key: withHelp("the id of the payment; required for confirm", text),
+        only: withHelp("sell this part and return the rest", optional(units)),
+        onExpired: withHelp("what to do with an expired hold", optional(oneOf("refuse", "retake"))),
       },
       byId,
     ),
-    void: writes(
+    void: writeMethod(
       "end a hold and return its stock",
       closed,
       { id: text },
       { ...byId, preview: "get" },
     ),
-    restock: writes("undo a sale", closed, { id: text }, { ...byId, preview: "get" }),
-    get: reads(
+    restock: writeMethod("undo a sale", closed, { id: text }, { ...byId, preview: "get" }),
+    get: readMethod(
       "show one hold or sale",
       shape({ ...open.fields, key: optional(text) }),
       { id: text },
       byId,
     ),
-    list: reads(
+    list: readMethod(
       "list open holds and sales",
       list(json),
-      listing("held", "confirming", "sold"),
+      listInput("held", "confirming", "sold"),
       paged,
     ),
-    units: reads("list the named units", list(json), listing("free", "held", "sold"), paged),
-    explain: reads(
+    units: readMethod("list the named units", list(json), listInput("free", "held", "sold"), paged),
+    explain: readMethod(
       "show who has a unit, and for how long",
       shape({ summary: text }),
       { unit: text },
       { positional: ["unit"], cost: "2 round trips" },
     ),
-    watch: reads(
+    watch: readMethod(
       "show the totals as they change",
       json,
       {},
       { streams: true, cost: "2 round trips a second" },
     ),
-    delete: writes(
+    delete: writeMethod(
       "delete the inventory with its sales",
-      changed,
+      changeResult,
       {},
       { deletes: true, cost: "1 round trip and flush for each 90 keys" },
     ),
@@ -142,5 +157,5 @@ export const inventoryDescriptor: Descriptor = {
     "concert list",
   ],
   handle: inventory,
-  looking: {},
+  inspectOptions: {},
 };

@@ -14,65 +14,87 @@ import type { HoldState, Units } from "./layout.ts";
 export interface InventoryHandle {
   readonly name: string;
   /**
-   * With names: adds the units that were never stocked. With a number: creates the inventory with this total.
-   * Safe to repeat at each start: withdrawn units stay withdrawn, and a changed total stays as it is.
-   * A number that is neither the first nor the present total is refused with "exists", unless you give `overwrite`.
-   * Cost: about one round trip and flush for each 256 names; on etcd, for each 32.
+   * Adds stock. A list of names adds the units that were never stocked. A number creates the
+   * inventory with that total.
+   *
+   * It is safe to call at every start-up: withdrawn units stay withdrawn, and a changed total is
+   * kept. Without `overwrite`, a number that differs from both the initial and the current total is
+   * refused with "exists".
+   *
+   * Cost: about one round trip and flush per 256 names, or per 32 names on etcd.
    */
   stock(units: Units, options?: StockOptions): Promise<Stocked>;
   /** Takes up to 32 free named units out of the inventory, all or none. */
   withdraw(units: readonly string[], options?: CallOptions): Promise<Stocked>;
   /**
-   * Reserves the named units, or any units of that quantity, until a deadline: all or none. A quantity takes the free units that
-   * were stocked first. One hold has at most 32 named units.
-   * If the customer already holds exactly these units or this quantity, the result is that hold, with `duplicate: true`.
-   * No more stock is taken then. For separate holds, as in a basket, give each its own `line`.
+   * Reserves named units or a quantity until a deadline, all or none. A quantity takes the free
+   * units that were stocked first. A hold has at most 32 named units.
+   *
+   * If the customer already holds exactly these units or this quantity, returns that hold with
+   * `duplicate: true` and takes no more stock. To get separate holds, as in a basket, give each its
+   * own `line`.
    */
   hold(units: Units, options: HoldOptions): Promise<HoldResult>;
   /** Moves the deadline to `holdMs` from now, but not beyond `maxHoldMs` after the hold began. Never shortens a hold. */
   extend(id: string, options?: ExtendOptions): Promise<Extended>;
   /**
-   * Turns a hold into a sale. A repetition with the same `key` returns the same sale. A refusal is final: refund the payment.
-   * An error is not a refusal: repeat the call. Throws INVALID if `key` has confirmed another hold, or the inventory does not exist.
+   * Turns a hold into a sale. A retry with the same `key` returns the same sale.
+   *
+   * A result with `ok: false` is final, so refund the payment. If the call throws, retry it
+   * instead. Throws INVALID if `key` has confirmed another hold or the inventory does not exist.
    */
   confirm(id: string, options: ConfirmOptions): Promise<Confirmed>;
   /** Ends a hold and returns its stock. It never undoes a sale. */
   void(id: string, options?: CallOptions): Promise<Voided>;
   /** Undoes a sale and returns its stock, for example after a refund. */
   restock(id: string, options?: CallOptions): Promise<Restocked>;
-  /** One hold or sale. */
+  /** Returns a hold or sale, or undefined if the id is unknown. */
   get(id: string, options?: CallOptions): Promise<Hold | undefined>;
-  /** All open holds and all sales, as of one instant. Cost: one round trip for each 1,000. */
+  /** Yields a snapshot of all open holds and sales. Cost: one round trip per 1,000 items. */
   list(options?: ListOptions<"held" | "confirming" | "sold">): AsyncGenerator<Listed<Hold>, void>;
-  /** All named units by name, as of one instant. Cost: one round trip for each 1,000. */
+  /** Yields a snapshot of all named units, sorted by name. Cost: one round trip per 1,000 units. */
   units(options?: ListOptions<"free" | "held" | "sold">): AsyncGenerator<Listed<UnitState>, void>;
-  /** First all named units, then those that have changed, until `signal` aborts. Survives restarts of the backend. */
+  /**
+   * Yields all named units, then the units that change, until `signal` aborts. Continues after
+   * backend restarts.
+   */
   watchUnits(options?: CallOptions): AsyncGenerator<readonly UnitState[], void>;
-  /** Who has one unit, or the totals. Cost: two round trips. */
+  /**
+   * Returns the state and hold of `unit`, or the totals if no unit is given. Cost: two round trips.
+   */
   explain(unit: string, options?: CallOptions): Promise<UnitExplanation>;
   explain(options?: CallOptions): Promise<InventorySummary>;
-  /** The totals now and after changes, at most once a second. */
+  /** Yields the totals now and after changes, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<InventorySummary, void>;
   /** Deletes the inventory with all its holds and sales. Cost: one round trip and flush for each 90 keys. */
   delete(options?: CallOptions): Promise<Deleted>;
 }
 
 export interface StockOptions extends CallOptions {
-  /** Puts withdrawn units on sale again, or sets a new total, which includes what is held and sold. Not for start-up code. */
+  /**
+   * Puts withdrawn units on sale again, or sets a new total. The total includes held and sold
+   * units. Do not use it in start-up code.
+   */
   readonly overwrite?: boolean | undefined;
 }
 
 export interface ExtendOptions extends CallOptions {
-  /** How long the hold lasts from now, ms; default: `holdMs` of the definition. */
+  /** How long the hold lasts from now, in ms. Default: the inventory's `holdMs`. */
   readonly holdMs?: number | undefined;
 }
 
 export interface HoldOptions extends ExtendOptions {
-  /** The customer. Give each anonymous visitor an id of their own: callers with the same name share their holds. */
+  /**
+   * The customer. Calls for the same customer share holds, so give each anonymous visitor a unique
+   * id.
+   */
   readonly for: string;
   /** The id of a line in the customer's basket. Calls with different lines never share a hold. */
   readonly line?: string | undefined;
-  /** How long to wait for stock that others hold, ms; default 0. Waiters are served in no particular order. */
+  /**
+   * How long to wait for held stock to become free, in ms. Default: 0. Waiters are served in no
+   * particular order.
+   */
   readonly waitMs?: number | undefined;
 }
 
@@ -87,7 +109,7 @@ export interface ConfirmOptions extends TxOptions {
 
 /** A hold, or the sale that it became. */
 export interface Hold {
-  /** Random. Any process that knows it can extend, confirm or void the hold. */
+  /** A random id. Any process that knows it can extend, confirm or void the hold. */
   readonly id: string;
   readonly state: HoldState;
   readonly for: string;
@@ -96,56 +118,68 @@ export interface Hold {
   /** Empty in a counted inventory. */
   readonly units: readonly string[];
   readonly quantity: number;
-  /** By the backend's clock. At this instant the hold is already expired. */
+  /** The deadline, by the backend's clock. The hold is expired from this instant on. */
   readonly expiresAt: Date;
-  /** A fencing token: a later hold of this inventory has a larger one. */
+  /** A fencing token, which grows with each new hold in this inventory. */
   readonly token: number;
-  /** Of a sale: its idempotency key. */
+  /** For a sale: the idempotency key. */
   readonly key?: string | undefined;
 }
 
-type Done = Hold & { readonly ok: true };
-/** `duplicate`: an earlier call had already made this change. */
-type Made = Done & { readonly duplicate: boolean };
-/** The reason is the state of the hold. "not-found": the id is wrong, or `keepMs` is over. */
+type Success = Hold & { readonly ok: true };
+/** `duplicate` is true if an earlier call already made this change. */
+type IdempotentSuccess = Success & { readonly duplicate: boolean };
+/**
+ * A refusal whose reason is the hold's state. "not-found" means that the id is wrong or `keepMs`
+ * has passed.
+ */
 type NotOpen = Refused<"expired" | "voided" | "sold" | "restocked" | "not-found">;
 
 /**
- * "taken": named units are held or sold. "sold-out": fewer units are free than the quantity. "limit": the customer has too many.
- * "not-found": there is no such unit, or no stock yet.
+ * A refused `hold` call. The reasons are:
+ *
+ * - "taken": some of the named units are held or sold.
+ * - "sold-out": fewer units are free than requested.
+ * - "limit": the customer would have too many units or open holds.
+ * - "not-found": a unit does not exist, or the inventory has not been stocked.
  */
 export interface HoldRefused extends Refused<"taken" | "sold-out" | "limit" | "not-found"> {
-  /** The wanted units that are held or sold. */
+  /** The requested units that are held or sold. */
   readonly taken: readonly string[];
   /** How many units of the inventory are free. */
   readonly free: number;
-  /** The customer's own open holds, up to the latest 16. They may be what is in the way. */
+  /** The customer's latest open holds, at most 16. These holds may be the cause of the refusal. */
   readonly own: readonly Hold[];
 }
 
-/** With `duplicate`, `note` says in words that the hold existed and that no more stock was taken. */
-export type HoldResult = (Made & { readonly note?: string | undefined }) | HoldRefused;
-/** `capped`: the hold has reached `maxHoldMs`, and ends earlier than was asked. */
-export type Extended = (Done & { readonly capped: boolean }) | NotOpen;
-/** "sold": the hold was confirmed with another key, so the customer has paid twice. */
-export type Confirmed = Made | NotOpen;
-export type Voided = Made | Refused<"expired" | "sold" | "restocked" | "not-found">;
-export type Restocked = Made | Refused<"held" | "expired" | "voided" | "not-found">;
+/** The result of `hold`. For a duplicate, `note` explains that no more stock was taken. */
+export type HoldResult = (IdempotentSuccess & { readonly note?: string | undefined }) | HoldRefused;
+/**
+ * The result of `extend`. `capped` is true if `maxHoldMs` made the deadline earlier than requested.
+ */
+export type Extended = (Success & { readonly capped: boolean }) | NotOpen;
+/**
+ * The result of `confirm`. The reason "sold" means that another key confirmed the hold, so the
+ * customer has paid twice.
+ */
+export type Confirmed = IdempotentSuccess | NotOpen;
+export type Voided = IdempotentSuccess | Refused<"expired" | "sold" | "restocked" | "not-found">;
+export type Restocked = IdempotentSuccess | Refused<"held" | "expired" | "voided" | "not-found">;
 export type Stocked =
   | { readonly ok: true; readonly total: number; readonly free: number }
   | Refused<"taken" | "not-found" | "exists">;
 
-/** It names no customer and no hold, so it can be shown to everybody. */
+/** The state of a unit. It contains no customer or hold id, so it is safe to show publicly. */
 export interface UnitState {
   readonly unit: string;
-  /** "not-found": it was withdrawn, or never stocked. */
+  /** "not-found" means that the unit was withdrawn or never stocked. */
   readonly state: "free" | "held" | "sold" | "not-found";
 }
 
 export interface UnitExplanation extends UnitState {
   readonly object: string;
   readonly hold?: Hold | undefined;
-  /** Calls of `hold` that wait for this unit. */
+  /** The number of `hold` calls that wait for this unit. */
   readonly waiting: number;
   /** One line: `A12: held for ann, 3:41 left, 2 waiting`. */
   readonly summary: string;
@@ -158,6 +192,6 @@ export interface InventorySummary {
   readonly free: number;
   readonly held: number;
   readonly sold: number;
-  /** Calls of `hold` that wait for stock. */
+  /** The number of `hold` calls that wait for stock. */
   readonly waiting: number;
 }

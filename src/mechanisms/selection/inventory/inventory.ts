@@ -1,23 +1,26 @@
 /**
- * Inventory: named units or a count, each sold at most once.
+ * The inventory: a stock of named or counted units, each of which is sold at most once. A hold
+ * reserves units until a deadline, and a confirmation turns the hold into a sale.
  *
- * A hold is an intent with a deadline. Its confirmation is the commitment.
- * Guarantee: free, held and sold units always add up to the total, and a unit belongs to at most one hold or sale.
- * Source: O'Neil, The Escrow Transactional Method (TODS 1986); Helland, Life beyond Distributed Transactions (CIDR 2007).
+ * Guarantee: free, held and sold units always add up to the total, and a unit belongs to at most
+ * one hold or sale.
+ *
+ * Source: O'Neil, The Escrow Transactional Method (TODS 1986); Helland, Life beyond Distributed
+ * Transactions (CIDR 2007).
  */
 import { QuorateError } from "../../../base/errors.ts";
-import { requireCallOptions, shownValue } from "../../../contract/call-options.ts";
+import { requireCallOptions, formatValue } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { requireId } from "../../kit/arguments.ts";
-import { keepingAlive, summaries } from "../../kit/follow.ts";
+import { keepingAlive, pollChanges } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { type Listed, listItems, type ListOptions } from "../../kit/list.ts";
-import { type Deleted, deleted } from "../../kit/results.ts";
+import { type Deleted, deleteResult } from "../../kit/results.ts";
 import { confirmInTransaction, holdOrWait, send } from "./calls.ts";
 import type { InventoryDefinition, InventoryOptions } from "./definition.ts";
 import { defineInventory, requireHoldMs } from "./definition.ts";
@@ -26,20 +29,20 @@ import type { Units } from "./layout.ts";
 import { holdRecord, UNITS_MAX } from "./layout.ts";
 import { followUnits, summaryOf, unitExplanationOf, unitStateOf } from "./observe.ts";
 import type { ConfirmStep, HoldStep, Reply, Step } from "./procedures.ts";
-import { endedOf, expected, holdOf, resultOf, stockedOf } from "./results.ts";
+import { endResultOf, expectReply, holdOf, resultOf, stockResultOf } from "./results.ts";
 
 export const INVENTORY: Kind = {
   name: "inventory",
-  under: "inv",
+  keyPrefix: "inv",
   requires: { consistency: "linearizable" },
 };
 
-/** Steps of `stock` that share a round trip. */
+/** The number of `stock` steps per round trip. */
 const STEPS_AT_ONCE = 8;
-const EXISTED =
+const DUPLICATE_NOTE =
   "this hold already existed, so no more stock was taken; for a second hold, give another line";
 
-/** The inventory of this definition or name. No I/O. */
+/** Returns a handle for the inventory with this definition or name, without I/O. */
 export function inventory(on: OnCommitment, definition: InventoryDefinition): Api.InventoryHandle;
 export function inventory(
   on: OnCommitment,
@@ -72,29 +75,29 @@ class Inventory implements Api.InventoryHandle {
     requireCallOptions(this.#on.object, options, { overwrite: true });
     const { overwrite = false } = options;
     if (typeof overwrite !== "boolean")
-      throw this.#on.invalid(`overwrite is ${shownValue(overwrite)}`, "Give true or false.");
-    const all = units === 0 ? 0 : this.#units(units, Infinity);
+      throw this.#on.invalid(`overwrite is ${formatValue(overwrite)}`, "Give true or false.");
+    const all = units === 0 ? 0 : this.#parseUnits(units, Infinity);
     const [first = 0, ...rest] = typeof all === "number" ? [all] : chunks(all, UNITS_MAX);
-    let reply = await this.#part({ do: "stock", units: first, overwrite }, true, options);
-    // Steps run in the order in which they are given, so the units keep theirs.
+    let reply = await this.#sendPart({ do: "stock", units: first, overwrite }, true, options);
+    // Steps run in the order in which they are sent, which preserves the order of the units.
     for (const some of chunks<Units>(rest, STEPS_AT_ONCE)) {
       const steps = some.map((each) =>
-        this.#part({ do: "stock", units: each, overwrite }, false, options),
+        this.#sendPart({ do: "stock", units: each, overwrite }, false, options),
       );
       reply = (await Promise.all(steps)).at(-1) ?? reply;
     }
-    return stockedOf(reply);
+    return stockResultOf(reply);
   }
 
   async withdraw(units: readonly string[], options?: CallOptions): Promise<Api.Stocked> {
     requireCallOptions(this.#on.object, options, {});
-    const names = this.#units(units);
+    const names = this.#parseUnits(units);
     if (typeof names === "number")
       throw this.#on.invalid(
         "withdraw takes names",
         "To lower a count, call stock(total, { overwrite: true }).",
       );
-    return stockedOf(await send(this.#on, { do: "withdraw", units: names }, options));
+    return stockResultOf(await send(this.#on, { do: "withdraw", units: names }, options));
   }
 
   async hold(units: Units, options: Api.HoldOptions): Promise<Api.HoldResult> {
@@ -103,16 +106,16 @@ class Inventory implements Api.InventoryHandle {
     const step: HoldStep = {
       do: "hold",
       id: randomId(on.layer.entropy),
-      wanted: this.#units(units),
-      customer: this.#text("for (the customer)", options?.for),
-      line: options.line === undefined ? undefined : this.#text("line", options.line),
-      holdMs: this.#holdMs(options),
+      wanted: this.#parseUnits(units),
+      customer: this.#parseId("for (the customer)", options?.for),
+      line: options.line === undefined ? undefined : this.#parseId("line", options.line),
+      holdMs: this.#parseHoldMs(options),
       keepMs: this.#definition.keepMs,
       perCustomer: this.#definition.perCustomer,
     };
-    const reply = expected(await holdOrWait(on, step, options), "short", "done", "same");
+    const reply = expectReply(await holdOrWait(on, step, options), "short", "done", "same");
     if (reply.is === "same")
-      return { ok: true, duplicate: true, note: EXISTED, ...holdOf(reply.hold) };
+      return { ok: true, duplicate: true, note: DUPLICATE_NOTE, ...holdOf(reply.hold) };
     if (reply.is !== "short") return { ok: true, duplicate: false, ...holdOf(reply.hold) };
     const { reason, why, taken, free, own } = reply;
     return { ok: false, reason, why, taken, free, own: own.map(holdOf) };
@@ -121,8 +124,8 @@ class Inventory implements Api.InventoryHandle {
   async extend(id: string, options: Api.ExtendOptions = {}): Promise<Api.Extended> {
     requireCallOptions(this.#on.object, options, { holdMs: true });
     const { maxHoldMs } = this.#definition;
-    const holdMs = this.#holdMs(options);
-    const step = { do: "extend", id: this.#id(id), holdMs, maxHoldMs } as const;
+    const holdMs = this.#parseHoldMs(options);
+    const step = { do: "extend", id: this.#parseHoldId(id), holdMs, maxHoldMs } as const;
     const reply = await send(this.#on, step, options);
     return resultOf(id, reply, "held", { capped: reply.is === "capped" });
   }
@@ -130,15 +133,15 @@ class Inventory implements Api.InventoryHandle {
   async confirm(id: string, options: Api.ConfirmOptions): Promise<Api.Confirmed> {
     const on = this.#on;
     requireCallOptions(on.object, options, { key: true, only: true, onExpired: true, tx: true });
-    const key = this.#text("key (the id of the payment)", options?.key);
+    const key = this.#parseId("key (the id of the payment)", options?.key);
     const { only, onExpired = "refuse", tx } = options;
     if (onExpired !== "refuse" && onExpired !== "retake")
-      throw on.invalid(`onExpired is ${shownValue(onExpired)}`, 'Give "refuse" or "retake".');
+      throw on.invalid(`onExpired is ${formatValue(onExpired)}`, 'Give "refuse" or "retake".');
     const step: ConfirmStep = {
       do: "confirm",
-      id: this.#id(id),
+      id: this.#parseHoldId(id),
       key,
-      only: only === undefined ? undefined : this.#units(only),
+      only: only === undefined ? undefined : this.#parseUnits(only),
       retake: onExpired === "retake",
       perCustomer: this.#definition.perCustomer,
     };
@@ -148,20 +151,20 @@ class Inventory implements Api.InventoryHandle {
 
   async void(id: string, options?: CallOptions): Promise<Api.Voided> {
     requireCallOptions(this.#on.object, options, {});
-    const reply = await send(this.#on, { do: "void", id: this.#id(id) }, options);
-    return endedOf(id, reply, "held", "voided");
+    const reply = await send(this.#on, { do: "void", id: this.#parseHoldId(id) }, options);
+    return endResultOf(id, reply, "held", "voided");
   }
 
   async restock(id: string, options?: CallOptions): Promise<Api.Restocked> {
     requireCallOptions(this.#on.object, options, {});
-    const reply = await send(this.#on, { do: "restock", id: this.#id(id) }, options);
-    return endedOf(id, reply, "sold", "restocked");
+    const reply = await send(this.#on, { do: "restock", id: this.#parseHoldId(id) }, options);
+    return endResultOf(id, reply, "sold", "restocked");
   }
 
   async get(id: string, options?: CallOptions): Promise<Api.Hold | undefined> {
     requireCallOptions(this.#on.object, options, {});
-    const reply = await send(this.#on, { do: "get", id: this.#id(id) }, options);
-    const { hold } = expected(reply, "seen");
+    const reply = await send(this.#on, { do: "get", id: this.#parseHoldId(id) }, options);
+    const { hold } = expectReply(reply, "seen");
     return hold && holdOf(hold);
   }
 
@@ -194,64 +197,64 @@ class Inventory implements Api.InventoryHandle {
   async explain(first: string | CallOptions = {}, options: CallOptions = {}): Promise<object> {
     requireCallOptions(this.#on.object, typeof first === "string" ? options : first, {});
     if (typeof first !== "string") return await summaryOf(this.#on, first);
-    return await unitExplanationOf(this.#on, this.#text("the unit", first), options);
+    return await unitExplanationOf(this.#on, this.#parseId("the unit", first), options);
   }
 
   watch(options: CallOptions = {}): AsyncGenerator<Api.InventorySummary, void> {
     requireCallOptions(this.#on.object, options, {});
-    return summaries(this.#on, options.signal, () => this.explain(options), JSON.stringify);
+    return pollChanges(this.#on, options.signal, () => this.explain(options), JSON.stringify);
   }
 
   async delete(options?: CallOptions): Promise<Deleted> {
     requireCallOptions(this.#on.object, options, {});
     for (let isFirst = true; ; isFirst = false) {
-      const reply = await this.#part({ do: "remove", isFirst }, isFirst, options);
-      if (reply.is === "refused") return deleted(this.#on.object, !isFirst);
+      const reply = await this.#sendPart({ do: "remove", isFirst }, isFirst, options);
+      if (reply.is === "refused") return deleteResult(this.#on.object, !isFirst);
     }
   }
 
-  #holdMs({ holdMs = this.#definition.holdMs }: Api.ExtendOptions): number {
+  #parseHoldMs({ holdMs = this.#definition.holdMs }: Api.ExtendOptions): number {
     requireHoldMs(this.#on.object, holdMs, this.#definition.maxHoldMs);
     return holdMs;
   }
 
-  #units(given: Units, most: number = UNITS_MAX): Units {
+  #parseUnits(given: Units, most: number = UNITS_MAX): Units {
     const on = this.#on;
     if (typeof given === "number") {
       on.requireCount("the quantity", given);
       return given;
     }
     if (!Array.isArray(given) || given.length === 0) {
-      const what = Array.isArray(given) ? "an empty list" : shownValue(given);
+      const what = Array.isArray(given) ? "an empty list" : formatValue(given);
       throw on.invalid(`was given ${what} as units`, 'Give names, as ["A1"], or a quantity.');
     }
     if (given.length > most)
       throw on.invalid(`was given ${given.length} units`, `Give at most ${most} at once.`);
     const names = new Set<string>();
     for (const each of given) {
-      const name = this.#text("a unit", each);
+      const name = this.#parseId("a unit", each);
       if (names.has(name)) throw on.invalid(`was given ${name} twice`, "Name each unit once.");
       names.add(name);
     }
     return [...names];
   }
 
-  #id(given: unknown): string {
-    return this.#text("the id of the hold", given);
+  #parseHoldId(given: unknown): string {
+    return this.#parseId("the id of the hold", given);
   }
 
-  #text(what: string, given: unknown): string {
+  #parseId(what: string, given: unknown): string {
     requireId(this.#on, what, given);
     return given as string;
   }
 
-  /** One of the many steps of a call. After the first, no error is definite. */
-  async #part(step: Step, isFirst: boolean, options: CallOptions | undefined): Promise<Reply> {
+  /** Sends one step of a multi-step call. Errors after the first step are indefinite. */
+  async #sendPart(step: Step, isFirst: boolean, options: CallOptions | undefined): Promise<Reply> {
     try {
       return await send(this.#on, step, options);
     } catch (error) {
       if (isFirst || !QuorateError.is(error)) throw error;
-      const remedy = "A part of it is done. Repeat the call to do the rest.";
+      const remedy = "The call was partly applied. Repeat it to finish.";
       throw new QuorateError({ ...error.failure, outcome: "indefinite", remedy }, error);
     }
   }

@@ -1,26 +1,29 @@
 /**
- * The records of an inventory, below `inv/<name>/`:
+ * The records of an inventory. The key `inv/<name>/` holds the totals, and is the prefix of these
+ * keys:
  *
- * (nothing)       the totals
- * u<unit>         a named unit, and the hold that has it; it stays when the unit is withdrawn
- * f<rank>         the name of a free unit, in the order of stocking
- * h<id>           a hold that has stock: held, being confirmed, or sold
- * e<instant><id>  the deadline of a hold
- * c<customer>     what a customer has
- * k<key>          the id of the hold that was confirmed with this idempotency key
- * x/<id>          a hold that has returned its stock, until `keepMs` is over
- * w/<id>          a call that waits for stock; only `explain` reads it
+ * - `u<unit>`: a named unit and the id of its hold. The record remains if the unit is withdrawn.
+ * - `f<rank>`: the name of a free unit. The rank is its position in stocking order.
+ * - `h<id>`: a hold in the state held, confirming or sold.
+ * - `e<instant><id>`: the deadline of a hold.
+ * - `c<customer>`: a customer's unit count and open holds.
+ * - `k<key>`: the id of the hold that was confirmed with this idempotency key.
+ * - `x/<id>`: a hold that has returned its stock. It is kept for `keepMs`.
+ * - `w/<id>`: a call that waits for stock. Only `explain` reads it.
  */
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
 import type { Schema } from "../../kit/schema.ts";
 import { flag, integer, list, number, oneOf, optional, shape, text } from "../../kit/schema.ts";
 
-/** Named units in one step. Each costs two writes, and the step must fit into one etcd transaction. */
+/**
+ * The maximum number of named units per step. Each unit costs two writes, and a step must fit in
+ * one etcd transaction.
+ */
 export const UNITS_MAX = 32;
-/** Open holds of one customer. They are listed in one record. */
+/** The maximum number of open holds per customer. One record lists them all. */
 export const HOLDS_MAX = 100;
-/** Length of a rank or an instant in a key. */
+/** The number of digits of a rank or timestamp in a key. */
 export const DIGITS = 9;
 
 /** Names of units, or a quantity. */
@@ -38,9 +41,9 @@ export interface Totals {
   nextRank: number;
   /** No free unit has a lower rank. */
   firstFree: number;
-  /** When the due record fires, ms. No hold expires earlier. */
+  /** When `expire` is scheduled to run, in ms. No hold expires earlier. */
   dueAt?: number | undefined;
-  /** Its keys are being deleted, so no other record can be trusted. */
+  /** True while the inventory is being deleted. Its other records may then be inconsistent. */
   removing?: boolean | undefined;
 }
 
@@ -51,10 +54,13 @@ export interface StoredUnit {
   readonly withdrawn?: boolean | undefined;
 }
 
-/** "confirming": an open SQL transaction decides whether it is sold. "restocked": the sale was undone. */
+/**
+ * The state of a hold. "confirming" means that the sale depends on an open SQL transaction.
+ * "restocked" means that the sale was undone.
+ */
 export type HoldState = "held" | "confirming" | "sold" | "expired" | "voided" | "restocked";
 
-/** Some stock. `units` and `ranks` are empty in a counted inventory. */
+/** A part of the stock. `units` and `ranks` are empty in a counted inventory. */
 export interface Portion {
   readonly quantity: number;
   readonly units: readonly string[];
@@ -70,21 +76,26 @@ export interface StoredHold extends Portion {
   readonly heldAt: number;
   readonly expiresAt: number;
   readonly keepMs: number;
-  /** The idempotency key of its confirmation. */
+  /** The idempotency key of the confirmation. */
   readonly key?: string | undefined;
-  /** While confirming: the SQL transaction, and how many of its confirmations are not settled. */
+  /**
+   * While confirming: the id of the SQL transaction. `unsettled` counts its pending confirmations.
+   */
   readonly transaction?: string | undefined;
   readonly unsettled?: number | undefined;
   /** While confirming: identifies the part that the transaction sells. */
   readonly selling?: string | undefined;
-  /** A confirmation was refused, or `void` came after the deadline. The payment may be refunded, so no confirmation may succeed. */
+  /**
+   * True if `confirm` or `void` was refused after the deadline. The payment may have been refunded,
+   * so later confirmations must fail.
+   */
   readonly refused?: boolean | undefined;
   /** When the record of an ended hold is deleted, ms. */
   readonly until?: number | undefined;
 }
 
 export interface Customer {
-  /** Units held and sold. */
+  /** The number of units that the customer holds or has bought. */
   readonly has: number;
   /** Open holds, the oldest first. */
   readonly holds: readonly Pick<StoredHold, "id" | "quantity" | "line">[];
@@ -95,10 +106,10 @@ export interface Waiter {
   readonly until: number;
 }
 
-const stored = <T extends object>(schema: Schema<T>): StoredRecord<T> =>
+const inventoryRecord = <T extends object>(schema: Schema<T>): StoredRecord<T> =>
   record("inventory", schema);
 
-export const totalsRecord: StoredRecord<Totals> = stored(
+export const totalsRecord: StoredRecord<Totals> = inventoryRecord(
   shape({
     named: flag,
     total: integer,
@@ -113,11 +124,11 @@ export const totalsRecord: StoredRecord<Totals> = stored(
   }),
 );
 
-export const unitRecord: StoredRecord<StoredUnit> = stored(
+export const unitRecord: StoredRecord<StoredUnit> = inventoryRecord(
   shape({ rank: integer, hold: optional(text), sold: optional(flag), withdrawn: optional(flag) }),
 );
 
-export const holdRecord: StoredRecord<StoredHold> = stored(
+export const holdRecord: StoredRecord<StoredHold> = inventoryRecord(
   shape({
     id: text,
     state: oneOf("held", "confirming", "sold", "expired", "voided", "restocked"),
@@ -139,23 +150,23 @@ export const holdRecord: StoredRecord<StoredHold> = stored(
   }),
 );
 
-export const customerRecord: StoredRecord<Customer> = stored(
+export const customerRecord: StoredRecord<Customer> = inventoryRecord(
   shape({
     has: integer,
     holds: list(shape({ id: text, quantity: integer, line: optional(text) })),
   }),
 );
 
-export const waiterRecord: StoredRecord<Waiter> = stored(
+export const waiterRecord: StoredRecord<Waiter> = inventoryRecord(
   shape({ units: list(text), until: number }),
 );
 
-/** What ended holds and waiters have in common. */
-export const temporaryRecord: StoredRecord<{ readonly until: number }> = stored(
+/** Decodes only the deletion time of an ended hold or a waiter. */
+export const temporaryRecord: StoredRecord<{ readonly until: number }> = inventoryRecord(
   shape({ until: number }),
 );
 
-/** A whole number as text that sorts like the number. */
+/** Encodes an integer as a string that sorts in numeric order. */
 export function sortable(value: number): string {
   return value.toString(36).padStart(DIGITS, "0");
 }

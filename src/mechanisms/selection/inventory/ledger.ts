@@ -1,11 +1,13 @@
 /**
- * One inventory within a transaction. Only `take`, `sell` and `end` move stock between free, held and sold.
+ * Reads and writes one inventory within a transaction. Only `take`, `sell` and `end` move stock
+ * between free, held and sold. See `layout.ts` for the keys.
  *
  * Invariants:
- * I1 `held` and `sold`, and what each customer has, are the sums over the holds in `h`.
- * I2 a named unit is withdrawn, or is in the index of free units, or names the one hold in `h` that lists it.
- * I3 a hold has an entry in `e` exactly while its state is "held".
- * I4 while `e` has entries, the inventory has a due record that is no later than the first of them.
+ * - I1 `held`, `sold` and each customer's unit count equal the sums over the holds in `h`.
+ * - I2 A named unit is either withdrawn, in the index of free units, or linked to the only hold in
+ *   `h` that lists it.
+ * - I3 A hold has a deadline in `e` if and only if its state is "held".
+ * - I4 `expire` is scheduled no later than the earliest deadline in `e`.
  */
 import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
@@ -14,7 +16,7 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { procedure } from "../../../contract/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { StoredRecord } from "../../kit/record.ts";
-import { sweepLater, sweepOf } from "../../kit/sweep.ts";
+import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import type { Customer, Portion, StoredHold, StoredUnit, Totals, Waiter } from "./layout.ts";
 import {
   customerRecord,
@@ -27,13 +29,16 @@ import {
   waiterRecord,
 } from "./layout.ts";
 
-/** Writes that one step may spend on expired holds, and what each hold costs besides its named units. */
+/**
+ * The write budget of one expiry step. A hold costs `WRITES_PER_HOLD`, plus two writes per named
+ * unit.
+ */
 const EXPIRY_WRITES = 84;
 const WRITES_PER_HOLD = 4;
 const REMOVED_AT_ONCE = 90;
 const EMPTY = { named: false, total: 0, held: 0, sold: 0, token: 0, nextRank: 0, firstFree: 0 };
 
-/** Run by the reactor when the first hold of an inventory may have expired. */
+/** Ends overdue holds. The reactor runs it at the inventory's earliest deadline. */
 export const expire: Procedure<{ readonly prefix: string }, void> = procedure(
   "selection/inventory/expire@1",
   (tx, { prefix }) => new Ledger(tx, prefix).expireSome(),
@@ -41,7 +46,7 @@ export const expire: Procedure<{ readonly prefix: string }, void> = procedure(
 );
 
 /** Deletes ended holds after `keepMs`, and the entries of waiters that died. */
-export const sweep: ReturnType<typeof sweepOf> = sweepOf(
+export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
   "selection/inventory/sweep@1",
   (kv) => temporaryRecord.decode(kv).until,
 );
@@ -67,7 +72,7 @@ export class Ledger {
     return this.#totals;
   }
 
-  /** Undefined if it was withdrawn or never stocked. */
+  /** Returns a unit, or undefined if it was withdrawn or never stocked. */
   unit(name: string): StoredUnit | undefined {
     const unit = this.#read(`u${name}`, unitRecord);
     return unit?.withdrawn === true ? undefined : unit;
@@ -77,7 +82,10 @@ export class Ledger {
     return this.#read(`h${id}`, holdRecord) ?? this.#read(`x/${id}`, holdRecord);
   }
 
-  /** Reads all before it uses one, so that a client that evaluates the step fetches them in one round trip. */
+  /**
+   * Returns the listed holds. All reads come before any check, so that a client that runs the step
+   * needs only one round trip.
+   */
   openHolds(listed: readonly { readonly id: string }[]): readonly StoredHold[] {
     const found = listed.map(({ id }) => this.#read(`h${id}`, holdRecord));
     return found.map((each) => must(each, "an open hold"));
@@ -92,12 +100,12 @@ export class Ledger {
     return kv === undefined ? undefined : this.hold(text(kv.value));
   }
 
-  /** Whether the deadline of `hold` has passed while it still has its stock. */
+  /** Reports whether a hold is past its deadline but has not been ended yet. */
   isOverdue({ state, expiresAt }: StoredHold): boolean {
     return state === "held" && expiresAt <= this.now;
   }
 
-  /** The free units that were stocked first. There must be enough. */
+  /** Returns the free units that were stocked first. At least `quantity` units must be free. */
   firstFree(quantity: number): Portion {
     if (!this.#totals.named) return { quantity, units: [], ranks: [] };
     const from = this.#freeKey(this.#totals.firstFree);
@@ -113,7 +121,7 @@ export class Ledger {
     this.#save();
   }
 
-  /** Adds the units that are new. With `overwrite`, withdrawn units return too, at their old rank. */
+  /** Adds new units. With `overwrite`, also restores withdrawn units at their old rank. */
   add(units: readonly string[], overwrite: boolean): void {
     const fresh = units
       .map((name) => ({ name, old: this.#read(`u${name}`, unitRecord) }))
@@ -124,24 +132,27 @@ export class Ledger {
     this.setTotal(this.#totals.total + fresh.length);
   }
 
-  /** Takes free units off sale. Their records stay, so that `add` does not take them for new. */
+  /** Takes free units off sale. Their records remain, so that `add` does not treat them as new. */
   withdraw(portion: Portion): void {
-    for (const [unit, rank] of ranked(portion)) {
+    for (const [unit, rank] of unitsWithRanks(portion)) {
       this.#write(`u${unit}`, unitRecord, { rank, withdrawn: true });
       this.#tx.delete(this.#freeKey(rank));
     }
     this.setTotal(this.#totals.total - portion.quantity);
   }
 
-  /** Tokens start from the time in µs, so they also grow after an inventory was deleted or moved. */
+  /**
+   * Returns the next fencing token. It is at least the time in µs, so tokens keep growing after an
+   * inventory is deleted or moved.
+   */
   nextToken(): number {
     return Math.max(this.#totals.token + 1, this.now * 1_000);
   }
 
-  /** Gives free stock to a hold. `customer`: the present record of its customer. */
+  /** Assigns free stock to a hold. `customer` is the current record of the hold's customer. */
   take(hold: StoredHold, customer: Customer): void {
     const { id, quantity, line } = hold;
-    for (const [unit, rank] of ranked(hold)) {
+    for (const [unit, rank] of unitsWithRanks(hold)) {
       this.#write(`u${unit}`, unitRecord, { rank, hold: id });
       this.#tx.delete(this.#freeKey(rank));
     }
@@ -153,7 +164,7 @@ export class Ledger {
     this.store(undefined, hold);
   }
 
-  /** Gives an expired hold its stock again, which must be free. */
+  /** Reopens an expired hold with `portion`, which must be free. */
   retake(expired: StoredHold, portion: Portion, customer: Customer): StoredHold {
     const token = this.nextToken();
     const hold = { ...expired, ...portion, state: "held", token, until: undefined } as const;
@@ -165,7 +176,7 @@ export class Ledger {
   /** Sells `part` of an open hold and frees the rest. */
   sell(hold: StoredHold, part: Portion, key: string): StoredHold {
     this.#close(hold, hold.quantity - part.quantity);
-    for (const [unit, rank] of ranked(hold)) {
+    for (const [unit, rank] of unitsWithRanks(hold)) {
       if (!part.units.includes(unit)) this.#free(unit, rank);
       else this.#write(`u${unit}`, unitRecord, { rank, hold: hold.id, sold: true });
     }
@@ -177,7 +188,7 @@ export class Ledger {
   /** Frees all the stock of a hold or sale. */
   end(hold: StoredHold, state: "expired" | "voided" | "restocked"): StoredHold {
     this.#close(hold, hold.quantity);
-    for (const [unit, rank] of ranked(hold)) this.#free(unit, rank);
+    for (const [unit, rank] of unitsWithRanks(hold)) this.#free(unit, rank);
     this.#totals[hold.state === "sold" ? "sold" : "held"] -= hold.quantity;
     const until = this.now + hold.keepMs;
     this.#tx.delete(this.#holdKey(hold));
@@ -199,7 +210,7 @@ export class Ledger {
     return hold;
   }
 
-  /** Ends as many overdue holds as one step can, and sets the due record for the next one. */
+  /** Ends as many overdue holds as fit in one step, and schedules the next expiry. */
   expireSome(): void {
     const first = this.#key("e");
     const limit = EXPIRY_WRITES / WRITES_PER_HOLD + 1;
@@ -219,7 +230,7 @@ export class Ledger {
     this.#save();
   }
 
-  /** Deletes a page of keys. The totals go last. */
+  /** Deletes one page of keys. The totals are deleted last. */
   removeSome(): void {
     const totals = this.#key("");
     const page = this.#tx.range(after(totals), prefixEnd(totals), { limit: REMOVED_AT_ONCE });
@@ -235,7 +246,9 @@ export class Ledger {
     sweepLater(this.#tx, sweep, this.#key("w/"), waiter.until);
   }
 
-  /** Takes a hold off its customer's list. `returned`: how many of its units become free. */
+  /**
+   * Removes a hold from its customer's record. `returned` is the number of units that become free.
+   */
   #close({ id, customer: name }: StoredHold, returned: number): void {
     const customer = this.customer(name);
     const has = customer.has - returned;
@@ -252,7 +265,7 @@ export class Ledger {
 
   #setDue(atMs: number | undefined): void {
     const prefix = this.#prefix;
-    if (this.#totals.dueAt !== undefined) this.#tx.undue(this.#totals.dueAt, prefix);
+    if (this.#totals.dueAt !== undefined) this.#tx.cancelDue(this.#totals.dueAt, prefix);
     if (atMs !== undefined) this.#tx.due(atMs, prefix, expire, { prefix });
     this.#totals.dueAt = atMs;
   }
@@ -287,6 +300,6 @@ export class Ledger {
   }
 }
 
-function ranked({ units, ranks }: Portion): (readonly [unit: string, rank: number])[] {
+function unitsWithRanks({ units, ranks }: Portion): (readonly [unit: string, rank: number])[] {
   return units.map((unit, at) => [unit, must(ranks[at], "the rank of a unit")]);
 }

@@ -1,4 +1,4 @@
-/** Reading an inventory: lists, explanations, and the changes of its units. Nothing here writes. */
+/** The read-only operations of an inventory: `explain` and `watchUnits`. */
 import type { Bytes } from "../../../base/bytes.ts";
 import { text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
@@ -8,17 +8,17 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { pages } from "../../kit/pages.ts";
+import { readPages } from "../../kit/pages.ts";
 import { send } from "./calls.ts";
 import type { InventorySummary, UnitExplanation, UnitState } from "./handle.ts";
 import type { StoredHold, Waiter } from "./layout.ts";
 import { freeOf, stateOf, unitRecord, waiterRecord } from "./layout.ts";
-import { expected, holdOf } from "./results.ts";
+import { expectReply, holdOf } from "./results.ts";
 
 const RETRY_MS = 250;
 
 export function unitStateOf(on: PrimitiveObject, kv: KeyValue, exists = true): UnitState {
-  const unit = text(kv.key.slice(on.inStore(on.key("u")).length) as Bytes);
+  const unit = text(kv.key.slice(on.withNamespace(on.key("u")).length) as Bytes);
   const stored = exists ? unitRecord.decode(kv) : undefined;
   return {
     unit,
@@ -26,7 +26,10 @@ export function unitStateOf(on: PrimitiveObject, kv: KeyValue, exists = true): U
   };
 }
 
-/** All units, then their changes. After a watch that ended it reads all units again and yields the difference. */
+/**
+ * Yields all units, then their changes. If the watch ends, reads all units again and yields those
+ * that changed.
+ */
 export async function* followUnits(
   on: PrimitiveObject,
   options: CallOptions,
@@ -34,7 +37,7 @@ export async function* followUnits(
   const { keyspace, clock, closing } = on.layer;
   const { signal } = options;
   const isStopped = (): boolean => signal?.aborted === true;
-  const key = on.inStore(on.key("u"));
+  const key = on.withNamespace(on.key("u"));
   const known = new Map<string, UnitState["state"]>();
   const learn = ({ unit, state }: UnitState): boolean => {
     const before = known.get(unit) ?? "not-found";
@@ -47,7 +50,7 @@ export async function* followUnits(
       const all = new Map<string, UnitState>();
       for (const unit of known.keys()) all.set(unit, { unit, state: "not-found" });
       let startRevision = 0;
-      for await (const { kvs, revision } of pages(on, "u", options)) {
+      for await (const { kvs, revision } of readPages(on, "u", options)) {
         for (const each of kvs.map((kv) => unitStateOf(on, kv))) all.set(each.unit, each);
         startRevision = revision + 1;
       }
@@ -72,7 +75,7 @@ export async function summaryOf(
   on: PrimitiveObject,
   options: CallOptions,
 ): Promise<InventorySummary> {
-  const { totals, now } = expected(await send(on, { do: "look" }, options), "seen");
+  const { totals, now } = expectReply(await send(on, { do: "look" }, options), "seen");
   const { total, held, sold } = totals;
   const waiting = (await waitersOf(on, now, options)).length;
   return { object: on.object, total, free: freeOf(totals), held, sold, waiting };
@@ -84,7 +87,7 @@ export async function unitExplanationOf(
   options: CallOptions,
 ): Promise<UnitExplanation> {
   const reply = await send(on, { do: "look", unit }, options);
-  const { state = "not-found", hold, now } = expected(reply, "seen");
+  const { state = "not-found", hold, now } = expectReply(reply, "seen");
   const waiters = await waitersOf(on, now, options);
   const waiting = waiters.filter(({ units }) => units.includes(unit)).length;
   const status = hold === undefined ? state : statusOf(hold, now);
@@ -107,7 +110,7 @@ async function waitersOf(
   options: CallOptions,
 ): Promise<readonly Waiter[]> {
   const all: Waiter[] = [];
-  for await (const { kvs } of pages(on, "w/", options))
+  for await (const { kvs } of readPages(on, "w/", options))
     all.push(...kvs.map((kv) => waiterRecord.decode(kv)));
   return all.filter(({ until }) => until > now);
 }

@@ -1,13 +1,15 @@
 /**
- * The atomic steps of an inventory. Each one checks first and writes afterwards.
+ * The atomic steps of an inventory. Each step makes its checks before it writes.
  *
  * Invariants:
- * I1 a hold gets all that it asks for, or nothing.
- * I2 a step that reports a hold as expired has ended it, so a process with a slower clock cannot sell it.
- * I3 once a confirmation of a hold was refused, no later confirmation sells it.
- * I4 nobody is refused because of a hold that was overdue when the call began.
- * I5 only the outcome of its SQL transaction ends the state "confirming".
- * Cost: a hold or a confirmation writes about five keys, and up to two for each named unit.
+ * - I1 A hold gets all requested units or none.
+ * - I2 A step that reports a hold as expired also ends it, so a process with a slower clock cannot
+ *   sell it.
+ * - I3 Once a confirmation of a hold is refused, no later confirmation sells the hold.
+ * - I4 No call is refused because of a hold that was overdue when the call began.
+ * - I5 A hold leaves the state "confirming" only when its SQL transaction ends.
+ *
+ * Cost: a hold or a confirmation writes about five keys, plus up to two per named unit.
  */
 import { must } from "../../../base/assert.ts";
 import { fail } from "../../../base/errors.ts";
@@ -19,7 +21,7 @@ import { Ledger } from "./ledger.ts";
 
 export { expire, sweep } from "./ledger.ts";
 
-/** How many of the customer's own holds a refusal carries. */
+/** The maximum number of the customer's holds that a refusal lists. */
 const OWN_MAX = 16;
 
 interface Repeatable {
@@ -27,12 +29,12 @@ interface Repeatable {
   readonly since?: number | undefined;
 }
 
-interface Taking extends Repeatable {
+interface TakeStep extends Repeatable {
   readonly id: string;
   readonly perCustomer?: number | undefined;
 }
 
-export interface HoldStep extends Taking {
+export interface HoldStep extends TakeStep {
   readonly do: "hold";
   readonly wanted: Units;
   readonly customer: string;
@@ -41,12 +43,12 @@ export interface HoldStep extends Taking {
   readonly keepMs: number;
 }
 
-export interface ConfirmStep extends Taking {
+export interface ConfirmStep extends TakeStep {
   readonly do: "confirm";
   readonly key: string;
   readonly only?: Units | undefined;
   readonly retake?: boolean | undefined;
-  /** The SQL transaction whose outcome decides. */
+  /** The SQL transaction that must commit for the sale to happen. */
   readonly transaction?: string | undefined;
 }
 
@@ -54,7 +56,7 @@ interface SettleStep {
   readonly do: "settle";
   readonly id: string;
   readonly transaction: string;
-  /** What is sold. Absent: the transaction was rolled back. */
+  /** The stock to sell. Absent if the transaction was rolled back. */
   readonly part?: Portion | undefined;
 }
 
@@ -89,29 +91,34 @@ export type Step =
   | { readonly do: "get"; readonly id: string }
   | { readonly do: "look"; readonly unit?: string | undefined };
 
-/** Why stock cannot be taken. */
+/** The reply when the requested stock is unavailable. */
 export interface Shortage {
   readonly is: "short";
   readonly reason: "taken" | "sold-out" | "limit" | "not-found";
   readonly why: string;
   readonly taken: readonly string[];
   readonly free: number;
-  /** Whether the end of other holds could be enough. */
+  /** True if the request could succeed once other holds return their stock. */
   readonly canSucceedLater: boolean;
   readonly own: readonly StoredHold[];
 }
 
 export type Reply =
   | Shortage
-  /** "same": an earlier call has done it. "capped": extended, but by less than was asked. */
+  /**
+   * "same" means that an earlier call made the change. "capped" means that the extension is shorter
+   * than requested.
+   */
   | { readonly is: "done" | "same" | "capped"; readonly hold: StoredHold }
-  /** `stock` has found another total, and may not overwrite it. */
+  /** `stock` found a different total, and `overwrite` was not set. */
   | { readonly is: "exists"; readonly total: number }
-  /** The state of the hold forbids it. */
+  /** The hold does not exist, or its state does not allow the step. */
   | { readonly is: "refused"; readonly hold?: StoredHold | undefined }
-  /** The step has ended overdue holds instead. Send it again. */
+  /** The step only ended overdue holds. The client must send it again. */
   | { readonly is: "again"; readonly since: number }
-  /** Hold `id` is being confirmed. Send the step again when that is settled. */
+  /**
+   * An SQL transaction is confirming hold `id`. The client must retry after the transaction ends.
+   */
   | { readonly is: "busy"; readonly id: string }
   | {
       readonly is: "seen";
@@ -121,21 +128,21 @@ export type Reply =
       readonly hold?: StoredHold | undefined;
     };
 
-/** The steps of all callers of a process. */
+/** Runs a batch of steps from the callers in one process. */
 export const inventorySteps: BatchProcedure<readonly [prefix: string, step: Step], Reply> =
   batchProcedure("selection/inventory/steps@2", (tx, [prefix, step]) => {
     const ledger = new Ledger(tx, prefix);
     const { removing = false } = ledger.totals;
     if (removing && step.do !== "remove") {
-      if (step.do === "look" || step.do === "settle") return seen(ledger);
+      if (step.do === "look" || step.do === "settle") return stateReply(ledger);
       throw invalid("is being deleted", "If that was interrupted, call delete() again.");
     }
     switch (step.do) {
       case "remove":
-        // A later page must not begin on an inventory that was stocked anew meanwhile.
+        // Stop if the inventory was created again after this call deleted its first page.
         if (!(step.isFirst ? ledger.exists : removing)) return { is: "refused" };
         ledger.removeSome();
-        return seen(ledger);
+        return stateReply(ledger);
       case "hold":
         return hold(ledger, step);
       case "confirm":
@@ -154,14 +161,14 @@ export const inventorySteps: BatchProcedure<readonly [prefix: string, step: Step
       case "wait": {
         const units = typeof step.wanted === "number" ? [] : step.wanted;
         ledger.noteWaiter(step.id, { units, until: ledger.now + step.forMs });
-        return seen(ledger);
+        return stateReply(ledger);
       }
       case "get":
-        return { ...seen(ledger), hold: expireIfOverdue(ledger, ledger.hold(step.id)) };
+        return { ...stateReply(ledger), hold: expireIfOverdue(ledger, ledger.hold(step.id)) };
       case "look": {
         const unit = step.unit === undefined ? undefined : ledger.unit(step.unit);
         const found = unit?.hold === undefined ? undefined : ledger.hold(unit.hold);
-        return { ...seen(ledger), state: unit && stateOf(unit), hold: found };
+        return { ...stateReply(ledger), state: unit && stateOf(unit), hold: found };
       }
     }
   });
@@ -171,9 +178,9 @@ function hold(ledger: Ledger, step: HoldStep): Reply {
   if (ledger.totals.named && typeof wanted === "number" && wanted > UNITS_MAX)
     throw invalid(`was asked for ${wanted} named units`, `Hold at most ${UNITS_MAX} at once.`);
   const customer = ledger.customer(step.customer);
-  const same = sameHold(ledger, customer, step);
+  const same = findDuplicateHold(ledger, customer, step);
   if (same !== undefined) return { is: "same", hold: same };
-  const found = available(ledger, wanted, customer, step);
+  const found = findStock(ledger, wanted, customer, step);
   if ("is" in found)
     return (
       catchUp(ledger, step) ?? { ...found, own: ledger.openHolds(customer.holds.slice(-OWN_MAX)) }
@@ -195,8 +202,11 @@ function hold(ledger: Ledger, step: HoldStep): Reply {
   return { is: "done", hold: made };
 }
 
-/** The customer's latest open hold for this line with these units or this quantity. One that is being confirmed does not count. */
-function sameHold(
+/**
+ * Returns the customer's latest open hold with the same line and the same units or quantity.
+ * Ignores holds that are being confirmed.
+ */
+function findDuplicateHold(
   ledger: Ledger,
   { holds }: Customer,
   { wanted, line }: HoldStep,
@@ -217,26 +227,30 @@ function sameHold(
     );
 }
 
-function available(
+function findStock(
   ledger: Ledger,
   wanted: Units,
   { has, holds }: Customer,
-  { perCustomer = Infinity }: Taking,
+  { perCustomer = Infinity }: TakeStep,
 ): Portion | Shortage {
   if (!ledger.exists)
-    return short(ledger, "not-found", "there is no stock yet: call stock() first");
+    return shortageReply(ledger, "not-found", "there is no stock yet: call stock() first");
   const quantity = quantityOf(wanted);
   if (has + quantity > perCustomer) {
     const why = `the customer has ${has} and wants ${quantity} more; the limit is ${perCustomer}`;
-    return short(ledger, "limit", why);
+    return shortageReply(ledger, "limit", why);
   }
   if (holds.length >= HOLDS_MAX)
-    return short(ledger, "limit", `the customer has ${HOLDS_MAX} open holds, which is the limit`);
+    return shortageReply(
+      ledger,
+      "limit",
+      `the customer has ${HOLDS_MAX} open holds, which is the limit`,
+    );
   if (typeof wanted !== "number") return freeUnits(ledger, wanted);
   const [free, { held }] = [freeOf(ledger.totals), ledger.totals];
   if (wanted <= free) return ledger.firstFree(wanted);
   const why = `${wanted} wanted, but ${free} free and ${held} held`;
-  return { ...short(ledger, "sold-out", why), canSucceedLater: wanted <= free + held };
+  return { ...shortageReply(ledger, "sold-out", why), canSucceedLater: wanted <= free + held };
 }
 
 function freeUnits(ledger: Ledger, units: readonly string[]): Portion | Shortage {
@@ -244,17 +258,17 @@ function freeUnits(ledger: Ledger, units: readonly string[]): Portion | Shortage
   const taken = new Map<string, string>();
   const found = new Map(units.map((name) => [name, ledger.unit(name)]));
   for (const [name, unit] of found) {
-    if (unit === undefined) return short(ledger, "not-found", `there is no unit ${name}`);
+    if (unit === undefined) return shortageReply(ledger, "not-found", `there is no unit ${name}`);
     if (unit.hold !== undefined) taken.set(name, stateOf(unit));
     ranks.push(unit.rank);
   }
   if (taken.size === 0) return { quantity: units.length, units, ranks };
   const why = [...taken].map(([name, state]) => `${name} is ${state}`).join(", ");
   const canSucceedLater = ![...taken.values()].includes("sold");
-  return { ...short(ledger, "taken", why), taken: [...taken.keys()], canSucceedLater };
+  return { ...shortageReply(ledger, "taken", why), taken: [...taken.keys()], canSucceedLater };
 }
 
-/** Does the reactor's work if it is late (I4). */
+/** Ends overdue holds if the reactor is late, and returns a reply that asks for a retry (I4). */
 function catchUp(ledger: Ledger, { since = ledger.now }: Repeatable): Reply | undefined {
   if ((ledger.totals.dueAt ?? Infinity) > Math.min(since, ledger.now)) return undefined;
   ledger.expireSome();
@@ -262,7 +276,8 @@ function catchUp(ledger: Ledger, { since = ledger.now }: Repeatable): Reply | un
 }
 
 function confirm(ledger: Ledger, step: ConfirmStep): Reply {
-  // A refusal means "refund". With a wrong name or backend, it would refund sales that exist.
+  // Throw, because callers refund after a refusal. A wrong name or backend must not cause refunds
+  // of valid sales.
   if (!ledger.exists)
     throw invalid("does not exist", "Do not refund yet. Check the name, namespace and URL.");
   const { key, only, transaction } = step;
@@ -273,7 +288,8 @@ function confirm(ledger: Ledger, step: ConfirmStep): Reply {
     return isOwn ? sellOrPin(ledger, earlier, step) : { is: "busy", id: earlier.id };
   }
   if (earlier !== undefined) {
-    // A late payment may have bought a second hold. A refusal for the first one would refund a payment that has its seats.
+    // After a hold expired, its late payment may have confirmed a replacement hold. Return that
+    // sale, because a refusal would cause a refund.
     const wasReplaced =
       found === undefined ||
       (found.until !== undefined &&
@@ -292,7 +308,7 @@ function confirm(ledger: Ledger, step: ConfirmStep): Reply {
   if (step.retake === true) {
     const { units, quantity } = partOf(ended, only);
     const customer = ledger.customer(ended.customer);
-    const free = available(ledger, units.length > 0 ? units : quantity, customer, step);
+    const free = findStock(ledger, units.length > 0 ? units : quantity, customer, step);
     if (!("is" in free)) return sellOrPin(ledger, ledger.retake(ended, free, customer), step);
     const again = catchUp(ledger, step);
     if (again !== undefined) return again;
@@ -300,7 +316,10 @@ function confirm(ledger: Ledger, step: ConfirmStep): Reply {
   return { is: "refused", hold: ledger.store(ended, { ...ended, refused: true }) };
 }
 
-/** Sells an open hold, or stops its deadline until the SQL transaction has ended. */
+/**
+ * Sells an open hold. In an SQL transaction, only suspends the hold's expiry until the transaction
+ * ends.
+ */
 function sellOrPin(
   ledger: Ledger,
   open: StoredHold,
@@ -330,17 +349,17 @@ function sellOrPin(
 
 function settle(ledger: Ledger, { id, transaction, part }: SettleStep): Reply {
   const found = ledger.hold(id);
-  if (found?.state !== "confirming" || found.transaction !== transaction) return seen(ledger);
+  if (found?.state !== "confirming" || found.transaction !== transaction) return stateReply(ledger);
   const { key, unsettled = 1 } = found;
   const settled = { ...found, transaction: undefined, unsettled: undefined, selling: undefined };
   if (part !== undefined) ledger.sell(settled, part, must(key, "the key of a confirmation"));
   else if (unsettled > 1) ledger.store(found, { ...found, unsettled: unsettled - 1 });
   else ledger.store(found, { ...settled, state: "held", key: undefined });
-  return seen(ledger);
+  return stateReply(ledger);
 }
 
 function partOf({ quantity, units, ranks }: Portion, only: Units = quantity): Portion {
-  const remedy = "Confirm only what the hold has.";
+  const remedy = "Confirm only units that are part of the hold.";
   if (typeof only === "number") {
     if (only > quantity) throw invalid(`only is ${only}, but the hold has ${quantity}`, remedy);
     return { quantity: only, units: units.slice(0, only), ranks: ranks.slice(0, only) };
@@ -387,28 +406,33 @@ function stock(ledger: Ledger, { units, overwrite = false }: StockStep): Reply {
       : invalid("is counted, but was given names", "Give the total as a number.");
   if (typeof units !== "number") ledger.add(units, overwrite);
   else if (ledger.exists && !overwrite)
-    return units === initial || units === total ? seen(ledger) : { is: "exists", total };
+    return units === initial || units === total ? stateReply(ledger) : { is: "exists", total };
   else if (units >= held + sold) ledger.setTotal(units);
-  else return short(ledger, "taken", `the total cannot be ${units}: ${held} held, ${sold} sold`);
-  return seen(ledger);
+  else
+    return shortageReply(
+      ledger,
+      "taken",
+      `the total cannot be ${units}: ${held} held, ${sold} sold`,
+    );
+  return stateReply(ledger);
 }
 
 function withdraw(ledger: Ledger, units: readonly string[]): Reply {
   const found = freeUnits(ledger, units);
   if ("is" in found) return found;
   ledger.withdraw(found);
-  return seen(ledger);
+  return stateReply(ledger);
 }
 
 function quantityOf(units: Units): number {
   return typeof units === "number" ? units : units.length;
 }
 
-function seen({ now, totals }: Ledger): Reply & { readonly is: "seen" } {
+function stateReply({ now, totals }: Ledger): Reply & { readonly is: "seen" } {
   return { is: "seen", now, totals };
 }
 
-function short({ totals }: Ledger, reason: Shortage["reason"], why: string): Shortage {
+function shortageReply({ totals }: Ledger, reason: Shortage["reason"], why: string): Shortage {
   return {
     is: "short",
     reason,

@@ -1,4 +1,4 @@
-/** Turns the replies of steps into the results that callers get. */
+/** Converts the backend's replies to the results of the public API. */
 import { assert } from "../../../base/assert.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import type { Refused } from "../../kit/object.ts";
@@ -8,12 +8,12 @@ import type { HoldState, StoredHold } from "./layout.ts";
 import { freeOf } from "./layout.ts";
 import type { Reply } from "./procedures.ts";
 
-/** Narrows a reply to the kinds that its step can give. */
-export function expected<K extends Reply["is"]>(
+/** Asserts that a reply is one of `kinds`, and narrows its type. */
+export function expectReply<K extends Reply["is"]>(
   reply: Reply,
   ...kinds: readonly K[]
 ): Reply & { readonly is: K } {
-  assert(kinds.includes(reply.is as K), "a reply fits its step");
+  assert(kinds.includes(reply.is as K), "the kind of reply matches the step");
   return reply as Reply & { readonly is: K };
 }
 
@@ -32,43 +32,46 @@ export function holdOf(stored: StoredHold): Hold {
   };
 }
 
-type Other<S> = Exclude<HoldState, S | "confirming"> | "not-found";
+type RefusalReason<S> = Exclude<HoldState, S | "confirming"> | "not-found";
 
-/** The result of a step that needs a hold in the state `needed`. `more` is added to a success. */
+/**
+ * Returns the result of a step that requires a hold in the state `needed`. A successful result
+ * includes the fields of `more`.
+ */
 export function resultOf<S extends "held" | "sold", M extends object>(
   id: string,
   given: Reply,
   needed: S,
   more: M,
-): (Hold & M & { readonly ok: true }) | Refused<Other<S>> {
-  const reply = expected(given, "done", "same", "capped", "refused");
+): (Hold & M & { readonly ok: true }) | Refused<RefusalReason<S>> {
+  const reply = expectReply(given, "done", "same", "capped", "refused");
   if (reply.is !== "refused") return { ok: true, ...holdOf(reply.hold), ...more };
-  const reason = (reply.hold?.state ?? "not-found") as Other<S>;
-  return { ok: false, reason, why: `hold ${id} ${whyNot(reply.hold, needed)}` };
+  const reason = (reply.hold?.state ?? "not-found") as RefusalReason<S>;
+  return { ok: false, reason, why: `hold ${id} ${describeRefusal(reply.hold, needed)}` };
 }
 
-/** The result of a step that moves a hold from the state `needed` to the state `end`. */
-export function endedOf<S extends "held" | "sold", E extends "voided" | "restocked">(
+/** Returns the result of a step that moves a hold from the state `needed` to the state `end`. */
+export function endResultOf<S extends "held" | "sold", E extends "voided" | "restocked">(
   id: string,
   reply: Reply,
   needed: S,
   end: E,
-): (Hold & Accepted) | Refused<Exclude<Other<S>, E>> {
+): (Hold & Accepted) | Refused<Exclude<RefusalReason<S>, E>> {
   if (reply.is === "refused" && reply.hold?.state === end)
     return { ok: true, ...holdOf(reply.hold), duplicate: true };
   const result = resultOf(id, reply, needed, { duplicate: false });
-  return result.ok ? result : (result as Refused<Exclude<Other<S>, E>>);
+  return result.ok ? result : (result as Refused<Exclude<RefusalReason<S>, E>>);
 }
 
-function whyNot(hold: StoredHold | undefined, needed: HoldState): string {
+function describeRefusal(hold: StoredHold | undefined, needed: HoldState): string {
   if (hold === undefined) return "does not exist, or ended more than keepMs ago";
   if (hold.state === "expired") return `expired at ${dateOf(hold.expiresAt).toISOString()}`;
   if (hold.state === "sold") return `was already confirmed with key ${hold.key}`;
   return `is ${hold.state}, not ${needed}`;
 }
 
-export function stockedOf(given: Reply): Stocked {
-  const reply = expected(given, "seen", "short", "exists");
+export function stockResultOf(given: Reply): Stocked {
+  const reply = expectReply(given, "seen", "short", "exists");
   if (reply.is === "exists") {
     const why = `the total is already ${reply.total}; to change it, give the option overwrite`;
     return { ok: false, reason: "exists", why };

@@ -1,6 +1,6 @@
-/** The latch as data: for docs, the command line and `explain`. */
-import { changed, type Descriptor, reads, writes } from "../../kit/descriptor.ts";
-import { integer, means, optional, shape } from "../../kit/schema.ts";
+/** Describes the latch for the docs, the CLI and `explain`. */
+import { changeResult, type Descriptor, readMethod, writeMethod } from "../../kit/descriptor.ts";
+import { integer, withHelp, optional, shape } from "../../kit/schema.ts";
 import { latch, LATCH } from "./latch.ts";
 
 export const latchDescriptor: Descriptor = {
@@ -9,28 +9,28 @@ export const latchDescriptor: Descriptor = {
   layer: "commitment",
   summary: "Opens for everybody after a number of countdowns",
   answers: {
-    who: "any process; those that count and those that wait need not know each other",
+    who: "any process; the processes that count down need not know the waiters",
     shape: "centralised: one record in the backend",
-    what: "whether enough has happened for everybody to continue",
+    what: "whether enough events have happened for the waiters to continue",
     how: "a number that is counted down to 0 and stays there",
-    failure: "nobody owns it: what was counted stays counted",
-    speed: "one round trip and flush to count; one event lets everybody pass",
+    failure: "nothing changes, because countdowns are not tied to a session",
+    speed: "one round trip and flush to count down; one event wakes all waiters",
   },
   guarantee: "nobody passes before the last countdown is committed; once open it stays open",
   failureModes: [
-    "a countdown with an indefinite error may have counted: read the count before you repeat it",
+    "after an indefinite error the countdown may have been applied: read the count before you retry",
     "a process that dies before it counts keeps the latch closed: set waitMs, or use a barrier",
     "an open latch stays in the store until you delete it",
   ],
   layout: ["latch/<name>/state", 'value: JSON {"layout":1,"count","of"}'],
-  options: shape({ count: means("how many countdowns open it", integer) }),
+  options: shape({ count: withHelp("how many countdowns open it", integer) }),
   methods: {
-    countDown: writes("count down", integer, { by: optional(integer) }, { needs: ["count"] }),
-    wait: reads("wait until it is open", shape({}), {}, { waits: true }),
-    count: reads("show how many countdowns are missing", integer),
-    delete: writes("delete it", changed, {}, { deletes: true }),
+    countDown: writeMethod("count down", integer, { by: optional(integer) }, { needs: ["count"] }),
+    wait: readMethod("wait until it is open", shape({}), {}, { waits: true }),
+    count: readMethod("show how many countdowns remain", integer),
+    delete: writeMethod("delete it", changeResult, {}, { deletes: true }),
   },
   examples: ["warm count-down --count 2", "warm count-down --count 2 --by 1", "warm wait"],
   handle: latch,
-  looking: { count: 1 },
+  inspectOptions: { count: 1 },
 };

@@ -1,28 +1,31 @@
-/** The latch opens for everybody at 0 and stays open. Source: `CountDownLatch` (Lea, JSR-166). */
+/**
+ * The latch: opens when its count reaches 0, and stays open. Source: `CountDownLatch` (Lea,
+ * JSR-166).
+ */
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { changes, until, type WaitOptions } from "../../kit/follow.ts";
+import { watchKey, waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf, type Refused } from "../../kit/object.ts";
-import { type Deleted, deleted } from "../../kit/results.ts";
+import { type Deleted, deleteResult } from "../../kit/results.ts";
 import { countDown, state } from "./procedures.ts";
 
 export const LATCH: Kind = { name: "latch", requires: { consistency: "linearizable" } };
 
 export interface LatchOptions {
-  /** Where it begins. The first countdown stores the number, and the stored one counts. */
+  /** The initial count. The first countdown stores it, and later calls use the stored count. */
   readonly count: number;
 }
 
-/** "deleted": another process deleted the latch during the wait. */
+/** The result of `wait`. The reason "deleted" means that the latch was deleted during the wait. */
 export type Opened =
   | { readonly ok: true }
   | (Refused<"timeout" | "deleted"> & { readonly count: number });
 
 export interface LatchExplanation {
   readonly object: string;
-  /** How many countdowns are missing; 0: it is open. */
+  /** The remaining count. The latch is open at 0. */
   readonly count: number;
   readonly of: number;
 }
@@ -34,19 +37,24 @@ export interface LatchChange {
 
 export interface LatchHandle {
   readonly name: string;
-  /** Counts down by `by` (default 1); returns how many are still missing. An open latch stays open. */
+  /** Subtracts `by` (default 1) and returns the remaining count. An open latch stays open. */
   countDown(options?: CallOptions & { readonly by?: number | undefined }): Promise<number>;
-  /** Waits until the latch is open, at most `waitMs` (default: for ever). Aborting throws ABORTED (definite). */
+  /**
+   * Waits at most `waitMs` (default: no limit) for the latch to open. Throws ABORTED (definite) if
+   * `signal` aborts first.
+   */
   wait(options?: WaitOptions): Promise<Opened>;
   count(options?: CallOptions): Promise<number>;
-  /** Deletes it, so that the name can be used again. */
+  /** Deletes the latch, so that its name can be reused. */
   delete(options?: CallOptions): Promise<Deleted>;
-  /** The count now and at each change. */
+  /** Yields the current count, then each change. */
   watch(options?: CallOptions): AsyncGenerator<LatchChange, void>;
   explain(options?: CallOptions): Promise<LatchExplanation>;
 }
 
-/** The latch called `name`. No I/O. Throws INVALID for a name or count that cannot be used. */
+/**
+ * Returns a handle for the latch `name`, without I/O. Throws INVALID for an invalid name or count.
+ */
 export function latch(on: OnCommitment, name: Name, options: LatchOptions): LatchHandle {
   requireKnownOptions("latch", options, { count: true });
   const object = objectOf(on, LATCH, name);
@@ -67,8 +75,9 @@ export function latch(on: OnCommitment, name: Name, options: LatchOptions): Latc
     },
     wait: async (options) => {
       let [begun, count] = [false, of];
-      const end = await until(object, key, options, (kv) => {
-        // Before the first countdown there is nothing that could be deleted.
+      const end = await waitForKey(object, key, options, (kv) => {
+        // The key does not exist before the first countdown, so a missing key is not always a
+        // deletion.
         if (kv === undefined) return begun ? "deleted" : undefined;
         begun = true;
         ({ count } = state.decode(kv));
@@ -79,9 +88,9 @@ export function latch(on: OnCommitment, name: Name, options: LatchOptions): Latc
       return { ok: false, reason: end ?? "timeout", why, count };
     },
     count: async (options) => (await explain(options)).count,
-    delete: async (options) => deleted(object.object, await object.delete(key, options)),
+    delete: async (options) => deleteResult(object.object, await object.delete(key, options)),
     watch: (options) =>
-      changes(object, key, options, ({ kv, revision }) => {
+      watchKey(object, key, options, ({ kv, revision }) => {
         return { revision, count: kv === undefined ? of : state.decode(kv).count };
       }),
   };

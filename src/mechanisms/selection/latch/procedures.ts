@@ -1,17 +1,19 @@
-/** Latches in the keyspace: one record for each. */
+/** The backend side of the latch. Each latch is one record. */
 import type { Bytes } from "../../../base/bytes.ts";
 import { type Procedure, procedure } from "../../../contract/procedure.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
 import { integer, shape } from "../../kit/schema.ts";
 
-/** `count` are missing of `of`; at 0 the latch is open. */
+/** `count` is the remaining count, and `of` is the initial count. */
 type State = { readonly count: number; readonly of: number };
 export const state: StoredRecord<State> = record("latch", shape({ count: integer, of: integer }));
 
-/** `count`: where a new latch begins. */
+/** `count` is the initial count, used only if the latch is new. */
 type Args = { readonly key: string; readonly count: number; readonly by: number };
 
-/** Counts down, not below 0; returns how many are missing. Cost: reads and writes one key. */
+/**
+ * Subtracts `by`, stopping at 0, and returns the remaining count. Cost: reads and writes one key.
+ */
 export const countDown: Procedure<Args, { readonly count: number }> = procedure(
   "selection/latch/count-down@1",
   (tx, { key, count: first, by }) => {

@@ -1,5 +1,5 @@
 /** Describes the lock for the docs, the CLI and `explain`. */
-import { type Descriptor, writes } from "../../kit/descriptor.ts";
+import { type Descriptor, writeMethod } from "../../kit/descriptor.ts";
 import { flag, integer, json, number, optional, shape, text } from "../../kit/schema.ts";
 import { acquireMethods, LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { lock, LOCK } from "./lock.ts";
@@ -16,7 +16,7 @@ export const lockDescriptor: Descriptor = {
     ...LOCK_ANSWERS,
     what: "which process may act",
     how: "the contender with the lowest create revision is the holder; each one waits for the one before it. With priority, and after handover, a stored grant names the holder",
-    speed: "one round trip and one shared flush when free; one wake-up for each release",
+    speed: "one round trip and one shared flush if the lock is free; one wake-up per release",
   },
   guarantee: "at most one holder by the backend's order; tokens grow with every holder",
   failureModes: HOLDER_FAILURES,
@@ -36,16 +36,16 @@ export const lockDescriptor: Descriptor = {
       }),
       "1 round trip more",
     ),
-    revoke: writes("ask the holder to release it", shape({}), { reason: text }),
-    lease: writes("hold it until a deadline, without a session", lease, { ttlMs: number }),
-    extendLease: writes(
+    revoke: writeMethod("ask the holder to release it", shape({}), { reason: text }),
+    lease: writeMethod("hold it until a deadline, without a session", lease, { ttlMs: number }),
+    extendLease: writeMethod(
       "move the deadline of a lease",
       shape({ expiresAt: json }),
       { id: text, ttlMs: number },
       { positional: ["id", "ttlMs"] },
     ),
-    releaseLease: writes("end a lease", shape({}), { id: text }, { positional: ["id"] }),
+    releaseLease: writeMethod("end a lease", shape({}), { id: text }, { positional: ["id"] }),
   },
   handle: lock,
-  looking: {},
+  inspectOptions: {},
 };

@@ -89,7 +89,7 @@ export async function releaseLease(
 async function releaseOrphan(on: LockObject, id: string, ttlMs: number): Promise<void> {
   const clock = idle(on.layer.clock);
   const expired = new AbortController();
-  const { signal, stop } = on.layer.follow([on.layer.closing, expired.signal]);
+  const { signal, stop } = on.layer.anySignal([on.layer.closing, expired.signal]);
   const cancel = clock.after(ttlMs, () => expired.abort());
   await undoLateRequest({ clock, signal, delayMsMax: RETRY_MS_MAX }, () => releaseLease(on, id));
   cancel();

@@ -15,12 +15,12 @@ export const locksDescriptor: Descriptor = {
     what: "which process may act on several resources at once",
     how: "one step joins the queues of all names; the oldest in all of them is the holder",
     failure: "a dead holder's lease expires and all its keys are deleted in one step",
-    speed: "as a lock, whatever the number of names",
+    speed: "the same as a lock, for any number of names",
   },
   guarantee:
     "at most one holder of each name, all names or none, one token; claims on several names cannot deadlock each other",
   failureModes: [
-    "while it waits for one name it keeps its place in the other queues, and younger contenders wait behind it",
+    "a call that waits for one name keeps its place in the other queues, and blocks younger contenders there",
     "it can deadlock with locks that are acquired separately: name those in `within`",
   ],
   layout: [

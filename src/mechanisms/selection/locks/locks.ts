@@ -14,7 +14,7 @@ import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { type Name, nameText, prefixOf } from "../../kit/name.ts";
-import { type Kind, runProcedure, strongEnough } from "../../kit/object.ts";
+import { type Kind, runProcedure, requireGuarantee } from "../../kit/object.ts";
 import { Held } from "../../kit/session-hold.ts";
 import { acquirable } from "../contention/acquire.ts";
 import { type Acquirable, whyBlocked } from "../contention/api.ts";
@@ -29,7 +29,7 @@ import { checkAll, enterAll, leaveAll, type MultiPosition, NAMES_MAX } from "./p
 
 export const LOCKS: Kind = {
   name: "locks",
-  under: "lock",
+  keyPrefix: "lock",
   requires: { consistency: "linearizable", fencing: "monotonic" },
 };
 
@@ -59,7 +59,7 @@ export function locks(
   requireKnownOptions("locks", options, { label: true });
   const parsed = parseNames(names);
   const object = `locks ${parsed.join(", ")}`;
-  const layer = strongEnough(on.commitment, LOCKS.requires, object);
+  const layer = requireGuarantee(on.commitment, LOCKS.requires, object);
   const { label } = options;
   return {
     names: parsed,
@@ -118,7 +118,7 @@ class MultiTicket implements Ticket {
     const places = prefixes.map((prefix) => ({ prefix, key: prefix + suffix }));
     const within = held && { held, places, rule: { kind: "first" } as const };
     const args = { prefixes, suffix, lease, record, queue: mayWait, within };
-    return runProcedure(on, enterAll, args, { signal, timeoutMs: time.answerMs });
+    return runProcedure(on, enterAll, args, { signal, timeoutMs: time.requestTimeoutMs });
   }
 
   triggers({ behind }: QueuePosition): readonly Trigger[] {
@@ -128,7 +128,7 @@ class MultiTicket implements Ticket {
   check(created: number, signal: AbortSignal): Promise<PositionReply> {
     const { on, held, time } = this.#attempt;
     const args = { ...this.#keyParts, created, held };
-    return runProcedure(on, checkAll, args, { signal, timeoutMs: time.answerMs });
+    return runProcedure(on, checkAll, args, { signal, timeoutMs: time.requestTimeoutMs });
   }
 
   leave(created: number): Promise<unknown> {

@@ -14,9 +14,9 @@ export const rwlockDescriptor: Descriptor = {
     ...LOCK_ANSWERS,
     what: "which processes may read, or which process may write",
     how: "by create revision: a reader waits for older writers, a writer for everybody older",
-    speed: "as a lock",
+    speed: "the same as a lock",
   },
-  guarantee: "no writer together with anyone else; neither readers nor writers starve",
+  guarantee: "a writer excludes all other holders; neither readers nor writers starve",
   failureModes: HOLDER_FAILURES,
   layout: [
     "rwlock/<name>/<lease in hex>[-<n>]",
@@ -25,5 +25,5 @@ export const rwlockDescriptor: Descriptor = {
   options: shape({ label: optional(text) }),
   methods: acquireMethods(shape({ mode: optional(oneOf("read", "write")) }), "1 round trip more"),
   handle: rwlock,
-  looking: {},
+  inspectOptions: {},
 };

@@ -6,7 +6,7 @@
  * Shared-Memory Multiprocessor Real-Time Systems" (ECRTS 2009). Here, create revisions order the
  * phases.
  */
-import { requireKnownOptions, shownValue } from "../../../contract/call-options.ts";
+import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Name } from "../../kit/name.ts";
@@ -57,7 +57,7 @@ export function rwlock(on: OnCommitment, name: Name, options: RwLockOptions = {}
       claimOptions: { mode: true },
       parseClaim: ({ mode = "write" } = {}) => {
         if (mode === "read" || mode === "write") return { label, mode };
-        throw object.invalid(`mode is ${shownValue(mode)}`, 'Give "read" or "write".');
+        throw object.invalid(`mode is ${formatValue(mode)}`, 'Give "read" or "write".');
       },
       newTicket: (attempt) => new SingleTicket(object, attempt),
       newHold: (acquired) => new Held(acquired),

@@ -14,7 +14,7 @@ export const semaphoreDescriptor: Descriptor = {
     ...LOCK_ANSWERS,
     what: "which processes get the permits",
     how: "the oldest contenders whose weights together fit the permits are the holders",
-    speed: "as a lock; a release wakes every waiter",
+    speed: "the same as a lock, but a release wakes every waiter",
   },
   guarantee:
     "nobody is admitted beyond the permits; a heavy waiter is not overtaken; holders keep their permits if the number is lowered",
@@ -31,5 +31,5 @@ export const semaphoreDescriptor: Descriptor = {
     "1 round trip more for each release; 2 if it changes the permits",
   ),
   handle: semaphore,
-  looking: { permits: 1 },
+  inspectOptions: { permits: 1 },
 };

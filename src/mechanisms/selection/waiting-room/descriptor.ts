@@ -1,6 +1,6 @@
-/** The waiting room as data: for docs, the command line and `explain`. */
-import { changed, type Descriptor, reads, writes } from "../../kit/descriptor.ts";
-import { flag, integer, json, means, oneOf, optional, shape, text } from "../../kit/schema.ts";
+/** Describes the waiting room for the docs, the CLI and `explain`. */
+import { changeResult, type Descriptor, readMethod, writeMethod } from "../../kit/descriptor.ts";
+import { flag, integer, json, withHelp, oneOf, optional, shape, text } from "../../kit/schema.ts";
 import { WAITING_ROOM, waitingRoom } from "./waiting-room.ts";
 
 const place = shape({
@@ -17,7 +17,7 @@ export const waitingRoomDescriptor: Descriptor = {
   ...WAITING_ROOM,
   mechanism: "selection",
   layer: "commitment",
-  summary: "Admits visitors in order, at a rate, and only so many at a time",
+  summary: "Admits visitors in order, with a rate limit and a capacity",
   answers: {
     who: "visitors with an id, through any process",
     shape: "centralised: one line in the backend",
@@ -30,7 +30,7 @@ export const waitingRoomDescriptor: Descriptor = {
     "visitors are admitted in the order of arrival, no faster than the rate, and never into a full room",
   failureModes: [
     "a visitor who is done but does not leave blocks a place until stayMs is over",
-    "a visitor who walks away just before the turn blocks a place for up to 1.5 times awayMs",
+    "a visitor who stops polling just before their turn blocks a place for up to 1.5 times awayMs",
     "a client that can invent ids can fill the line: use account ids or signed cookies",
     "if the backend runs but your own servers are down for longer than awayMs, waiting visitors lose their places",
   ],
@@ -41,16 +41,16 @@ export const waitingRoomDescriptor: Descriptor = {
     "waiting-room/<name>/i/<deadline>/<ticket>: the places inside",
   ],
   options: shape({
-    admit: means("how fast visitors are admitted, such as 200/min", text),
-    inside: means("how many may be inside at a time", integer),
-    stayMs: means("how long a visitor may stay (default: 10 minutes)", optional(integer)),
-    awayMs: means(
-      "how long a waiting visitor may be silent (default: 2 minutes)",
+    admit: withHelp("how fast visitors are admitted, such as 200/min", text),
+    inside: withHelp("how many visitors may be inside at a time", integer),
+    stayMs: withHelp("how long a visitor may stay (default: 10 minutes)", optional(integer)),
+    awayMs: withHelp(
+      "how long a waiting visitor may go without polling (default: 2 minutes)",
       optional(integer),
     ),
   }),
   methods: {
-    enter: writes(
+    enter: writeMethod(
       "enter, or get a place in the line",
       place,
       { visitor: text },
@@ -60,13 +60,13 @@ export const waitingRoomDescriptor: Descriptor = {
         cost: "1 round trip; 1 flush if something changes",
       },
     ),
-    leave: writes(
+    leave: writeMethod(
       "free the place of a visitor",
-      changed,
+      changeResult,
       { visitor: text },
       { positional: ["visitor"] },
     ),
-    watch: reads(
+    watch: readMethod(
       "follow how many wait and how many are inside",
       shape({
         waiting: integer,
@@ -81,5 +81,5 @@ export const waitingRoomDescriptor: Descriptor = {
   },
   examples: ["concert enter ann --admit 200/min --inside 500", "concert leave ann"],
   handle: waitingRoom,
-  looking: { admit: "1/s", inside: 1 },
+  inspectOptions: { admit: "1/s", inside: 1 },
 };

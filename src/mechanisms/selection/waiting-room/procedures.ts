@@ -1,16 +1,20 @@
 /**
- * A waiting room in the keyspace: a line in the order of arrival, and a token bucket that admits from its front.
+ * The backend side of the waiting room. Visitors form a line in arrival order, and a token bucket
+ * admits them from the front.
  *
- * A place is *waiting* in the line, *called* when its turn has come, and *entered* once the visitor has been told so.
- * Called and entered places both count as inside.
+ * A visitor's place starts as *waiting*. It becomes *called* on admission, and *entered* when
+ * `enter` reports the admission. Called and entered places both count as inside.
  *
  * Invariants:
- * I1 each place is stored twice: under its visitor, and in the line or in the index of those inside.
- * I2 the counts of the room are the sizes of the line and of that index.
- * I3 nobody is admitted while an earlier ticket waits, the room is full, or the bucket is empty.
- * I4 a stored room has exactly one deadline. An empty room is deleted when its bucket is full again.
+ * - I1 Each place is stored twice: under its visitor, and in either the line or the index of places
+ *   inside.
+ * - I2 The room's counts equal the sizes of the line and of that index.
+ * - I3 No visitor is admitted while an earlier ticket waits, the room is full, or the bucket is
+ *   empty.
+ * - I4 A stored room has exactly one deadline. An empty room is deleted once its bucket is full.
  *
- * Cost: a poll reads two keys, however long the line is. It renews the place at most once in half of `awayMs`.
+ * Cost: a poll reads two keys, regardless of the line's length. It renews the place at most once
+ * per `awayMs` / 2.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { utf8 } from "../../../base/bytes.ts";
@@ -23,15 +27,20 @@ import { record } from "../../kit/record.ts";
 import { integer, number, oneOf, shape, text } from "../../kit/schema.ts";
 
 export const DAY_MS = 86_400_000;
-/** The credit for one admission. */
+/** The credit that one admission takes from the token bucket. */
 const ADMISSION_COST = DAY_MS;
-/** Places that one step takes from each index. The writes for both pages fit into one procedure. */
+/**
+ * The number of places that one step reads from each index. The writes for both pages must fit in
+ * one procedure.
+ */
 const PAGE = 15;
-/** At a high rate, the admissions of this time share one commit. */
+/** The minimum wait for new credit. At a high rate, this batches admissions into one commit. */
 const PAUSE_MS_MIN = 50;
-/** A renewed place lasts this many times `awayMs`, so that most polls need not write. */
+/** A renewed place lasts `RENEWAL * awayMs`, so that most polls need no write. */
 const RENEWAL = 1.5;
-/** A deadline that is later than this, and than a quarter of `awayMs`, shows that the backend was down. */
+/**
+ * The room assumes an outage if its deadline fires more than `max(OUTAGE_MS_MIN, awayMs / 4)` late.
+ */
 const OUTAGE_MS_MIN = 2_000;
 /** Weight of the latest stay in the moving average. */
 const STAY_WEIGHT = 1 / 16;
@@ -49,16 +58,21 @@ export interface RoomState {
   policy: Policy;
   /** The next ticket. */
   next: number;
-  /** No lower ticket waits. */
+  /** A lower bound for the tickets in the line. */
   front: number;
   waiting: number;
   inside: number;
-  /** The bucket at `creditAt`. It gains `perDay` each millisecond and an admission costs `DAY_MS`, so nothing is rounded. */
+  /**
+   * The token bucket's level at `creditAt`. It gains `perDay` per millisecond and an admission
+   * costs `DAY_MS`, which avoids rounding.
+   */
   credit: number;
   creditAt: number;
-  /** Moving average of how long a place stays inside. */
+  /** The moving average of the time that visitors spend inside. */
   stayMs: number;
-  /** After an outage, nobody counts as away before this instant. */
+  /**
+   * The end of the grace period after an outage. Until then, no visitor is dropped for not polling.
+   */
   graceUntil: number;
   dueAt: number;
 }
@@ -67,7 +81,7 @@ interface Place {
   readonly visitor: string;
   readonly ticket: number;
   readonly state: "waiting" | "called" | "entered";
-  /** When it joined the line or, if it is inside, when it was admitted. */
+  /** When the visitor joined the line. For a visitor inside: the time of admission. */
   readonly since: number;
   readonly until: number;
 }
@@ -107,7 +121,7 @@ const placeRecord: StoredRecord<Place> = record(
 
 export interface RoomStep {
   readonly do: "enter" | "leave";
-  /** What all keys of the room begin with. It is also the key of the room's state. */
+  /** The key prefix of the room. It is also the key of the room's state. */
   readonly prefix: string;
   readonly visitor: string;
   readonly policy: Policy;
@@ -119,20 +133,20 @@ export type RoomReply =
   | { readonly is: "left" }
   | { readonly is: "absent" };
 
-/** The steps of all callers of a process. */
+/** Runs a batch of steps from the callers in one process. */
 export const roomSteps: BatchProcedure<RoomStep, RoomReply> = batchProcedure(
   "selection/waiting-room/steps@2",
-  (tx, { do: verb, prefix, visitor, policy }) => {
+  (tx, { do: action, prefix, visitor, policy }) => {
     const stored = readRoom(tx, prefix);
-    if (stored === undefined && verb === "leave") return { is: "absent" };
+    if (stored === undefined && action === "leave") return { is: "absent" };
     const room = new Room(tx, prefix, stored, policy);
-    const reply = verb === "enter" ? room.enter(visitor, policy) : room.leave(visitor);
+    const reply = action === "enter" ? room.enter(visitor, policy) : room.leave(visitor);
     room.save();
     return reply;
   },
 );
 
-/** Runs at the deadline of a room. */
+/** Expires places and admits visitors when the room's deadline fires. */
 export const advance: Procedure<string, void> = procedure(
   "selection/waiting-room/advance@1",
   (tx, prefix) => {
@@ -157,7 +171,10 @@ function readRoom(tx: Tx, prefix: string): RoomState | undefined {
   return kv === undefined ? undefined : roomState.decode(kv);
 }
 
-/** One admission and one second of the rate: a deadline that fires a little late loses nothing. */
+/**
+ * Returns the bucket's capacity: one admission plus one second of credit. The extra second avoids
+ * losing credit when a deadline fires late.
+ */
 function fullCredit({ perDay }: Policy): number {
   return ADMISSION_COST + 1_000 * perDay;
 }
@@ -175,7 +192,7 @@ function sortable(value: number): string {
   return value.toString(36).padStart(10, "0");
 }
 
-/** A room during one step. */
+/** Reads and updates a waiting room within one step. */
 class Room {
   readonly #tx: Tx;
   readonly #prefix: string;
@@ -245,7 +262,7 @@ class Room {
       state.graceUntil = this.#now + awayMs;
     state.dueAt = Infinity;
     this.#expire(inside);
-    this.#call(line);
+    this.#admitFromLine(line);
     const full = fullCredit(state.policy);
     if (state.inside + state.waiting === 0 && state.credit < full) this.#wakeAtCredit(full);
   }
@@ -256,7 +273,7 @@ class Room {
     if (dueAt === Infinity) tx.delete(prefix as Bytes);
     else tx.put(prefix as Bytes, roomState.encode(this.#state));
     if (dueAt === this.#storedDueAt) return;
-    if (this.#storedDueAt !== undefined) tx.undue(this.#storedDueAt, prefix);
+    if (this.#storedDueAt !== undefined) tx.cancelDue(this.#storedDueAt, prefix);
     if (dueAt !== Infinity) tx.due(dueAt, prefix, advance, prefix);
   }
 
@@ -266,11 +283,12 @@ class Room {
       if (this.#hasExpired(place)) this.#remove(place);
       else this.#move(place, { ...place, until: this.#endOf(place) });
     }
-    // The next millisecond, so that the other steps of this batch do not each take a page.
+    // Continue in the next millisecond. Otherwise every other step in this batch would also process
+    // a page.
     if (page.length === PAGE) this.#wakeAt(this.#now + 1);
   }
 
-  #call(page: readonly Place[]): void {
+  #admitFromLine(page: readonly Place[]): void {
     const state = this.#state;
     for (const place of page) {
       state.front = place.ticket;
@@ -303,7 +321,13 @@ class Room {
         until: since + state.policy.stayMs,
       });
     state.waiting++;
-    const place = this.#put({ visitor, ticket, state: "waiting", since, until: this.#renewed() });
+    const place = this.#put({
+      visitor,
+      ticket,
+      state: "waiting",
+      since,
+      until: this.#renewalDeadline(),
+    });
     if (isFirst) {
       state.front = ticket;
       this.#wakeForFront(place);
@@ -316,15 +340,18 @@ class Room {
     if (place.state === "called")
       return this.#move(place, { ...place, state: "entered", until: this.#now + stayMs });
     if (place.state === "waiting" && place.until <= this.#now + awayMs)
-      return this.#put({ ...place, until: this.#renewed() });
+      return this.#put({ ...place, until: this.#renewalDeadline() });
     return place;
   }
 
-  #renewed(): number {
+  #renewalDeadline(): number {
     return this.#now + Math.ceil(RENEWAL * this.#state.policy.awayMs);
   }
 
-  /** A waiting place is dropped only at the front of the line: a visitor who returns before that keeps it. */
+  /**
+   * Reports whether a place inside has expired. Waiting places are dropped only when they reach the
+   * front of the line.
+   */
   #hasExpired(place: Place): boolean {
     return place.state !== "waiting" && this.#endOf(place) <= this.#now;
   }

@@ -1,25 +1,25 @@
 /**
- * Waiting room: admits visitors in the order of arrival, at a rate, and only so many at a time.
+ * The waiting room: admits visitors in arrival order, with a rate limit and a capacity.
  *
- * A place belongs to the id of a visitor, not to a process or connection. Any process can ask for it.
+ * A place belongs to a visitor's id, not to a process or connection. Any process can look it up.
  */
 import {
   requireCallOptions,
   requireKnownOptions,
-  shownValue,
+  formatValue,
 } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { assert } from "../../../base/assert.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { summaries } from "../../kit/follow.ts";
+import { pollChanges } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
 import type { Rate } from "../../kit/rate.ts";
 import { parseRate } from "../../kit/rate.ts";
-import { type Deleted, deleted } from "../../kit/results.ts";
+import { type Deleted, deleteResult } from "../../kit/results.ts";
 import type { Policy, RoomReply, RoomStep } from "./procedures.ts";
 import { DAY_MS, etaMsOf, roomState, roomSteps } from "./procedures.ts";
 
@@ -30,42 +30,57 @@ export const WAITING_ROOM: Kind = {
 
 /** The options of the latest `enter` apply to the whole room. */
 export interface WaitingRoomOptions {
-  /** How fast visitors are admitted. Admissions are spread evenly: at most one visitor plus one second of the rate at once. */
+  /**
+   * The admission rate. Admissions are spread evenly, so a burst is at most one second's worth of
+   * visitors plus one.
+   */
   readonly admit: Rate;
   /** How many visitors may be inside at a time. */
   readonly inside: number;
   /** How long a visitor may stay, from the first `enter` that returns `ok: true`. Default 10 minutes. */
   readonly stayMs?: number | undefined;
-  /** A waiting visitor who has not asked for this long may lose the place. Default 2 minutes. */
+  /**
+   * A waiting visitor may lose their place after this long without a call to `enter`. Default: 2
+   * minutes.
+   */
   readonly awayMs?: number | undefined;
 }
 
 export interface PlaceInside {
   readonly ok: true;
-  /** When the place ends, by the backend's clock. Asking again does not extend it. */
+  /** When the place expires, by the backend's clock. Calling `enter` again does not extend it. */
   readonly expiresAt: Date;
 }
 
 export interface PlaceInLine extends Refused<"waiting"> {
-  /** 1 is next. It never grows. Visitors ahead who have left count until the front of the line passes them. */
+  /**
+   * The position in the line, starting at 1. It never grows. It includes visitors who have left,
+   * until the line moves past their places.
+   */
   readonly position: number;
   /** An estimate of the remaining wait. */
   readonly etaMs: number;
-  /** When to ask again: sooner near the front, and always in time to keep the place. */
+  /**
+   * The delay before the next call to `enter`. It is shorter near the front, and always short
+   * enough to keep the place.
+   */
   readonly retryAfterMs: number;
 }
 
 export interface WaitingRoomExplanation {
   readonly object: string;
-  /** Includes visitors who walked away and have not reached the front yet. */
+  /** The length of the line. Visitors who stopped polling count until they reach the front. */
   readonly waiting: number;
-  /** Visitors inside, including those whose turn has come and who have not asked since. */
+  /**
+   * The number of visitors inside, including admitted visitors who have not polled since their
+   * admission.
+   */
   readonly admitted: number;
-  /** The option `inside` that is in force. */
+  /** The room's current `inside` option. */
   readonly capacity: number;
-  /** The rate that is in force. */
+  /** The room's current admission rate. */
   readonly admit: string;
-  /** An estimate of the wait of the last visitor in the line. */
+  /** The estimated wait for the last visitor in the line. */
   readonly etaMs: number;
 }
 
@@ -79,9 +94,9 @@ export interface WaitingRoomHandle {
   enter(visitor: string, options?: CallOptions): Promise<PlaceInside | PlaceInLine>;
   /** Frees the place of `visitor`, inside or in the line. Cost: 1 round trip and flush. */
   leave(visitor: string, options?: CallOptions): Promise<Deleted>;
-  /** How many visitors wait and how many are inside. Cost: 1 round trip. */
+  /** Returns the numbers of waiting and admitted visitors. Cost: 1 round trip. */
   explain(options?: CallOptions): Promise<WaitingRoomExplanation>;
-  /** What `explain` returns, now and when it has changed, at most once a second. */
+  /** Yields the result of `explain` now and after changes, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<WaitingRoomExplanation, void>;
 }
 
@@ -91,23 +106,26 @@ const AWAY_MS = 120_000;
 const POLL_MS_MIN = 1_000;
 const POLL_MS_MAX = 30_000;
 
-/** The waiting room called `name`. No I/O. Throws INVALID for a name or options that cannot be used. */
+/**
+ * Returns a handle for the waiting room `name`, without I/O. Throws INVALID for an invalid name or
+ * option.
+ */
 export function waitingRoom(
   on: OnCommitment,
   name: Name,
   options: WaitingRoomOptions,
 ): WaitingRoomHandle {
   const object = objectOf(on, WAITING_ROOM, name);
-  const policy = policyOf(object, options);
+  const policy = parsePolicy(object, options);
   const { prefix } = object;
 
   const step = async (
-    verb: RoomStep["do"],
+    action: RoomStep["do"],
     visitor: string,
     call?: CallOptions,
   ): Promise<RoomReply> => {
     requireId(object, "the visitor", visitor);
-    const reply = await object.step(roomSteps, { do: verb, prefix, visitor, policy }, call);
+    const reply = await object.step(roomSteps, { do: action, prefix, visitor, policy }, call);
     return reply;
   };
 
@@ -139,23 +157,26 @@ export function waitingRoom(
     },
     leave: async (visitor, call) => {
       const { is } = await step("leave", visitor, call);
-      return deleted(`visitor ${visitor}`, is === "left");
+      return deleteResult(`visitor ${visitor}`, is === "left");
     },
     explain,
     watch: (call) => {
       requireCallOptions(object.object, call, {});
-      return summaries(object, call?.signal, () => explain(call), JSON.stringify);
+      return pollChanges(object, call?.signal, () => explain(call), JSON.stringify);
     },
   };
 }
 
-/** Half the time that the rate needs to reach `position`. A visitor may miss three polls and still keep the place. */
+/**
+ * Returns the poll interval: half the shortest wait for `position`, within limits. A visitor can
+ * miss three polls and keep their place.
+ */
 function pollMs({ perDay, awayMs }: Policy, position: number): number {
   const halfWaitMs = (position * DAY_MS) / perDay / 2;
   return Math.ceil(Math.min(Math.max(POLL_MS_MIN, halfWaitMs), POLL_MS_MAX, awayMs / 4));
 }
 
-function policyOf(on: PrimitiveObject, options: WaitingRoomOptions): Policy {
+function parsePolicy(on: PrimitiveObject, options: WaitingRoomOptions): Policy {
   requireKnownOptions(on.object, options, {
     admit: true,
     inside: true,
@@ -165,7 +186,7 @@ function policyOf(on: PrimitiveObject, options: WaitingRoomOptions): Policy {
   const { admit, inside, stayMs = STAY_MS, awayMs = AWAY_MS } = options;
   const rate = parseRate(admit);
   if (rate === undefined)
-    throw on.invalid(`admit is ${shownValue(admit)}`, 'Give a rate such as "200/min".');
+    throw on.invalid(`admit is ${formatValue(admit)}`, 'Give a rate such as "200/min".');
   on.requireCount("inside", inside);
   requireDuration(on, "stayMs", stayMs);
   requireDuration(on, "awayMs", awayMs);

@@ -1,5 +1,11 @@
-/** Idempotency keys as data: for docs, the command line and `explain`. */
-import { changed, type Descriptor, listing, reads, writes } from "../../kit/descriptor.ts";
+/** Describes `once` for the docs, the CLI and `explain`. */
+import {
+  changeResult,
+  type Descriptor,
+  listInput,
+  readMethod,
+  writeMethod,
+} from "../../kit/descriptor.ts";
 import { json, list, number, oneOf, optional, shape, text } from "../../kit/schema.ts";
 import { once, ONCE } from "./once.ts";
 
@@ -7,21 +13,21 @@ export const onceDescriptor: Descriptor = {
   ...ONCE,
   mechanism: "suppression",
   layer: "commitment",
-  summary: "Does the work of an idempotency key once and replays its result",
+  summary: "Runs work once per idempotency key and replays the result",
   answers: {
-    who: "all processes that handle requests which may arrive again",
+    who: "all processes that may receive duplicate requests",
     shape: "centralised: one record for each idempotency key",
-    what: "whether the work of a key was done, and with what result",
+    what: "whether the work for a key is done, and its result",
     how: "the first call claims the key for a short time and stores the result under it",
-    failure: "the claim of a dead process ends; onUnknown says whether the work is done again",
-    speed: "two round trips and flushes for all callers of a process together",
+    failure: "the claim of a dead process expires; onUnknown sets whether the work runs again",
+    speed: "two round trips and flushes, shared by all callers of a process",
   },
   guarantee:
     "one process at a time works on a key; later calls get the stored result. An effect happens exactly once only if its receiver honours effectKey",
   failureModes: [
     "a process that dies during the work leaves an unknown outcome: rerun it with the same effectKey, or let a person decide",
-    "after keepMs a repetition counts as a new call",
-    "all records are in memory: some 300 bytes for each key, and its result",
+    "after keepMs, a duplicate counts as a new call",
+    "all records are kept in memory: about 300 bytes per key, plus the result",
   ],
   layout: [
     "o/<name>/<key>",
@@ -34,18 +40,18 @@ export const onceDescriptor: Descriptor = {
     claimMs: optional(number),
   }),
   methods: {
-    get: reads("show one key", json, { key: text }, { positional: ["key"] }),
-    list: reads("list the keys", list(json), listing("running", "unknown", "done"), {
+    get: readMethod("show one key", json, { key: text }, { positional: ["key"] }),
+    list: readMethod("list the keys", list(json), listInput("running", "unknown", "done"), {
       cost: "1 round trip for each 1,000 keys",
     }),
-    resolve: writes(
-      'decide about a key whose outcome is unknown: rerun, or {"result": …}',
-      changed,
+    resolve: writeMethod(
+      'resolve a key whose outcome is unknown: rerun, or {"result": …}',
+      changeResult,
       { key: text, decision: json },
       { positional: ["key", "decision"], cost: "2 round trips, 1 flush" },
     ),
   },
   examples: ["payments list", "payments list --state unknown --output json"],
   handle: once,
-  looking: { keepMs: 1, onUnknown: "hold" },
+  inspectOptions: { keepMs: 1, onUnknown: "hold" },
 };

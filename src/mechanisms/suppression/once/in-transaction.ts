@@ -1,24 +1,27 @@
 /**
- * An idempotency key inside a user's SQL transaction.
+ * Idempotency keys inside a user's SQL transaction.
  *
  * Invariants:
- * I1 the record of a key commits together with what the work wrote, or neither does.
- * I2 after the work has thrown, the transaction cannot commit.
+ * - I1 The record of a key and the writes of the work commit atomically.
+ * - I2 If the work throws, the transaction cannot commit.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import type { Joined, OnceClaim } from "../../../contract/sql.ts";
+import type { JoinedTransaction, OnceClaim } from "../../../contract/sql.ts";
 
-interface Wanted {
+interface ClaimRequest {
   readonly key: Bytes;
   readonly print: string;
   readonly keepMs: number;
   readonly waitMs: number;
 }
 
-/** Does `work` if this transaction gets the key: then the outcome is "yours", with its result. Cost: two statements. */
-export async function onceIn(
-  joined: Joined,
-  { key, print, keepMs, waitMs }: Wanted,
+/**
+ * Runs `work` if this transaction can claim the key, and then returns "yours" with the result.
+ * Cost: two statements.
+ */
+export async function onceInTransaction(
+  joined: JoinedTransaction,
+  { key, print, keepMs, waitMs }: ClaimRequest,
   work: (forget: () => void) => unknown,
 ): Promise<{ readonly is: OnceClaim["is"]; readonly result?: unknown }> {
   const claim = await joined.claim(key, print, keepMs, waitMs);

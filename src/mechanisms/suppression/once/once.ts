@@ -1,10 +1,13 @@
 /**
- * Once: does the work of a key one time and returns its result to every repetition.
+ * Once: runs work once per idempotency key, and returns the stored result to duplicate calls.
  *
- * Guarantee: while the process that works is alive, no other one works on the same key. If it dies, the outcome is unknown:
- * `onUnknown` decides. An effect happens exactly once only if its receiver deduplicates by `effectKey`, or if it is in the same
- * transaction as the result.
- * Source: the IETF draft "The Idempotency-Key HTTP Header Field"; Helland, "Idempotence Is Not a Medical Condition" (2012).
+ * Guarantee: while a live process works on a key, no other process works on that key. If the
+ * process dies, the outcome is unknown and the `onUnknown` policy applies. An effect happens
+ * exactly once only if its receiver deduplicates by `effectKey`, or if the effect commits in the
+ * same transaction as the result.
+ *
+ * Source: the IETF draft "The Idempotency-Key HTTP Header Field"; Helland, "Idempotence Is Not a
+ * Medical Condition" (2012).
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { after, text } from "../../../base/bytes.ts";
@@ -12,17 +15,17 @@ import { QuorateError } from "../../../base/errors.ts";
 import {
   requireCallOptions,
   requireKnownOptions,
-  requireWork,
-  shownValue,
+  requireCallback,
+  formatValue,
 } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { whileClaimed } from "../../kit/claim.ts";
-import { summaries, until } from "../../kit/follow.ts";
+import { pollChanges, waitForKey } from "../../kit/follow.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
-import { join, type TxOptions } from "../../kit/sql-transaction.ts";
+import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
@@ -31,66 +34,82 @@ import { dateOf } from "../../kit/date-of.ts";
 import { type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
 import { fingerprint } from "./fingerprint.ts";
-import { onceIn } from "./in-transaction.ts";
+import { onceInTransaction } from "./in-transaction.ts";
 import type { OnceStep } from "./procedures.ts";
 import { onceState, onceSteps } from "./procedures.ts";
 
 export const ONCE: Kind = {
   name: "once",
-  under: "o",
+  keyPrefix: "o",
   requires: { consistency: "linearizable" },
 };
 
 export interface OnceOptions {
-  /** How long a result is kept, ms. A repetition after that counts as a new call. */
+  /** How long a result is kept. After that, a duplicate counts as a new call. */
   readonly keepMs: number;
   /**
-   * What happens after a process died during the work, or the work threw. `rerun`: the next call does the work again, with the same
-   * `effectKey`. `hold`: calls are refused until somebody decides with `resolve`.
+   * The policy for a key whose work threw, or whose process died during the work.
+   * - `rerun`: the next call runs the work again, with the same `effectKey`.
+   * - `hold`: calls are refused until you call `resolve`.
    */
   readonly onUnknown: "rerun" | "hold";
-  /** For a repetition during the work. `attach` (default): waits for the result. `reject`: returns "in-flight" at once. */
+  /**
+   * The policy for a duplicate call that arrives while the work is running.
+   * - `attach` (default): wait for the result.
+   * - `reject`: return "in-flight" immediately.
+   */
   readonly inFlight?: "attach" | "reject" | undefined;
-  /** How long a silent process keeps its claim, ms; default 10,000. It is extended while the work runs. */
+  /**
+   * How long an unresponsive process keeps its claim. The claim is renewed while the work runs.
+   * Default: 10,000.
+   */
   readonly claimMs?: number | undefined;
 }
 
-/** What the work is given. */
+/** The argument passed to the work function. */
 export interface OnceAttempt {
-  /** The same at each attempt: pass it to the receiver of the effect as its idempotency key. */
+  /** Identical for all attempts. Pass it to the downstream service as the idempotency key. */
   readonly effectKey: string;
-  /** 1, or more after an attempt whose outcome is unknown. */
+  /** The attempt number, starting at 1. It increases after an attempt with an unknown outcome. */
   readonly attempt: number;
   /** Aborts when this process has lost the claim. */
   readonly signal: AbortSignal;
   /**
-   * Call it if the work ends and certainly nothing has happened in this attempt. The result is not kept: the next call does the
-   * work again. It gets the same `effectKey` if the outcome of an earlier attempt is unknown.
+   * Declares that this attempt definitely had no effect. The result is not stored, so the next call
+   * runs the work again. That call gets the same `effectKey` if the outcome of an earlier attempt
+   * is unknown.
    */
   readonly forget: () => void;
 }
 
 /**
- * With `tx`, the key commits together with what the work writes in `tx`: that effect happens exactly once. If the work throws,
- * `tx` can only roll back. Such keys are rows of their own: `get`, `list` and calls without `tx` do not see them.
+ * With `tx`, the key commits together with the work's writes in `tx`, so those writes happen
+ * exactly once. If the work throws, `tx` can only roll back. Keys used with `tx` are stored
+ * separately, and are not visible to `get`, `list` or calls without `tx`.
  */
 export interface OnceRunOptions extends WaitOptions, TxOptions {
-  /** What was asked for: JSON data or bytes. The same key with another payload is refused with "mismatch". */
+  /**
+   * The request, as JSON data or bytes. Reusing the key with a different payload is refused with
+   * "mismatch".
+   */
   readonly payload?: unknown;
 }
 
 export type OnceResult<T> =
-  | { readonly ok: true; readonly value: T; /** It was done before. */ readonly duplicate: boolean }
-  /** "mismatch": the key was used with another payload. "unknown": it may have happened, and a person has to decide. */
+  | { readonly ok: true; readonly value: T; /** True for a replay. */ readonly duplicate: boolean }
+  /**
+   * "mismatch" means that the key was used with a different payload. "unknown" means that the work
+   * may have had its effect, and an operator must call `resolve`.
+   */
   | (Refused<"in-flight" | "mismatch" | "unknown"> & {
-      /** When it makes sense to ask again, ms. */
+      /** The suggested delay before a retry. */
       readonly retryAfterMs?: number | undefined;
     });
 
-/** "conflict": the key is running again, or already has another result. */
+/** "conflict" means that the work is running again, or the key already has a different result. */
 export type Resolved = Accepted | Refused<"not-found" | "conflict">;
 
-/** One key as it is now. */
+/** The current state of one key. */
 export interface OnceRecord {
   readonly key: string;
   readonly state: "running" | "unknown" | "done";
@@ -103,16 +122,21 @@ export interface OnceRecord {
 
 export interface OnceExplanation {
   readonly object: string;
-  /** How many keys are known. `list` shows them. */
+  /** The number of stored keys. Use `list` to read them. */
   readonly keys: number;
 }
 
 export interface OnceHandle {
   readonly name: string;
   /**
-   * Does `work` unless `key` was done before; then it returns the stored result. The result must be JSON data.
-   * Throws what `work` throws. Cost: one round trip and flush before the work and one after it, shared by all callers of the process.
-   * Work that calls `run` with its own key waits for itself: until `waitMs`, or for ever.
+   * Runs `work`, or returns the stored result if `key` is already done. The result must be JSON
+   * data. Rethrows any error from `work`.
+   *
+   * If `work` calls `run` with its own key, the inner call blocks until `waitMs` has passed, or
+   * forever by default.
+   *
+   * Cost: one round trip and flush before the work and one after it, shared by all callers in this
+   * process.
    */
   run<T>(
     key: string,
@@ -120,10 +144,11 @@ export interface OnceHandle {
     options?: OnceRunOptions,
   ): Promise<OnceResult<T>>;
   get(key: string, options?: CallOptions): Promise<OnceRecord | undefined>;
-  /** All keys in this state, in the order of their names. Cost: one round trip for each 1,000 keys. */
+  /** Lists the keys in name order, optionally by state. Cost: one round trip per 1,000 keys. */
   list(options?: ListOptions<OnceRecord["state"]>): AsyncGenerator<Listed<OnceRecord>, void>;
   /**
-   * Decides about a key whose outcome is unknown: stores what came of it, or lets the next call do it again.
+   * Resolves a key whose outcome is unknown. Either stores the given result, or lets the next call
+   * rerun the work.
    */
   resolve(
     key: string,
@@ -131,18 +156,21 @@ export interface OnceHandle {
     options?: CallOptions,
   ): Promise<Resolved>;
   explain(options?: CallOptions): Promise<OnceExplanation>;
-  /** What `explain` returns, now and when it has changed, at most once a second. */
+  /** Yields the result of `explain` now and after each change, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<OnceExplanation, void>;
 }
 
 const RUN_OPTIONS = { payload: true, waitMs: true, tx: true };
 const CLAIM_MS = 10_000;
-/** How soon it makes sense to ask for a result again, at most. */
+/** Upper bound of `retryAfterMs` for a key that is in flight. */
 const RETRY_MS = 1_000;
 const KEY_BYTES_MAX = 1_024;
-const LISTED_AT_ONCE = 1_000;
+const LIST_PAGE_SIZE = 1_000;
 
-/** The idempotency keys called `name`. No I/O. Throws INVALID for options that cannot be used. */
+/**
+ * Returns the set of idempotency keys called `name`. Does no I/O. Throws INVALID for invalid
+ * options.
+ */
 export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHandle {
   const object = objectOf(on, ONCE, name);
   requireOptions(object, options);
@@ -155,18 +183,18 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
     run: async (key, work, given) => {
       const { layer } = object;
       if (layer.closing.aborted) throw layer.closing.reason;
-      const ended = layer.working();
+      const ended = layer.trackCallback();
       const runner = given?.tx === undefined ? run : runInTransaction;
       return await runner(object, options, key, work, given).finally(ended);
     },
     get: async (key, given) => {
       const { kv } = await object.read(recordKey(object, key), given);
-      return kv === undefined ? undefined : shownRecord(object, kv, await now(object));
+      return kv === undefined ? undefined : toOnceRecord(object, kv, await backendTime(object));
     },
     list: (given) => list(object, given),
     resolve: (key, decision, given) => resolve(object, key, decision, given),
     explain,
-    watch: (given) => summaries(object, given?.signal, () => explain(given), JSON.stringify),
+    watch: (given) => pollChanges(object, given?.signal, () => explain(given), JSON.stringify),
   };
 }
 
@@ -179,7 +207,7 @@ async function run<T>(
 ): Promise<OnceResult<T>> {
   const key = recordKey(on, name);
   requireCallOptions(on.object, options, RUN_OPTIONS);
-  requireWork(on.object, work);
+  requireCallback(on.object, work);
   const { clock, sha256, entropy } = on.layer;
   const { payload, waitMs = Infinity, signal, timeoutMs } = options;
   const print = fingerprint(payload, sha256);
@@ -191,40 +219,40 @@ async function run<T>(
     const call = { signal, timeoutMs: leftOfCallMs };
     const claim = randomId(entropy);
     const begin = { do: "begin", key, claim, print, claimMs, keepMs, hold } as const;
-    const answer = await on.step(onceSteps, begin, call).catch((error: unknown) => {
-      // The key may be claimed all the same, and nothing has happened under this claim.
+    const reply = await on.step(onceSteps, begin, call).catch((error: unknown) => {
+      // The claim may have succeeded despite the error. Release it, since the work never started.
       if (!QuorateError.is(error) || error.outcome === "indefinite")
         on.step(onceSteps, { do: "forget", key, claim }).catch(() => {});
       throw error;
     });
-    switch (answer.is) {
+    switch (reply.is) {
       case "done":
-        return { ok: true, value: answer.result as T, duplicate: true };
+        return { ok: true, value: reply.result as T, duplicate: true };
       case "mismatch":
-        return refused("mismatch", `${name} was used with another payload`);
+        return refusal("mismatch", `${name} was used with another payload`);
       case "unknown":
-        return refused("unknown", `${name} may have happened: its process ended during the work`);
+        return refusal("unknown", `${name} may have happened: its process ended during the work`);
       case "yours": {
-        const ended = await perform(on, { key, claim, claimMs, takenAt, ...answer }, work);
+        const ended = await perform(on, { key, claim, claimMs, takenAt, ...reply }, work);
         if (ended !== undefined) return ended;
-        // Another process has taken the key meanwhile: its result counts for everybody.
+        // Another process took over the key. Loop again to get the result of that process.
         break;
       }
       case "running": {
         const leftMs = beganAt + waitMs - clock.monotonicMs();
         if (inFlight === "reject" || leftMs <= 0) {
-          const retryAfterMs = Math.min(answer.leftMs, RETRY_MS);
-          return { ...refused("in-flight", `${name} is being worked on`), retryAfterMs };
+          const retryAfterMs = Math.min(reply.leftMs, RETRY_MS);
+          return { ...refusal("in-flight", `${name} is being worked on`), retryAfterMs };
         }
-        const wait = { ...call, waitMs: Math.min(leftMs, answer.leftMs) };
-        await until(on, key, wait, (kv) => {
+        const wait = { ...call, waitMs: Math.min(leftMs, reply.leftMs) };
+        await waitForKey(on, key, wait, (kv) => {
           const state = kv === undefined ? undefined : onceState.decode(kv);
           return state === undefined || state.done === true ? true : undefined;
         });
         break;
       }
       case "lost":
-        throw new Error("a begin cannot be lost");
+        throw new Error('a begin step cannot return "lost"');
     }
   }
 }
@@ -238,21 +266,22 @@ async function runInTransaction<T>(
 ): Promise<OnceResult<T>> {
   const key = recordKey(on, name);
   requireCallOptions(on.object, options, RUN_OPTIONS);
-  requireWork(on.object, work);
+  requireCallback(on.object, work);
   if (onUnknown === "hold")
-    throw on.invalid("cannot hold a key whose transaction rolls back", 'Use onUnknown: "rerun".');
+    throw on.invalid('onUnknown: "hold" cannot be used with tx', 'Use onUnknown: "rerun".');
   const { sha256, closing: signal } = on.layer;
   const print = fingerprint(options.payload, sha256);
   const waitMs = inFlight === "reject" ? 0 : (options.waitMs ?? Infinity);
-  // A rollback leaves no record, so only the key can make this the same at each attempt.
-  const effectKey = fingerprint(on.inStore(key), sha256);
-  const joined = await join(on, options);
-  const { is, result } = await onceIn(joined, { key, print, keepMs, waitMs }, (forget) =>
+  // A rollback leaves no record, so derive `effectKey` from the key to keep it stable across
+  // attempts.
+  const effectKey = fingerprint(on.withNamespace(key), sha256);
+  const joined = await joinTransaction(on, options);
+  const { is, result } = await onceInTransaction(joined, { key, print, keepMs, waitMs }, (forget) =>
     work({ effectKey, attempt: 1, signal, forget }),
   );
-  if (is === "mismatch") return refused("mismatch", `${name} was used with another payload`);
+  if (is === "mismatch") return refusal("mismatch", `${name} was used with another payload`);
   if (is === "running")
-    return { ...refused("in-flight", `${name} is being worked on`), retryAfterMs: RETRY_MS };
+    return { ...refusal("in-flight", `${name} is being worked on`), retryAfterMs: RETRY_MS };
   return { ok: true, value: result as T, duplicate: is === "done" };
 }
 
@@ -265,15 +294,15 @@ interface Claimed {
   readonly effect: string;
 }
 
-/** Does the work and stores its result; undefined: the claim was lost meanwhile. */
+/** Runs the work and stores its result. Returns undefined if the claim was lost in the meantime. */
 async function perform<T>(
   on: PrimitiveObject,
   { key, claim, claimMs, takenAt, attempt, effect }: Claimed,
   work: (once: OnceAttempt) => T | Promise<T>,
 ): Promise<OnceResult<T> | undefined> {
   const step = async (given: Partial<OnceStep> & Pick<OnceStep, "do">): Promise<boolean> => {
-    const answer = await on.step(onceSteps, { key, claim, ...given } as OnceStep);
-    return answer.is === "yours";
+    const reply = await on.step(onceSteps, { key, claim, ...given } as OnceStep);
+    return reply.is === "yours";
   };
   let isForgotten = false;
   const forget = (): void => void (isForgotten = true);
@@ -288,21 +317,22 @@ async function perform<T>(
         },
       });
     } catch (error) {
-      // If this does not arrive, the deadline of the claim says the same a little later.
+      // If this request is lost, the outcome becomes unknown when the claim expires.
       await step({ do: isForgotten ? "forget" : "fail" }).catch(() => {});
       throw error;
     }
     const end = isForgotten ? { do: "forget" as const } : { do: "finish" as const, result: value };
     const isMine = await step(end).catch((error: unknown) => {
       if (!QuorateError.is(error) || error.retry === "never") throw error;
-      // The work is done, so its caller gets the result. For later calls the outcome is unknown.
+      // The work is done, so return its result to this caller. Later calls may see an unknown
+      // outcome.
       return !signal().aborted;
     });
     return isMine || isForgotten ? { ok: true, value, duplicate: false } : undefined;
   });
 }
 
-function refused(
+function refusal(
   reason: "in-flight" | "mismatch" | "unknown",
   why: string,
 ): Refused<typeof reason> {
@@ -313,10 +343,10 @@ function list(on: PrimitiveObject, options: ListOptions = {}): ReturnType<OnceHa
   return listItems(on, options, {
     states: ["running", "unknown", "done"],
     part: "",
-    paging: { limit: LISTED_AT_ONCE, isSnapshot: false },
+    paging: { limit: LIST_PAGE_SIZE, isSnapshot: false },
     read: async (kvs, call) => {
-      const time = await now(on, call);
-      return kvs.map((kv) => shownRecord(on, kv, time));
+      const time = await backendTime(on, call);
+      return kvs.map((kv) => toOnceRecord(on, kv, time));
     },
   });
 }
@@ -342,16 +372,16 @@ async function resolve(
   return { ok: false, reason: "conflict", why: `${name} is running or already has a result` };
 }
 
-async function now(on: PrimitiveObject, options: CallOptions = {}): Promise<number> {
+async function backendTime(on: PrimitiveObject, options: CallOptions = {}): Promise<number> {
   const { signal, timeoutMs } = options;
   const status = on.layer.keyspace.call({ kind: "status" }, { signal, timeoutMs });
   return (await withObjectName(on, status)).time;
 }
 
-function shownRecord(on: PrimitiveObject, kv: KeyValue, time: number): OnceRecord {
+function toOnceRecord(on: PrimitiveObject, kv: KeyValue, time: number): OnceRecord {
   const { attempt, effect, until: end, done, result } = onceState.decode(kv);
   const state = done === true ? "done" : end > time ? "running" : "unknown";
-  const key = text(kv.key.slice(on.inStore(on.prefix).length) as Bytes);
+  const key = text(kv.key.slice(on.withNamespace(on.prefix).length) as Bytes);
   return { key, state, attempt, effectKey: effect, claimExpiresAt: dateOf(end), result };
 }
 
@@ -360,27 +390,30 @@ function recordKey(on: PrimitiveObject, name: string): Bytes {
     const key = on.key(name);
     if (key.length - on.prefix.length <= KEY_BYTES_MAX) return key;
   }
-  const remedy = `Give a text of 1 to ${KEY_BYTES_MAX} bytes.`;
-  throw on.invalid(`was given ${shownValue(name).slice(0, 80)} as a key`, remedy);
+  const remedy = `Give a string of 1 to ${KEY_BYTES_MAX} bytes.`;
+  throw on.invalid(`was given ${formatValue(name).slice(0, 80)} as a key`, remedy);
 }
 
 function requireOptions(on: PrimitiveObject, options: OnceOptions): void {
   if (options === undefined)
     throw on.invalid(
       "needs keepMs and onUnknown",
-      'Give how long to keep a key, and "rerun" or "hold" for work whose process has died.',
+      'Set keepMs to how long a key is kept. Set onUnknown to "rerun" or "hold", for work whose process has died.',
     );
   const names = { keepMs: true, onUnknown: true, inFlight: true, claimMs: true };
   requireKnownOptions(on.object, options, names);
   const { keepMs, onUnknown, inFlight, claimMs = CLAIM_MS } = options;
   for (const [name, given] of Object.entries({ keepMs, claimMs }))
     if (!(given > 0 && given <= Number.MAX_SAFE_INTEGER))
-      throw on.invalid(`${name} is ${shownValue(given)}`, "Give milliseconds above 0.");
+      throw on.invalid(
+        `${name} is ${formatValue(given)}`,
+        "Give a positive number of milliseconds.",
+      );
   if (onUnknown !== "rerun" && onUnknown !== "hold") {
     const remedy =
-      'Say what happens after a process died during the work: "rerun" does it again, "hold" waits for resolve().';
-    throw on.invalid(`onUnknown is ${shownValue(onUnknown)}`, remedy);
+      'Choose what happens if a process dies during the work: "rerun" runs the work again, "hold" waits for resolve().';
+    throw on.invalid(`onUnknown is ${formatValue(onUnknown)}`, remedy);
   }
   if (inFlight !== undefined && inFlight !== "attach" && inFlight !== "reject")
-    throw on.invalid(`inFlight is ${shownValue(inFlight)}`, 'Give "attach" or "reject".');
+    throw on.invalid(`inFlight is ${formatValue(inFlight)}`, 'Give "attach" or "reject".');
 }

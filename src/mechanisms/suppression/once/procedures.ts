@@ -1,14 +1,15 @@
 /**
- * Idempotency keys in the keyspace: one record for each key.
+ * The procedures of `once`. Each idempotency key has one record.
  *
- * A record is *running* until the deadline of its claim, then *unknown* until somebody claims it again or decides, and
- * *done* once it has a result.
+ * A record is *running* until its claim expires. It is then *unknown* until it is claimed again or
+ * resolved. It is *done* once it has a result.
  *
  * Invariants:
- * I1 only the claim that a record names can end it.
- * I2 a record is deleted after its time, but never while a person has to decide about it.
- * Cost: each step reads one or two keys and writes at most two. Expired records are deleted in pages by one deadline for
- * each object.
+ * - I1 Only the current claim can finish a record.
+ * - I2 An expired record is deleted, unless it is waiting for `resolve`.
+ *
+ * Cost: each step reads one or two keys and writes at most two. One scheduled sweep per object
+ * deletes expired records in pages.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
@@ -16,24 +17,24 @@ import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
-import { sweepLater, sweepOf } from "../../kit/sweep.ts";
+import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import { flag, integer, json, number, optional, shape, text } from "../../kit/schema.ts";
 
 export interface OnceState {
-  /** Fingerprint of the payload; "" if there was none. */
+  /** The fingerprint of the payload, or "" if there was no payload. */
   readonly print: string;
-  /** The claim that may end it. */
+  /** The id of the current claim. */
   readonly claim: string;
-  /** The claim that ran it first: what effects are deduplicated by. */
+  /** The id of the first claim, which serves as the `effectKey`. */
   readonly effect: string;
   readonly attempt: number;
-  /** The deadline of the claim, ms. */
+  /** When the claim expires, in ms. */
   readonly until: number;
-  /** When the record may be deleted, ms. */
+  /** When the record may be deleted, in ms. */
   readonly keep: number;
-  /** An unknown outcome waits for a person. */
+  /** If true, an unknown outcome blocks the key until `resolve` is called. */
   readonly hold?: boolean | undefined;
-  /** Somebody has decided that the work is done again. */
+  /** If true, the next call may run the work again despite `hold`. */
   readonly rerun?: boolean | undefined;
   readonly done?: boolean | undefined;
   readonly result?: unknown;
@@ -55,7 +56,7 @@ export const onceState: StoredRecord<OnceState> = record(
   }),
 );
 
-/** A step of one caller. `key` is the record's, `claim` the caller's own. */
+/** One caller's operation. `key` is the key of the record, and `claim` is the caller's claim id. */
 export type OnceStep = { readonly key: string; readonly claim: string } & (
   | {
       readonly do: "begin";
@@ -66,40 +67,40 @@ export type OnceStep = { readonly key: string; readonly claim: string } & (
     }
   | { readonly do: "extend"; readonly claimMs: number }
   | { readonly do: "finish"; readonly result?: unknown }
-  /** The work has failed: from now on its outcome is unknown. */
+  /** The work threw, so its outcome becomes unknown. */
   | { readonly do: "fail" }
-  /** Nothing has happened in this attempt: the key is free again, or as unknown as it was before. */
+  /** This attempt had no effect. The key returns to its previous state, free or unknown. */
   | { readonly do: "forget" }
-  /** Somebody decides about an unknown outcome. Without a result the next call does the work again. */
+  /** Resolves an unknown outcome. Without a result, the next call runs the work again. */
   | { readonly do: "decide"; readonly result?: unknown }
 );
 
-export type OnceAnswer =
+export type OnceReply =
   | { readonly is: "yours"; readonly attempt: number; readonly effect: string }
   | { readonly is: "done"; readonly result?: unknown }
-  /** Another claim ends in `leftMs`. */
+  /** Another caller holds the claim, which expires in `leftMs`. */
   | { readonly is: "running"; readonly leftMs: number }
   | { readonly is: "unknown" }
   /** The key was used with another payload. */
   | { readonly is: "mismatch" }
-  /** The claim no longer counts. */
+  /** The caller's claim is no longer valid. */
   | { readonly is: "lost" };
 
-/** The steps of all callers of a process. */
-export const onceSteps: BatchProcedure<OnceStep, OnceAnswer> = batchProcedure(
+/** Applies a batch of steps from the callers in one process. */
+export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
   "suppression/once/steps@1",
   (tx, step) => {
     const key = step.key as Bytes;
     const kv = tx.get(key);
     const state = kv === undefined ? undefined : onceState.decode(kv);
-    const found = state === undefined || isOver(state, tx.now) ? undefined : state;
+    const found = state === undefined || isExpired(state, tx.now) ? undefined : state;
     if (step.do === "begin") return begin(tx, key, step, found);
     if (found === undefined || found.claim !== step.claim || found.done === true)
       return { is: "lost" };
     const { attempt, effect } = found;
     const put = (changed: Partial<OnceState>): void => {
       tx.put(key, onceState.encode({ ...found, ...changed }));
-      // Until now it may have had no end.
+      // A held record does not expire, so there may be no sweep scheduled for it.
       if (found.hold === true) sweepLater(tx, sweep, prefixOf(key), found.keep);
     };
     switch (step.do) {
@@ -113,7 +114,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceAnswer> = batchProcedure(
         put({ until: tx.now });
         break;
       case "forget":
-        // An earlier attempt may have had its effect: the next one needs the same `effect`.
+        // An earlier attempt may have had an effect, so keep `effect` for the next attempt.
         if (attempt > 1) put({ until: tx.now, rerun: true });
         else tx.delete(key);
         break;
@@ -131,7 +132,7 @@ function begin(
   key: Bytes,
   step: OnceStep & { readonly do: "begin" },
   state: OnceState | undefined,
-): OnceAnswer {
+): OnceReply {
   const { claim, print, hold, claimMs, keepMs } = step;
   if (state !== undefined) {
     if (state.print !== print) return { is: "mismatch" };
@@ -147,20 +148,23 @@ function begin(
   return { is: "yours", attempt: attempt + 1, effect };
 }
 
-/** Whether a record may be deleted. One that runs or waits for a person stays. */
-function isOver({ keep, until, done, hold, rerun }: OnceState, now: number): boolean {
+/** Reports whether a record may be deleted. Records that run or wait for `resolve` are kept. */
+function isExpired({ keep, until, done, hold, rerun }: OnceState, now: number): boolean {
   if (keep > now) return false;
   return done === true || (until <= now && (hold !== true || rerun === true));
 }
 
-/** Deletes the records that are over. One that waits for a person has no end until somebody decides. */
-export const sweep: ReturnType<typeof sweepOf> = sweepOf("suppression/once/sweep@1", (kv) => {
-  const { keep, until, done, hold, rerun } = onceState.decode(kv);
-  if (done === true) return keep;
-  return hold === true && rerun !== true ? Infinity : Math.max(keep, until);
-});
+/** Deletes expired records. A record that waits for `resolve` does not expire. */
+export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
+  "suppression/once/sweep@1",
+  (kv) => {
+    const { keep, until, done, hold, rerun } = onceState.decode(kv);
+    if (done === true) return keep;
+    return hold === true && rerun !== true ? Infinity : Math.max(keep, until);
+  },
+);
 
-/** What the keys of the object begin with that `key` belongs to: `o/<name>/`. */
+/** Returns the prefix `o/<name>/` of the object that `key` belongs to. */
 function prefixOf(key: Bytes): string {
   return key.slice(0, key.indexOf("/", key.indexOf("/") + 1) + 1);
 }

@@ -6,31 +6,37 @@ import { type Name, nameText } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
 
-export const OUTBOX: Kind = { name: "outbox", under: "outbox", requires: QUEUE.requires };
+export const OUTBOX: Kind = { name: "outbox", keyPrefix: "outbox", requires: QUEUE.requires };
 
 export interface OutboxOptions<T> {
-  /** Messages with an equal key are sent one after the other, in the order of publishing. Without it there is no order. */
+  /**
+   * Messages with the same key are sent one at a time, in publish order. Without this option,
+   * messages are unordered.
+   */
   readonly key?: ((payload: T) => string) | undefined;
   /**
-   * By default a message is tried until it is delivered, and later ones with its key wait. After `attempts` it is kept as failed
-   * for 14 days, and the next one is sent. The delay doubles from `minMs` (default 1,000) up to `maxMs` (default 60,000).
+   * By default, a message is retried until it is delivered, and later messages with its key wait.
+   * If `attempts` is set and exhausted, the message is kept as failed for 14 days and the next
+   * message is sent. The delay doubles from `minMs` (default 1,000) up to `maxMs` (default 60,000).
    */
   readonly retry?: QueueOptions<T>["retry"];
-  /** How long one attempt may take, ms; default 30,000. */
+  /** The timeout of one attempt. Default: 30,000. */
   readonly timeoutMs?: number | undefined;
-  /** How long a relay may be silent before others send its messages, ms; default 10,000. */
+  /**
+   * How long a relay may be unresponsive before other relays take its messages. Default: 10,000.
+   */
   readonly claimMs?: number | undefined;
 }
 
-/** `In`: what `publish` takes. `Out`: what the relay gets. */
+/** `In` is the payload type that `publish` accepts. `Out` is the type that the relay receives. */
 export interface OutboxDefinition<In = unknown, Out = In> {
   readonly kind: "outbox";
   readonly name: string;
-  /** How its messages wait for the relay. */
+  /** The underlying queue, which holds the undelivered messages. */
   readonly queue: QueueDefinition<In, Out>;
 }
 
-/** Defines an outbox. Throws INVALID for a name or option that cannot be used. */
+/** Defines an outbox. Throws INVALID for an invalid name or option. */
 export function defineOutbox<In, Out = In>(
   name: Name,
   options: OutboxOptions<Out> & { readonly payload: StandardSchema<In, Out> },

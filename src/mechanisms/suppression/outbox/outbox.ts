@@ -1,16 +1,18 @@
 /**
- * Outbox: sends published messages to another system. It is a queue under a prefix of its own.
+ * Outbox: sends published messages to another system. It is a queue with its own key prefix.
  *
  * Invariants:
- * I1 a message is deleted only after `send` has succeeded, or when somebody gives it up.
- * I2 a message is first sent after all earlier ones with its key have ended.
- * I3 a relay that was replaced cannot mark a message as delivered, and its successor has a higher token.
+ * - I1 A message is deleted only after `send` has succeeded, or after it is cancelled or runs out
+ *   of attempts.
+ * - I2 A message is not sent until all earlier messages with its key have ended.
+ * - I3 A replaced relay cannot mark a message as delivered, and its successor has a higher token.
+ *
  * Source: Richardson, Microservices Patterns (2018), §3.3.7.
  */
 import {
   requireCallOptions,
   requireKnownOptions,
-  requireWork,
+  requireCallback,
 } from "../../../contract/call-options.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { type Added, Queue, type QueueHandle } from "../../assignment/queue/queue.ts";
@@ -22,29 +24,33 @@ import type { TxOptions } from "../../kit/sql-transaction.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { defineOutbox, OUTBOX, type OutboxDefinition, type OutboxOptions } from "./definition.ts";
 
-/** `id` is the same at each attempt: send it along, so that the receiver can deduplicate. */
+/** `id` is identical for all attempts. Send it with the message so the receiver can deduplicate. */
 export type Message<T> = Pick<RunningJob<T>, "id" | "payload" | "attempt" | "token" | "signal">;
 
 export interface PublishOptions extends TxOptions {
-  /** What receivers deduplicate by; default a random one. Give your own to repeat a call safely after an indefinite error. */
+  /**
+   * The id that receivers use to deduplicate. Default: a random id. Set it to retry `publish`
+   * safely after an indefinite error.
+   */
   readonly id?: string | undefined;
 }
 
 export interface RelayOptions {
-  /** How many messages this relay sends at once; default 16. */
+  /** The maximum number of messages that this relay sends concurrently. Default: 16. */
   readonly concurrency?: number | undefined;
-  /** Aborting it stops the relay after the messages that it is sending. */
+  /** Stops the relay once the messages in flight have been sent. */
   readonly signal?: AbortSignal | undefined;
 }
 
 type Shared = "name" | "get" | "list" | "retry" | "cancel" | "explain" | "watch" | "follow";
 
-/** Apart from `publish` and `relay`, the methods are those of a queue. */
+/** All methods except `publish` and `relay` behave as they do on a queue. */
 export interface OutboxHandle<In = unknown, Out = In> extends Pick<QueueHandle, Shared> {
   /**
-   * Publishes a message, unless one with this `id` is still undelivered. With `tx`, `duplicate` is
-   * always false, because that check comes after the commit. Throws INVALID for a payload that does
-   * not fit. Cost: one statement in `tx`, or one round trip and flush.
+   * Publishes a message, unless an undelivered message has the same `id`. With `tx`, `duplicate` is
+   * always false, because that check runs after the commit. Throws INVALID for an invalid payload.
+   *
+   * Cost: one statement in `tx`, or one round trip and flush.
    */
   publish(payload: In, options?: PublishOptions): Promise<Added>;
   /**
@@ -54,7 +60,7 @@ export interface OutboxHandle<In = unknown, Out = In> extends Pick<QueueHandle, 
   relay(send: (message: Message<Out>) => unknown, options?: RelayOptions): Work;
 }
 
-/** The outbox of this name or definition. No I/O. */
+/** Returns the outbox with this name or definition. Does no I/O. */
 export function outbox<In, Out = In>(
   on: OnCommitment,
   definition: OutboxDefinition<In, Out>,
@@ -83,12 +89,13 @@ export function outbox(
     name,
     publish: async (payload, options = {}) => {
       requireCallOptions(`outbox ${name}`, options, { id: true, tx: true });
-      // Job numbers repeat in other outboxes and stores, and a receiver would drop those messages.
+      // The queue's default ids are not unique across outboxes and stores, so a receiver would drop
+      // new messages as duplicates. Use a random id instead.
       const { id = randomId(on.commitment.entropy) } = options;
       return await messages.add(payload, { ...options, id });
     },
     relay: (send, options = {}) => {
-      requireWork(`outbox ${name}`, send);
+      requireCallback(`outbox ${name}`, send);
       requireKnownOptions(`outbox ${name}`, options, { concurrency: true, signal: true });
       const { concurrency = 16, signal } = options;
       const deliver = async (job: Message<unknown>): Promise<void> =>
@@ -118,9 +125,9 @@ function requireSuccess(returned: unknown): void {
   const response = (returned ?? {}) as AnyResponse;
   const { statusCode, status = statusCode, headers, body } = response;
   if (typeof status !== "number" || headers === undefined) return;
-  // A body that nobody reads keeps its connection busy.
+  // Discard the body, because an unread body keeps its connection busy.
   const discard = body?.cancel ?? body?.dump;
   if (typeof discard === "function") Promise.resolve(discard.call(body)).catch(() => {});
   else if (typeof response.resume === "function") response.resume();
-  if (status < 200 || status > 299) throw new Error(`the receiver answered with status ${status}`);
+  if (status < 200 || status > 299) throw new Error(`the receiver responded with status ${status}`);
 }

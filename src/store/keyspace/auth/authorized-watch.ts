@@ -56,8 +56,8 @@ class AuthorizingSink implements WatchSink {
     if (this.#acceptOrEnd(refused)) this.#sink.started(revision);
   }
 
-  room(): boolean {
-    return this.#sink.room?.() ?? true;
+  hasCapacity(): boolean {
+    return this.#sink.hasCapacity?.() ?? true;
   }
 
   batch(batch: WatchBatch): boolean {

@@ -6,7 +6,7 @@
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { fail } from "../../../base/errors.ts";
-import type { AuthOrder, KeyRange, Permission } from "../../../contract/auth.ts";
+import type { AuthCommand, KeyRange, Permission } from "../../../contract/auth.ts";
 import { ROOT } from "../../../contract/auth.ts";
 import { OPEN_END } from "../../../contract/requests.ts";
 import { parsePasswordHash } from "../../../base/ports/passwords.ts";
@@ -23,7 +23,7 @@ const COMMAND_BYTES_MAX: number = 2 << 20;
  * Returns the records that the command writes, or none if it changes nothing. Throws AUTH_REFUSED,
  * INVALID or TOO_LARGE.
  */
-export function evaluateAuthCommand(view: AuthView, command: AuthOrder): readonly MetaChange[] {
+export function evaluateAuthCommand(view: AuthView, command: AuthCommand): readonly MetaChange[] {
   const { enabled } = view.state;
   if (command.kind === "enable") return enabled ? [] : enable(view);
   if (command.kind === "giveToken") return recordToken(view, command);
@@ -51,7 +51,7 @@ function enable(view: AuthView): readonly MetaChange[] {
 /** Records an issued token, unless its user no longer exists. */
 function recordToken(
   view: AuthView,
-  { name, digest, revision }: Extract<AuthOrder, { readonly kind: "giveToken" }>,
+  { name, digest, revision }: Extract<AuthCommand, { readonly kind: "giveToken" }>,
 ): readonly MetaChange[] {
   if (view.user(name) === undefined) return [];
   if (digest.length !== DIGEST_BYTES)
@@ -66,7 +66,7 @@ const DIGEST_BYTES = 32;
 
 function recordsOf(
   view: AuthView,
-  command: Exclude<AuthOrder, { readonly kind: "enable" | "giveToken" }>,
+  command: Exclude<AuthCommand, { readonly kind: "enable" | "giveToken" }>,
   revision: number,
 ): readonly MetaChange[] {
   switch (command.kind) {

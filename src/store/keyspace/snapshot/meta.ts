@@ -9,7 +9,7 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { text, utf8 } from "../../../base/bytes.ts";
 import { Malformed } from "../../../base/codec.ts";
-import { FORMATS, REMEMBERS_MEMBERS } from "../../../contract/formats.ts";
+import { FORMATS, FORMAT_WITH_MEMBER_STATE } from "../../../contract/formats.ts";
 import type { AlarmKind } from "../../../contract/requests.ts";
 import { ALARM_KINDS } from "../../../contract/requests.ts";
 import type { Base } from "../base.ts";
@@ -43,7 +43,7 @@ export interface SnapshotMeta {
 
 export function metaOf(base: Base): SnapshotMeta {
   const { format, removed, toVote } = base.members.metadata;
-  const remembers = format >= REMEMBERS_MEMBERS;
+  const remembers = format >= FORMAT_WITH_MEMBER_STATE;
   return {
     format: remembers ? format : LEGACY_FORMAT,
     index: base.appliedIndex,
@@ -65,7 +65,11 @@ export function clusterMetadataOf({
   removed = [],
   toVote = [],
 }: SnapshotMeta): ClusterMetadata {
-  return { format: format === LEGACY_FORMAT ? REMEMBERS_MEMBERS - 1 : format, removed, toVote };
+  return {
+    format: format === LEGACY_FORMAT ? FORMAT_WITH_MEMBER_STATE - 1 : format,
+    removed,
+    toVote,
+  };
 }
 
 /** Encodes the metadata as JSON, with the timeline as [time, revision] pairs. */
@@ -104,7 +108,8 @@ function readMeta(given: unknown): SnapshotMeta {
 }
 
 function isFormat(format: unknown): boolean {
-  const isLater = (format as number) >= REMEMBERS_MEMBERS && (format as number) <= FORMATS.newest;
+  const isLater =
+    (format as number) >= FORMAT_WITH_MEMBER_STATE && (format as number) <= FORMATS.newest;
   return format === LEGACY_FORMAT || (Number.isSafeInteger(format) && isLater);
 }
 

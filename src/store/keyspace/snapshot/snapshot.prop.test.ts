@@ -11,7 +11,7 @@ import { OPEN_END } from "../../../contract/requests.ts";
 import { userHash } from "../auth/show.ts";
 import { Base } from "../base.ts";
 import type { Change, Entry, MetaChange } from "../effects.ts";
-import { finish, plain } from "../../../contract/range.ts";
+import { runToCompletion, toKeyValue } from "../../../contract/range.ts";
 import { exportWork } from "./export.ts";
 import { Importer } from "./import.ts";
 import { WatchHub } from "../watch-hub.ts";
@@ -44,7 +44,7 @@ function someUsers(random: Prng, base: Base): readonly MetaChange[] {
 /** Returns a random entry that may change keys, leases, callers, alarms, compaction and users. */
 function someEntry(random: Prng, base: Base): Entry {
   const changes = new Map<Bytes, Change>();
-  const leases = finish(base.leaseIds()).ids;
+  const leases = runToCompletion(base.leaseIds()).ids;
   for (let left = random.below(4); left > 0; left--) {
     const key = `k${random.below(20)}` as Bytes;
     const lease = leases.length > 0 && random.chance(1, 3) ? random.pick(leases) : 0n;
@@ -96,7 +96,7 @@ function statesOf(base: Base): unknown {
   for (let revision = Math.max(1, base.compactRevision); revision <= base.revision; revision++) {
     const work = base.range({ kind: "range", key: "" as Bytes, end: OPEN_END, revision });
     assert.ok(!("code" in work));
-    states.push(finish(work).kvs);
+    states.push(runToCompletion(work).kvs);
   }
   return states;
 }
@@ -142,7 +142,7 @@ function observe(base: Base): unknown {
     live: base.versions.liveKeys,
     leases: new Map(
       [...base.leases.all()].map(({ id, ttlMs, fenced }) => {
-        return [id, [ttlMs, fenced, finish(base.leaseTimeToLive(id, true, 0)).keys]];
+        return [id, [ttlMs, fenced, runToCompletion(base.leaseTimeToLive(id, true, 0)).keys]];
       }),
     ),
     auth: [base.users.state, userHash(base.users), base.users.bytes],
@@ -166,7 +166,7 @@ test("[SNAP-1] [SNAP-2] [SNAP-3] an import restores the state from the start of 
       const base = new Base();
       const act = (): void => {
         base.apply(someEntry(random, base), 0);
-        if (random.chance(1, 10)) finish(base.compactWork());
+        if (random.chance(1, 10)) runToCompletion(base.compactWork());
       };
       for (let step = random.below(80); step > 0; step--) act();
       const before = observe(base);
@@ -182,7 +182,7 @@ test("[SNAP-1] [SNAP-2] [SNAP-3] an import restores the state from the start of 
         const entry = someEntry(random, copy);
         copy.apply(entry, 0);
         again.apply(entry, 0);
-        if (random.chance(1, 5)) finish(again.compactWork());
+        if (random.chance(1, 5)) runToCompletion(again.compactWork());
       }
       assert.deepEqual(observe(again), observe(copy));
       const second = importRecords([...exportWork(again)]);
@@ -260,7 +260,7 @@ test("[SNAP-7] an empty base survives the round trip, and a key deleted before t
   base.apply(entryOf(base, [], [{ kind: "compacted", revision: 4 }]), 0);
   const copy = importRecords([...exportWork(base)]);
   const entries: KeyValue[] = [];
-  copy.versions.scan("" as Bytes, undefined, (entry) => entries.push(plain(entry.newest)) > 0);
+  copy.versions.scan("" as Bytes, undefined, (entry) => entries.push(toKeyValue(entry.newest)) > 0);
   assert.deepEqual(
     entries.map((kv) => kv.key),
     ["b"],

@@ -11,8 +11,8 @@
  */
 import { fromArray, toArray, utf8 } from "../../../base/bytes.ts";
 import type { Bytes } from "../../../base/bytes.ts";
-import type { AuthOrder } from "../../../contract/auth.ts";
-import { TELLS_TOKENS } from "../../../contract/formats.ts";
+import type { AuthCommand } from "../../../contract/auth.ts";
+import { FORMAT_WITH_AUTH_TOKENS } from "../../../contract/formats.ts";
 import type { Driver } from "../../driver/api.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { Sha256 } from "../../../base/ports/digest.ts";
@@ -25,7 +25,7 @@ export interface SharedTokensParts {
   readonly own: Tokens;
   readonly driver: Pick<Driver, "users" | "memberState" | "status">;
   /** Runs an auth command on the leader. */
-  readonly submitCommand: (command: AuthOrder, done: () => void) => void;
+  readonly submitCommand: (command: AuthCommand, done: () => void) => void;
   readonly clock: Clock;
   readonly sha256: Sha256;
   readonly ttlMs: number;
@@ -66,7 +66,7 @@ export function sharedTokens(parts: SharedTokensParts): Tokens {
     // Resolves even if replication fails, because the token is still valid on this member.
     share: (token, claim) =>
       new Promise<void>((resolve) => {
-        if (driver.memberState().format < TELLS_TOKENS) return resolve();
+        if (driver.memberState().format < FORMAT_WITH_AUTH_TOKENS) return resolve();
         submitCommand({ kind: "giveToken", ...claim, digest: digestOf(token) }, resolve);
       }),
     claim: (token) => {

@@ -10,7 +10,7 @@
  */
 import type { Failure } from "../../../base/errors.ts";
 import { SYSTEM } from "../../../contract/auth.ts";
-import type { ClusterAnswer, ClusterOrder, MemberShown } from "../../../contract/cluster.ts";
+import type { ClusterResponse, ClusterCommand, ClusterMember } from "../../../contract/cluster.ts";
 import type { Reply } from "../../../contract/requests.ts";
 import { OPEN_END } from "../../../contract/requests.ts";
 import type { Driver } from "../../driver/api.ts";
@@ -86,7 +86,7 @@ export class Cluster implements ClusterView {
     return this.#isLearner;
   }
 
-  members(): readonly MemberShown[] {
+  members(): readonly ClusterMember[] {
     return this.#addresses().map(({ identity: _identity, ...shown }) => shown);
   }
 
@@ -120,7 +120,7 @@ export class Cluster implements ClusterView {
    * Runs a command on the leader, forwarding it if necessary. Fails with the driver's errors, or
    * with CONFIG on a standalone server.
    */
-  submitCommand(command: ClusterOrder, done: Done): void {
+  submitCommand(command: ClusterCommand, done: Done): void {
     const { forwarder } = this.#parts;
     if (this.isLeader || forwarder === undefined) return this.runLocally(command, done);
     forwarder.submitCommand(command, done);
@@ -130,7 +130,7 @@ export class Cluster implements ClusterView {
    * Runs a command on this member. Fails with NOT_LEADER (definite) if this member is not the
    * leader.
    */
-  runLocally(command: ClusterOrder, done: Done): void {
+  runLocally(command: ClusterCommand, done: Done): void {
     const { driver, entropy, forwarder } = this.#parts;
     const members = this.#addresses();
     const refuse = (failure: Failure): void => done({ ok: false, failure });
@@ -225,7 +225,7 @@ export class Cluster implements ClusterView {
   }
 
   /** Returns this member's view of the members, the leader and the term. */
-  describe(added = 0): ClusterAnswer {
+  describe(added = 0): ClusterResponse {
     const { leader, term } = this.#parts.driver.memberState();
     return { members: this.members(), leader, term, added };
   }

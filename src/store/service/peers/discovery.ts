@@ -2,7 +2,7 @@
 import { toArray } from "../../../base/bytes.ts";
 import { Malformed } from "../../../base/codec.ts";
 import { fail } from "../../../base/errors.ts";
-import type { MemberShown } from "../../../contract/cluster.ts";
+import type { ClusterMember } from "../../../contract/cluster.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { StreamHandler } from "../../../base/ports/network.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
@@ -21,7 +21,7 @@ const TIMEOUT_MS = 2_000;
 export interface DiscoveredCluster {
   /** The cluster id, in decimal. */
   readonly cluster: string;
-  readonly members: readonly MemberShown[];
+  readonly members: readonly ClusterMember[];
 }
 
 /**

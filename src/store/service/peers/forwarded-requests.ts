@@ -8,7 +8,7 @@
  */
 import { failure } from "../../../base/errors.ts";
 import type { Identity } from "../../../contract/auth.ts";
-import type { ClusterOrder } from "../../../contract/cluster.ts";
+import type { ClusterCommand } from "../../../contract/cluster.ts";
 import type { CallerStamp, Reply, Request } from "../../../contract/requests.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { ByteStream } from "../../../base/ports/network.ts";
@@ -31,7 +31,7 @@ export interface RequestHandler {
     done: (reply: Reply) => void,
     identity: Identity,
   ): void;
-  submitCommand(command: ClusterOrder, done: (reply: ClusterReply) => void): void;
+  submitCommand(command: ClusterCommand, done: (reply: ClusterReply) => void): void;
 }
 
 export class ServedRequests implements LaneHandler {

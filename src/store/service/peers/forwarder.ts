@@ -12,7 +12,7 @@
 import type { Failure } from "../../../base/errors.ts";
 import { failure } from "../../../base/errors.ts";
 import type { Identity } from "../../../contract/auth.ts";
-import type { ClusterOrder } from "../../../contract/cluster.ts";
+import type { ClusterCommand } from "../../../contract/cluster.ts";
 import type { CallerStamp, Reply, Request } from "../../../contract/requests.ts";
 import type { PeerAddress } from "../../driver/peers.ts";
 import { changesState } from "../../../contract/pending.ts";
@@ -79,7 +79,7 @@ export class Forwarder {
     this.#enqueue({ kind: "request", ...message }, done as PendingRequest["done"]);
   }
 
-  submitCommand(order: ClusterOrder, done: (reply: ClusterReply) => void): void {
+  submitCommand(order: ClusterCommand, done: (reply: ClusterReply) => void): void {
     this.#enqueue({ kind: "order", order }, done as PendingRequest["done"]);
   }
 

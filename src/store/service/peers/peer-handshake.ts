@@ -9,7 +9,7 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { ByteReader, ByteWriter, Codec } from "../../../base/codec.ts";
 import { listOf, oneOf, struct, textCodec, uintCodec, union } from "../../../base/codec.ts";
-import type { MemberShown } from "../../../contract/cluster.ts";
+import type { ClusterMember } from "../../../contract/cluster.ts";
 import type { Formats } from "../../../contract/formats.ts";
 import type { MemberId, Message } from "../../raft/messages.ts";
 import { memberCodec } from "../../../wire/native/member-commands.ts";
@@ -93,7 +93,7 @@ export type HandshakeReply =
   | {
       readonly kind: "told";
       readonly cluster: string;
-      readonly members: readonly MemberShown[];
+      readonly members: readonly ClusterMember[];
     };
 
 const empty: Codec<object> = struct<object>({});

@@ -15,7 +15,7 @@ import {
   union,
 } from "../../../base/codec.ts";
 import type { Identity } from "../../../contract/auth.ts";
-import type { ClusterOrder } from "../../../contract/cluster.ts";
+import type { ClusterCommand } from "../../../contract/cluster.ts";
 import { callerStampCodec, requestCodec } from "../../../contract/request-codec.ts";
 import type { CallerStamp, Reply, Request } from "../../../contract/requests.ts";
 import type { ClusterReply } from "../../../wire/native/member-commands.ts";
@@ -31,7 +31,7 @@ export type PeerRequest =
       readonly caller?: CallerStamp | undefined;
       readonly identity: Identity;
     }
-  | { readonly kind: "order"; readonly id: number; readonly order: ClusterOrder };
+  | { readonly kind: "order"; readonly id: number; readonly order: ClusterCommand };
 
 export type PeerReply =
   | {

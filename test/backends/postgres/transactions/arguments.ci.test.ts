@@ -1,4 +1,4 @@
-/** Mistakes that are refused before any SQL is sent. */
+/** Tests that invalid arguments are rejected before any SQL is sent. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import pg from "pg";
@@ -7,7 +7,7 @@ import { guardedRow } from "../../../../src/sdk/postgres.ts";
 
 const owner = { token: 1, holder: "a" };
 
-test("[UTX-2] a call with tx: undefined does not run outside the transaction", async () => {
+test("[UTX-2] a call with tx: undefined is rejected with INVALID", async () => {
   await using q = await connect("memory:");
   const tx = undefined as never;
   const once = q.once("a", { keepMs: 1_000, onUnknown: "rerun" });
@@ -22,12 +22,12 @@ test("[UTX-2] a call with tx: undefined does not run outside the transaction", a
     await assert.rejects(call, { code: "INVALID", message: /tx is undefined/ });
 });
 
-test("once without options names both that it needs", async () => {
+test("once() without options throws an error that names both required options", async () => {
   await using q = await connect("memory:");
   assert.throws(() => q.once("a", undefined as never), /needs keepMs and onUnknown/);
 });
 
-test("[RES-2] a guarded row names the column of its key that is undefined", () => {
+test("[RES-2] guardedRow() rejects an undefined key column and names it", () => {
   const options = { table: "reports", key: { tenant: 1, id: undefined }, owner };
   assert.throws(() => guardedRow(new pg.Pool(), options), /key\.id is undefined/);
 });

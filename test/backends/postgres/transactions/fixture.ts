@@ -1,4 +1,4 @@
-/** One PostgreSQL with Quorate and a table `notes`, for all tests of a file. */
+/** A PostgreSQL server with Quorate's schema and a `notes` table, shared by all tests in a file. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -28,7 +28,7 @@ export async function openFixture() {
       async () => (await count(from)) === wanted,
       () => `${wanted} rows in ${from}`,
     );
-  const moved = (): Promise<unknown> => untilCount("quorate.staged where error is null", 0);
+  const untilMoved = (): Promise<unknown> => untilCount("quorate.staged where error is null", 0);
   return {
     url,
     urlOf,
@@ -36,23 +36,23 @@ export async function openFixture() {
     admin,
     count,
     untilCount,
-    moved,
-    notes: (note: string) => count(`notes where note = '${note}'`),
-    /** How many jobs are ready, once everything that was committed has been moved. */
-    jobs: async (...name: string[]) => {
-      await moved();
+    untilMoved,
+    countNotes: (note: string) => count(`notes where note = '${note}'`),
+    /** Waits until all committed calls have been moved, then returns the number of ready jobs. */
+    countJobs: async (...name: string[]) => {
+      await untilMoved();
       return (await q.queue(name).explain()).ready;
     },
-    /** Waits until one transaction waits for another. */
-    blocked: () => untilCount("pg_locks where locktype = 'transactionid' and not granted", 1),
-    /** A connection inside a transaction. */
+    /** Waits until one transaction is blocked by another. */
+    untilBlocked: () => untilCount("pg_locks where locktype = 'transactionid' and not granted", 1),
+    /** Opens a connection and begins a transaction. */
     begin: async (mode = "") => {
       const client = new pg.Client(url);
       await client.connect();
       await client.query(`begin ${mode}`);
       return Object.assign(client, { [Symbol.asyncDispose]: () => client.end() });
     },
-    killed: async (...args: string[]) => {
+    runUntilKilled: async (...args: string[]) => {
       const program = join(import.meta.dirname, "program.js");
       const child = spawn(process.execPath, [program, url, ...args], {
         stdio: ["ignore", "ignore", "inherit"],

@@ -1,4 +1,4 @@
-/** Confirming a hold in a user's transaction, on a real PostgreSQL. */
+/** Tests confirming a hold in a user's transaction, on a real PostgreSQL server. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { audit, ok, reasonOf } from "../../../mechanisms/selection/inventory/audit.ts";
@@ -7,26 +7,26 @@ import { until } from "../../../support/until.ts";
 import { openFixture, type Fixture } from "./fixture.ts";
 
 describe("confirm with tx", { skip: postgresMissing, timeout: 300_000 }, () => {
-  let site: Fixture;
-  before(async () => void (site = await openFixture()));
-  after(() => site.close());
+  let fixture: Fixture;
+  before(async () => void (fixture = await openFixture()));
+  after(() => fixture.close());
 
-  const held = async (name: string, holdMs?: number) => {
-    const concert = site.q.namespace("hall").inventory(name);
+  const createHold = async (name: string, holdMs?: number) => {
+    const concert = fixture.q.namespace("hall").inventory(name);
     await concert.stock(["A1", "A2"]);
     const { id } = ok(await concert.hold(2, { for: "ann", holdMs }));
-    const becomes = (state: string): Promise<unknown> =>
+    const waitForState = (state: string): Promise<unknown> =>
       until(
         async () => (await concert.get(id))?.state === state,
         () => `the hold is not ${state}`,
       );
-    return { concert, id, becomes };
+    return { concert, id, waitForState };
   };
 
-  test("[INV-14] a commit sells the hold, and calls that came meanwhile see the sale", async () => {
-    const { concert, id } = await held("commit");
-    await using tx = await site.begin();
-    await using other = await site.begin();
+  test("[INV-14] a commit completes the sale, and concurrent calls on the hold wait for it", async () => {
+    const { concert, id } = await createHold("commit");
+    await using tx = await fixture.begin();
+    await using other = await fixture.begin();
     assert.deepEqual(ok(await concert.confirm(id, { key: "p", only: ["A2"], tx })).units, ["A2"]);
     const [again, voided] = [concert.confirm(id, { key: "p", tx: other }), concert.void(id)];
     await assert.rejects(concert.confirm(id, { key: "second", timeoutMs: 200 }), {
@@ -40,8 +40,8 @@ describe("confirm with tx", { skip: postgresMissing, timeout: 300_000 }, () => {
   });
 
   test("[INV-14] after a rollback the same payment can confirm the hold", async () => {
-    const { concert, id } = await held("rollback");
-    await using tx = await site.begin();
+    const { concert, id } = await createHold("rollback");
+    await using tx = await fixture.begin();
     ok(await concert.confirm(id, { key: "p", only: 1, tx }));
     const retry = concert.confirm(id, { key: "p" });
     await tx.query("rollback");
@@ -49,30 +49,30 @@ describe("confirm with tx", { skip: postgresMissing, timeout: 300_000 }, () => {
     assert.deepEqual(await audit(concert), [0, 0, 2]);
   });
 
-  test("[INV-14] a hold outlives its deadline while the transaction is open, but not a lost connection", async () => {
-    const { concert, id, becomes } = await held("lost", 1);
-    await becomes("expired");
-    const tx = await site.begin();
+  test("[INV-14] an open transaction keeps a hold past its deadline until the connection is lost", async () => {
+    const { concert, id, waitForState } = await createHold("lost", 1);
+    await waitForState("expired");
+    const tx = await fixture.begin();
     ok(await concert.confirm(id, { key: "p", onExpired: "retake", tx }));
     assert.equal(reasonOf(await concert.hold(["A1"], { for: "bob" })), "taken");
     assert.match((await concert.explain("A1")).summary, /until SQL transaction \d+ ends/);
     await tx.end();
     ok(await concert.hold(["A1"], { for: "bob", waitMs: 120_000 }));
-    await using late = await site.begin();
+    await using late = await fixture.begin();
     assert.equal(reasonOf(await concert.confirm(id, { key: "p", tx: late })), "expired");
   });
 
-  test("[INV-14] a confirmation before a rollback to a savepoint does not count, and one after it does", async () => {
+  test("[INV-14] a rollback to a savepoint undoes a confirmation, which can then be repeated", async () => {
     for (const isRepeated of [false, true]) {
-      const { concert, id, becomes } = await held(`savepoint ${isRepeated}`);
-      await using tx = await site.begin();
+      const { concert, id, waitForState } = await createHold(`savepoint ${isRepeated}`);
+      await using tx = await fixture.begin();
       await tx.query("savepoint before");
       ok(await concert.confirm(id, { key: "p", only: 1, tx }));
       await tx.query("rollback to before");
       await assert.rejects(concert.confirm(id, { key: "p", tx }), { code: "INVALID" });
       if (isRepeated) ok(await concert.confirm(id, { key: "p", only: 1, tx }));
       await tx.query("commit");
-      await becomes(isRepeated ? "sold" : "held");
+      await waitForState(isRepeated ? "sold" : "held");
       assert.deepEqual(await audit(concert), isRepeated ? [1, 0, 1] : [0, 2, 0]);
     }
   });

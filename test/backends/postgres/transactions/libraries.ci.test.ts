@@ -1,4 +1,7 @@
-/** Users' transactions with each SQL library, and the guides about them, on a real PostgreSQL. */
+/**
+ * Tests users' transactions with each SQL library, and runs the related guides, on a real
+ * PostgreSQL server.
+ */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { SqlTransaction } from "../../../../src/sdk/index.ts";
@@ -10,41 +13,41 @@ import { libraries } from "./libraries.ts";
 import { openFixture, type Fixture } from "./fixture.ts";
 
 describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
-  let site: Fixture;
+  let fixture: Fixture;
   before(async () => {
-    site = await openFixture();
-    await site.admin.query(
+    fixture = await openFixture();
+    await fixture.admin.query(
       `create table docs (id text primary key, "pageCount" int); ${guardColumnsSql("docs")}`,
     );
   });
-  after(() => site.close());
+  after(() => fixture.close());
 
   for (const [name, open] of Object.entries(libraries)) {
-    test(`[UTX-1] a rollback leaves neither row nor job (${name})`, async () => {
-      await using db = await open(site.url);
+    test(`[UTX-1] a rollback discards both the row and the job (${name})`, async () => {
+      await using db = await open(fixture.url);
       const failing = db.transaction(async (tx, run) => {
         await run(`insert into notes values ('undone ${name}')`);
-        await site.q.queue(["undone", name]).add("job", { tx });
+        await fixture.q.queue(["undone", name]).add("job", { tx });
         throw new Error("changed my mind");
       });
       await assert.rejects(failing, /changed my mind/);
       assert.deepEqual(
-        [await site.notes(`undone ${name}`), await site.jobs("undone", name)],
+        [await fixture.countNotes(`undone ${name}`), await fixture.countJobs("undone", name)],
         [0, 0],
       );
     });
 
-    test(`[UTX-1] a commit leaves both, though the process is killed right after it (${name})`, async () => {
-      await site.killed("commit", name);
+    test(`[UTX-1] the row and the job survive if the process is killed right after the commit (${name})`, async () => {
+      await fixture.runUntilKilled("commit", name);
       assert.deepEqual(
-        [await site.notes(`killed ${name}`), await site.jobs("killed", name)],
+        [await fixture.countNotes(`killed ${name}`), await fixture.countJobs("killed", name)],
         [1, 1],
       );
     });
 
-    test(`[UTX-2] a pool, an ended transaction and another database are refused (${name})`, async () => {
-      const add = (tx: SqlTransaction) => site.q.queue(["refused", name]).add("job", { tx });
-      await using db = await open(site.url);
+    test(`[UTX-2] tx is rejected if it is a pool, has ended or belongs to another database (${name})`, async () => {
+      const add = (tx: SqlTransaction) => fixture.q.queue(["refused", name]).add("job", { tx });
+      await using db = await open(fixture.url);
       await assert.rejects(add(db.pool as never), {
         code: "INVALID",
         message: /not an open transaction/,
@@ -52,15 +55,15 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
       const ended = await db.transaction((tx) => Promise.resolve({ tx }));
       await assert.rejects(add(ended.tx));
       for (const database of ["empty", "copy"]) {
-        await using other = await open(site.urlOf(database));
+        await using other = await open(fixture.urlOf(database));
         await assert.rejects(other.transaction(add), { code: "TX_ELSEWHERE", outcome: "definite" });
       }
-      assert.equal(await site.jobs("refused", name), 0);
+      assert.equal(await fixture.countJobs("refused", name), 0);
     });
 
-    test(`[UTX-7] of four transactions one has the effect, and all get its result (${name})`, async () => {
-      await using db = await open(site.url);
-      const once = site.q.once(name, { keepMs: 600_000, onUnknown: "rerun" });
+    test(`[UTX-7] four concurrent transactions run the work once and all get its result (${name})`, async () => {
+      await using db = await open(fixture.url);
+      const once = fixture.q.once(name, { keepMs: 600_000, onUnknown: "rerun" });
       const value = { snake_case: "ü\0 $1 ?" };
       const pay = () =>
         db.transaction((tx, run) =>
@@ -72,11 +75,11 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
         );
       for (const result of await Promise.all([pay(), pay(), pay(), pay()]))
         assert.deepEqual(result.ok && result.value, value);
-      assert.equal(await site.notes(`paid ${name}`), 1);
+      assert.equal(await fixture.countNotes(`paid ${name}`), 1);
     });
 
-    test(`[RES-1] a refused transaction cannot commit, even if the error is caught (${name})`, async () => {
-      await using db = await open(site.url);
+    test(`[RES-1] a transaction with a stale token cannot commit, even if the error is caught (${name})`, async () => {
+      await using db = await open(fixture.url);
       const codes: string[] = [];
       for (const [token, holder] of [
         [2e15, "b"],
@@ -87,7 +90,7 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
       ] as const) {
         const writing = db.transaction(async (tx, run) => {
           await run(`insert into notes values ('fenced ${name}')`);
-          const admitted = site.q.guard(name).admit({ token, holder }, { tx });
+          const admitted = fixture.q.guard(name).admit({ token, holder }, { tx });
           codes.push(
             await admitted.then(
               () => "ok",
@@ -98,15 +101,15 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
         await writing.catch(() => {});
       }
       assert.deepEqual(codes, ["ok", "ok", "STALE_TOKEN", "STALE_TOKEN", "ok"]);
-      assert.equal(await site.notes(`fenced ${name}`), 3);
+      assert.equal(await fixture.countNotes(`fenced ${name}`), 3);
     });
 
-    test(`[RES-2] a guarded row refuses a lower token and another holder (${name})`, async () => {
-      await using db = await open(site.url);
+    test(`[RES-2] a guarded row rejects a lower token, or the same token from another holder (${name})`, async () => {
+      await using db = await open(fixture.url);
       const as = (token: number, holder: string) =>
         guardedRow(db.pool, { table: "public.docs", key: { id: name }, owner: { token, holder } });
       await assert.rejects(as(1e15, "a").claim(), { code: "KEY_NOT_FOUND" });
-      await site.admin.query("insert into docs values ($1, 0)", [name]);
+      await fixture.admin.query("insert into docs values ($1, 0)", [name]);
       await as(1e15, "a").update({ pageCount: 1 });
       await as(2e15, "b").claim();
       await assert.rejects(as(1e15, "a").update({ pageCount: 8 }), {
@@ -115,14 +118,14 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
       });
       await as(2e15, "b").update({ pageCount: 2 });
       await assert.rejects(as(2e15, "c").update({ pageCount: 9 }), { code: "STALE_TOKEN" });
-      assert.equal(await site.count(`docs where id = '${name}' and "pageCount" = 2`), 1);
+      assert.equal(await fixture.count(`docs where id = '${name}' and "pageCount" = 2`), 1);
     });
   }
 
-  test("[RES-2] the trigger checks statements that the user writes", async () => {
-    await site.admin.query("insert into docs values ('own', 0, 5, 'a')");
+  test("[RES-2] the trigger rejects stale tokens in hand-written updates", async () => {
+    await fixture.admin.query("insert into docs values ('own', 0, 5, 'a')");
     const write = (...owner: unknown[]) =>
-      site.admin.query(
+      fixture.admin.query(
         "update docs set fence_token = $1, fence_holder = $2 where id = 'own'",
         owner,
       );
@@ -132,43 +135,46 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
     await write(6, "b");
   });
 
-  test("[UTX-2] a pg client that does not keep its status is asked by a statement", async () => {
-    await using tx = await site.begin();
+  test("[UTX-2] an open transaction is detected on a pg client without getTransactionStatus()", async () => {
+    await using tx = await fixture.begin();
     Object.assign(tx, { getTransactionStatus: undefined });
-    await site.q.queue("older").add(1, { tx });
+    await fixture.q.queue("older").add(1, { tx });
     await tx.query("commit");
     for (const wrong of [tx, null, "tx", {}])
-      await assert.rejects(site.q.queue("older").add(2, { tx: wrong as never }), {
+      await assert.rejects(fixture.q.queue("older").add(2, { tx: wrong as never }), {
         code: "INVALID",
       });
-    assert.equal(await site.jobs("older"), 1);
+    assert.equal(await fixture.countJobs("older"), 1);
   });
 
-  test("[UTX-1] [RES-2] [RES-3] the programs of the guides on transactions and guards run", async () => {
-    const env = { DATABASE_URL: site.url, QUORATE_URL: "memory:" };
+  test("[UTX-1] [RES-2] [RES-3] the programs in the transactions and guards guides print the expected output", async () => {
+    const env = { DATABASE_URL: fixture.url, QUORATE_URL: "memory:" };
     using transactions = new Recipe("transactions");
     using guards = new Recipe("guards");
-    assert.equal(await transactions.run("order.mjs", env).ended(), "receipt for purchase 1\n");
-    assert.equal(await guards.run("row.mjs", env).ended(), "STALE_TOKEN\n");
     assert.equal(
-      await guards.run("service.mjs", env).ended(),
+      await transactions.run("order.mjs", env).waitForExit(),
+      "receipt for purchase 1\n",
+    );
+    assert.equal(await guards.run("row.mjs", env).waitForExit(), "STALE_TOKEN\n");
+    assert.equal(
+      await guards.run("service.mjs", env).waitForExit(),
       "status 204\nstatus 204\nstatus 412\n",
     );
   });
 
-  test("[BOX-4] the programs of the guide on outbox and inbox run", async (t) => {
+  test("[BOX-4] the programs in the outbox guide deliver a message to the inbox", async (t) => {
     using recipe = new Recipe("outbox");
     const port = `${await freePort()}`;
-    const ledger = recipe.run("ledger.mjs", { DATABASE_URL: site.urlOf("copy"), PORT: port });
+    const ledger = recipe.run("ledger.mjs", { DATABASE_URL: fixture.urlOf("copy"), PORT: port });
     t.after(() => ledger.child.kill());
-    await ledger.says("listening");
+    await ledger.waitForOutput("listening");
     const shop = recipe.run("shop.mjs", {
-      DATABASE_URL: site.url,
+      DATABASE_URL: fixture.url,
       LEDGER_URL: `http://127.0.0.1:${port}`,
     });
     t.after(() => shop.child.kill("SIGKILL"));
-    await ledger.says("booked 500 for ann");
+    await ledger.waitForOutput("booked 500 for ann");
     shop.child.kill();
-    await shop.ended(null);
+    await shop.waitForExit(null);
   });
 });

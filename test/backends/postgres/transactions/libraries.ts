@@ -1,4 +1,4 @@
-/** The real SQL libraries behind one interface. Each is loaded when it is opened. */
+/** Wraps the real SQL libraries in one interface. Each library is imported on first use. */
 import pg from "pg";
 import type { SqlTransaction } from "../../../../src/sdk/index.ts";
 
@@ -8,7 +8,7 @@ export type Work<T> = (
 ) => Promise<T>;
 
 export interface Database extends AsyncDisposable {
-  /** What is not a transaction: the pool. */
+  /** The library's connection pool, which is not a transaction. */
   readonly pool: object;
   /** Commits unless `work` throws. */
   transaction<T>(work: Work<T>): Promise<T>;
@@ -97,17 +97,23 @@ export const libraries: Readonly<Record<string, (url: string) => Promise<Databas
     const { PrismaPg } = await import("@prisma/adapter-pg");
     const PrismaClient = await prismaClient();
     const db = new PrismaClient({ adapter: new PrismaPg({ connectionString }) });
-    const patient = { maxWait: 60_000, timeout: 60_000 };
+    const longTimeouts = { maxWait: 60_000, timeout: 60_000 };
     return database(
       db,
       () => db.$disconnect(),
       (work) =>
-        db.$transaction((tx: typeof db) => work(tx, (sql) => tx.$executeRawUnsafe(sql)), patient),
+        db.$transaction(
+          (tx: typeof db) => work(tx, (sql) => tx.$executeRawUnsafe(sql)),
+          longTimeouts,
+        ),
     );
   },
 };
 
-/** The class that `prisma generate` makes of a schema without models. It needs no native engine. */
+/**
+ * Returns the class that `prisma generate` would create for a schema without models. It needs no
+ * native engine.
+ */
 async function prismaClient() {
   const { getPrismaClient } = await import("@prisma/client/runtime/client");
   const compiler = "@prisma/client/runtime/query_compiler_small_bg.postgresql";

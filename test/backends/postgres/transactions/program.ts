@@ -1,4 +1,7 @@
-/** A process that kills itself at the worst moment. Arguments: url, what to do, and a library or the url of a receiver. */
+/**
+ * A process that kills itself right after committing a transaction or relaying a message. The
+ * arguments are the database URL, then either `commit LIBRARY` or `relay RECEIVER_URL`.
+ */
 import { connect, define } from "../../../../src/sdk/index.ts";
 import { libraries } from "./libraries.ts";
 

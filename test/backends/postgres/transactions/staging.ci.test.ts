@@ -1,18 +1,18 @@
-/** What happens between a user's transaction and the keyspace, on a real PostgreSQL. */
+/** Tests how calls in a user's transaction reach the keyspace, on a real PostgreSQL server. */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { createServer } from "node:http";
 import { after, before, describe, test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
-import { later } from "../../../../src/contract/sql.ts";
+import { deferCall } from "../../../../src/contract/sql.ts";
 import { COUNTER } from "../../../../src/mechanisms/aggregation/counter/counter.ts";
 import { add } from "../../../../src/mechanisms/aggregation/counter/procedures.ts";
-import { join } from "../../../../src/mechanisms/kit/sql-transaction.ts";
+import { joinTransaction } from "../../../../src/mechanisms/kit/sql-transaction.ts";
 import { objectOf } from "../../../../src/mechanisms/kit/object.ts";
-import { admit, guarded } from "../../../../src/mechanisms/selection/guard/procedures.ts";
+import { admit, guardRecord } from "../../../../src/mechanisms/selection/guard/procedures.ts";
 import { GUARD } from "../../../../src/mechanisms/selection/guard/stored-guard.ts";
 import { connect, define } from "../../../../src/sdk/index.ts";
-import { listening } from "../../../sdk/http/servers.ts";
+import { listen } from "../../../sdk/http/servers.ts";
 import { postgresMissing } from "../postgres-process.ts";
 import { until } from "../../../support/until.ts";
 import { withPg } from "./libraries.ts";
@@ -21,16 +21,16 @@ import { openFixture, type Fixture } from "./fixture.ts";
 const ONCE = { keepMs: 600_000, onUnknown: "rerun" } as const;
 
 describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () => {
-  let site: Fixture;
-  before(async () => void (site = await openFixture()));
-  after(() => site.close());
+  let fixture: Fixture;
+  before(async () => void (fixture = await openFixture()));
+  after(() => fixture.close());
 
-  test("[UTX-3] [UTX-6] a message whose transaction commits after a later one arrives too", async () => {
-    await using q = await connect(site.url);
+  test("[UTX-3] [UTX-6] a message that is staged first but committed last is still delivered", async () => {
+    await using q = await connect(fixture.url);
     const sent: unknown[] = [];
     q.outbox("late").relay(({ payload }) => sent.push(payload));
-    await using a = await site.begin("isolation level serializable");
-    await using b = await site.begin("isolation level serializable");
+    await using a = await fixture.begin("isolation level serializable");
+    await using b = await fixture.begin("isolation level serializable");
     await q.outbox("late").publish("a", { tx: a });
     await q.outbox("late").publish("b", { tx: b });
     await b.query("commit");
@@ -47,16 +47,16 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
   });
 
   test("[UTX-9] get, cancel and result find a job right after its commit", async () => {
-    await using q = await connect(site.url);
+    await using q = await connect(fixture.url);
     const jobs = q.queue(define.queue<number>("at-once", { keepResultMs: 600_000 }));
     const committed = async (): Promise<string> => {
-      await using tx = await site.begin();
+      await using tx = await fixture.begin();
       const { id } = await jobs.add(21, { tx });
       assert.equal(await jobs.get(id), undefined);
       await tx.query("commit");
       return id;
     };
-    // A mover may happen to be faster than one call.
+    // Repeat, because one call could pass by luck if the mover happens to run first.
     for (let round = 0; round < 3; round++) {
       assert.equal((await jobs.cancel(await committed())).ok, true);
       assert.equal((await jobs.get(await committed()))?.state, "ready");
@@ -65,10 +65,10 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     assert.deepEqual(await jobs.result(await committed()), { ok: true, value: 42 });
   });
 
-  test("[UTX-9] while staged calls are stuck, a miss or a keyed add ends by its timeout or signal", async () => {
-    await using q = await connect(`${site.url}?quorate_schema=stuck`);
+  test("[UTX-9] calls that wait for a stuck staged call respect their timeout and signal", async () => {
+    await using q = await connect(`${fixture.url}?quorate_schema=stuck`);
     const jobs = q.queue("jobs");
-    await site.admin.query("insert into stuck.staged (procedure, call) values ('newer', '{}')");
+    await fixture.admin.query("insert into stuck.staged (procedure, call) values ('newer', '{}')");
     await jobs.add(1, { id: "there" });
     assert.equal((await jobs.cancel("there")).ok, true);
     const keyed = q.queue(define.queue("keyed", { key: () => "k" }));
@@ -82,18 +82,18 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     ]);
   });
 
-  test("[BOX-3] messages without tx stay behind a committed one, and in the order of their calls", async () => {
+  test("[BOX-3] messages without tx are delivered in call order, after earlier committed messages", async () => {
     const Mixed = define.outbox<number>("mixed", { key: () => "k" });
-    await using q = await connect(site.url);
-    await using db = withPg(site.url);
+    await using q = await connect(fixture.url);
+    await using db = withPg(fixture.url);
     let count = 0;
     for (let round = 0; round < 5; round++) {
-      await db.transaction((tx) => site.q.outbox(Mixed).publish(count++, { tx }));
+      await db.transaction((tx) => fixture.q.outbox(Mixed).publish(count++, { tx }));
       const calls = [];
       for (let call = 0; call < 5; call++) {
         calls.push(q.outbox(Mixed).publish(count++));
         // Later calls begin while earlier ones wait.
-        if (call % 2 === 1) await site.admin.query("select");
+        if (call % 2 === 1) await fixture.admin.query("select");
       }
       await Promise.all(calls);
     }
@@ -106,19 +106,19 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     assert.deepEqual(sent, [...sent.keys()]);
   });
 
-  test("[UTX-10] the logger hears of a row that is set aside and of failures, even if it throws", async () => {
+  test("[UTX-10] the mover logs errors and rows that it sets aside, even if the logger throws", async () => {
     const lines: string[] = [];
     const warn = (line: string): void => {
       lines.push(line);
       throw new Error("a broken logger");
     };
-    await using _ = await connect(`${site.url}?quorate_schema=logged`, { logger: { warn } });
+    await using _ = await connect(`${fixture.url}?quorate_schema=logged`, { logger: { warn } });
     for (const [sql, expected] of [
       ["insert into logged.staged (call) values ('{}')", /row 1 is set aside.*no procedure/],
       ["drop table logged.once", /cleaning up.*logged\.once/],
       ["drop table logged.staged", /cannot be moved.*logged\.staged/],
     ] as const) {
-      await site.admin.query(sql);
+      await fixture.admin.query(sql);
       await until(
         () => lines.some((line) => expected.test(line)),
         () => lines.join(),
@@ -127,28 +127,29 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     assert.equal(lines.filter((line) => line.includes("cleaning up")).length, 1);
   });
 
-  test("[UTX-3] [BOX-3] 64 committers, 3 movers, cut connections: each message once, in order", async () => {
+  test("[UTX-3] [BOX-3] messages arrive once and in order with 64 writers, 3 movers and dropped connections", async () => {
     const Events = define.outbox<[number, number]>("events", {
-      key: ([who]) => `${who}`,
+      key: ([writer]) => `${writer}`,
       claimMs: 120_000,
     });
-    await using one = await connect(`${site.url}?application_name=cut`);
-    await using two = await connect(`${site.url}?application_name=cut`);
-    await using db = withPg(site.url, 64);
+    await using one = await connect(`${fixture.url}?application_name=cut`);
+    await using two = await connect(`${fixture.url}?application_name=cut`);
+    await using db = withPg(fixture.url, 64);
     const sent = Array.from({ length: 64 }, (): number[] => []);
     for (const q of [one, two])
-      q.outbox(Events).relay(({ payload: [who, n] }) => sent[who]?.push(n));
-    const counter = objectOf(site.q, COUNTER, "moves");
+      q.outbox(Events).relay(({ payload: [writer, n] }) => sent[writer]?.push(n));
+    const counter = objectOf(fixture.q, COUNTER, "moves");
     const step = { key: counter.key("value"), by: 1, min: 0, max: 1e6 };
     const undone = new Error("undone");
-    const committers = sent.map(async (_, who) => {
+    const committers = sent.map(async (_, writer) => {
       for (let n = 0; n < 8; n++) {
         const publishing = db.transaction(async (tx, run) => {
-          await (n % 2 === 0 ? one : two).outbox(Events).publish([who, n], { tx });
-          // A queue would hide a call that is moved twice, because it knows the id. A counter shows it.
-          await (await join(counter, { tx })).stage(later(add, [step]));
+          await (n % 2 === 0 ? one : two).outbox(Events).publish([writer, n], { tx });
+          // The queue deduplicates by id and would hide a call that is moved twice. A counter
+          // reveals the duplicate.
+          await (await joinTransaction(counter, { tx })).stage(deferCall(add, [step]));
           await run("select pg_sleep(random() / 10)");
-          if (who === 0)
+          if (writer === 0)
             await run(
               "select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'cut'",
             );
@@ -163,45 +164,46 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
       () => JSON.stringify(sent),
     );
     for (const each of sent) assert.deepEqual(each, [0, 1, 2, 4, 5, 6, 7]);
-    await site.moved();
-    assert.equal(await site.q.counter("moves").get(), 64 * 7);
+    await fixture.untilMoved();
+    assert.equal(await fixture.q.counter("moves").get(), 64 * 7);
   });
 
-  test("[UTX-1] a rollback to a savepoint takes back only what came after it; ids and namespaces hold", async () => {
-    const queue = site.q.namespace("tenant ü").queue("saved");
-    await using tx = await site.begin();
+  test("[UTX-1] a rollback to a savepoint discards only the jobs added after the savepoint", async () => {
+    const queue = fixture.q.namespace("tenant ü").queue("saved");
+    await using tx = await fixture.begin();
     const { id } = await queue.add("kept", { tx });
     await queue.add("duplicate", { tx, id });
     await tx.query("savepoint s");
     await queue.add("undone", { tx });
     await tx.query("rollback to s; commit");
-    assert.equal(await site.jobs("saved"), 0);
+    assert.equal(await fixture.countJobs("saved"), 0);
     assert.equal((await queue.explain()).ready, 1);
     assert.equal((await queue.get(id))?.payload, "kept");
   });
 
-  test("[UTX-4] large payloads, long names and any characters arrive; too much is refused at once", async () => {
-    const noise = (bytes: number): string =>
+  test("[UTX-4] large payloads and unusual characters arrive intact, and oversized calls fail with TOO_LARGE", async () => {
+    const randomText = (bytes: number): string =>
       randomBytes(bytes).toString("base64url").slice(0, bytes);
-    const queue = site.q.queue(noise(1_490));
+    const queue = fixture.q.queue(randomText(1_490));
     const payloads = [
-      ...[7_999, 8_000, 1_000_000, 1_500_000].map(noise),
+      ...[7_999, 8_000, 1_000_000, 1_500_000].map(randomText),
       "\0 \ud800 😀 \\u0000 ' $1",
     ];
-    await using tx = await site.begin();
+    await using tx = await fixture.begin();
     const ids = [];
-    for (const payload of payloads) ids.push((await queue.add(payload, { tx, id: noise(512) })).id);
-    await assert.rejects(queue.add(noise(2_000_000), { tx }), { code: "TOO_LARGE" });
-    await assert.rejects(site.q.queue(noise(8_000)).add(1, { tx }), { code: "TOO_LARGE" });
-    await site.q.inbox("long").receive(`\0${noise(9_000)}`, () => {}, { tx });
+    for (const payload of payloads)
+      ids.push((await queue.add(payload, { tx, id: randomText(512) })).id);
+    await assert.rejects(queue.add(randomText(2_000_000), { tx }), { code: "TOO_LARGE" });
+    await assert.rejects(fixture.q.queue(randomText(8_000)).add(1, { tx }), { code: "TOO_LARGE" });
+    await fixture.q.inbox("long").receive(`\0${randomText(9_000)}`, () => {}, { tx });
     await tx.query("commit");
-    await site.moved();
+    await fixture.untilMoved();
     for (const [at, id] of ids.entries())
       assert.ok((await queue.get(id))?.payload === payloads[at], `${at}`);
   });
 
-  test("[UTX-5] a call that throws is set aside, later ones pass, and it can be tried again", async () => {
-    const { q, admin } = site;
+  test("[UTX-5] a staged call that throws is set aside without blocking later calls, and can be retried", async () => {
+    const { q, admin } = fixture;
     await q.queue("spoilt").add(0, { id: "x" });
     const { keyspace } = q.commitment;
     const { kvs } = await keyspace.call({
@@ -211,44 +213,46 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     });
     const { key, value } = kvs[0] ?? assert.fail("the job has a record");
     await keyspace.call({ kind: "put", key, value: utf8('{"layout":99}') });
-    await using tx = await site.begin();
+    await using tx = await fixture.begin();
     await q.queue("around").add(1, { tx });
     await q.queue("spoilt").add(2, { tx, id: "x", replace: true });
     await q.queue("around").add(3, { tx });
     await tx.query("commit");
-    assert.equal(await site.jobs("around"), 2);
-    assert.equal(await site.count("quorate.staged where error like '%LAYOUT%'"), 1);
+    assert.equal(await fixture.countJobs("around"), 2);
+    assert.equal(await fixture.count("quorate.staged where error like '%LAYOUT%'"), 1);
     await keyspace.call({ kind: "put", key, value });
     await admin.query("update quorate.staged set error = null");
-    await site.moved();
+    await fixture.untilMoved();
     assert.equal((await q.queue("spoilt").get("x"))?.payload, 2);
   });
 
-  test("[UTX-5] a call of a newer version is left for that version, then set aside", async () => {
-    await using tx = await site.begin();
-    await site.q.queue("upgrade").add(1, { tx });
-    await (await join(objectOf(site.q, GUARD, "a"), { tx })).stage({ procedure: "new@2", args: 1 });
-    await site.q.queue("upgrade").add(2, { tx });
+  test("[UTX-5] a call to an unknown procedure waits 60 s for a newer client, then is set aside", async () => {
+    await using tx = await fixture.begin();
+    await fixture.q.queue("upgrade").add(1, { tx });
+    await (
+      await joinTransaction(objectOf(fixture.q, GUARD, "a"), { tx })
+    ).stage({ procedure: "new@2", args: 1 });
+    await fixture.q.queue("upgrade").add(2, { tx });
     await tx.query("commit");
-    await site.untilCount("quorate.staged where error is null", 2);
-    await site.admin.query("update quorate.staged set at = at - 60000");
-    assert.equal(await site.jobs("upgrade"), 2);
-    assert.equal(await site.count("quorate.staged where error like '%no procedure new@2%'"), 1);
+    await fixture.untilCount("quorate.staged where error is null", 2);
+    await fixture.admin.query("update quorate.staged set at = at - 60000");
+    assert.equal(await fixture.countJobs("upgrade"), 2);
+    assert.equal(await fixture.count("quorate.staged where error like '%no procedure new@2%'"), 1);
   });
 
-  test("[UTX-1] calls are moved while expired idempotency keys cannot be deleted", async (t) => {
-    await using tx = await site.begin("; alter table quorate.once rename to away");
-    t.after(() => site.admin.query("alter table if exists quorate.away rename to once"));
-    await site.q.queue("upkeep").add(1, { tx });
-    await site.untilCount("(select from pg_locks where not granted limit 1) waiting", 1);
+  test("[UTX-1] staged calls are moved even if deleting expired idempotency keys fails", async (t) => {
+    await using tx = await fixture.begin("; alter table quorate.once rename to away");
+    t.after(() => fixture.admin.query("alter table if exists quorate.away rename to once"));
+    await fixture.q.queue("upkeep").add(1, { tx });
+    await fixture.untilCount("(select from pg_locks where not granted limit 1) waiting", 1);
     await tx.query("commit");
-    assert.equal(await site.jobs("upkeep"), 1);
+    assert.equal(await fixture.countJobs("upkeep"), 1);
   });
 
-  test("[UTX-8] a prepared change is settled by how its transaction ends, and not before", async () => {
-    const q = site.q.namespace("prepared");
+  test("[UTX-8] a prepared change is committed or rolled back only when its transaction ends", async () => {
+    const q = fixture.q.namespace("prepared");
     const prepare = async (name: string) => {
-      const tx = await site.begin("; savepoint s");
+      const tx = await fixture.begin("; savepoint s");
       const on = objectOf(q, GUARD, name);
       const mark = (token: number, holder: string) => ({
         key: on.key("last"),
@@ -256,9 +260,9 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
         token,
         holder,
       });
-      const onCommit = later(admit, mark(1, "committed"));
-      const onRollback = later(admit, mark(2, "undone"));
-      const joined = await join(on, { tx });
+      const onCommit = deferCall(admit, mark(1, "committed"));
+      const onRollback = deferCall(admit, mark(2, "undone"));
+      const joined = await joinTransaction(on, { tx });
       await joined.prepare(
         admit,
         () => mark(0, "prepared"),
@@ -268,7 +272,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     };
     const markOf = async (name: string) => {
       const on = objectOf(q, GUARD, name);
-      return guarded.decode((await on.read(on.key("last"))).kv ?? assert.fail(name)).holder;
+      return guardRecord.decode((await on.read(on.key("last"))).kv ?? assert.fail(name)).holder;
     };
     const outcome = (name: string) =>
       until(
@@ -290,18 +294,18 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     assert.equal(await markOf("open"), "prepared");
     await open.query("commit");
     assert.equal(await outcome("open"), "committed");
-    assert.equal(await site.count("quorate.keys where key like 'quorate/pending/%'"), 0);
+    assert.equal(await fixture.count("quorate.keys where key like 'quorate/pending/%'"), 0);
   });
 
   test("[UTX-7] a second transaction waits, and does the work if the first rolls back", async () => {
-    const once = site.q.once("waits", ONCE);
-    await using a = await site.begin();
-    await using b = await site.begin();
+    const once = fixture.q.once("waits", ONCE);
+    await using a = await fixture.begin();
+    await using b = await fixture.begin();
     const first = await once.run("k", ({ effectKey }) => effectKey, { tx: a });
     const impatient = await once.run("k", () => assert.fail(), { tx: b, waitMs: 0 });
     assert.equal(impatient.ok || impatient.reason, "in-flight");
     const second = once.run("k", ({ effectKey }) => effectKey, { tx: b, waitMs: 200_000 });
-    await site.blocked();
+    await fixture.untilBlocked();
     await a.query("rollback");
     assert.deepEqual(await second, first);
     assert.equal((await b.query("show lock_timeout")).rows[0].lock_timeout, "0");
@@ -309,10 +313,10 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     assert.equal(other.ok || other.reason, "mismatch");
   });
 
-  test("[UTX-7] an older snapshot gets a serialization failure, and does not repeat the work", async () => {
-    const once = site.q.once("snapshot", ONCE);
-    await using old = await site.begin("isolation level repeatable read; select 1");
-    await using tx = await site.begin();
+  test("[UTX-7] a transaction with an older snapshot gets a serialization failure instead of repeating the work", async () => {
+    const once = fixture.q.once("snapshot", ONCE);
+    await using old = await fixture.begin("isolation level repeatable read; select 1");
+    await using tx = await fixture.begin();
     await once.run("k", () => 1, { tx });
     await tx.query("commit");
     await assert.rejects(
@@ -321,24 +325,24 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     );
   });
 
-  test("[UTX-7] work that throws cannot be committed; forgotten and expired keys are deleted", async () => {
-    const once = site.q.once("ends", ONCE);
-    const records = await site.count("quorate.once");
-    await using tx = await site.begin();
+  test("[UTX-7] once.run() keeps no record after an error, a call to forget(), or expiry", async () => {
+    const once = fixture.q.once("ends", ONCE);
+    const records = await fixture.count("quorate.once");
+    await using tx = await fixture.begin();
     const half = () =>
       tx.query("insert into notes values ('half')").then(() => assert.fail("half"));
     await assert.rejects(once.run("k", half, { tx }), /half/);
     await tx.query("commit; begin");
-    assert.equal(await site.notes("half"), 0);
+    assert.equal(await fixture.countNotes("half"), 0);
     await once.run("k", ({ forget }) => forget(), { tx });
-    await site.q.once("brief", { ...ONCE, keepMs: 1 }).run("k", () => 1, { tx });
+    await fixture.q.once("brief", { ...ONCE, keepMs: 1 }).run("k", () => 1, { tx });
     await tx.query("commit");
-    await site.untilCount("quorate.once", records);
+    await fixture.untilCount("quorate.once", records);
   });
 
-  test("[RES-5] a guard has one token for calls with and without tx", async () => {
-    await using lazy = connect.lazy(site.url);
-    await using db = withPg(site.url);
+  test("[RES-5] calls with and without tx share the guard's token", async () => {
+    await using lazy = connect.lazy(fixture.url);
+    await using db = withPg(fixture.url);
     const q = lazy.namespace("ü'");
     const guard = q.guard("mixed");
     const holder = "\0 '😀\\";
@@ -361,34 +365,34 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     });
   });
 
-  test("[RES-1] [RES-5] calls without tx wait for an admitted transaction, and hold up nothing else", async () => {
-    const guard = site.q.guard("busy");
-    await using tx = await site.begin();
+  test("[RES-1] [RES-5] guard calls without tx wait for an admitted transaction without blocking other writes", async () => {
+    const guard = fixture.q.guard("busy");
+    await using tx = await fixture.begin();
     await guard.admit({ token: 2, holder: "a" }, { tx });
     const older = assert.rejects(guard.admit({ token: 1, holder: "b" }), { code: "STALE_TOKEN" });
     const newer = guard.admit({ token: 3, holder: "c" });
     await assert.rejects(guard.delete({ timeoutMs: 200 }), { code: "TIMEOUT" });
-    await site.q.kv.put("beside the guard", "1");
+    await fixture.q.kv.put("beside the guard", "1");
     assert.equal(await guard.last(), undefined);
     await tx.query("commit");
     await Promise.all([older, newer]);
     assert.equal((await guard.last())?.token, 3);
   });
 
-  test("[RES-1] [UTX-6] a later holder waits for the earlier transaction; the lock itself does not", async () => {
-    const { q } = site;
-    await using a = await site.begin();
-    await using b = await site.begin();
+  test("[RES-1] [UTX-6] the next holder gets the lock, but admit() waits for the previous holder's transaction", async () => {
+    const { q } = fixture;
+    await using a = await fixture.begin();
+    await using b = await fixture.begin();
     await q.lock("doc").run((held) => q.guard("doc").admit(held, { tx: a }));
     const next = q.lock("doc").run((held) => q.guard("doc").admit(held, { tx: b }));
-    await site.blocked();
+    await fixture.untilBlocked();
     await a.query("commit");
     await next;
   });
 
-  test("[BOX-4] the relay is killed between sending and marking: the inbox applies the message once", async () => {
-    await using q = await connect(site.url);
-    await using db = withPg(site.url);
+  test("[BOX-4] the inbox applies a message once if the relay is killed right after sending it", async () => {
+    await using q = await connect(fixture.url);
+    await using db = withPg(fixture.url);
     const duplicates: boolean[] = [];
     const receiver = createServer(async (req, res) => {
       const { duplicate } = await db.transaction((tx, run) =>
@@ -401,15 +405,15 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
       duplicates.push(duplicate);
       res.end();
     });
-    await using server = await listening(receiver);
+    await using server = await listen(receiver);
     const { id } = await db.transaction((tx) => q.outbox("relayed").publish({}, { tx }));
-    await site.killed("relay", server.url);
+    await fixture.runUntilKilled("relay", server.url);
     q.outbox("relayed").relay((message) => fetch(server.url, { headers: { id: message.id } }));
     await until(
       async () => (await q.outbox("relayed").get(id)) === undefined,
-      () => "it is marked",
+      () => "the message is marked as delivered",
     );
     assert.deepEqual(duplicates.slice(0, 2), [false, true]);
-    assert.equal(await site.notes("applied"), 1);
+    assert.equal(await fixture.countNotes("applied"), 1);
   });
 });

@@ -1,4 +1,4 @@
-/** The counter when the backend pauses, or the connection ends at the worst moment. */
+/** Tests the counter with a paused backend and with lost replies. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { QuorateError } from "../../../../src/base/errors.ts";
@@ -15,7 +15,7 @@ import { serve } from "../serving.ts";
 const isIndefinite = (error: unknown): boolean =>
   QuorateError.is(error, "TIMEOUT") && error.outcome === "indefinite";
 
-test("[CNT-1] an addition counts once though the server pauses for longer than the timeout (a paused server)", async (t) => {
+test("[CNT-1] an addition counts at most once if the server is paused past the timeout", async (t) => {
   const server = await serve(t);
   const q = await connect(server.url);
   t.after(() => q.close());
@@ -28,14 +28,14 @@ test("[CNT-1] an addition counts once though the server pauses for longer than t
   server.child.kill("SIGCONT");
   const after = await patient;
   assert.ok(after.ok);
-  // Nobody was told whether the 10 counted. They count once or not at all.
+  // The addition of 10 had an indefinite outcome, so it counts once or not at all.
   assert.ok([101, 111].includes(after.value), String(after.value));
   assert.equal(await hits.get(), after.value);
 });
 
-test("[CNT-1] an addition counts once though the connection ends between the write and the reply (a proxy)", async (t) => {
+test("[CNT-1] an addition counts once if the connection drops between the write and the reply", async (t) => {
   const server = await startServer({ listen: "127.0.0.1:0" });
-  const proxy = await Proxy.before(server.url);
+  const proxy = await Proxy.start(server.url);
   const [q, direct] = await Promise.all([connect(proxy.url), connect(server.url)]);
   t.after(async () => {
     for (const each of [q, direct, proxy, server]) await each.close();
@@ -50,7 +50,7 @@ test("[CNT-1] an addition counts once though the connection ends between the wri
   assert.equal(await direct.counter("hits").get(), 2);
 });
 
-test("[CNT-1] where the backend cannot recognise a repeated request, a lost reply is an indefinite error and nothing is repeated (a backend without procedures)", async (t) => {
+test("[CNT-1] on a backend that cannot deduplicate, a lost reply is an indefinite error and is not retried", async (t) => {
   const owner = await connect("memory:");
   t.after(() => owner.close());
   let isLosing = false;

@@ -1,4 +1,4 @@
-/** The programs of the guide about rate limits, executed as they are printed. */
+/** Runs the programs in the rate limit guide exactly as printed. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -14,9 +14,12 @@ import { until } from "../../../support/until.ts";
 
 const root = join(import.meta.dirname, "../../../../..");
 
-/** Writes the programs into a folder and returns how to start one; all ends with the test. */
+/**
+ * Writes the guide's programs to a temporary folder and returns a function that starts one. The
+ * folder and the processes are cleaned up when the test ends.
+ */
 function programs(t: TestContext): (name: string, args: string[], env: object) => Started {
-  // Inside the package, whose own exports then resolve `quorate`.
+  // The folder must be inside the package so that imports of `quorate` resolve.
   const folder = mkdtempSync(join(root, "dist", "guide-"));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   const page = readFileSync(join(root, "docs", "guide", "rate-limit.md"), "utf8");
@@ -34,11 +37,11 @@ function programs(t: TestContext): (name: string, args: string[], env: object) =
 
 interface Started {
   readonly exit: Promise<unknown[]>;
-  /** What it prints first. */
+  /** Resolves with the first chunk of stdout. */
   readonly printed: Promise<unknown[]>;
 }
 
-test("[DOC-30] pods together call a supplier at most 100 times a minute, and users get 429 with the time to wait (5 processes)", async (t) => {
+test("[DOC-30] 4 pods call a supplier at most 100 times a minute, and limited users get 429 with Retry-After", async (t) => {
   const backend = await startServer({ listen: "127.0.0.1:0" });
   t.after(() => backend.close());
   let calls = 0;
@@ -65,7 +68,7 @@ test("[DOC-30] pods together call a supplier at most 100 times a minute, and use
   const options = { rate: "100/min", algorithm: "sliding-log", onOutage: "closed" } as const;
   const next = await q.limit("supplier-api", options).allow("prices", { timeoutMs: 30_000 });
   const counted = calls;
-  // On a slow machine the first calls may be a minute ago.
+  // On a slow machine, the first calls may already have left the one-minute window.
   if (performance.now() - startedAt < 60_000) assert.deepEqual([next.ok, counted], [false, 100]);
 
   const [line] = await start("server.mjs", [], env).printed;

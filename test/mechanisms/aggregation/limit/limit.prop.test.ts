@@ -1,4 +1,4 @@
-/** Limits against the obvious model: the list of everything that was admitted. */
+/** Compares rate limits with a reference model that records every admitted call. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Algorithm, Policy } from "../../../../src/mechanisms/aggregation/limit/algorithms.ts";
@@ -15,8 +15,15 @@ interface Call {
   readonly cost: number;
 }
 
-/** Whether `calls`, in order of time, keep the policy. `slack`: rounding of instants to milliseconds. */
-function keeps({ algorithm, count, burst }: Policy, calls: readonly Call[], slack = 0): boolean {
+/**
+ * Reports whether `calls`, sorted by time, satisfy the policy. `slack` allows for times that were
+ * rounded to milliseconds.
+ */
+function obeysPolicy(
+  { algorithm, count, burst }: Policy,
+  calls: readonly Call[],
+  slack = 0,
+): boolean {
   const window = (at: number): number => Math.floor(at / PERIOD_MS);
   return calls.every((first, from) => {
     let sum = 0;
@@ -43,9 +50,9 @@ const policyOf = (algorithm: Algorithm, count: number, burst: number): Policy =>
   burst: algorithm === "token-bucket" ? burst : count,
 });
 
-class Bench {
+class Fixture {
   readonly store = new ProcedureStore();
-  ask(policies: readonly Policy[], keys: readonly string[], more: Partial<TakeStep>): Reply {
+  take(policies: readonly Policy[], keys: readonly string[], more: Partial<TakeStep>): Reply {
     const step = { prefix: "l/x/", keys: keys.map((key) => `l/x/${key}`), policies, cost: 1 };
     const [outcome] = this.store.run(take, [{ waitMs: 0, ...step, ...more }]);
     assert.ok(outcome !== undefined && "result" in outcome);
@@ -53,89 +60,90 @@ class Bench {
   }
 }
 
-test("[LIM-1] [LIM-3] a call is admitted exactly if the list of all admitted ones then keeps every policy (random calls of three users)", () => {
+test("[LIM-1] [LIM-3] a call is admitted if and only if admitting it violates no policy", () => {
   const steps = fc.array(
     fc.record({ pauseMs: fc.constantFrom(0, 1, 10, 125, 250, 500, 1_000), user: fc.nat(2) }),
     { maxLength: 60 },
   );
   fc.assert(
     fc.property(algorithms, rate, rate, rate, steps, (algorithm, count, burst, all, calls) => {
-      const bench = new Bench();
+      const fixture = new Fixture();
       const own = policyOf(algorithm, count, burst);
       const around = policyOf(algorithm, all, all);
       const admitted: (Call & { readonly user: number })[] = [];
       for (const { pauseMs, user } of calls) {
-        bench.store.tick(pauseMs);
-        const call = { at: bench.store.now, cost: 1, user };
-        const { ok, delayMs } = bench.ask([own, around], [`t${user}`, "T"], {});
+        fixture.store.tick(pauseMs);
+        const call = { at: fixture.store.now, cost: 1, user };
+        const { ok, delayMs } = fixture.take([own, around], [`t${user}`, "T"], {});
         const withIt = [...admitted, call];
         const fits =
-          keeps(
+          obeysPolicy(
             own,
             withIt.filter((each) => each.user === user),
-          ) && keeps(around, withIt);
-        // The counter is a little stricter than the log: a call may count for a sixteenth of the period longer.
+          ) && obeysPolicy(around, withIt);
+        // `sliding-counter` is stricter than the model: a call may count for an extra 1/16 of the
+        // period.
         if (algorithm === "sliding-counter") assert.ok(fits || !ok);
         else assert.equal(ok, fits);
         assert.equal(delayMs === 0, ok);
         if (ok) admitted.push(call);
       }
-      // Nothing is kept without an end.
-      bench.store.tick(60_000);
-      assert.equal(bench.store.kvs.size, 0);
+      // Every entry eventually expires.
+      fixture.store.tick(60_000);
+      assert.equal(fixture.store.kvs.size, 0);
     }),
   );
 });
 
-test("[LIM-5] [LIM-6] places in the future and places that were given back keep the policy, too (random reservations)", () => {
+test("[LIM-5] [LIM-6] random future reservations and refunds never violate the policy", () => {
   const steps = fc.array(
     fc.record({
       pauseMs: fc.constantFrom(0, 0, 0, 1, 100, 125, 250, 700),
       cost: fc.constantFrom(1, 1, 2, 3),
       waitMs: fc.constantFrom(0, 500, 5_000),
-      /** Gives back one of the last places instead. */
+      /** If not null, the step refunds a recent reservation instead. 0 is the latest one. */
       back: fc.constantFrom(null, null, null, null, 0, 1, 3),
     }),
     { maxLength: 40 },
   );
   fc.assert(
     fc.property(algorithms, rate, rate, steps, (algorithm, count, burst, all) => {
-      const bench = new Bench();
+      const fixture = new Fixture();
       const policy = policyOf(algorithm, count, burst);
-      const places: { readonly call: Call; readonly reply: Reply }[] = [];
+      const reservations: { readonly call: Call; readonly reply: Reply }[] = [];
       for (const { pauseMs, cost, waitMs, back } of all) {
-        bench.store.tick(pauseMs);
+        fixture.store.tick(pauseMs);
         if (back !== null) {
-          const [gone] = places.splice(-1 - back, 1);
-          if (gone !== undefined) bench.ask([policy], ["t"], { cost: 0, back: gone.reply });
+          const [gone] = reservations.splice(-1 - back, 1);
+          if (gone !== undefined) fixture.take([policy], ["t"], { cost: 0, back: gone.reply });
         } else if (cost <= policy.burst) {
-          const reply = bench.ask([policy], ["t"], { cost, waitMs });
-          const at = bench.store.now + reply.delayMs;
-          if (reply.ok) places.push({ call: { at, cost }, reply });
+          const reply = fixture.take([policy], ["t"], { cost, waitMs });
+          const at = fixture.store.now + reply.delayMs;
+          if (reply.ok) reservations.push({ call: { at, cost }, reply });
         }
       }
-      const calls = places.map(({ call }) => call).toSorted((a, b) => a.at - b.at);
-      assert.ok(keeps(policy, calls, 1), JSON.stringify(calls));
+      const calls = reservations.map(({ call }) => call).toSorted((a, b) => a.at - b.at);
+      assert.ok(obeysPolicy(policy, calls, 1), JSON.stringify(calls));
     }),
     { numRuns: 2_000 },
   );
 });
 
 for (const algorithm of ALGORITHMS)
-  test(`[LIM-12] clocks that are seconds apart fill nothing twice: ${algorithm} (calls with three clocks for a minute)`, () => {
-    const bench = new Bench();
+  test(`[LIM-12] clock skew of a few seconds does not refill capacity twice: ${algorithm}`, () => {
+    const fixture = new Fixture();
     const policy = policyOf(algorithm, 5, 5);
     const from = 100_000;
     let count = 0;
     for (let ms = 0; ms < 60_000; ms += 20) {
-      bench.store.now = from + ms - ((ms / 20) % 3) * 1_000;
-      if (bench.ask([policy], ["t"], {}).ok) count++;
+      fixture.store.now = from + ms - ((ms / 20) % 3) * 1_000;
+      if (fixture.take([policy], ["t"], {}).ok) count++;
     }
     assert.ok(count <= 5 * 60 + 5, `${count} of at most 305`);
     assert.ok(count >= 5 * 55, `${count} of 300`);
-    // A clock that was hours ahead does not block the key until then.
-    bench.store.now += 10 * 3_600_000;
-    assert.ok(bench.ask([policy], ["t"], {}).ok);
-    bench.store.now -= 10 * 3_600_000;
-    assert.ok(bench.ask([policy], ["t"], {}).ok);
+    // A write from a clock that is hours ahead must not block the key.
+    fixture.store.now += 10 * 3_600_000;
+    assert.ok(fixture.take([policy], ["t"], {}).ok);
+    fixture.store.now -= 10 * 3_600_000;
+    assert.ok(fixture.take([policy], ["t"], {}).ok);
   });

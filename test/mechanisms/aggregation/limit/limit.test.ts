@@ -1,4 +1,4 @@
-/** Limits over time, which passes only when a test says so. */
+/** Tests rate limits in virtual time. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
@@ -9,11 +9,11 @@ import { virtual } from "../../../../src/testing/index.ts";
 const ALGORITHMS = ["token-bucket", "sliding-log", "sliding-counter", "fixed-window"] as const;
 
 function refused(result: Admitted | NotAdmitted): NotAdmitted {
-  assert.ok(!result.ok, "it was admitted");
+  assert.ok(!result.ok, "the call was admitted");
   return result;
 }
 
-/** Calls until one is refused; returns how many were admitted, and the refusal. */
+/** Calls `allow` until it refuses. Returns the number of admitted calls and the refusal. */
 async function exhaust(api: LimitHandle, key: string): Promise<readonly [number, NotAdmitted]> {
   for (let count = 0; ; count++) {
     const result = await api.allow(key);
@@ -24,7 +24,7 @@ async function exhaust(api: LimitHandle, key: string): Promise<readonly [number,
 describe("limit in virtual time", { timeout: 60_000 }, () => {
   for (const algorithm of ALGORITHMS)
     for (const leftMs of [9_400, 300])
-      test(`[LIM-10] who waits exactly as long as Retry-After says is admitted: ${algorithm}, ${leftMs} ms before a minute ends (virtual time)`, async () => {
+      test(`[LIM-10] a caller that waits for Retry-After is admitted: ${algorithm}, ${leftMs} ms before a minute ends`, async () => {
         await using made = await virtual();
         const { q, clock } = made;
         const api = q.limit("api", { rate: "7/min", onOutage: "closed", algorithm });
@@ -48,7 +48,7 @@ describe("limit in virtual time", { timeout: 60_000 }, () => {
       });
 
   for (const algorithm of ALGORITHMS)
-    test(`[LIM-8] calls in the last milliseconds of a window block nobody later, and an idle limit leaves no key: ${algorithm} (virtual time)`, async () => {
+    test(`[LIM-8] calls at the end of a window do not block later calls, and an idle limit leaves no key: ${algorithm}`, async () => {
       await using made = await virtual();
       const { q, clock } = made;
       const on = algorithm === "fixed-window" ? q.namespace("tenant") : q;
@@ -65,10 +65,10 @@ describe("limit in virtual time", { timeout: 60_000 }, () => {
       await clock.advance(10_000);
       const all = { kind: "range", key: utf8("a"), end: utf8("z") } as const;
       const { kvs } = await q.commitment.keyspace.call(all);
-      assert.deepEqual(kvs, [], "no entry, no deadline");
+      assert.deepEqual(kvs, [], "no entry or deadline should remain");
     });
 
-  test("[LIM-6] waits end in the order of asking, each at its time (3 processes, virtual time)", async () => {
+  test("[LIM-6] waiters in 3 processes are admitted in arrival order, at the configured rate", async () => {
     await using made = await virtual();
     const { clock } = made;
     const others = await Promise.all(["b", "c"].map((name) => made.another(name)));
@@ -88,7 +88,7 @@ describe("limit in virtual time", { timeout: 60_000 }, () => {
     );
   });
 
-  test("[LIM-10] each policy has its own entry in the headers, and names are safe in them (virtual time)", async () => {
+  test("[LIM-10] the headers have one entry per policy and escape the limit's name", async () => {
     await using made = await virtual();
     const name = 'café "x"\n';
     const within = { rate: "100/h" } as const;
@@ -106,7 +106,7 @@ describe("limit in virtual time", { timeout: 60_000 }, () => {
     assert.equal(new Headers(result.headers).get("RateLimit"), result.headers["RateLimit"]);
   });
 
-  test("[LIM-11] a watch that is aborted during its request ends without an error (virtual time)", async () => {
+  test("[LIM-11] follow ends without an error if it is aborted during a request", async () => {
     await using made = await virtual();
     const stop = new AbortController();
     const api = made.q.limit("api", { rate: "7/min", onOutage: "closed" });
@@ -115,7 +115,7 @@ describe("limit in virtual time", { timeout: 60_000 }, () => {
     assert.equal((await next).done, true);
   });
 
-  test("[LIM-11] follow tells what is left, at most once a second (virtual time)", async () => {
+  test("[LIM-11] follow yields the remaining capacity at most once a second", async () => {
     await using made = await virtual();
     const api = made.q.limit("api", { rate: "10/h", onOutage: "open" });
     const seen: number[] = [];

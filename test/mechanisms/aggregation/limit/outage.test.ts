@@ -1,4 +1,4 @@
-/** Limits while the backend does not answer. */
+/** Tests rate limits while the backend is unavailable. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { httpOf } from "../../../../src/sdk/aggregation.ts";
@@ -13,7 +13,7 @@ const policies = ["open", "closed", "local-share"] as const;
 
 describe("limit during an outage", { timeout: 100_000 }, () => {
   for (const signal of ["SIGSTOP", "SIGKILL"] as const)
-    test(`[LIM-14] onOutage decides when the server gets ${signal} (a server process)`, async (t) => {
+    test(`[LIM-14] the onOutage policy applies after the server receives ${signal}`, async (t) => {
       const server = await serve(t);
       const q = await connect(server.url);
       t.after(() => q.close());
@@ -32,7 +32,7 @@ describe("limit during an outage", { timeout: 100_000 }, () => {
       assert.ok(closed?.ok === false && closed.reason === "outage");
       const headers = { "RateLimit-Policy": '"api";q=50;w=86400', "Retry-After": "1" };
       assert.deepEqual(httpOf(closed), { status: 503, headers });
-      // A tenth of the rate.
+      // `local-share` admits a tenth of the rate.
       assert.equal(local.filter(({ ok }) => ok).length, 5);
       for (const each of local) assert.equal(httpOf(each).status, each.ok ? 200 : 503);
       if (signal === "SIGKILL") return;
@@ -41,10 +41,10 @@ describe("limit during an outage", { timeout: 100_000 }, () => {
         const result = await opens.allow("ann");
         return result.ok && !result.outage;
       };
-      await until(isBack, () => "the limit does not come back");
+      await until(isBack, () => "the limit still reports an outage");
     });
 
-  test("[LIM-14] the decision comes when the call's own time is over, 1 s by default (a backend that hangs, virtual time)", async () => {
+  test("[LIM-14] if the backend hangs, the onOutage policy applies after timeoutMs, 1 s by default", async () => {
     await using made = await virtual();
     const { clock } = made;
     const { q } = await made.another("client");
@@ -65,7 +65,7 @@ describe("limit during an outage", { timeout: 100_000 }, () => {
     Object.assign(keyspace, { run });
   });
 
-  test("[LIM-14] who waits goes on waiting through an outage, until waitMs is over (a server that pauses)", async (t) => {
+  test("[LIM-14] wait keeps retrying during an outage until waitMs has passed", async (t) => {
     const server = await serve(t);
     const q = await connect(server.url);
     t.after(() => q.close());
@@ -82,7 +82,7 @@ describe("limit during an outage", { timeout: 100_000 }, () => {
     assert.ok((await waiting).ok && (await late).ok);
   });
 
-  test("[LIM-14] a wrong call is an error, not an outage (one process)", async () => {
+  test("[LIM-14] ABORTED, INVALID and CLOSED are thrown and not treated as an outage", async () => {
     const q = await connect("memory:");
     const api = q.limit("api", { rate, onOutage: "open" });
     const stop = AbortSignal.abort();

@@ -1,4 +1,4 @@
-/** Limits of which each process takes a small share ahead. */
+/** Tests the `share` option, with which each process takes some capacity in advance. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { LimitOptions } from "../../../../src/sdk/aggregation.ts";
@@ -10,7 +10,7 @@ const shared = { rate: "600/min", burst: 60, onOutage: "closed", share: true } a
 const MINUTE_MS = 60_000;
 
 /** Counts the calls that `q` makes to the backend. */
-function counted(q: Quorate): { calls: number } {
+function countRequests(q: Quorate): { calls: number } {
   const { keyspace } = q.commitment;
   const run = keyspace.run.bind(keyspace);
   const count = { calls: 0 };
@@ -23,7 +23,10 @@ function counted(q: Quorate): { calls: number } {
   return count;
 }
 
-/** Processes that each call at their own pace for some minutes; returns when calls were admitted, ms. */
+/**
+ * Starts one process per interval in `everyMs`, each calling `allow` for 3 minutes. Returns the
+ * admission times in ms, the number of calls and the number of backend requests.
+ */
 async function load(
   made: Virtual,
   everyMs: readonly number[],
@@ -35,7 +38,7 @@ async function load(
 }> {
   const processes = await Promise.all(everyMs.map((_, at) => made.another(`client ${at}`)));
   const { clock } = made;
-  const counts = processes.map(({ q }) => counted(q));
+  const counts = processes.map(({ q }) => countRequests(q));
   const admitted: number[] = [];
   let asked = 0;
   const until = clock.elapsedMs + 3 * MINUTE_MS;
@@ -51,8 +54,8 @@ async function load(
   return { admitted, asked, sent };
 }
 
-/** The most that were admitted within any minute. */
-function mostInMinute(times: readonly number[]): number {
+/** Returns the largest number of calls admitted in any one-minute window. */
+function maxPerMinute(times: readonly number[]): number {
   let [most, from] = [0, 0];
   for (const [at, time] of times.entries()) {
     while (time - (times[from] ?? 0) >= MINUTE_MS) from++;
@@ -62,45 +65,45 @@ function mostInMinute(times: readonly number[]): number {
 }
 
 describe("shares of a limit", { timeout: 60_000 }, () => {
-  test("[LIM-13] uneven processes use at least 95 % of the budget, and no minute has more than 5 % above it (8 processes, 3 minutes)", async () => {
+  test("[LIM-13] processes with uneven load use at least 95 % of the rate and exceed it by at most 5 %", async () => {
     await using made = await virtual();
     const { admitted } = await load(made, [100, 150, 200, 400, 800, 1_500, 4_000, 9_000]);
     const budget = 60 + 3 * 600;
     assert.ok(admitted.length >= 0.95 * budget, `${admitted.length} of ${budget}`);
-    const most = mostInMinute(admitted);
+    const most = maxPerMinute(admitted);
     assert.ok(most <= 60 + 600 * 1.05, `${most} in one minute`);
   });
 
   for (const restMs of [0, 2_900, 70_000])
-    test(`[LIM-13] shares that were taken before a rest of ${restMs} ms add at most 5 % to a minute (8 processes that then all ask)`, async () => {
+    test(`[LIM-13] shares taken before ${restMs} ms of idle time exceed the rate by at most 5 %`, async () => {
       await using made = await virtual();
       const names = Array.from({ length: 8 }, (_, at) => `client ${at}`);
       const processes = await Promise.all(names.map((name) => made.another(name)));
       const handles = processes.map(({ q }) => q.limit("api", { ...shared, burst: 600 }));
       const admitted: number[] = [];
-      const ask = async (): Promise<void> => {
+      const callAll = async (): Promise<void> => {
         for (const each of handles)
           if ((await each.allow("ann")).ok) admitted.push(made.clock.elapsedMs);
       };
-      for (let at = 0; at < 20; at++) await ask();
+      for (let at = 0; at < 20; at++) await callAll();
       await made.clock.advance(restMs);
       for (let ms = 0; ms < MINUTE_MS; ms += 100) {
-        await ask();
+        await callAll();
         await made.clock.advance(100);
       }
-      const most = mostInMinute(admitted);
+      const most = maxPerMinute(admitted);
       assert.ok(most > 1_100 && most <= 600 + 600 * 1.05, `${most} in one minute`);
     });
 
-  test("[LIM-13] below the rate most calls need no round trip, and all are admitted (8 processes, 3 minutes)", async () => {
+  test("[LIM-13] below the rate, all calls are admitted and most need no round trip", async () => {
     await using made = await virtual();
     const pace = [200, 400, 800, 1_000, 2_000, 2_000, 4_000, 9_000];
     const { admitted, asked, sent } = await load(made, pace, { ...shared, burst: 600 });
     assert.equal(admitted.length, asked);
-    assert.ok(sent < asked / 3, `${sent} calls for ${asked}`);
+    assert.ok(sent < asked / 3, `${sent} backend requests for ${asked} calls`);
   });
 
-  test("[LIM-13] each call counts once: processes that take turns get exactly the budget (4 processes)", async () => {
+  test("[LIM-13] 4 processes that take turns admit exactly the burst in total", async () => {
     await using made = await virtual();
     const others = await Promise.all(["b", "c", "d"].map((name) => made.another(name)));
     const handles = [made.q, ...others.map(({ q }) => q)].map((q) => q.limit("api", shared));
@@ -115,12 +118,12 @@ describe("shares of a limit", { timeout: 60_000 }, () => {
     assert.equal(admitted, 60);
   });
 
-  test("[LIM-13] what was not used of a share goes back with the next call (1 process)", async () => {
+  test("[LIM-13] the next call refunds the unused part of an expired share", async () => {
     await using made = await virtual();
     const api = made.q.limit("api", { ...shared, rate: "600/d", burst: 600 });
     for (let at = 0; at < 20; at++) assert.ok((await api.allow("ann")).ok);
-    assert.ok((await api.explain("ann")).remaining < 580, "a share is taken");
-    // The share ends, and the next call gives it back.
+    assert.ok((await api.explain("ann")).remaining < 580, "the process should hold a share");
+    // The share expires, and the next call refunds it.
     await made.clock.advance(10_000);
     assert.ok((await api.allow("ann")).ok);
     assert.equal((await api.explain("ann")).remaining, 579);

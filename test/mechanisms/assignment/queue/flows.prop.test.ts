@@ -1,17 +1,17 @@
-/** Flows against a reference model: a tree whose states are worked out anew after each step. */
+/** Compares flows with a reference model: a tree whose states are recomputed after each step. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { FlowPart } from "../../../../src/mechanisms/assignment/queue/flows.ts";
 import type { ChildPolicy, JobRef } from "../../../../src/mechanisms/assignment/queue/layout.ts";
 import { CHILD_POLICIES, jobName } from "../../../../src/mechanisms/assignment/queue/layout.ts";
 import type {
-  QueueAnswer,
+  QueueReply,
   QueueStep,
 } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
-import { checkPlaces } from "./invariants.ts";
+import { checkInvariants } from "./invariants.ts";
 
 const QUEUES = ["q/a/", "q/b/"] as const;
 const KEEP_MS = 1e9;
@@ -47,11 +47,11 @@ interface Node extends Of<typeof planned> {
   name: string;
   state: "unsent" | "blocked" | "ready" | "failed" | "gone";
   outcome: "pending" | "good" | "bad";
-  /** All of its descendants were sent. */
+  /** True once all of the job's descendants have been sent. */
   isComplete: boolean;
 }
 
-class Compared {
+class Comparison {
   readonly store = new ProcedureStore();
   readonly nodes: Node[] = [];
   readonly #root: Node;
@@ -94,13 +94,13 @@ class Compared {
     else {
       const node = pick("ready", "blocked", "failed");
       if (node === undefined) return;
-      assert.equal(this.#about(node, "cancel")?.is, "ok");
+      assert.equal(this.#stepOnJob(node, "cancel")?.is, "ok");
       cancel(node);
     }
     this.#compare(10);
   }
 
-  /** The process that adds the flow never sends another page. */
+  /** Simulates a producer that stops sending pages. */
   abandon(): void {
     if (this.#root.state === "blocked" && !this.#root.isComplete) {
       fail(this.#root);
@@ -119,14 +119,14 @@ class Compared {
       return { prefix, onFailure, job, delayMs: 0 };
     });
     const { prefix, state } = this.#root;
-    const answer = this.#step(
+    const reply = this.#step(
       state === "unsent"
         ? { do: "add", ...(parts[0] as object), parts: parts.slice(1) }
         : { do: "extend", prefix, open: this.#open, parts },
     );
-    if (state === "gone") return assert.equal(answer, undefined);
-    assert.equal(answer?.is, this.#unsent.length > 0 ? "open" : "added");
-    if (answer.is === "open") this.#open = answer.open;
+    if (state === "gone") return assert.equal(reply, undefined);
+    assert.equal(reply?.is, this.#unsent.length > 0 ? "open" : "added");
+    if (reply.is === "open") this.#open = reply.open;
     for (const each of page)
       if ("ends" in each) each.ends.isComplete = true;
       else if ((each.parent?.state ?? "blocked") === "blocked") {
@@ -143,12 +143,12 @@ class Compared {
     if (ready === undefined) return;
     const { prefix } = ready;
     const turn = { do: "turn", prefix, worker: `w${++this.#workers}`, claimMs: 5 };
-    const answer = this.#step({ ...turn, turn: 1, want: 1, reports: [] });
-    assert.ok(answer?.is === "claimed");
-    const { name, claim } = answer.jobs[0] ?? assert.fail("a job was withheld");
+    const reply = this.#step({ ...turn, turn: 1, want: 1, reports: [] });
+    assert.ok(reply?.is === "claimed");
+    const { name, claim } = reply.jobs[0] ?? assert.fail("a ready job was not handed out");
     const node = this.nodes.find((each) => each.prefix === prefix && each.name === name);
     assert.ok(node?.state === "ready");
-    // The second report is what a worker sends after a lost reply.
+    // Report twice, as a worker does after a lost reply.
     for (const at of is === "expired" ? [] : [2, 3])
       this.#step({ ...turn, turn: at, want: 0, reports: [{ job: name, claim, is }] });
     if (is === "done") [node.state, node.outcome] = ["gone", "good"];
@@ -158,13 +158,13 @@ class Compared {
   #retry(node: Node | undefined): void {
     if (node === undefined) return;
     const isRefused = hasBad(node, "fail-parent");
-    assert.equal(this.#about(node, "retry")?.is, isRefused ? "children" : "ok");
+    assert.equal(this.#stepOnJob(node, "retry")?.is, isRefused ? "children" : "ok");
     if (!isRefused) [node.state, node.outcome] = ["blocked", "pending"];
   }
 
   #compare(passedMs: number): void {
     this.store.tick(passedMs);
-    // A parent starts at once, but a failure climbs one link at a time.
+    // A parent becomes ready immediately, but a failure propagates one level at a time.
     for (;;) {
       const blocked = this.nodes.filter((node) => node.state === "blocked" && node.isComplete);
       for (const node of blocked.filter((each) => !hasBad(each, "fail-parent"))) {
@@ -176,22 +176,22 @@ class Compared {
       fail(failing);
     }
     for (const node of this.nodes.filter(({ state }) => state !== "unsent")) {
-      const answer = this.#about(node, "look");
+      const reply = this.#stepOnJob(node, "look");
       assert.equal(
-        answer?.is === "found" ? answer.found.state : "gone",
+        reply?.is === "found" ? reply.found.state : "gone",
         node.state,
         node.prefix + node.name,
       );
     }
-    for (const prefix of QUEUES) checkPlaces(this.store.kvs.values(), prefix);
+    for (const prefix of QUEUES) checkInvariants(this.store.kvs.values(), prefix);
   }
 
-  #about({ prefix, name }: Node, what: string): QueueAnswer | undefined {
+  #stepOnJob({ prefix, name }: Node, what: string): QueueReply | undefined {
     return this.#step({ do: what, prefix, name: `#${name}`, reason: "test" });
   }
 
-  /** Undefined: the step threw. */
-  #step(step: object): QueueAnswer | undefined {
+  /** Runs a step. Returns undefined if the step threw. */
+  #step(step: object): QueueReply | undefined {
     const [outcome] = this.store.run(queueSteps, [step as QueueStep]);
     return outcome !== undefined && "result" in outcome ? outcome.result : undefined;
   }
@@ -211,12 +211,12 @@ function cancel(node: Node): void {
   node.children.forEach(cancel);
 }
 
-test("[QUE-45] a flow does what its model does, and leaves nothing (any tree, pages, ends and retries)", () => {
+test("[QUE-45] random flows match the reference model and leave no keys behind", () => {
   const plans = fc.array(planned, { minLength: 2, maxLength: 10 });
   const actions = fc.array(action, { maxLength: 30, size: "max" });
   fc.assert(
     fc.property(plans, actions, (plan, steps) => {
-      const both = new Compared(plan);
+      const both = new Comparison(plan);
       for (const each of steps) both.do(each);
       both.abandon();
       while (both.nodes.some(({ state }) => state === "ready")) both.do({ do: "done", which: 0 });

@@ -1,4 +1,4 @@
-/** Flows that are large, deep, invalid, or added only in part. */
+/** Tests flows that are large, deep, invalid or only partly added. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fail } from "../../../../src/base/errors.ts";
@@ -10,8 +10,8 @@ import { virtual } from "../../../../src/testing/index.ts";
 
 const children = Array.from({ length: 140 }, (_, payload) => ({ payload }));
 
-/** A handle whose second call gets `instead` and never reaches the backend. */
-function interrupted({ commitment }: Quorate, instead: () => Promise<never>): QueueHandle {
+/** Returns a queue whose second request calls `instead` and never reaches the backend. */
+function interruptedQueue({ commitment }: Quorate, instead: () => Promise<never>): QueueHandle {
   let calls = 0;
   const run: Keyspace["run"] = (...given) =>
     ++calls === 2 ? instead() : commitment.keyspace.run(...given);
@@ -25,11 +25,11 @@ function chain(depth: number): ChildJob[] {
   return depth === 0 ? [] : [{ children: chain(depth - 1) }];
 }
 
-test("[QUE-44] if the adder goes silent between two pages, the parent fails and never runs", async () => {
+test("[QUE-44] if the producer hangs between two pages of a flow, the parent fails without running", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const jobs = q.queue("flow");
-  const silent = interrupted(q, () => new Promise(() => {}));
+  const silent = interruptedQueue(q, () => new Promise(() => {}));
   const adding = assert.rejects(silent.add("parent", { id: "it", children }), {
     outcome: "indefinite",
   });
@@ -49,13 +49,13 @@ test("[QUE-44] an error between two pages is indefinite, and cancels the flow", 
   await using world = await virtual();
   const { q, clock } = world;
   const error = fail("ABORTED", { object: "test", what: "stops", remedy: "", outcome: "definite" });
-  const adding = interrupted(q, () => Promise.reject(error)).add("parent", { children });
+  const adding = interruptedQueue(q, () => Promise.reject(error)).add("parent", { children });
   await assert.rejects(adding, { code: "ABORTED", outcome: "indefinite" });
   await clock.advance(10_000);
   assert.equal((await q.queue("flow").list().next()).done, true);
 });
 
-test("[QUE-41] a failure climbs through 100 parents", async () => {
+test("[QUE-41] a failure propagates up through 100 levels of parents", async () => {
   await using world = await virtual();
   const jobs = world.q.queue("deep");
   await jobs.add("root", { children: chain(100) });
@@ -64,7 +64,7 @@ test("[QUE-41] a failure climbs through 100 parents", async () => {
   assert.equal((await jobs.explain()).failed, 100);
 });
 
-test("[QUE-42] a job that only claims to be a child changes nothing for the parent", async () => {
+test("[QUE-42] a job with a forged parent reference cannot affect that parent", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   await q.queue("victim").add("parent", { children: [{}] });
@@ -77,7 +77,7 @@ test("[QUE-42] a job that only claims to be a child changes nothing for the pare
   assert.equal((await q.queue("victim").get("#1"))?.state, "blocked");
 });
 
-test("[QUE-27] one invalid child refuses the whole flow", async () => {
+test("[QUE-27] add rejects the whole flow if one child is invalid", async () => {
   await using world = await virtual();
   const jobs = world.q.queue("invalid");
   const wrong = [null, { data: 1 }, { onFailure: "skip" }, { queue: "" }, { payload: 1n }];
@@ -89,7 +89,7 @@ test("[QUE-27] one invalid child refuses the whole flow", async () => {
   assert.equal((await jobs.list().next()).done, true);
 });
 
-test("retry tells what to do with a parent whose child was cancelled", async () => {
+test("retrying a parent with a cancelled child is refused with advice to add the flow again", async () => {
   await using world = await virtual();
   const jobs = world.q.queue("flow");
   await jobs.add("parent", { children: [{}] });

@@ -1,4 +1,4 @@
-/** The programs of the guide about queues, executed as they are printed. */
+/** Runs the programs in the queue guides exactly as printed. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -12,8 +12,8 @@ import { Recipe } from "../../../docs/guide/recipe.ts";
 
 const root = join(import.meta.dirname, "../../../../..");
 
-test("[DOC-31] e-mails are sent once although the mail server fails at first and a worker is killed (4 processes)", async (t) => {
-  // Inside the package, whose own exports then resolve `quorate`.
+test("[DOC-31] each e-mail is sent once despite mail server errors and a killed worker", async (t) => {
+  // The folder must be inside the package so that imports of `quorate` resolve.
   const folder = mkdtempSync(join(root, "dist", "guide-"));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   const page = readFileSync(join(root, "docs", "guide", "queue.md"), "utf8");
@@ -64,15 +64,15 @@ test("[DOC-31] e-mails are sent once although the mail server fails at first and
   assert.deepEqual([...sent].toSorted(), addresses.map((each) => `welcome/${each}`).toSorted());
 });
 
-test("[QUE-40] the report of the guide has the results of its regions (1 process)", async () => {
+test("[QUE-40] the guide's report job receives the results of its children", async () => {
   using recipe = new Recipe("queue");
-  const printed = await recipe.run("report.mjs", {}).ended();
+  const printed = await recipe.run("report.mjs", {}).waitForExit();
   assert.equal(printed, "{ ok: true, value: '120, 80, failed' }\n");
 });
 
-test("[QUE-34] the program for users of other queues prints what its comments say (1 process)", async () => {
+test("[QUE-34] the program in the BullMQ migration guide prints the documented output", async () => {
   using recipe = new Recipe("from-bullmq");
-  const printed = await recipe.run("thumbnails.mjs", {}).ended();
+  const printed = await recipe.run("thumbnails.mjs", {}).waitForExit();
   assert.equal(
     printed,
     "true\n{ ok: true, value: 'small-cat.png' }\n100 [ 'attempt 1', 'attempt 2' ]\n",

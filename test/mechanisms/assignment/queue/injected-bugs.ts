@@ -1,9 +1,9 @@
-/** Bugs that the tests of the queue must find. */
+/** Injected bugs that the queue tests must detect. */
 import type { QueueRules } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 
-/** A report ends the job, whoever has its claim now. */
+/** Accepts a report even if another worker now holds the job's claim. */
 export const anyClaim: QueueRules["claimOf"] = (jobs, _worker, { job }) =>
   jobs
-    .front("w", 99)
+    .scan("w", 99)
     .map(({ rest }) => jobs.get(`c${rest}/${job}`))
     .find((kv) => kv !== undefined);

@@ -1,4 +1,4 @@
-/** Invariants of a queue's stored state, looked at from outside. */
+/** Checks the invariants of a queue by reading its stored keys. */
 import assert from "node:assert/strict";
 import type { Bytes } from "../../../../src/base/bytes.ts";
 import { utf8 } from "../../../../src/base/bytes.ts";
@@ -10,11 +10,13 @@ interface Entry {
   readonly value: Bytes;
 }
 
-/** Fails unless each job has its record and exactly one entry that says where it is, and all that is counted is right. */
-export function checkPlaces(entries: Iterable<Entry>, prefix: string): void {
-  const places = new Map<string, string[]>();
+/**
+ * Asserts that each job has a record and exactly one state entry, and that all counts are correct.
+ */
+export function checkInvariants(entries: Iterable<Entry>, prefix: string): void {
+  const states = new Map<string, string[]>();
   const [slots, slotsTaken] = [new Map<string, number>(), new Map<string, number>()];
-  const [ready, standing] = [new Set<string>(), new Map<string, string>()];
+  const [ready, tickets] = [new Set<string>(), new Map<string, string>()];
   const [held, holds] = [new Map<string, number>(), new Map<string, number>()];
   const parked = new Set<string>();
   const all = [...entries].filter(({ key }) => key.startsWith(prefix));
@@ -35,7 +37,7 @@ export function checkPlaces(entries: Iterable<Entry>, prefix: string): void {
     const after = rest.slice(rest.lastIndexOf("/") + 1);
     const name = { r: after.slice(2), p: after, c: after, h: rest }[letter] ?? rest.slice(9);
     if ("rpcdefh".includes(letter)) {
-      places.set(name, [...(places.get(name) ?? []), letter]);
+      states.set(name, [...(states.get(name) ?? []), letter]);
       const job = jobs.get(name);
       assert.ok(job, `${letter}${rest} has no record`);
       const { slot } = triesOf(value);
@@ -46,7 +48,7 @@ export function checkPlaces(entries: Iterable<Entry>, prefix: string): void {
     }
     if (letter === "k" && !value.startsWith("0"))
       add(slotsTaken, rest, Number(value.split(" ")[0]));
-    if (letter === "t") standing.set(after, before);
+    if (letter === "t") tickets.set(after, before);
     if (letter === "w" && !value.endsWith(" 0")) add(holds, rest, Number(value.split(" ")[2]));
     if ("ilmx".includes(letter)) assert.ok(jobs.has(rest), `${letter}${rest} has no job`);
     if (letter === "m") {
@@ -54,21 +56,22 @@ export function checkPlaces(entries: Iterable<Entry>, prefix: string): void {
       const pending = outcomes.filter((each) => each.value.includes('"state":"pending"'));
       assert.equal((JSON.parse(value) as { pending: number }).pending, pending.length, key);
     }
-    if (letter === "v") assert.ok(ids.has(rest), `something follows ${rest}, which has no job`);
+    if (letter === "v") assert.ok(ids.has(rest), `the id ${rest} has a replacement but no job`);
     if (letter === "u") assert.ok(jobs.has(value), `the id ${rest} has no job`);
   }
   for (const name of jobs.keys())
-    assert.equal(places.get(name)?.length, 1, `${name} is in ${String(places.get(name))}`);
+    assert.equal(states.get(name)?.length, 1, `${name} is in ${String(states.get(name))}`);
   assert.deepEqual(slotsTaken, slots, "slots of ordering keys");
-  assert.deepEqual(new Set(standing.keys()), ready, "the line of tenants");
+  assert.deepEqual(new Set(tickets.keys()), ready, "tenants in the tenant queue");
   for (const [worker, count] of holds) assert.equal(held.get(worker), count, "claims of a worker");
-  for (const key of parked) assert.ok(slots.has(key), `${key} is parked for nothing`);
+  for (const key of parked)
+    assert.ok(slots.has(key), `${key} has parked jobs, but no slot is taken`);
 }
 
-/** The same, for a queue behind a connection. */
+/** Reads the keys of the queue `name` and checks its invariants. */
 export async function checkQueue(q: Quorate, name: string): Promise<void> {
   const prefix = utf8(`q/${name}/`);
   const end = `${prefix.slice(0, -1)}0` as Bytes;
   const { kvs } = await q.commitment.keyspace.call({ kind: "range", key: prefix, end });
-  checkPlaces(kvs, prefix);
+  checkInvariants(kvs, prefix);
 }

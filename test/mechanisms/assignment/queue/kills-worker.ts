@@ -1,9 +1,12 @@
-/** A worker that the test kills. The effect of a job is a message to the test, which replies when it has handled it. */
+/**
+ * A worker process for the test to kill. Each job sends a message to the test as its effect, and
+ * waits for the reply.
+ */
 import { connect, define } from "../../../../src/sdk/index.ts";
 
 export interface Entry {
   readonly key: string;
-  /** Counts the jobs of the key, from 0. */
+  /** The job's position among the jobs with its key, starting at 0. */
   readonly place: number;
 }
 

@@ -1,4 +1,4 @@
-/** Many jobs, and workers that are killed between the effect of a job and its report. */
+/** Runs many jobs while killing workers between a job's effect and its report. */
 import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { fork } from "node:child_process";
@@ -16,7 +16,9 @@ const KILL_EVERY_MS = 2_000;
 
 const Entries = define.queue<Entry>("entries", { key: ({ key }) => key, retry: { attempts: 100 } });
 
-/** Stores the id of a job with its effect, and refuses a token that is lower than the last one of the key. */
+/**
+ * Records effects. Deduplicates by job id, and ignores effects with a stale token for their key.
+ */
 class Receiver {
   readonly places = new Map<string, number[]>();
   readonly ids = new Set<string>();
@@ -33,7 +35,7 @@ class Receiver {
   }
 }
 
-test(`[QUE-23] each of ${JOBS} jobs has one effect, in the order of its key, while workers are killed (quorate://)`, async (t) => {
+test(`[QUE-23] each of ${JOBS} jobs takes effect once, in order per key, while workers are killed`, async (t) => {
   const server = await startServer({ listen: "127.0.0.1:0" });
   const q = await connect(server.url);
   const receiver = new Receiver();

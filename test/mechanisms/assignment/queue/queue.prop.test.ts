@@ -1,9 +1,11 @@
-/** The steps of a queue against a slow, obvious model, over any order of steps, deaths and passing time. */
+/**
+ * Compares the queue with a reference model on random sequences of steps, crashes and clock ticks.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type {
-  Claimed,
-  QueueAnswer,
+  ClaimedJob,
+  QueueReply,
   QueueStep,
   Report,
 } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
@@ -11,7 +13,7 @@ import { queueSteps, RULES } from "../../../../src/mechanisms/assignment/queue/p
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { anyClaim } from "./injected-bugs.ts";
-import { checkPlaces } from "./invariants.ts";
+import { checkInvariants } from "./invariants.ts";
 
 const prefix = "q/p/";
 const CLAIM_MS = 1_000;
@@ -19,28 +21,28 @@ const RETRY = [3, 100, 300] as const;
 const KEEP_FAILED_MS = 1e9;
 /** How many jobs of a key may run at once. */
 const SLOTS = { a: 1, b: 2 } as const;
-/** How much later than asked a delayed job may start. */
+/** How late a delayed job may become ready. */
 const LATE_MS = 100;
 
-/** A job as the model knows it, in the order of adding. */
-interface Modelled {
+/** The model's state for one job. The model lists jobs in the order they were added. */
+interface ModelJob {
   readonly name: string;
   readonly key: keyof typeof SLOTS | undefined;
   readonly tenant: string | undefined;
   readonly priority: number;
   readonly id: string | undefined;
   state: "waiting" | "running" | "failed" | "gone";
-  /** When it may start, and when it must be able to. */
+  /** The job must not start before `from`, and must be available after `latest`. */
   from: number;
   latest: number;
-  /** It was delayed or queued again, and so may start after younger ones of its key. */
+  /** True if the job was delayed or requeued, so newer jobs with its key may start first. */
   isMoved: boolean;
-  /** Between two attempts it keeps the slot of its key. */
+  /** True while the job holds a slot of its key between attempts. */
   hasSlot: boolean;
   attempts: number;
   claim: { readonly worker: string; readonly claim: number } | undefined;
   isCancelled: boolean;
-  /** What follows it, because it was to be replaced while it ran. */
+  /** The replacement that was added while this job was running. */
   next: Added | undefined;
 }
 
@@ -58,7 +60,7 @@ const action = fc.oneof(
     do: fc.constant("turn" as const),
     worker: fc.nat({ max: 2 }),
     want: fc.nat({ max: 3 }),
-    /** What it says about the jobs that it thinks it has. */
+    /** The worker's reports on the jobs that it believes it holds. */
     reports: fc.array(fc.constantFrom("done", "failed", "release", "progress", "nothing"), {
       maxLength: 3,
     }),
@@ -71,16 +73,16 @@ const action = fc.oneof(
 );
 type Action = typeof action extends fc.Arbitrary<infer A> ? A : never;
 
-type Added = Pick<Modelled, "key" | "tenant" | "priority" | "id"> & { readonly delayMs: number };
+type Added = Pick<ModelJob, "key" | "tenant" | "priority" | "id"> & { readonly delayMs: number };
 
-class Compared {
+class Comparison {
   readonly store = new ProcedureStore();
-  readonly model: Modelled[] = [];
-  /** What each worker thinks it has; a dead one is never told otherwise. */
+  readonly model: ModelJob[] = [];
+  /** Each worker's own view of its claims, which may be stale. */
   readonly workers = new Map<number, Incarnation>();
-  #lives = 0;
+  #incarnations = 0;
 
-  step(step: object): QueueAnswer {
+  step(step: object): QueueReply {
     const [outcome] = this.store.run(queueSteps, [{ prefix, ...step } as QueueStep]);
     assert.ok(outcome !== undefined && "result" in outcome);
     return outcome.result;
@@ -97,31 +99,31 @@ class Compared {
   pass(ms: number): void {
     const before = this.store.now;
     this.store.tick(ms);
-    for (const life of this.workers.values())
-      if (life.until > before && life.until <= this.store.now) {
+    for (const incarnation of this.workers.values())
+      if (incarnation.until > before && incarnation.until <= this.store.now) {
         for (const job of this.model)
-          if (job.claim?.worker === life.name) this.#end(job, life.until, 0);
-        life.isLost = true;
+          if (job.claim?.worker === incarnation.name) this.#end(job, incarnation.until, 0);
+        incarnation.isLost = true;
       }
   }
 
-  /** An attempt has ended without success. */
-  #end(job: Modelled, at: number, delayMs: number): void {
+  /** Ends an unsuccessful attempt. */
+  #end(job: ModelJob, at: number, delayMs: number): void {
     job.claim = undefined;
     [job.from, job.latest] = [at + delayMs / 2, at + delayMs + LATE_MS];
     job.hasSlot = true;
     job.state = job.isCancelled ? "gone" : job.attempts >= RETRY[0] ? "failed" : "waiting";
     if (job.next !== undefined) job.state = "gone";
     if (job.state !== "waiting") job.hasSlot = false;
-    this.#follow(job);
+    this.#addReplacement(job);
   }
 
-  /** The job that was to replace one that ran. */
-  #follow(job: Modelled): void {
+  /** Adds the replacement of an ended job to the model, if there is one. */
+  #addReplacement(job: ModelJob): void {
     if (job.next === undefined) return;
-    const answer = this.step({ do: "look", name: job.id });
-    assert.ok(answer.is === "found");
-    this.#added(answer.found.name, job.next);
+    const reply = this.step({ do: "look", name: job.id });
+    assert.ok(reply.is === "found");
+    this.#addToModel(reply.found.name, job.next);
     job.next = undefined;
   }
 
@@ -129,7 +131,7 @@ class Compared {
     const { id, key, tenant, priority, delayMs } = job;
     const slots = key === undefined ? undefined : SLOTS[key];
     const other = this.model.find((each) => each.id === id && isAlive(each));
-    const answer = this.step({
+    const reply = this.step({
       do: "add",
       delayMs,
       replace: replace && id !== undefined,
@@ -145,15 +147,15 @@ class Compared {
       },
     });
     if (id !== undefined && other !== undefined) {
-      if (!replace) return assert.deepEqual(answer, { is: "taken", name: other.name });
+      if (!replace) return assert.deepEqual(reply, { is: "taken", name: other.name });
       if (other.state === "running") return void (other.next = job);
       [other.state, other.hasSlot] = ["gone", false];
     }
-    assert.ok(answer.is === "added");
-    this.#added(answer.name, job);
+    assert.ok(reply.is === "added");
+    this.#addToModel(reply.name, job);
   }
 
-  #added(name: string, { key, tenant, priority, id, delayMs }: Added): void {
+  #addToModel(name: string, { key, tenant, priority, id, delayMs }: Added): void {
     const from = this.store.now + delayMs;
     this.model.push({
       ...{ name, key, tenant, priority, id, state: "waiting", from },
@@ -162,48 +164,54 @@ class Compared {
     });
   }
 
-  turn(worker: number, want: number, says: readonly string[]): void {
-    const fresh = { name: `w${++this.#lives}`, turn: 0, until: 0, isLost: false, has: [] };
-    const life: Incarnation = this.workers.get(worker) ?? fresh;
-    this.workers.set(worker, life);
-    const reports = says.flatMap((is, at): Report[] => {
-      const has = life.has[at];
+  turn(worker: number, want: number, outcomes: readonly string[]): void {
+    const fresh = { name: `w${++this.#incarnations}`, turn: 0, until: 0, isLost: false, has: [] };
+    const incarnation: Incarnation = this.workers.get(worker) ?? fresh;
+    this.workers.set(worker, incarnation);
+    const reports = outcomes.flatMap((is, at): Report[] => {
+      const has = incarnation.has[at];
       return has === undefined || is === "nothing"
         ? []
         : [{ job: has.name, claim: has.claim, is: is as "done" }];
     });
-    const turn = { worker: life.name, turn: ++life.turn, claimMs: CLAIM_MS, reports, want };
-    const answer = this.step({ do: "turn", ...turn });
-    if (life.isLost) {
-      assert.deepEqual(answer, { is: "lost" });
-      // It goes on under a new name, and now and then still reports what it had.
-      this.workers.set(worker, { ...fresh, has: life.has });
+    const turn = {
+      worker: incarnation.name,
+      turn: ++incarnation.turn,
+      claimMs: CLAIM_MS,
+      reports,
+      want,
+    };
+    const reply = this.step({ do: "turn", ...turn });
+    if (incarnation.isLost) {
+      assert.deepEqual(reply, { is: "lost" });
+      // The worker continues under a new name, and may still report on its stale claims.
+      this.workers.set(worker, { ...fresh, has: incarnation.has });
       return;
     }
-    assert.ok(answer.is === "claimed");
-    life.until = this.store.now + CLAIM_MS;
+    assert.ok(reply.is === "claimed");
+    incarnation.until = this.store.now + CLAIM_MS;
     for (const { job: name, claim, is } of reports) {
       const job = this.model.find((each) => each.name === name);
-      if (job?.claim?.worker !== life.name || job.claim.claim !== claim || is === "progress")
+      if (job?.claim?.worker !== incarnation.name || job.claim.claim !== claim || is === "progress")
         continue;
       if (is === "release") job.attempts--;
       if (is === "done") {
         [job.state, job.claim] = ["gone", undefined];
-        this.#follow(job);
+        this.#addReplacement(job);
       } else if (is === "release") this.#end(job, this.store.now - LATE_MS, 0);
       else this.#end(job, this.store.now, Math.min(RETRY[2], RETRY[1] * 2 ** (job.attempts - 1)));
     }
-    const said = new Set(reports.filter(({ is }) => is !== "progress").map(({ job }) => job));
-    life.has = life.has.filter(({ name }) => !said.has(name));
-    for (const claimed of answer.jobs) this.#claimed(claimed, life.name);
-    life.has.push(...answer.jobs);
-    if (answer.jobs.length < want) {
+    const reported = new Set(reports.filter(({ is }) => is !== "progress").map(({ job }) => job));
+    incarnation.has = incarnation.has.filter(({ name }) => !reported.has(name));
+    for (const claimed of reply.jobs) this.#checkClaim(claimed, incarnation.name);
+    incarnation.has.push(...reply.jobs);
+    if (reply.jobs.length < want) {
       const left = this.model.find((job) => job.latest < this.store.now && this.#mayStart(job));
-      assert.equal(left, undefined, "a job was withheld");
+      assert.equal(left, undefined, "a ready job was not handed out");
     }
   }
 
-  #claimed({ name, claim, attempt }: Claimed, worker: string): void {
+  #checkClaim({ name, claim, attempt }: ClaimedJob, worker: string): void {
     const job = this.model.find((each) => each.name === name);
     assert.ok(job !== undefined && job.from <= this.store.now, `${name} is too early`);
     assert.ok(this.#mayStart(job), `${name} may not start`);
@@ -215,7 +223,7 @@ class Compared {
       const isFree = other.key === undefined && other.latest < this.store.now;
       const isFirst = isHigher || (other.priority === job.priority && at < index);
       assert.ok(!isFree || !isFirst, `${name} overtakes ${other.name}`);
-      // Within a key the order of adding counts.
+      // Jobs with the same key must start in the order they were added.
       const waitsBefore = at < index && !other.isMoved && !other.hasSlot && other.key === job.key;
       const isOrdered = job.key === "a" || (job.key === "b" && isFirst);
       assert.ok(!waitsBefore || !isOrdered, `${name} overtakes ${other.name} of its key`);
@@ -224,7 +232,7 @@ class Compared {
     job.claim = { worker, claim };
   }
 
-  #mayStart(job: Modelled): boolean {
+  #mayStart(job: ModelJob): boolean {
     if (job.state !== "waiting") return false;
     if (job.key === undefined || job.hasSlot) return true;
     const sameKey = this.model.filter((each) => each.key === job.key && each !== job);
@@ -235,17 +243,17 @@ class Compared {
   change(what: "cancel" | "retry", which: number): void {
     const job = this.model.at(-1 - which);
     if (job === undefined) return;
-    const answer = this.step({ do: what, name: `#${job.name}`, reason: "test" });
+    const reply = this.step({ do: what, name: `#${job.name}`, reason: "test" });
     if (what === "cancel") {
       const is = job.state === "gone" ? "none" : "ok";
-      assert.equal(answer.is, is);
+      assert.equal(reply.is, is);
       if (job.state === "running") [job.isCancelled, job.next] = [true, undefined];
       else [job.state, job.hasSlot] = ["gone", false];
-    } else if (job.state !== "failed") assert.equal(answer.is, "none");
+    } else if (job.state !== "failed") assert.equal(reply.is, "none");
     else {
       const isTaken =
         job.id !== undefined && this.model.some((each) => each.id === job.id && isAlive(each));
-      assert.equal(answer.is, isTaken ? "taken" : "ok");
+      assert.equal(reply.is, isTaken ? "taken" : "ok");
       if (isTaken) return;
       [job.state, job.attempts, job.isMoved] = ["waiting", 0, true];
       [job.from, job.latest] = [this.store.now, this.store.now];
@@ -253,9 +261,11 @@ class Compared {
   }
 
   compare(): void {
-    checkPlaces(this.store.kvs.values(), prefix);
-    const looks = this.model.map(({ name }) => ({ prefix, do: "look", name: `#${name}` }) as const);
-    const outcomes = this.store.run(queueSteps, looks);
+    checkInvariants(this.store.kvs.values(), prefix);
+    const lookups = this.model.map(
+      ({ name }) => ({ prefix, do: "look", name: `#${name}` }) as const,
+    );
+    const outcomes = this.store.run(queueSteps, lookups);
     for (const [at, { name, state }] of this.model.entries()) {
       const outcome = outcomes[at];
       assert.ok(outcome !== undefined && "result" in outcome);
@@ -272,35 +282,35 @@ interface Incarnation {
   turn: number;
   until: number;
   isLost: boolean;
-  has: Claimed[];
+  has: ClaimedJob[];
 }
 
-function isAlive({ state }: Modelled): boolean {
+function isAlive({ state }: ModelJob): boolean {
   return state === "waiting" || state === "running";
 }
 
-function compared(): fc.IPropertyWithHooks<[Action[]]> {
+function matchesModel(): fc.IPropertyWithHooks<[Action[]]> {
   return fc.property(fc.array(action, { maxLength: 50, size: "max" }), (actions) => {
-    const both = new Compared();
+    const both = new Comparison();
     for (const each of actions) both.do(each);
     for (let round = 0; both.model.some(isAlive); round++) {
-      assert.ok(round < 1_000, "it comes to an end");
+      assert.ok(round < 1_000, "the queue did not drain");
       both.do({ do: "pass", ms: 400 });
       both.do({ do: "turn", worker: 9, want: 3, reports: ["done", "done", "done"] });
     }
     both.store.tick(2 * KEEP_FAILED_MS);
     const left = [...both.store.kvs.keys()].filter((key) => key !== `${prefix}n`);
-    assert.deepEqual(left, [], "nothing is left");
+    assert.deepEqual(left, [], "no key should remain");
   });
 }
 
-test("[QUE-3] a queue does what its model does (any sequence of steps, deaths and passing time)", () => {
-  fc.assert(compared());
+test("[QUE-3] the queue matches the reference model on random steps, crashes and clock ticks", () => {
+  fc.assert(matchesModel());
 });
 
-test("[QUE-4] a job that is acknowledged by a claim which was taken away is found (injected bug)", (t) => {
+test("[QUE-4] the reference model detects an injected bug that accepts reports with a stale claim", (t) => {
   t.mock.method(RULES, "claimOf", anyClaim);
   const until = { numRuns: 10_000, interruptAfterTimeLimit: 30_000, endOnFailure: true };
-  const { failed } = fc.check(compared(), until);
+  const { failed } = fc.check(matchesModel(), until);
   assert.ok(failed);
 });

@@ -1,4 +1,6 @@
-/** Queues over time: order, delays, retries, ends, fairness and limits. */
+/**
+ * Tests the ordering, delays, retries, retention, fairness and limits of queues in virtual time.
+ */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { QuorateError } from "../../../../src/base/errors.ts";
@@ -8,8 +10,8 @@ import { connect } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { checkQueue } from "./invariants.ts";
 
-describe("queues over time", () => {
-  test("[QUE-1] jobs are done in the order in which they were added, and an idle queue leaves only its counter", async () => {
+describe("queues in virtual time", () => {
+  test("[QUE-1] jobs run in the order they were added, and an idle queue stores only its job counter", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const jobs = q.queue(define.queue<number>("plain"));
@@ -43,13 +45,13 @@ describe("queues over time", () => {
     );
   });
 
-  test("[QUE-6] nobody claims a job before its time, however short claims are", async () => {
+  test("[QUE-6] a delayed job does not start early, even if claimMs is shorter than the delay", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const Jobs = define.queue("later", { claimMs: 1_000 });
     await q.queue(Jobs).add("job", { delayMs: 10_000 });
     const began: number[] = [];
-    for (let life = 0; life < 8; life++) {
+    for (let round = 0; round < 8; round++) {
       const stop = new AbortController();
       const { done } = q.queue(Jobs).work(() => void began.push(clock.elapsedMs), stop);
       await clock.advance(1_500);
@@ -60,7 +62,7 @@ describe("queues over time", () => {
     assert.ok((began[0] ?? 0) >= 10_000 && (began[0] ?? 0) < 10_300, String(began));
   });
 
-  test("[QUE-10] the delay between attempts never falls, and is never above maxMs", () => {
+  test("[QUE-10] the retry delay never decreases and never exceeds maxMs", () => {
     for (const name of ["a1", "a7", "b1z"]) {
       const delays = Array.from({ length: 1_100 }, (_, at) =>
         retryDelay(name, at + 1, [2_000, 1_000, 60_000]),
@@ -68,11 +70,15 @@ describe("queues over time", () => {
       for (const [at, delay] of delays.entries())
         assert.ok(delay >= (delays[at - 1] ?? 500) && delay <= 60_000, `${at}: ${delay}`);
       assert.ok((delays.at(-1) ?? 0) >= 30_000);
-      assert.equal(retryDelay(name, 1_100, [2_000, 0, 60_000]), 0, "0 times Infinity is NaN");
+      assert.equal(
+        retryDelay(name, 1_100, [2_000, 0, 60_000]),
+        0,
+        "a minMs of 0 must not produce NaN",
+      );
     }
   });
 
-  test("[QUE-13] a result and its log are deleted when keepResultMs is over", async () => {
+  test("[QUE-13] a job's result and log are deleted after keepResultMs", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const jobs = q.queue(define.queue("results", { keepResultMs: 60_000 }));
@@ -86,7 +92,7 @@ describe("queues over time", () => {
     await checkQueue(q, "results");
   });
 
-  test("[QUE-15] a job that takes too long has failed: its signal aborts, and it is tried again", async () => {
+  test("[QUE-15] a job that exceeds timeoutMs has its signal aborted and is retried", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const Jobs = define.queue("slow", { timeoutMs: 30_000, claimMs: 1_000, retry: { minMs: 100 } });
@@ -98,12 +104,12 @@ describe("queues over time", () => {
         await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
     });
     await clock.advance(40_000);
-    assert.equal(seen.length, 2, "a job may take longer than claimMs, up to its own time");
+    assert.equal(seen.length, 2, "a job may run longer than claimMs, up to timeoutMs");
     assert.ok((seen[1]?.[1] ?? 0) >= 30_000);
     assert.equal(await q.queue(Jobs).get("#1"), undefined);
   });
 
-  test("[QUE-20] tenants take turns by weight, however many jobs one of them has; nobody saves up turns", async () => {
+  test("[QUE-20] tenants take turns by weight, regardless of their backlog or idle time", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const Jobs = define.queue<string>("tenants", {
@@ -159,7 +165,7 @@ describe("queues over time", () => {
     }
   });
 
-  test("[QUE-21] no period begins more jobs than the rates of the queue and of the key allow (2 processes)", async () => {
+  test("[QUE-21] job starts across 2 processes stay within the queue's rate and the per-key rate", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const other = await world.another("other");
@@ -187,14 +193,14 @@ describe("queues over time", () => {
     await clock.advance(4_000);
     await checkQueue(q, "rates");
     await clock.advance(6_000);
-    assert.equal(began.length, 80, "and they are used");
-    assert.ok(most(undefined, 1_000) <= 12, `${most(undefined, 1_000)} of the queue`);
+    assert.equal(began.length, 80, "all jobs should have started");
+    assert.ok(most(undefined, 1_000) <= 12, `${most(undefined, 1_000)} jobs started in one second`);
     for (const key of ["a", "b", "c", "d"]) assert.ok(most(key, 1_000) <= 5, `${most(key, 1_000)}`);
     await clock.advance(60_000);
     await checkQueue(q, "rates");
   });
 
-  test("[QUE-22] no more jobs than allowed run at once in the whole queue (3 processes)", async () => {
+  test("[QUE-22] running jobs across 3 processes never exceed the queue's concurrency", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const Jobs = define.queue("together", { concurrency: 5, claimMs: 1_000 });
@@ -213,10 +219,10 @@ describe("queues over time", () => {
       );
     await clock.advance(3_000);
     assert.equal(most, 5);
-    assert.equal(ended, 100, "and as many as allowed run");
+    assert.equal(ended, 100, "all jobs should have ended");
   });
 
-  test("[QUE-24] of many changes with one id only the last one is worked on, and none that comes during the work is lost", async () => {
+  test("[QUE-24] replace runs only the latest job with an id, and waits for a job that is already running", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const jobs = q.queue<number>("debounced");
@@ -238,13 +244,13 @@ describe("queues over time", () => {
     await change(6);
     await change(7);
     await clock.advance(3_000);
-    assert.deepEqual(seen, [5], "one at a time");
+    assert.deepEqual(seen, [5], "the replacement should wait for the running job");
     await clock.advance(10_000);
     assert.deepEqual(seen, [5, 7]);
     await checkQueue(q, "debounced");
   });
 
-  test("[QUE-25] a batch is one call of the handler, and each of its jobs has its own result", async () => {
+  test("[QUE-25] workBatches calls the handler once per batch, and retries only the job that failed", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const jobs = q.queue(define.queue<number>("batches", { retry: { attempts: 2, minMs: 1_000 } }));
@@ -268,7 +274,7 @@ describe("queues over time", () => {
     await checkQueue(q, "batches");
   });
 
-  test("[QUE-27] arguments that cannot be used are refused with what is accepted", async () => {
+  test("[QUE-27] invalid arguments and options throw INVALID", async () => {
     await using world = await virtual();
     const jobs = world.q.queue("refuses");
     const isInvalid = (error: unknown): boolean => QuorateError.is(error, "INVALID");
@@ -294,7 +300,7 @@ describe("queues over time", () => {
       assert.throws(() => define.queue("wrong", options), isInvalid, JSON.stringify(options));
   });
 
-  test("[QUE-32] watch gives the summary, again when it has changed, at most once a second", async () => {
+  test("[QUE-32] watch yields the summary and then its changes, at most once a second", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const jobs = q.queue("watched");
@@ -312,7 +318,7 @@ describe("queues over time", () => {
   });
 });
 
-test("[QUE-13] a log line keeps the progress of an earlier attempt", async () => {
+test("[QUE-13] logging a line does not erase the progress of an earlier attempt", async () => {
   await using world = await virtual();
   const jobs = world.q.queue("notes");
   const { id } = await jobs.add(1);

@@ -1,4 +1,7 @@
-/** Queues in simulated worlds: workers and servers are killed, paused and cut off, and the receiver tells what came of it. */
+/**
+ * Simulates queues while workers and servers are killed, paused and partitioned, and checks the
+ * effects of the jobs.
+ */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 import { test } from "node:test";
@@ -20,7 +23,9 @@ const Jobs = define.queue<{ key: string }>("jobs", {
   retry: { attempts: 1_000, minMs: 10, maxMs: 1_000 },
 });
 
-/** Stores the id of a job with its effect, and refuses whoever has a lower token than somebody before. */
+/**
+ * Records effects. Deduplicates by job id, and rejects effects with a stale token for their key.
+ */
 class Receiver {
   readonly effects: { readonly id: string; readonly key: string }[] = [];
   readonly #highest = new Map<string, number>();
@@ -36,7 +41,9 @@ class Receiver {
   }
 }
 
-/** What a careless client does after its claim has expired: it reports the job as done, under a new name and without a claim. */
+/**
+ * Acts as a faulty client that reports a job as done, under a new name, after its claim expired.
+ */
 async function acknowledgeLate(q: Incarnation["q"], id: string, token: number): Promise<void> {
   const job = jobName(Number(id.slice(1)));
   const reports = [{ job, claim: 0, is: "done", value: "expired" } as const];
@@ -80,7 +87,7 @@ const scenario: Scenario = (world) => {
     await Promise.all([add(), done]);
   };
   for (const name of ["a", "b", "c"]) world.process(name, live);
-  world.check("every job has its effect once, in the order of its key", () => {
+  world.check("every job takes effect once, in order per key", () => {
     const ids = new Set(receiver.effects.map(({ id }) => id));
     assert.deepEqual(
       [...added].filter((id) => !ids.has(id)),
@@ -96,20 +103,23 @@ const scenario: Scenario = (world) => {
   });
 };
 
-test(`[QUE-23] every job that was added has its effect, whoever is killed or paused (3 clients, 1 to 5 servers, ${RUNS} worlds)`, async () => {
+test(`[QUE-23] every added job takes effect despite kills and pauses (3 clients, ${RUNS} simulations)`, async () => {
   const { faults } = await simulate({ seed: 1, runs: RUNS, faultsMs: 10_000 }, scenario);
   assert.ok(faults > 0 || !isLong);
 });
 
-/** Searches with a bug, and runs the seed that shows it once more without the bug. */
-async function finds(bug: { readonly mock: { restore(): void } }, message: RegExp): Promise<void> {
+/** Finds a seed that exposes the injected bug, then checks that the seed passes without the bug. */
+async function assertFindsBug(
+  bug: { readonly mock: { restore(): void } },
+  message: RegExp,
+): Promise<void> {
   const options = {
     servers: 1,
     faultsMs: 10_000,
     smallerRuns: 0,
     faults: ["pause-client", "partition"],
   } as const;
-  // The search starts near a seed that shows the rarer one.
+  // Start near a seed that is known to expose the rarer of the two bugs.
   for (let seed = 12; seed <= 200; seed++) {
     const found = await simulate({ ...options, seed }, scenario).then(() => undefined, String);
     if (found === undefined) continue;
@@ -122,10 +132,10 @@ async function finds(bug: { readonly mock: { restore(): void } }, message: RegEx
 }
 
 test("[QUE-4] the simulator finds a backend that accepts the report of an expired holder (injected bug)", (t) =>
-  finds(t.mock.method(RULES, "claimOf", anyClaim), /acknowledged by an expired holder/));
+  assertFindsBug(t.mock.method(RULES, "claimOf", anyClaim), /acknowledged by an expired holder/));
 
-test("[QUE-23] the simulator finds a receiver that does not store the id with the effect (injected bug)", (t) =>
-  finds(
+test("[QUE-23] the simulator finds a receiver that does not deduplicate by job id (injected bug)", (t) =>
+  assertFindsBug(
     t.mock.method(Receiver.prototype, "has", () => false),
     /duplicate after the effect/,
   ));

@@ -1,4 +1,4 @@
-/** Workers of a queue that die, are paused or closed, lose replies, or have much to do. */
+/** Tests queue workers under kills, pauses, closed connections, lost replies and heavy load. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fail } from "../../../../src/base/errors.ts";
@@ -13,8 +13,8 @@ import { checkQueue } from "./invariants.ts";
 
 const never = new Promise<never>(() => {});
 
-describe("workers of a queue", () => {
-  test("[QUE-2] the jobs of a killed worker start elsewhere when its claims have run out, and count as attempts (2 processes)", async () => {
+describe("queue workers", () => {
+  test("[QUE-2] another worker retries the jobs of a killed worker when their claims expire", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const Jobs = define.queue<number>("killed", { claimMs: 2_000 });
@@ -35,7 +35,7 @@ describe("workers of a queue", () => {
     const attempts: number[] = [];
     q.queue(Jobs).work(
       ({ id, attempt, token }) => {
-        assert.ok(token > (tokens.get(id) ?? Infinity), "tokens grow");
+        assert.ok(token > (tokens.get(id) ?? Infinity), "the token should increase");
         attempts.push(attempt);
       },
       { concurrency: 20 },
@@ -46,7 +46,7 @@ describe("workers of a queue", () => {
     await checkQueue(q, "killed");
   });
 
-  test("[QUE-5] a worker that was paused past its claims is told, ends nothing, and frees no slot (2 processes, 20 times)", async () => {
+  test("[QUE-5] a worker paused until its claims expire cannot end a job or free a slot", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const Jobs = define.queue<string>("paused", { claimMs: 1_000, key: () => "one" });
@@ -70,17 +70,18 @@ describe("workers of a queue", () => {
     }
     await clock.advance(60_000);
     assert.ok(ended >= 40, `${ended}`);
-    // The paused one learns of it when it goes on, and then another one may have begun.
+    // Two handlers can overlap, because the paused worker notices its lost claim only when it
+    // resumes.
     assert.ok(most <= 2, `${most} at once`);
     assert.equal((await q.queue(Jobs).explain()).running, 0);
   });
 
-  test("[QUE-7] an expired claim is one failed attempt, and the job is tried again (5 processes, 4 of them killed)", async () => {
+  test("[QUE-7] an expired claim counts as one failed attempt, and the job is retried", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const Jobs = define.queue("crashes", { claimMs: 1_000, retry: { attempts: 5 } });
     await q.queue(Jobs).add("job", { id: "it" });
-    for (let life = 1; life <= 4; life++) {
+    for (let round = 1; round <= 4; round++) {
       const dying = await world.another("dying");
       const begun = new Promise<number>((resolve) => {
         dying.q.queue(Jobs).work(({ attempt }) => {
@@ -88,7 +89,7 @@ describe("workers of a queue", () => {
           return never;
         });
       });
-      assert.equal(await clock.runUntil(begun), life);
+      assert.equal(await clock.runUntil(begun), round);
       dying.kill();
     }
     const fifth = new Promise<unknown>((resolve) => {
@@ -101,7 +102,7 @@ describe("workers of a queue", () => {
     assert.match(info.error ?? "", /stopped reporting/);
   });
 
-  test("[QUE-17] closing the connection tells running jobs, and they start elsewhere at once without losing an attempt (2 processes)", async () => {
+  test("[QUE-17] close aborts running jobs, and another worker starts them at once without using an attempt", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const other = await world.another("other");
@@ -120,7 +121,7 @@ describe("workers of a queue", () => {
     assert.deepEqual(attempts, [1]);
   });
 
-  test("[QUE-28] a worker gets as many jobs at once as it has room for (300 jobs)", async () => {
+  test("[QUE-28] a worker with concurrency 250 runs 250 jobs at once", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const jobs = q.queue("wide");
@@ -140,7 +141,7 @@ describe("workers of a queue", () => {
     assert.equal((await jobs.explain()).ready, 50);
   });
 
-  test("[QUE-29] a worker whose replies are lost finds its jobs again, and does each of them once (three of five replies)", async () => {
+  test("[QUE-29] a worker recovers its claims after lost replies and completes each job once", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const { commitment } = q;
@@ -178,13 +179,17 @@ describe("workers of a queue", () => {
     );
     assert.ok(calls >= 10);
     for await (const { logs } of q.queue(Jobs).list())
-      assert.deepEqual(logs, ["attempt 1", "attempt 2"], "a repeated report logs nothing twice");
+      assert.deepEqual(
+        logs,
+        ["attempt 1", "attempt 2"],
+        "a resent report must not duplicate log lines",
+      );
     await checkQueue(q, "lossy");
     const { ready, running } = await q.queue(Jobs).explain();
     assert.deepEqual([ready, running], [0, 0]);
   });
 
-  test("[QUE-30] what does not fit into one call is done in several, and no step is done by half (64 keys, 400 jobs)", async () => {
+  test("[QUE-30] a batch that is too large for one request is split, and each step stays atomic", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const Jobs = define.queue<number>("crowd", {
@@ -213,7 +218,7 @@ describe("workers of a queue", () => {
     assert.equal(ended, 400);
   });
 
-  test("[QUE-31] a dead worker's jobs are taken away however much depends on them (30 jobs that fail for good, each with successors)", async () => {
+  test("[QUE-31] a dead worker's claims expire even if many parked and replacement jobs wait for them", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const options: QueueOptions<number> = {
@@ -240,7 +245,7 @@ describe("workers of a queue", () => {
       Array.from({ length: 50 }, (_, at) => jobs.add(1_000 + at, { delayMs: 1_000 })),
     );
     await clock.advance(3_000);
-    assert.equal(seen.size, 170, "delayed jobs that are due together");
+    assert.equal(seen.size, 170, "delayed jobs with the same due time should all run");
     await checkQueue(q, "heavy");
   });
 });

@@ -1,11 +1,11 @@
-/** Schedules while servers and workers crash, are paused and cut off. */
+/** Tests schedules while servers and workers are killed, paused and partitioned. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { simulate } from "../../../../src/testing/index.ts";
 
 const EVERY_MS = 5_000;
 
-test("[SCH-1] [SCH-2] [SCH-8] no planned time is left out, and none begins after a later one (servers and workers fail)", async () => {
+test("[SCH-1] [SCH-2] [SCH-8] every planned time runs, in order, while servers and workers fail", async () => {
   await simulate({ runs: 2, faultsMs: 30_000 }, (world) => {
     const report = world.resource("report", { guard: true });
     const times = {
@@ -30,7 +30,7 @@ test("[SCH-1] [SCH-2] [SCH-8] no planned time is left out, and none begins after
       const written = report.effects.map(({ value }) => Number(value));
       for (const [at, value] of written.slice(1).entries()) {
         const step = value - (written[at] ?? 0);
-        assert.ok(step === 0 || step === EVERY_MS, `${step} ms after the one before`);
+        assert.ok(step === 0 || step === EVERY_MS, `${step} ms after the previous time`);
       }
       assert.ok(written.length > 0);
     });

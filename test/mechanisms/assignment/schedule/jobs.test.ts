@@ -1,4 +1,4 @@
-/** Schedules that add jobs, and backfills, under virtual time. */
+/** Tests `addTo` and backfills in virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
@@ -11,7 +11,7 @@ const second = (count: number): Date => new Date(START + count * 1_000);
 const secondOf = (at: Date | undefined): number => (Number(at) - START) / 1_000;
 const cron = "*/10 * * * * *";
 
-test("[SCH-18] jobs are added after the process that stored the schedule has died, with the policy of their queue", async () => {
+test("[SCH-18] a schedule keeps adding jobs with the queue's policy after the process that stored it dies", async () => {
   await using world = await virtual({ strict: true });
   const Mails = define.queue<string>("mails/ü", { key: (to) => to, retry: { attempts: 2 } });
   const dying = await world.another("dying");
@@ -32,7 +32,7 @@ for (const [overlap, misfire, expected] of [
   ["wait", "latest", [10, 30, 40]],
   ["wait", "all", [10, 20, 30, 40]],
 ] as const)
-  test(`[SCH-19] after a job of 25 s, overlap ${overlap} and misfire ${misfire} run ${expected.join(", ")}`, async () => {
+  test(`[SCH-19] with overlap ${overlap}, misfire ${misfire} and a 25 s job, the times ${expected.join(", ")} run`, async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const ran: number[] = [];
@@ -49,7 +49,7 @@ for (const [overlap, misfire, expected] of [
     assert.deepEqual(ran, expected);
   });
 
-test("[SCH-20] the latest call decides between work and addTo, and no time is lost or run twice", async () => {
+test("[SCH-20] switching between work and addTo neither loses nor repeats a planned time", async () => {
   await using world = await virtual({ strict: true });
   const { q, clock } = world;
   const ran: string[] = [];
@@ -67,7 +67,7 @@ test("[SCH-20] the latest call decides between work and addTo, and no time is lo
   assert.deepEqual(ran, ["work 10", "old 20", "new 30", "work 40"]);
 });
 
-test("[SCH-7] [SCH-18] a schedule that is moved, paused or removed leaves no due record behind", async () => {
+test("[SCH-7] [SCH-18] changing, pausing or deleting a schedule leaves no stale due record", async () => {
   await using world = await virtual({ strict: true });
   const { q, clock } = world;
   const recordsAfter = async (change: Promise<unknown>): Promise<number> => {
@@ -80,14 +80,14 @@ test("[SCH-7] [SCH-18] a schedule that is moved, paused or removed leaves no due
   assert.equal(await recordsAfter(q.schedule("reminder", { at: second(10) }).addTo("jobs", 1)), 1);
   assert.equal(await recordsAfter(reminder.addTo("jobs", 1)), 1);
   assert.equal(await recordsAfter(reminder.pause()), 0);
-  assert.equal(await recordsAfter(reminder.addTo("jobs", 2)), 0, "a deployment does not resume it");
+  assert.equal(await recordsAfter(reminder.addTo("jobs", 2)), 0, "addTo must not resume it");
   assert.equal(await recordsAfter(reminder.resume()), 1);
   assert.equal(await recordsAfter(reminder.delete()), 0);
   await clock.advance(30_000);
   assert.equal((await q.queue("jobs").explain()).ready, 0);
 });
 
-test("[SCH-21] a backfill gives way to times that are due, and does not make them overlap", async () => {
+test("[SCH-21] due times take priority over a backfill and are not skipped as overlapping", async () => {
   await using world = await virtual({ strict: true });
   const { q, clock } = world;
   const ran: number[] = [];
@@ -110,7 +110,7 @@ test("[SCH-21] a backfill gives way to times that are due, and does not make the
   assert.equal((await report.explain()).backfill, undefined);
 });
 
-test("[SCH-22] one backfill at a time: the same one changes nothing, another one is refused", async () => {
+test("[SCH-22] during a backfill, an identical request is accepted and a different request is refused", async () => {
   await using world = await virtual();
   const report = world.q.schedule("report", { everyMs: 1_000 });
   const reason = async (from: number): Promise<string> => {
@@ -126,7 +126,7 @@ test("[SCH-22] one backfill at a time: the same one changes nothing, another one
   await assert.rejects(reason(NaN), /INVALID.*valid Date/);
 });
 
-test("[SCH-17] addTo refuses what could never run, and stores nothing", async () => {
+test("[SCH-17] addTo rejects invalid options and payloads, and stores nothing", async () => {
   await using world = await virtual();
   const { q } = world;
   const Typed = define.queue("typed", { payload: z.number() });
@@ -149,7 +149,7 @@ test("[SCH-17] addTo refuses what could never run, and stores nothing", async ()
     );
   await assert.rejects(
     q.schedule("bad", { cron }).addTo(Typed, "1" as never),
-    /INVALID.*does not fit/,
+    /INVALID.*does not match the schema/,
   );
   assert.throws(() => q.schedule("bad", { cron, overlap: "allow" }).work(() => {}), /INVALID/);
   assert.deepEqual(await q.explain("bad"), []);

@@ -1,4 +1,7 @@
-/** The steps of a schedule against a reference model that looks at each millisecond, over any order of runs, deaths and pauses. */
+/**
+ * Compares schedules with a reference model that examines every millisecond, on random sequences of
+ * runs, crashes and pauses.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../support/properties.ts";
@@ -7,7 +10,7 @@ import { CLAIM_MS, ScheduleStore } from "./store.ts";
 const ATTEMPTS = 2;
 const EVERY_MS = 7;
 
-/** What has become of each planned time. */
+/** The outcome of a planned time. */
 type Fate = "ran" | "skipped";
 
 class Model {
@@ -73,7 +76,7 @@ const action = fc.record({
   ms: fc.constantFrom(1, 3, 9, 10, 40),
 });
 
-test("[SCH-1] every planned time is run once or skipped, as a slow model says (any sequence)", async () => {
+test("[SCH-1] every planned time runs once or is skipped, matching the reference model", async () => {
   const policy = fc.record({
     misfire: fc.constantFrom("latest", "all"),
     overlap: fc.constantFrom("skip", "wait"),
@@ -96,10 +99,10 @@ test("[SCH-1] every planned time is run once or skipped, as a slow model says (a
         } else {
           const isMine = run?.who === who;
           const end = { claim: who, claimMs: CLAIM_MS } as const;
-          const answer = store.step(
+          const reply = store.step(
             what === "extend" ? { do: what, ...end } : { do: "end", claim: who, how: what },
           );
-          assert.equal(answer.ok, isMine, what);
+          assert.equal(reply.ok, isMine, what);
           if (!isMine) continue;
           if (what === "extend") run.until = now + CLAIM_MS;
           else if (what === "done") model.end(now);

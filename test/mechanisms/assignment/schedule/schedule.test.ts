@@ -1,4 +1,6 @@
-/** Schedules over time: outages, clock changes, and processes that die or are paused during a run. */
+/**
+ * Tests schedule workers in virtual time, with lost replies and with killed or paused processes.
+ */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fail, QuorateError } from "../../../../src/base/errors.ts";
@@ -11,8 +13,8 @@ const MINUTE_MS = 60_000;
 const brief = { claimMs: 10_000 };
 const never = new Promise<never>(() => {});
 
-describe("schedules over time", () => {
-  test("[SCH-1] each planned time is run once by one of the processes (3 processes)", async () => {
+describe("schedules in virtual time", () => {
+  test("[SCH-1] each planned time runs once across 3 processes", async () => {
     await using world = await virtual({ strict: true });
     const { clock } = world;
     const pods = [world, await world.another("b"), await world.another("c")];
@@ -37,7 +39,7 @@ describe("schedules over time", () => {
     assert.equal(new Set(tokens).size, 4);
   });
 
-  test("[SCH-1] a time is run once although every second reply of the backend is lost", async () => {
+  test("[SCH-1] each planned time runs once even if every second reply is lost", async () => {
     await using world = await virtual();
     const { commitment } = world.q;
     let calls = 0;
@@ -72,7 +74,7 @@ describe("schedules over time", () => {
     assert.ok(calls > 16);
   });
 
-  test("[SCH-2] a run whose process was killed is run again after its claim, with the same plannedAt and a higher token", async () => {
+  test("[SCH-2] the run of a killed process is retried with the same plannedAt and a higher token", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const dying = await world.another("dying");
@@ -86,7 +88,7 @@ describe("schedules over time", () => {
     await clock.advance(2_000);
     const second = q.schedule("once", { ...brief, at }).work((run) => void seen.push(run));
     await clock.advance(2 * MINUTE_MS);
-    assert.equal(seen.length, 1, "it works, and extends its claim");
+    assert.equal(seen.length, 1, "the first worker should still hold its claim");
     dying.kill();
     const diedAt = clock.elapsedMs;
     await clock.runUntil(second.done);
@@ -102,7 +104,7 @@ describe("schedules over time", () => {
     await clock.runUntil(q.schedule("once", { at }).work(() => assert.fail("again")).done);
   });
 
-  test("[SCH-2] [SCH-3] work that kills its process or throws is given up after `attempts`, and the next time is run", async () => {
+  test("[SCH-2] [SCH-3] a run that keeps throwing or crashing fails after retry.attempts, and the schedule continues", async () => {
     await using world = await virtual({ strict: true });
     const { clock } = world;
     const errors: unknown[] = [];
@@ -145,7 +147,7 @@ describe("schedules over time", () => {
     assert.match((await world.q.schedule("deadly").explain()).last?.error ?? "", /process ended/);
   });
 
-  test("[SCH-4] a process that was paused past its claim is told, and its late end changes nothing (2 processes)", async () => {
+  test("[SCH-4] a process paused until its claim expires sees its signal aborted, and its outcome is ignored", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const paused = await world.another("paused");
@@ -168,7 +170,7 @@ describe("schedules over time", () => {
     assert.equal((await q.schedule("once").explain()).last?.by, "test@virtual");
   });
 
-  test("[SCH-5] a worker that is asked to stop hands its run to another process; the attempt does not count", async () => {
+  test("[SCH-5] a stopped worker releases its run to another process without using an attempt", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const other = await world.another("other");
@@ -189,7 +191,10 @@ describe("schedules over time", () => {
     ending.abort();
     const endedAt = clock.elapsedMs;
     await clock.runUntil(Promise.all([stopped.done, next.done]));
-    assert.ok(clock.elapsedMs - endedAt < 1_000, "it does not wait for the claim to end");
+    assert.ok(
+      clock.elapsedMs - endedAt < 1_000,
+      "the next worker should not wait for the claim to expire",
+    );
     assert.ok(QuorateError.is(reasons[0], "CANCELLED"));
     assert.equal(reasons[1], 1);
   });
@@ -213,7 +218,7 @@ describe("schedules over time", () => {
     assert.deepEqual([last?.ok, last?.attempt], [true, 1]);
   });
 
-  test("[SCH-9] [SCH-10] [SCH-11] times during a run and during a pause are skipped, and explain says so", async () => {
+  test("[SCH-9] [SCH-10] [SCH-11] times due during a run or a pause are skipped, and explain reports them", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const long = q.schedule("long", { cron: "* * * * *" });

@@ -1,4 +1,4 @@
-/** Schedules in simulated clusters whose processes, leaders, networks and clocks fail. */
+/** Tests schedules in simulated clusters with process, leader, network and clock faults. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../../src/base/bytes.ts";
@@ -12,11 +12,14 @@ import { define } from "../../../../src/sdk/assignment.ts";
 import type { World } from "../../../../src/testing/index.ts";
 import { simulate } from "../../../../src/testing/index.ts";
 
-const WORLDS = { servers: 3, faultsMs: 15_000, smallerRuns: 0 } as const;
+const SIMULATION = { servers: 3, faultsMs: 15_000, smallerRuns: 0 } as const;
 const Jobs = define.queue("jobs", { claimMs: 2_000, retry: { attempts: 100 } });
 const policy = { cron: "* * * * * *", misfire: "all" } as const;
 
-/** Two processes store and run a schedule of each kind. The same attempt of a planned time must never begin twice. */
+/**
+ * Two processes each run a `work` schedule and an `addTo` schedule. The same attempt of a planned
+ * time must never start twice.
+ */
 function scenario(world: World): void {
   const begun = new Set<string>();
   const times = { work: new Set<number>(), addTo: new Set<number>() };
@@ -26,7 +29,8 @@ function scenario(world: World): void {
     begun.add(run);
     times[kind].add(Number(plannedAt) / 1_000);
   };
-  // Runs until this holds, so a time that is lost keeps the world from coming to rest.
+  // The workers run until the fired times have no gaps, so a lost time keeps the simulation from
+  // finishing.
   const isComplete = (seconds: ReadonlySet<number>): boolean =>
     seconds.size >= 16 && Math.max(...seconds) - Math.min(...seconds) + 1 === seconds.size;
   for (const name of ["a", "b"])
@@ -51,12 +55,12 @@ function scenario(world: World): void {
       };
       await Promise.all([...workers.map(({ done }) => done), stopWhenComplete()]);
     });
-  // A leader that is cut off does not learn of its successor, and goes on firing for a moment.
+  // A partitioned leader does not know that it was replaced, and briefly keeps firing.
   void world.sleep(4_900).then(() => world.fault.partition("leader", { forMs: 3_000 }));
 }
 
-test("[SCH-1] [SCH-18] each planned time fires once through crashes and changes of leader (3 servers)", async () => {
-  const { leaderChanges } = await simulate({ ...WORLDS, runs: 3 * EFFORT_FACTOR }, scenario);
+test("[SCH-1] [SCH-18] each planned time fires once despite crashes and leader changes", async () => {
+  const { leaderChanges } = await simulate({ ...SIMULATION, runs: 3 * EFFORT_FACTOR }, scenario);
   assert.ok(leaderChanges > 0);
 });
 
@@ -65,12 +69,12 @@ type Bug = (tx: Tx, step: ScheduleStep, state: ScheduleState) => ScheduleStep;
 const BUGS: readonly (readonly [kind: string, title: string, bug: Bug])[] = [
   [
     "work",
-    "a claim does not check that its time is still open",
+    "a claim does not check that its time is unclaimed",
     (_, step, { last }) => (step.do === "claim" ? { ...step, last } : step),
   ],
   [
     "addTo",
-    "a process that starts makes the schedule forget its last firing",
+    "storing the schedule again erases its last firing",
     (tx, step, state) => {
       if (step.do === "define" && state.added !== undefined)
         tx.put(step.key as Bytes, scheduleState.encode({ ...state, last: state.last - 1 }));
@@ -80,7 +84,7 @@ const BUGS: readonly (readonly [kind: string, title: string, bug: Bug])[] = [
 ];
 
 for (const [kind, title, bug] of BUGS)
-  test(`[SCH-1] [SCH-18] an injected double firing is found: ${title} (3 servers)`, async (t) => {
+  test(`[SCH-1] [SCH-18] the simulator finds an injected double firing: ${title}`, async (t) => {
     const run = scheduleSteps.run.bind(scheduleSteps);
     t.after(() => void (scheduleSteps.run = run));
     scheduleSteps.run = (tx, steps) =>
@@ -89,7 +93,7 @@ for (const [kind, title, bug] of BUGS)
         return run(tx, [kv === undefined ? step : bug(tx, step, scheduleState.decode(kv))]);
       });
     await assert.rejects(
-      simulate({ ...WORLDS, runs: 100 }, scenario),
+      simulate({ ...SIMULATION, runs: 100 }, scenario),
       new RegExp(`fired twice: ${kind}`),
     );
   });

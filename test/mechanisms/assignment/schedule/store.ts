@@ -1,8 +1,8 @@
-/** Processes that work on one schedule, a step at a time, in a store whose time the test moves. */
+/** A fixture that runs the steps of one schedule on a store with a manual clock. */
 import assert from "node:assert/strict";
 import { jobRecord } from "../../../../src/mechanisms/assignment/queue/layout.ts";
 import type {
-  ScheduleAnswer,
+  ScheduleReply,
   ScheduleStep,
 } from "../../../../src/mechanisms/assignment/schedule/procedures.ts";
 import { scheduleSteps } from "../../../../src/mechanisms/assignment/schedule/procedures.ts";
@@ -11,7 +11,7 @@ import type {
   ScheduleState,
   Skipped,
 } from "../../../../src/mechanisms/assignment/schedule/state.ts";
-import { decide, nextOf } from "../../../../src/mechanisms/assignment/schedule/times.ts";
+import { decide, loadPlannedTimes } from "../../../../src/mechanisms/assignment/schedule/times.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 
 export const CLAIM_MS = 10;
@@ -27,7 +27,7 @@ export class ScheduleStore {
     this.store.now = new Date(now).getTime();
   }
 
-  step(given: WithoutKey<ScheduleStep>): ScheduleAnswer {
+  step(given: WithoutKey<ScheduleStep>): ScheduleReply {
     const [outcome] = this.store.run(scheduleSteps, [{ key, ...given } as ScheduleStep]);
     assert.ok(outcome !== undefined && "result" in outcome);
     return outcome.result;
@@ -53,7 +53,7 @@ export class ScheduleStore {
     return this.step({ do: "look" }).state ?? assert.fail("no schedule");
   }
 
-  /** Claims what is due, as a worker does. False: nothing is. */
+  /** Claims a due run, as a worker would. Returns false if nothing is due. */
   async claim(who: string): Promise<boolean> {
     for (;;) {
       const { state, now } = this.step({ do: "look" });
@@ -65,7 +65,7 @@ export class ScheduleStore {
         if (this.step(claim).ok) return true;
         continue;
       }
-      const next = decide(await nextOf(state.plan.times, state.since), state, now);
+      const next = decide(await loadPlannedTimes(state.plan.times, state.since), state, now);
       if (next.do === "wait") return false;
       if (next.do === "run") {
         assert.ok(this.step({ ...claim, at: next.at }).ok);
@@ -77,7 +77,9 @@ export class ScheduleStore {
     }
   }
 
-  /** Lets time pass up to each of `instants`, runs what is due, and returns the planned times that were run. */
+  /**
+   * Sets the clock to each of `instants` and runs the due work. Returns the planned times that ran.
+   */
   async runsUntil(...instants: readonly (string | number)[]): Promise<readonly string[]> {
     const before = this.ran.length;
     for (const each of instants) {

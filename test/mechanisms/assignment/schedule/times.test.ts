@@ -1,54 +1,62 @@
-/** Planned times: clock changes, outages and restarts that made schedulers of others fail. */
+/** Tests planned times across clock changes, outages and restarts that broke other schedulers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { loadCron, nextOf } from "../../../../src/mechanisms/assignment/schedule/times.ts";
+import {
+  loadCron,
+  loadPlannedTimes,
+} from "../../../../src/mechanisms/assignment/schedule/times.ts";
 import { connect } from "../../../../src/sdk/index.ts";
 import { ScheduleStore } from "./store.ts";
 
 const [MINUTE_MS, HOUR_MS, DAY_MS] = [60_000, 3_600_000, 86_400_000];
 
-/** Runs as processes do that look every ten minutes, from `from` on. */
-async function runs(cron: string, timeZone: string, from: string, days: number): Promise<unknown> {
+/** Polls a schedule every ten minutes for `days` days, and returns the planned times that ran. */
+async function runTimes(
+  cron: string,
+  timeZone: string,
+  from: string,
+  days: number,
+): Promise<unknown> {
   const store = new ScheduleStore(from);
   store.define({ cron, timeZone });
-  const looks = Array.from({ length: days * 144 }, (_, at) => {
+  const polls = Array.from({ length: days * 144 }, (_, at) => {
     return Date.parse(from) + (at + 1) * 10 * MINUTE_MS;
   });
-  return await store.runsUntil(...looks);
+  return await store.runsUntil(...polls);
 }
 
-test("[SCH-14] a time that the clock skips is run once, right after the jump, and the next day is normal", async () => {
-  assert.deepEqual(await runs("30 2 * * *", "America/New_York", "2026-03-07T12:00Z", 3), [
+test("[SCH-14] a daily time skipped by daylight saving runs once, right after the clock change", async () => {
+  assert.deepEqual(await runTimes("30 2 * * *", "America/New_York", "2026-03-07T12:00Z", 3), [
     "2026-03-08T07:00",
     "2026-03-09T06:30",
     "2026-03-10T06:30",
   ]);
-  assert.deepEqual(await runs("30 2 * * *", "Europe/Amsterdam", "2023-03-25T12:00Z", 2), [
+  assert.deepEqual(await runTimes("30 2 * * *", "Europe/Amsterdam", "2023-03-25T12:00Z", 2), [
     "2023-03-26T01:00",
     "2023-03-27T00:30",
   ]);
 });
 
-test("[SCH-15] a time that comes twice is run the first time only", async () => {
-  assert.deepEqual(await runs("30 1 * * *", "America/New_York", "2026-10-31T12:00Z", 2), [
+test("[SCH-15] a daily time repeated by daylight saving runs only at its first occurrence", async () => {
+  assert.deepEqual(await runTimes("30 1 * * *", "America/New_York", "2026-10-31T12:00Z", 2), [
     "2026-11-01T05:30",
     "2026-11-02T06:30",
   ]);
 });
 
-test("[SCH-16] several times a day leave out what the clock skips, and run at both times that come twice", async () => {
-  assert.deepEqual(await runs("*/30 2 * * *", "America/New_York", "2026-03-07T12:00Z", 2), [
+test("[SCH-16] an expression with several times a day omits a skipped hour and runs twice in a repeated hour", async () => {
+  assert.deepEqual(await runTimes("*/30 2 * * *", "America/New_York", "2026-03-07T12:00Z", 2), [
     "2026-03-09T06:00",
     "2026-03-09T06:30",
   ]);
-  assert.deepEqual(await runs("30 1,3 * * *", "America/New_York", "2026-10-31T12:00Z", 1), [
+  assert.deepEqual(await runTimes("30 1,3 * * *", "America/New_York", "2026-10-31T12:00Z", 1), [
     "2026-11-01T05:30",
     "2026-11-01T06:30",
     "2026-11-01T08:30",
   ]);
 });
 
-test("[SCH-8] 720 and 604,800 missed times are handled at once, as misfire says, and the schedule goes on", async () => {
+test("[SCH-8] the misfire policy handles up to 604,800 missed times, and the schedule continues", async () => {
   await loadCron();
   const from = Date.parse("2026-01-01T00:00Z");
   for (const [cron, everyMs, offMs] of [
@@ -86,7 +94,7 @@ test("[SCH-6] a weekly schedule that is stored again each day by new processes r
   assert.deepEqual(store.ran, [from + 7 * DAY_MS, from + 14 * DAY_MS]);
 });
 
-test("[SCH-7] [SCH-13] new times begin to count when they are stored; without a time zone they are UTC", async () => {
+test("[SCH-7] [SCH-13] new times apply from when they are stored, and default to UTC", async () => {
   const store = new ScheduleStore("2026-01-01T00:00Z");
   store.define({ cron: "0 2 * * *" });
   assert.deepEqual(await store.runsUntil("2026-01-01T15:00Z"), ["2026-01-01T02:00"]);
@@ -96,10 +104,12 @@ test("[SCH-7] [SCH-13] new times begin to count when they are stored; without a 
   ]);
 });
 
-test("[SCH-17] a date that never comes and an unknown time zone are INVALID at once; a rare date works", async () => {
+test("[SCH-17] impossible dates and unknown time zones are INVALID, but 29 February is valid", async () => {
   await using q = await connect("memory:");
   const refused = async (cron: string, timeZone?: string): Promise<void> => {
-    const { done } = q.schedule("never", { cron, timeZone }).work(() => assert.fail("it ran"));
+    const { done } = q
+      .schedule("never", { cron, timeZone })
+      .work(() => assert.fail("the work ran"));
     await assert.rejects(done, /INVALID \(definite\) schedule never/);
   };
   await refused("0 0 31 4 *");
@@ -111,49 +121,49 @@ test("[SCH-17] a date that never comes and an unknown time zone are INVALID at o
   await refused("2026-01-01T00:00:00");
   await refused("0 2 * * *", "Europe/Atlantis");
   assert.deepEqual((await q.schedule("never").explain()).next, []);
-  const next = await nextOf({ cron: "0 0 29 2 *" }, 0);
+  const next = await loadPlannedTimes({ cron: "0 0 29 2 *" }, 0);
   assert.equal(next(Date.parse("2026-03-01T00:00Z")), Date.parse("2028-02-29T00:00Z"));
 });
 
-/** As `runs`, for a schedule that adds jobs. */
-function jobs(cron: string, timeZone: string, from: string, days: number): readonly string[] {
+/** Like `runTimes`, but for a schedule that adds jobs. */
+function jobTimes(cron: string, timeZone: string, from: string, days: number): readonly string[] {
   const store = new ScheduleStore(from);
   store.addTo({ cron, timeZone });
-  for (let look = 0; look < days * 144; look++) store.store.tick(10 * MINUTE_MS);
+  for (let poll = 0; poll < days * 144; poll++) store.store.tick(10 * MINUTE_MS);
   return store.jobs.map((at) => new Date(at).toISOString().slice(0, 16));
 }
 
 for (const [what, cron, timeZone, from, expected] of [
   [
-    "a missing hour",
+    "a skipped hour",
     "30 2 * * *",
     "America/New_York",
     "2026-03-07T12:00Z",
     ["2026-03-08T07:00", "2026-03-09T06:30"],
   ],
   [
-    "a missing midnight",
+    "a skipped midnight hour",
     "0 0 * * *",
     "America/Santiago",
     "2023-09-02T12:00Z",
     ["2023-09-03T04:00", "2023-09-04T03:00"],
   ],
   [
-    "a missing half hour",
+    "a skipped half hour",
     "15 2 * * *",
     "Australia/Lord_Howe",
     "2023-09-30T00:00Z",
     ["2023-09-30T15:30", "2023-10-01T15:15"],
   ],
   [
-    "a doubled hour",
+    "a repeated hour",
     "30 1 * * *",
     "America/New_York",
     "2026-10-31T12:00Z",
     ["2026-11-01T05:30", "2026-11-02T06:30"],
   ],
   [
-    "a doubled half hour",
+    "a repeated half hour",
     "45 1 * * *",
     "Australia/Lord_Howe",
     "2023-04-01T00:00Z",
@@ -161,14 +171,14 @@ for (const [what, cron, timeZone, from, expected] of [
   ],
 ] as const)
   test(`[SCH-14] [SCH-15] a daily time in ${what} runs once that day, with work and with addTo`, async () => {
-    assert.deepEqual(await runs(cron, timeZone, from, 2), expected);
-    assert.deepEqual(jobs(cron, timeZone, from, 2), expected);
+    assert.deepEqual(await runTimes(cron, timeZone, from, 2), expected);
+    assert.deepEqual(jobTimes(cron, timeZone, from, 2), expected);
   });
 
-test("[SCH-14] [SCH-15] [SCH-16] around a clock change, the next time is the same from wherever the search begins", async () => {
+test("[SCH-14] [SCH-15] [SCH-16] around a clock change, the next time does not depend on where the search starts", async () => {
   for (const night of ["2026-03-08T04:00Z", "2026-11-01T04:00Z"])
     for (const cron of ["30 1 * * *", "30 2 * * *", "*/20 * * * *", "30 1,2 * * *"]) {
-      const next = await nextOf({ cron, timeZone: "America/New_York" }, 0);
+      const next = await loadPlannedTimes({ cron, timeZone: "America/New_York" }, 0);
       const from = Date.parse(night);
       let expected = next(from) ?? NaN;
       for (let at = from; at < from + 5 * HOUR_MS; at += 7 * MINUTE_MS + 1) {
@@ -178,7 +188,7 @@ test("[SCH-14] [SCH-15] [SCH-16] around a clock change, the next time is the sam
     }
 });
 
-test("[SCH-8] after ten years without a backend, one transaction adds the latest job; misfire all adds each", () => {
+test("[SCH-8] after a long outage, misfire latest adds one job and misfire all adds every missed job", () => {
   const from = Date.parse("2026-01-01T00:00Z");
   const latest = new ScheduleStore(from);
   latest.addTo({ cron: "* * * * * *", timeZone: "Europe/Berlin" });
@@ -197,7 +207,7 @@ test("[SCH-8] after ten years without a backend, one transaction adds the latest
   );
 });
 
-test("[SCH-6] a weekly schedule whose payload and policy change with each daily deployment adds two jobs in 15 days", () => {
+test("[SCH-6] changing the payload and policy every day does not shift a weekly schedule", () => {
   const store = new ScheduleStore(0);
   for (let day = 0; day < 15; day++) {
     store.addTo({ everyMs: 7 * DAY_MS }, { misfire: day % 2 === 0 ? "all" : "latest" }, day);
@@ -206,7 +216,7 @@ test("[SCH-6] a weekly schedule whose payload and policy change with each daily 
   assert.deepEqual(store.jobs, [7 * DAY_MS, 14 * DAY_MS]);
 });
 
-test("[SCH-17] 29 February is found across the year 2100, which is no leap year", () => {
+test("[SCH-17] a schedule for 29 February skips 2100, which is not a leap year", () => {
   const store = new ScheduleStore("2096-03-01T00:00Z");
   store.addTo({ cron: "0 0 29 2 *" }, { misfire: "all" });
   store.store.tick(9 * 365 * DAY_MS);

@@ -1,4 +1,7 @@
-/** The procedures of dispatch against a reference model that has no records of takers: it searches all jobs. */
+/**
+ * Compares the dispatch procedures with a reference model. The model scans all jobs instead of
+ * keeping taker records.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DUE_PREFIX } from "../../../../src/contract/due.ts";
@@ -29,7 +32,7 @@ class Model {
   readonly rides = new Map<string, Ride>();
   now = 0;
 
-  /** Whether the step is allowed. */
+  /** Applies a step. Returns false if the step is refused. */
   step(verb: JobStep["do"], job: string, taker: string, to: readonly string[]): boolean {
     const ride = this.rides.get(job) ?? { state: "nobody", left: [] };
     this.rides.set(job, ride);
@@ -38,21 +41,21 @@ class Model {
     const become = (state: DispatchState, by?: string): unknown =>
       this.rides.set(job, { state, left: ride.left, taker: by });
     if (verb === "offer") {
-      if (ride.state === "nobody") this.#ask(job, to);
+      if (ride.state === "nobody") this.#offerToNext(job, to);
     } else if (verb === "poll") {
-      if (isLate) this.#ask(job, ride.left, ride.giveUpAt);
+      if (isLate) this.#offerToNext(job, ride.left, ride.giveUpAt);
     } else if (verb === "cancel" && ride.state !== "completed")
       become("cancelled", ride.state === "offered" ? undefined : ride.taker);
     else if (verb === "accept" && (own === "offered" || own === "taken")) become("taken", taker);
     else if (verb === "complete" && (own === "taken" || own === "completed"))
       become("completed", taker);
-    else if (verb === "decline" && own === "offered") this.#ask(job, ride.left);
-    else if (verb === "release" && own === "taken") this.#ask(job, ride.left);
+    else if (verb === "decline" && own === "offered") this.#offerToNext(job, ride.left);
+    else if (verb === "release" && own === "taken") this.#offerToNext(job, ride.left);
     else return false;
     return true;
   }
 
-  #ask(job: string, left: readonly string[], giveUpAt = this.now + 2 * RESPOND_MS): void {
+  #offerToNext(job: string, left: readonly string[], giveUpAt = this.now + 2 * RESPOND_MS): void {
     const has = (taker: string, state: DispatchState): boolean =>
       [...this.rides.values()].some((each) => each.taker === taker && each.state === state);
     const taker = left.find((each) => !has(each, "offered") && !has(each, "taken"));
@@ -81,13 +84,13 @@ const action = fc.record({
     { weight: 3, arbitrary: fc.constantFrom("complete", "complete", "cancel") },
   ),
   job: fc.constantFrom(...JOBS),
-  /** Null: the taker that the job names. */
+  /** Null selects the job's current taker. */
   who: fc.option(fc.constantFrom(...TAKERS), { freq: 2 }),
   to: fc.shuffledSubarray(TAKERS),
   afterMs: fc.constantFrom(0, 0, 0, 0, 1, 249, 250),
 });
 
-test("[DIS-1] [DIS-2] [DIS-3] [DIS-8] every reply is that of the model, however late deadlines fire (property)", () => {
+test("[DIS-1] [DIS-2] [DIS-3] [DIS-8] every reply matches the reference model, even if deadlines fire late", () => {
   fc.assert(
     fc.property(fc.array(action, { maxLength: 100, size: "max" }), (plan) => {
       const [store, model] = [new ProcedureStore(), new Model()];
@@ -97,7 +100,7 @@ test("[DIS-1] [DIS-2] [DIS-3] [DIS-8] every reply is that of the model, however 
         model.now = store.now;
         const taker = who ?? model.rides.get(job)?.taker ?? "ann";
         const search = { id: `${i}`, to, respondMs: RESPOND_MS };
-        // A deadline fires only here, so other steps also meet offers that are overdue.
+        // Deadlines fire only here, so that the other steps are also tested on overdue offers.
         if (verb === "poll") store.run(moveOn, { prefix: common.prefix, job });
         const reply = run(store, { ...common, do: verb, job, taker, search });
         assert.equal(reply.ok || verb === "poll", model.step(verb, job, taker, to));

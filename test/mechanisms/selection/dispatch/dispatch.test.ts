@@ -1,4 +1,4 @@
-/** Dispatch under virtual time. */
+/** Tests the dispatch under virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { OfferResult, TakerResult } from "../../../../src/sdk/selection.ts";
@@ -18,7 +18,7 @@ for (const [afterMs, wanted] of [
   [999, ["ok", "taken"]],
   [1_001, ["expired", "ok"]],
 ] as const)
-  test(`[DIS-2] both candidates accept ${afterMs} ms into an offer of 1000 ms: ${wanted.join(", ")}`, async () => {
+  test(`[DIS-2] two candidates that accept ${afterMs} ms into a 1000 ms offer get the results ${wanted.join(", ")}`, async () => {
     await using world = await virtual();
     const rides = world.q.dispatch("rides");
     await rides.offer("ride", START);
@@ -41,7 +41,7 @@ test("[DIS-2] a late response to an old offer does not apply to a new offer of t
   assert.deepEqual((await rides.current("ann"))?.payload, { fare: 5 });
 });
 
-test("[DIS-4] [DIS-9] the search continues after the offering process is killed, and watch shows each state", async () => {
+test("[DIS-4] [DIS-9] the search continues after the offering process is killed, and follow() yields each state", async () => {
   await using world = await virtual();
   const rides = world.q.namespace("berlin").dispatch("rides");
   const rider = await world.another("rider");
@@ -59,7 +59,7 @@ test("[DIS-4] [DIS-9] the search continues after the offering process is killed,
   assert.deepEqual(await rides.offer("ride", BOTH), { ok: true, duplicate: true, taker: "bob" });
 });
 
-test("[DIS-4] abort, timeout and close end the call as indefinite, and the offer stays open", async () => {
+test("[DIS-4] offer() throws an indefinite error on abort, timeout and close, and the offer stays open", async () => {
   await using world = await virtual();
   const { q } = await world.another("rider");
   const stop = new AbortController();
@@ -79,7 +79,7 @@ test("[DIS-4] abort, timeout and close end the call as indefinite, and the offer
   assert.equal(await outcome(world.q.dispatch("rides").accept("ride", "ann")), "ok");
 });
 
-test("[DIS-5] the loop gets a job that was accepted elsewhere, but neither its own accept nor an offer that is over", async () => {
+test("[DIS-5] offersFor() repeats an offer only if it was accepted elsewhere, and skips expired offers", async () => {
   await using world = await virtual();
   const rides = world.q.dispatch("rides");
   const offers = rides.offersFor("ann");
@@ -101,7 +101,7 @@ test("[DIS-5] the loop gets a job that was accepted elsewhere, but neither its o
   await offers.return();
 });
 
-test("[DIS-6] each refusal has its reason, and a late response does not free a taker from its next job", async () => {
+test("[DIS-6] refusals give the right reason, and a late response does not free a taker from its next job", async () => {
   await using world = await virtual();
   const rides = world.q.dispatch("rides");
   await rides.offer("first", START);
@@ -128,7 +128,7 @@ test("[DIS-6] each refusal has its reason, and a late response does not free a t
   });
 });
 
-test("[DIS-7] cancel ends a waiting call, and also an offer that arrives later", async () => {
+test("[DIS-7] cancel() applies to both a waiting offer() and a later offer()", async () => {
   await using world = await virtual();
   const rides = world.q.dispatch("rides");
   const waiting = rides.offer("first", BOTH);

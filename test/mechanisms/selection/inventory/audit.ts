@@ -1,4 +1,4 @@
-/** What the tests of inventories share: reading results, and a check that the books balance. */
+/** Helpers for inventory tests, including a consistency check. */
 import assert from "node:assert/strict";
 import type { InventoryHandle } from "../../../../src/sdk/selection.ts";
 
@@ -25,7 +25,10 @@ export function seats(count: number, row = "A"): string[] {
   return Array.from({ length: count }, (_, at) => `${row}${at + 1}`);
 }
 
-/** Checks that holds, units and totals agree, and returns the totals. Nothing may change meanwhile. */
+/**
+ * Checks that holds, units and totals agree, and returns the totals. The inventory must not change
+ * during the check.
+ */
 export async function audit(
   inventory: InventoryHandle,
 ): Promise<readonly [free: number, held: number, sold: number]> {

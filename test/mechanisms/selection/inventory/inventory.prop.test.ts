@@ -1,7 +1,10 @@
-/** The steps of an inventory against a reference model: a list of holds, from which everything else is computed. */
+/**
+ * Compares the inventory's steps with a reference model. The model derives all its state from a
+ * list of holds.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { resultOf } from "../../../../src/mechanisms/kit/batch.ts";
+import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
 import type { Units } from "../../../../src/mechanisms/selection/inventory/layout.ts";
 import type { Reply, Step } from "../../../../src/mechanisms/selection/inventory/procedures.ts";
 import { inventorySteps } from "../../../../src/mechanisms/selection/inventory/procedures.ts";
@@ -48,7 +51,10 @@ class Model {
       : undefined;
   }
 
-  /** Which units a quantity gets depends on how late the reactor is, so `given` says it. They must be free. */
+  /**
+   * Applies a hold step. `given` lists the units that the real inventory chose, which must be free.
+   * The model cannot predict them, because they depend on the reactor's delay.
+   */
   hold(
     id: string,
     customer: string,
@@ -118,14 +124,14 @@ const sum = (holds: readonly ModelHold[]): number =>
   holds.reduce((all, each) => all + each.quantity, 0);
 const sizeOf = (units: Units): number => (typeof units === "number" ? units : units.length);
 
-function wordOf(reply: Reply): string {
+function outcomeOf(reply: Reply): string {
   if (reply.is === "refused") return reply.hold?.state ?? "not-found";
   if (reply.is === "busy") return "confirming";
   return reply.is === "short" ? reply.reason : reply.is;
 }
 
 function run(store: ProcedureStore, step: Step): Reply {
-  const reply = resultOf(store.run(inventorySteps, [["inv/x/", step]])[0]);
+  const reply = unwrapStep(store.run(inventorySteps, [["inv/x/", step]])[0]);
   return reply.is === "again" ? run(store, step) : reply;
 }
 
@@ -192,7 +198,7 @@ function compare(store: ProcedureStore, model: Model, isNamed: boolean): void {
   assert.equal(count("k"), model.in("sold", "confirming").length);
 }
 
-test("[INV-1] [INV-3] [INV-8] [INV-10] [INV-14] every result is that of the model, even if the reactor is late (property)", () => {
+test("[INV-1] [INV-3] [INV-8] [INV-10] [INV-14] every reply matches the reference model, even if the reactor is late", () => {
   const actions = fc.array(action, { maxLength: 60, size: "max" });
   const property = fc.property(fc.boolean(), actions, (isNamed, all) => {
     const [store, model] = [new ProcedureStore(), new Model()];
@@ -216,10 +222,10 @@ test("[INV-1] [INV-3] [INV-8] [INV-10] [INV-14] every result is that of the mode
           perCustomer: PER_CUSTOMER,
         });
         const given = reply.is === "done" ? reply.hold.units : [];
-        assert.equal(wordOf(reply), model.hold(id, customer, wanted, ms, given));
+        assert.equal(outcomeOf(reply), model.hold(id, customer, wanted, ms, given));
       } else {
         const step = stepOf(hold, each);
-        assert.equal(wordOf(run(store, step)), model.change(hold, step));
+        assert.equal(outcomeOf(run(store, step)), model.change(hold, step));
       }
     }
     model.tick(0);
@@ -230,7 +236,7 @@ test("[INV-1] [INV-3] [INV-8] [INV-10] [INV-14] every result is that of the mode
 
 const HOLD = { do: "hold", id: "h", customer: "ann", holdMs: 5, keepMs: 1e6 } as const;
 
-test("[INV-3] an overdue hold does not keep stock from being reduced while the reactor is late", () => {
+test("[INV-3] the stock of an overdue hold can be taken off sale before the reactor has run", () => {
   for (const [units, reduce] of [
     [["a", "b"], { do: "withdraw", units: ["a"] }],
     [2, { do: "stock", units: 1, overwrite: true }],

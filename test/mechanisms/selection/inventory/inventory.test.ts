@@ -1,4 +1,4 @@
-/** Inventories under virtual time. */
+/** Tests the inventory under virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../../src/base/bytes.ts";
@@ -7,7 +7,7 @@ import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { all, audit, ok, reasonOf, seats } from "./audit.ts";
 
-test("[INV-4] a hold can be confirmed one millisecond before its deadline, but not at it", async () => {
+test("[INV-4] a hold can be confirmed 1 ms before its deadline, but not at the deadline", async () => {
   await using world = await virtual();
   const concert = world.q.inventory("concert");
   await concert.stock(2);
@@ -41,7 +41,7 @@ test("[INV-3] 500 holds of a killed process expire together and leave no key beh
   assert.equal(await keys(), before);
 });
 
-test("[INV-7] a late payment that bought a new hold is not refused when it is reported again", async () => {
+test("[INV-7] confirming an expired hold returns the sale of its replacement if the key is the same", async () => {
   await using world = await virtual();
   const concert = world.q.inventory("concert");
   await concert.stock(2);
@@ -53,7 +53,7 @@ test("[INV-7] a late payment that bought a new hold is not refused when it is re
   assert.deepEqual(await concert.confirm(first.id, { key: "p" }), { ...sale, duplicate: true });
 });
 
-test("[INV-12] [INV-13] explain counts waiters until they win, lose, give up or die", async () => {
+test("[INV-12] [INV-13] explain() counts a waiter until its call ends or its process dies", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const concert = q.inventory("concert");
@@ -83,7 +83,7 @@ test("[INV-12] [INV-13] explain counts waiters until they win, lose, give up or 
   assert.equal(reasonOf(await hopeless), "sold-out");
 });
 
-test("[INV-13] a watcher that missed history gets what has changed, withdrawn units included", async () => {
+test("[INV-13] after a compaction, watchUnits() yields the changed units, including withdrawn units", async () => {
   await using world = await virtual();
   const concert = world.q.inventory("concert");
   await concert.stock(seats(3));
@@ -107,7 +107,7 @@ test("[INV-13] a watcher that missed history gets what has changed, withdrawn un
   });
 });
 
-test("[INV-11] processes that stock at the same time add each unit once, in the given order", async () => {
+test("[INV-11] concurrent stock() calls add each unit once, in the given order", async () => {
   await using world = await virtual();
   const concert = world.q.inventory("concert");
   const names = seats(300, "Reihe ü/").reverse();
@@ -122,7 +122,7 @@ test("[INV-11] processes that stock at the same time add each unit once, in the 
   assert.deepEqual(await tickets.stock(3, { overwrite: true }), { ok: true, total: 3, free: 0 });
 });
 
-test("[INV-15] nothing is sold from an inventory that is half removed", async () => {
+test("[INV-15] hold() throws while the inventory is being deleted", async () => {
   await using world = await virtual();
   const concert = world.q.inventory("concert");
   await concert.stock(seats(200));
@@ -133,7 +133,7 @@ test("[INV-15] nothing is sold from an inventory that is half removed", async ()
   assert.deepEqual(await all(concert.units()), []);
 });
 
-test("[INV-15] a sale is not refused because its inventory is misnamed or removed", async () => {
+test("[INV-15] confirm() throws INVALID instead of refusing if the inventory does not exist", async () => {
   await using world = await virtual();
   const concert = world.q.inventory("concert");
   await concert.stock(1);
@@ -145,7 +145,7 @@ test("[INV-15] a sale is not refused because its inventory is misnamed or remove
   await assert.rejects(concert.confirm(id, { key: "p" }), missing);
 });
 
-test("[INV-16] wrong arguments are INVALID and change nothing (table)", async () => {
+test("[INV-16] invalid arguments throw INVALID and change nothing", async () => {
   await using world = await virtual();
   const concert = world.q.inventory("concert");
   await concert.stock(seats(40));
@@ -173,7 +173,7 @@ test("[INV-16] wrong arguments are INVALID and change nothing (table)", async ()
   assert.deepEqual(await audit(concert), [39, 1, 0]);
 });
 
-test("[INV-12] a waiting call finds its hold after the backend has lost the reply and forgotten the caller", async (t) => {
+test("[INV-12] a waiting hold() retries after CALLER_UNKNOWN and returns the hold from its first attempt", async (t) => {
   await using world = await virtual();
   const concert = world.q.inventory("concert");
   await concert.stock(2);
@@ -189,7 +189,7 @@ test("[INV-12] a waiting call finds its hold after the backend has lost the repl
   assert.deepEqual(await audit(concert), [1, 1, 0]);
 });
 
-test("[INV-11] start-up code that runs again leaves a withdrawn seat off sale", async () => {
+test("[INV-11] repeating stock() does not put a withdrawn seat back on sale", async () => {
   await using world = await virtual();
   const concert = world.q.inventory("concert");
   await concert.stock(seats(3));
@@ -205,7 +205,7 @@ test("[INV-11] start-up code that runs again leaves a withdrawn seat off sale", 
   assert.deepEqual(await audit(concert), [2, 2, 0]);
 });
 
-test("[INV-11] start-up code that runs again leaves a changed total as it is", async () => {
+test("[INV-11] repeating stock() does not reset a changed total", async () => {
   await using world = await virtual();
   const tickets = world.q.inventory("tickets");
   await tickets.stock(50);
@@ -217,7 +217,7 @@ test("[INV-11] start-up code that runs again leaves a changed total as it is", a
   }
 });
 
-test("[INV-6] each line of a basket takes its own stock, once", async () => {
+test("[INV-6] each basket line gets its own hold, and a retry returns the same hold", async () => {
   await using world = await virtual();
   const tickets = world.q.inventory("tickets");
   await tickets.stock(20);
@@ -236,7 +236,7 @@ test("[INV-6] each line of a basket takes its own stock, once", async () => {
   assert.deepEqual(await audit(tickets), [0, 0, 20]);
 });
 
-test("[INV-7] the sale of one line is not reported for another line that has expired", async () => {
+test("[INV-7] confirming an expired hold with the key of another basket line throws INVALID", async () => {
   await using world = await virtual();
   const tickets = world.q.inventory("tickets");
   await tickets.stock(2);

@@ -1,4 +1,7 @@
-/** Inventories in simulated worlds: a crash at every step of a sale, random faults, and injected bugs that must be found. */
+/**
+ * Simulates the inventory with a crash at every step of a sale, with random faults, and with
+ * injected bugs.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../../src/base/bytes.ts";
@@ -14,8 +17,11 @@ import { all, audit, ok, reasonOf, seats } from "./audit.ts";
 
 type Call = (concert: InventoryHandle) => Promise<unknown>;
 
-/** The calls of one sale, each with the states of seats A1 to A3 after it: free, held or sold. */
-function story(world: World): readonly (readonly [states: string, call: Call])[] {
+/**
+ * Returns the calls of one sale. Each comes with the expected states of seats A1 to A3: f (free), h
+ * (held) or s (sold).
+ */
+function saleSteps(world: World): readonly (readonly [states: string, call: Call])[] {
   const ids = { ann: "", bob: "", cy: "" };
   const hold =
     (name: keyof typeof ids, units: readonly string[]): Call =>
@@ -37,25 +43,28 @@ function story(world: World): readonly (readonly [states: string, call: Call])[]
   ];
 }
 
-/** A call takes a few ms: the crash comes before its request, its flush or its reply, or after all of them. */
+/**
+ * A call takes a few ms. These delays place the crash before its request, flush or reply, or after
+ * the call.
+ */
 const CRASH_AFTER_MS = isLong ? [0, 0.25, 0.5, 1, 2, 3, 5, 8, 13] : [0, 1, 4];
 
 for (const victim of ["shop", "leader"])
-  test(`[INV-17] a sale ends the same if the ${victim} crashes at any of its steps`, async () => {
+  test(`[INV-17] a sale has the same outcome if the ${victim} crashes at any step`, async () => {
     for (let crashAt = 0, steps = 1; crashAt < steps; crashAt++)
       for (const [seed, afterMs] of CRASH_AFTER_MS.entries()) {
         const servers = seed % 3 === 1 ? 3 : 1;
         const { faults } = await simulate(
           { seed: seed + 1, servers, faults: [], faultsMs: 16_000 },
           async (world) => {
-            const calls = story(world);
+            const calls = saleSteps(world);
             steps = calls.length;
             let next = 0;
             let reach = (): void => {};
             const reached = new Promise<void>((resolve) => (reach = resolve));
             world.process("shop", async ({ q }) => {
               const concert = q.inventory("concert");
-              // A new life repeats the call that the last one did not finish.
+              // After a restart, the process repeats its unfinished call.
               for (const [states, call] of calls.slice(next)) {
                 if (next === crashAt) reach();
                 await call(concert);
@@ -79,7 +88,10 @@ const SEATS = seats(40);
 const HOLD_MS = 1_000;
 const anySeat = (): number => Math.floor(Math.random() * (SEATS.length - 1));
 
-/** Shops sell pairs of seats. Payments fail, come late, and are reported twice. The books are kept outside. */
+/**
+ * Simulates shops that sell pairs of seats. Payments fail, arrive late, and are reported twice. The
+ * test keeps its own record of the sales.
+ */
 function sale(world: World): void {
   const tickets = new Map<string, string>();
   const outcomes = new Map<string, string>();
@@ -99,7 +111,7 @@ function sale(world: World): void {
     assert.equal(
       reasonOf(result),
       outcomes.get(id) ?? reasonOf(result),
-      "both a seat and a refund",
+      "a payment got both a seat and a refund",
     );
     outcomes.set(id, reasonOf(result));
     for (const unit of result.ok ? units : []) {
@@ -142,7 +154,7 @@ function sale(world: World): void {
   });
 }
 
-test("[INV-17] no seat is sold twice or lost, and each payment has its seats or its refund (all faults)", async () => {
+test("[INV-17] under random faults, no seat is sold twice or lost, and each payment gets seats or a refund", async () => {
   for (const seed of seeds({ count: 300, ms: 1_500 }))
     await simulate({ seed, faultsMs: 20_000 }, sale);
 });

@@ -1,6 +1,7 @@
 /**
- * Ownership by age and by grant, mixed on one object, over any sequence of arrivals, departures, deaths, hand-overs and
- * late wake-ups. The procedures are the real ones, over a store in a map; clients wake as the line of waiting says.
+ * Tests a lock that switches between arrival order and grants. The real procedures run on an
+ * in-memory store, with random joins, departures, crashes, hand-overs and late wake-ups. Simulated
+ * clients wake on the same events as real waiters.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -36,8 +37,8 @@ interface Client {
   readonly claim: Claim;
   created: number;
   granted: boolean;
-  standing: QueuePosition;
-  /** What it watches, as it was when it looked. */
+  position: QueuePosition;
+  /** The watched keys, with their mod revisions at the client's last check. */
   watched: ReadonlyMap<Bytes, number>;
 }
 
@@ -58,28 +59,28 @@ class World {
       pid: 1,
       priority,
     };
-    const standing = this.store.run(enter, { prefix, key, lease: "0", record, rule, queue });
+    const position = this.store.run(enter, { prefix, key, lease: "0", record, rule, queue });
     this.#check(undefined);
-    if (standing.state === "refused") return;
-    const created = Number(standing.created);
+    if (position.state === "refused") return;
+    const created = Number(position.created);
     const client = {
       key,
       claim,
       created,
       granted: needsGrant(claim),
-      standing,
+      position,
       watched: new Map(),
     };
     this.clients.push(client);
-    this.#saw(client, standing);
+    this.#setPosition(client, position);
   }
 
-  #saw(client: Client, standing: QueuePosition): void {
-    client.standing = standing;
-    client.granted ||= standing.granted === true;
+  #setPosition(client: Client, position: QueuePosition): void {
+    client.position = position;
+    client.granted ||= position.granted === true;
     const keys = [
-      standing.behind as Bytes | undefined,
-      standing.granted === true ? client.key : undefined,
+      position.behind as Bytes | undefined,
+      position.granted === true ? client.key : undefined,
     ];
     client.watched = new Map(
       keys.flatMap((key) => (key === undefined ? [] : [[key, this.#mod(key)] as const])),
@@ -90,8 +91,8 @@ class World {
     return this.store.kvs.get(key)?.modRevision ?? 0;
   }
 
-  #wakes(client: Client): boolean {
-    const { state, promote: open, behind, granted } = client.standing;
+  #hasWakeUp(client: Client): boolean {
+    const { state, promote: open, behind, granted } = client.position;
     if (state !== "waits") return false;
     if (open === true || (behind === undefined && granted !== true)) return true;
     return [...client.watched].some(([key, mod]) => {
@@ -102,22 +103,25 @@ class World {
     });
   }
 
-  /** One client that has been woken takes its next step. */
+  /**
+   * Runs the next step of one client with a pending wake-up. Returns false if there is no such
+   * client.
+   */
   wake(which: number): boolean {
-    const woken = this.clients.filter((client) => this.#wakes(client));
+    const woken = this.clients.filter((client) => this.#hasWakeUp(client));
     const client = woken[which % Math.max(1, woken.length)];
     if (client === undefined) return false;
     const { key, created } = client;
-    if (client.standing.promote === true) this.store.run(promote, { prefix });
+    if (client.position.promote === true) this.store.run(promote, { prefix });
     this.#check(undefined);
-    this.#saw(client, this.store.run(check, { prefix, key, created, rule }));
+    this.#setPosition(client, this.store.run(check, { prefix, key, created, rule }));
     this.#check(undefined);
-    assert.notEqual(client.standing.state, "absent");
+    assert.notEqual(client.position.state, "absent");
     return true;
   }
 
   #pick(which: number, state: "owns" | "waits" | undefined): Client | undefined {
-    const all = this.clients.filter((each) => state === undefined || each.standing.state === state);
+    const all = this.clients.filter((each) => state === undefined || each.position.state === state);
     return all[which % Math.max(1, all.length)];
   }
 
@@ -150,7 +154,7 @@ class World {
     const { key, created } = client;
     const named = to % 2 === 0 ? undefined : this.#pick(to, "waits")?.key;
     const { state } = this.store.run(handOver, { prefix, key, created, number: 1, to: named });
-    assert.notEqual(state, "absent", "an owner could not hand over");
+    assert.notEqual(state, "absent", "the holder could not hand over");
     if (state === "done") this.#drop(client);
     this.#check(key);
   }
@@ -165,30 +169,34 @@ class World {
     return key === undefined || token === undefined ? undefined : { key, token };
   }
 
-  /** `left`: whose going was just carried out. */
+  /** Checks the invariants. `left` is the key of the contender that has just left, if any. */
   #check(left: string | undefined): void {
     const owner = this.owner();
     const before = this.#owner;
     if (before !== undefined && before.key !== owner?.key)
-      assert.equal(left, before.key, `${before.key} was deprived`);
+      assert.equal(left, before.key, `${before.key} was preempted`);
     if (owner !== undefined && owner.key === before?.key) assert.equal(owner.token, before.token);
     if (owner !== undefined && owner.key !== before?.key) {
       assert.ok(owner.token > this.#highest, `token ${owner.token} after ${this.#highest}`);
       this.#highest = owner.token;
     }
     this.#owner = owner;
-    const own = this.clients.filter(({ standing }) => standing.state === "owns");
-    assert.ok(own.length <= 1, "two believe that they own");
+    const own = this.clients.filter(({ position }) => position.state === "owns");
+    assert.ok(own.length <= 1, "two clients believe that they hold the lock");
     if (own[0] !== undefined) assert.equal(own[0].key, owner?.key);
   }
 
-  /** Everybody takes the steps that are due; then who owns knows it. */
+  /** Runs all pending wake-ups, then checks that the holder knows that it has the lock. */
   settle(): void {
     for (let steps = 0; steps < 1_000; steps++) if (!this.wake(0)) break;
-    const own = this.clients.find(({ standing }) => standing.state === "owns");
-    assert.equal(own === undefined, this.clients.length === 0, "nobody owns though somebody asks");
+    const own = this.clients.find(({ position }) => position.state === "owns");
+    assert.equal(
+      own === undefined,
+      this.clients.length === 0,
+      "the lock has waiters but no holder",
+    );
     if (own === undefined) return;
-    const { created, owned } = own.standing;
+    const { created, owned } = own.position;
     assert.equal(this.owner()?.token, Number(owned ?? created));
   }
 }
@@ -209,7 +217,7 @@ const step = fc.oneof(
 );
 type Step = typeof step extends fc.Arbitrary<infer S> ? S : never;
 
-function take(world: World, given: Step): void {
+function applyStep(world: World, given: Step): void {
   if ("arrive" in given) world.arrive(given.arrive);
   else if ("wake" in given) world.wake(given.wake);
   else if ("release" in given) world.depart(given.release, "owns");
@@ -218,11 +226,11 @@ function take(world: World, given: Step): void {
   else world.handOver(given.from, given.to);
 }
 
-test("[GNT-1] [GNT-2] [GNT-3] one owner, never deprived; tokens grow; somebody owns unless nobody asks (any sequence, both classes)", () => {
+test("[GNT-1] [GNT-2] [GNT-3] a contended lock has one holder, never preempts it, and issues growing tokens", () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       const world = new World();
-      for (const each of steps) take(world, each);
+      for (const each of steps) applyStep(world, each);
       world.settle();
       while (world.clients.length > 0) {
         world.depart(0, "owns");
@@ -233,7 +241,7 @@ test("[GNT-1] [GNT-2] [GNT-3] one owner, never deprived; tokens grow; somebody o
   );
 });
 
-test("[GNT-10] a queue longer than one step reads is served to the end (140 contenders, both classes)", () => {
+test("[GNT-10] every contender gets the lock when the queue is longer than the read limit", () => {
   const world = new World();
   for (let at = 0; at < 140; at++) {
     world.arrive({ priority: at % 50 === 49 ? 1 : 0, queue: true });

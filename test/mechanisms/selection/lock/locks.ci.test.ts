@@ -1,4 +1,4 @@
-/** Locks at a resource that checks: many processes, and an owner that is stopped past its lease. */
+/** Tests locks across real processes, against a resource that checks fencing tokens. */
 import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { fork } from "node:child_process";
@@ -33,7 +33,7 @@ describe("locks", { timeout: 720_000 }, () => {
     return child;
   }
 
-  test(`[SEL-10] [SEL-11] ${ACQUISITIONS} acquisitions: exclusive, tokens grow, everybody is served (64 contenders, 8 processes)`, async (t) => {
+  test(`[SEL-10] [SEL-11] ${ACQUISITIONS} acquisitions by 64 contenders in 8 processes are exclusive, fair and in token order`, async (t) => {
     const server = await startServer({ listen: "127.0.0.1:0" });
     const resource = guard("resource");
     const served = new Map<string, number>();
@@ -70,13 +70,13 @@ describe("locks", { timeout: 720_000 }, () => {
     assert.deepEqual(faults, []);
     assert.ok(count >= ACQUISITIONS);
     assert.equal(served.size, PROCESSES * CONTENDERS);
-    // Order of asking is round robin once all stand in line: nobody gets much more than another.
+    // Once all contenders are queued, they take turns. So their counts must be similar.
     const counts = [...served.values()];
     assert.ok(Math.max(...counts) <= 2 * Math.min(...counts) + 8, counts.join(" "));
     await server.close();
   });
 
-  test("[SEL-24] [SES-4] an owner stopped past its lease finds its signal aborted, and its late write is refused (2 processes)", async () => {
+  test("[SEL-24] [SES-4] a holder paused past its lease finds its signal aborted, and its late write is refused", async () => {
     const server = await startServer({ listen: "127.0.0.1:0" });
     const resource = guard("resource");
     const child = contender(server.url, 1, 1_000, "hold");

@@ -1,4 +1,4 @@
-/** What contenders and the checking resource say to each other. */
+/** The messages between the contender processes and the test. */
 export interface FromContender {
   readonly id: number;
   readonly kind: "enter" | "leave" | "late";

@@ -1,6 +1,8 @@
 /**
- * A process that holds a lock or leads, and says whether its signal was aborted at the first look after a pause:
- * `paused-holder.js FORM TTL_MS`. Its parent pauses it when it has said `held`.
+ * A child process that holds a lock or leads an election. It sends `held`, and the parent then
+ * pauses it. On resuming, it reports whether its signal is already aborted.
+ *
+ * Usage: `paused-holder.js FORM TTL_MS`.
  */
 import { connect } from "../../../../src/sdk/index.ts";
 
@@ -9,10 +11,10 @@ const ttlMs = Number(ttl);
 const q = await connect("memory:", { sessionTtlMs: ttlMs });
 const never = new AbortController().signal;
 
-/** Looks at `signal` from a timer, for the first time when the process has been paused for longer than the lease. */
-function lookAfterPause({ signal }: { readonly signal: AbortSignal }): Promise<void> {
+/** Uses a timer to detect a pause longer than the lease, and only then reads `signal`. */
+function checkAfterPause({ signal }: { readonly signal: AbortSignal }): Promise<void> {
   let last = performance.now();
-  // Not before `last` is known: the pause begins as soon as this is sent.
+  // Set `last` first, because this message makes the parent pause the process.
   process.send?.("held");
   return new Promise((resolve) => {
     const timer = setInterval(() => {
@@ -29,13 +31,13 @@ function lookAfterPause({ signal }: { readonly signal: AbortSignal }): Promise<v
 }
 
 const forms: Readonly<Record<string, () => Promise<unknown>>> = {
-  acquire: async () => lookAfterPause(await q.lock("a").acquire()),
+  acquire: async () => checkAfterPause(await q.lock("a").acquire()),
   combined: async () => {
     const { signal } = await q.lock("a").acquire();
-    return await lookAfterPause({ signal: AbortSignal.any([signal, never]) });
+    return await checkAfterPause({ signal: AbortSignal.any([signal, never]) });
   },
-  run: () => q.lock("a").run(lookAfterPause),
-  tryRun: () => q.lock("a").tryRun(lookAfterPause),
-  lead: () => q.election("a").lead(lookAfterPause, { signal: never }),
+  run: () => q.lock("a").run(checkAfterPause),
+  tryRun: () => q.lock("a").tryRun(checkAfterPause),
+  lead: () => q.election("a").lead(checkAfterPause, { signal: never }),
 };
 await forms[form]?.();

@@ -1,4 +1,4 @@
-/** A process that is paused past its lease: by SIGSTOP, a debugger, a laptop that sleeps. */
+/** Tests a holder that is paused past its lease, as by SIGSTOP, a debugger or a sleeping laptop. */
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";
 import { once } from "node:events";
@@ -6,27 +6,28 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
-/** Long enough that a busy machine does not end the lease before the pause does. */
+/** Long enough that the lease does not expire before the pause, even on a busy machine. */
 const TTL_MS = 1_500;
 
 test(
-  "[SEL-24] a paused holder sees its signal aborted at the first look, in each form of holding (SIGSTOP)",
+  "[SEL-24] a holder paused by SIGSTOP sees its signal aborted as soon as it resumes",
   { timeout: 180_000 },
   async (t) => {
     const isAborted = async (form: string, triesLeft = 8): Promise<unknown> => {
       const child = fork(join(import.meta.dirname, "paused-holder.js"), [form, String(TTL_MS)]);
       t.after(() => child.kill("SIGKILL"));
       await once(child, "message");
-      // Right after its message the child is still running code.
+      // Let the child become idle after it has sent its message.
       await sleep(50);
       child.kill("SIGSTOP");
-      // The pause itself is what is tested: it has to outlast the lease.
+      // The pause must outlast the lease.
       await sleep(1.2 * TTL_MS);
-      const looked = once(child, "message");
+      const report = once(child, "message");
       child.kill("SIGCONT");
-      const [aborted]: unknown[] = await looked;
+      const [aborted]: unknown[] = await report;
       child.kill("SIGKILL");
-      // SIGSTOP may hit running code. Then a combined signal is a turn late; otherwise it must not be.
+      // If SIGSTOP interrupts running code, a combined signal aborts one event-loop turn late.
+      // Retry in that case.
       const wasRunning = form === "combined" && aborted === "a turn later";
       return wasRunning && triesLeft > 0 ? await isAborted(form, triesLeft - 1) : aborted;
     };

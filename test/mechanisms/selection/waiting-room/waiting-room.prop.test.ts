@@ -1,4 +1,7 @@
-/** The procedures of the waiting room against a reference model of one list, which looks at every visitor each second. */
+/**
+ * Compares the waiting room's procedures with a reference model. The model scans a list of all
+ * visitors every second.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isLong } from "../../../support/effort.ts";
@@ -20,7 +23,7 @@ interface Visitor {
 }
 
 class Model {
-  /** Everybody who ever came, in order. */
+  /** All past and current visitors, in arrival order. */
   readonly #all: Visitor[] = [];
   readonly #capacity: number;
   #tokens = 2;
@@ -88,7 +91,7 @@ function step(
   return reply.is === "waiting" ? `waiting ${reply.position}` : reply.is;
 }
 
-test("[WAI-1] [WAI-2] [WAI-3] [WAI-6] [WAI-9] every reply is that of the model, and nothing is left (property)", () => {
+test("[WAI-1] [WAI-2] [WAI-3] [WAI-6] [WAI-9] every reply matches the reference model, and no key is left behind", () => {
   const action = fc.tuple(
     fc.constantFrom("enter", "enter", "leave", "wait"),
     fc.constantFrom(..."abcdefgh".split("")),
@@ -111,13 +114,13 @@ test("[WAI-1] [WAI-2] [WAI-3] [WAI-6] [WAI-9] every reply is that of the model, 
   );
 });
 
-test("[WAI-10] an outage of the backend costs no visitor the place in the line, or the turn", () => {
+test("[WAI-10] waiting and called visitors keep their places during a backend outage", () => {
   const store = new ProcedureStore();
   const policy = { ...POLICY, admit: "100/s", perDay: 8_640_000, capacity: 40 };
   const crowd = Array.from({ length: 120 }, (_, i) => `${i}`);
   for (const each of crowd) step(store, "enter", each, policy);
   for (const each of crowd.slice(0, 20)) step(store, "leave", each, policy);
-  // Twenty have entered and twenty are called when no deadline fires for an hour.
+  // Simulate a one-hour outage, which begins when 20 visitors have entered and 20 are called.
   for (const ms of [1, 1, 3_600_000, 1, 1, 1, 1, 1_000, 1_000]) store.tick(ms);
   for (let i = 119; i >= 40; i--)
     assert.equal(

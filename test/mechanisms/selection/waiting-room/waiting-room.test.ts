@@ -1,12 +1,12 @@
-/** The waiting room under virtual time. */
+/** Tests the waiting room under virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sentenceOf } from "../../../../src/cli/explained.ts";
+import { summarize } from "../../../../src/cli/explained.ts";
 import { isLong } from "../../../support/effort.ts";
 import type { WaitingRoomHandle } from "../../../../src/sdk/selection.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
-/** 0: inside. */
+/** Calls `enter` for each visitor and returns their positions. 0 means inside. */
 async function positions(room: WaitingRoomHandle, visitors: readonly string[]): Promise<number[]> {
   const places = await Promise.all(visitors.map((each) => room.enter(each)));
   return places.map((place) => (place.ok ? 0 : place.position));
@@ -14,7 +14,7 @@ async function positions(room: WaitingRoomHandle, visitors: readonly string[]): 
 
 const crowdOf = (length: number): string[] => Array.from({ length }, (_, i) => `visitor ${i}`);
 
-test("[WAI-3] the line moves at the rate while nobody asks, and the estimate comes true", async () => {
+test("[WAI-3] the line advances at the admission rate without polling, and the estimated wait is accurate", async () => {
   await using world = await virtual();
   const room = world.q.waitingRoom("sale", { admit: "200/min", inside: 500 });
   await positions(room, crowdOf(103));
@@ -28,7 +28,7 @@ test("[WAI-3] the line moves at the rate while nobody asks, and the estimate com
   assert.ok((await room.enter("last")).ok);
 });
 
-test("[WAI-5] asking again does not extend a place, and after its end the visitor joins the back", async () => {
+test("[WAI-5] polling does not extend a stay, and an expired visitor rejoins at the back of the line", async () => {
   await using world = await virtual();
   const room = world.q.waitingRoom("sale", { admit: "9/s", inside: 1, stayMs: 5_000 });
   const first = await room.enter("ann");
@@ -39,7 +39,7 @@ test("[WAI-5] asking again does not extend a place, and after its end the visito
   assert.deepEqual(await positions(room, ["ann", "bob", "cid"]), [2, 0, 1]);
 });
 
-test("[WAI-6] [WAI-9] visitors who walked away use neither rate nor space, and leave nothing behind", async () => {
+test("[WAI-6] [WAI-9] visitors who stop polling do not delay the line and leave no keys behind", async () => {
   await using world = await virtual();
   const room = world.q.waitingRoom("sale", {
     admit: "6/min",
@@ -80,10 +80,14 @@ test("[WAI-8] new options apply at once, and explain and watch show them", async
   const larger = tenant.waitingRoom("sale", { admit: "9/s", inside: 2 });
   assert.deepEqual(await positions(larger, crowdOf(3)), [0, 0, 1]);
   assert.equal((await world.clock.runUntil(watching.next())).value?.capacity, 2);
-  assert.deepEqual((await tenant.explain("sale")).map(sentenceOf), [
+  assert.deepEqual((await tenant.explain("sale")).map(summarize), [
     "waiting-room sale: 2 of 2 inside, admits 9/s; 1 waiting, the last for about 5 min more",
   ]);
-  assert.deepEqual(await positions(small, crowdOf(3)), [0, 0, 1], "nobody is thrown out");
+  assert.deepEqual(
+    await positions(small, crowdOf(3)),
+    [0, 0, 1],
+    "a lower capacity evicts no visitor",
+  );
 });
 
 test("[API-13] a waiting room refuses invalid options and visitors", async () => {

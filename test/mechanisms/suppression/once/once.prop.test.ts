@@ -1,10 +1,10 @@
-/** The steps of `once` against a reference model, over any order of calls, deaths and passing time. */
+/** Compares `once` with a reference model on random sequences of calls, crashes and clock ticks. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../support/properties.ts";
 import { onceSteps } from "../../../../src/mechanisms/suppression/once/procedures.ts";
 import type {
-  OnceAnswer,
+  OnceReply,
   OnceStep,
 } from "../../../../src/mechanisms/suppression/once/procedures.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
@@ -13,8 +13,8 @@ const CLAIM_MS = 10;
 const KEEP_MS = 100;
 const prefix = "o/p/";
 
-/** What is known of a key: who may end it and until when, or its result. */
-interface Modelled {
+/** The model's state for one key. */
+interface ModelRecord {
   claim: string;
   until: number;
   keep: number;
@@ -25,19 +25,19 @@ interface Modelled {
 const action = fc.record({
   do: fc.constantFrom("begin", "begin", "finish", "extend", "fail", "forget", "pass"),
   key: fc.constantFrom("a", "b"),
-  /** Whose claim: also one that was lost long ago. */
+  /** Selects a claim, counting back from the newest, so that stale claims are tested too. */
   who: fc.nat({ max: 5 }),
   ms: fc.constantFrom(1, 9, 10, 60, 120),
   hold: fc.constant(false),
 } as const);
 
-test("[ONC-10] one claim at a time can end a key, and a result stays until its time is over (any sequence)", () => {
+test("[ONC-10] only the current claim can finish a key, and the result is kept until it expires", () => {
   fc.assert(
     fc.property(fc.array(action, { maxLength: 60 }), (actions) => {
       const store = new ProcedureStore();
-      const model = new Map<string, Modelled>();
+      const model = new Map<string, ModelRecord>();
       const claims: string[] = [];
-      const step = (given: OnceStep): OnceAnswer => {
+      const step = (given: OnceStep): OnceReply => {
         const [outcome] = store.run(onceSteps, [given]);
         assert.ok(outcome !== undefined && "result" in outcome);
         return outcome.result;
@@ -56,13 +56,13 @@ test("[ONC-10] one claim at a time can end a key, and a result stays until its t
           const claim = `c${claims.length}`;
           claims.push(claim);
           const begin = { do: what, key, claim, print: "", claimMs: CLAIM_MS } as const;
-          const answer = step({ ...begin, keepMs: KEEP_MS, hold });
+          const reply = step({ ...begin, keepMs: KEEP_MS, hold });
           if (known?.result !== undefined)
-            assert.deepEqual(answer, { is: "done", result: known.result });
+            assert.deepEqual(reply, { is: "done", result: known.result });
           else if (known !== undefined && known.until > store.now)
-            assert.deepEqual(answer, { is: "running", leftMs: known.until - store.now });
+            assert.deepEqual(reply, { is: "running", leftMs: known.until - store.now });
           else {
-            assert.equal(answer.is, "yours");
+            assert.equal(reply.is, "yours");
             const [until, keep] = [store.now + CLAIM_MS, store.now + KEEP_MS];
             const attempt = (known?.attempt ?? 0) + 1;
             model.set(name, { claim, until, keep, attempt });
@@ -71,13 +71,13 @@ test("[ONC-10] one claim at a time can end a key, and a result stays until its t
           const claim = claims[claims.length - 1 - who] ?? "none";
           const isMine = known?.claim === claim && known.result === undefined;
           const given = { key, claim };
-          const answer =
+          const reply =
             what === "finish"
               ? step({ do: what, ...given, result: claim })
               : what === "extend"
                 ? step({ do: what, ...given, claimMs: CLAIM_MS })
                 : step({ do: what, ...given });
-          assert.equal(answer.is, isMine ? "yours" : "lost", what);
+          assert.equal(reply.is, isMine ? "yours" : "lost", what);
           if (!isMine || known === undefined) continue;
           if (what === "finish") known.result = claim;
           else if (what === "extend") known.until = store.now + CLAIM_MS;
@@ -85,9 +85,9 @@ test("[ONC-10] one claim at a time can end a key, and a result stays until its t
           else model.delete(name);
         }
       }
-      // The next walk may be set by the one before it.
-      for (let walks = 0; walks < 4; walks++) store.tick(100_000);
-      assert.deepEqual([...store.kvs.keys()], [], "nothing is left");
+      // Tick several times, because one sweep may schedule another.
+      for (let sweeps = 0; sweeps < 4; sweeps++) store.tick(100_000);
+      assert.deepEqual([...store.kvs.keys()], [], "no key should remain");
     }),
   );
 });

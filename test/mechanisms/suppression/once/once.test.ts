@@ -1,4 +1,4 @@
-/** Idempotency keys over time: processes that die or are paused during the work, and records that end. */
+/** Tests `once` in virtual time, with killed processes, paused processes and expiring records. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fail } from "../../../../src/base/errors.ts";
@@ -15,8 +15,8 @@ const DAY_MS = 86_400_000;
 const options: OnceOptions = { keepMs: DAY_MS, onUnknown: "rerun", claimMs: 10_000 };
 const never = new Promise<never>(() => {});
 
-describe("once over time", () => {
-  test("[ONC-7] the key of a killed process is free after the deadline of its claim, not after keepMs (2 processes)", async () => {
+describe("once in virtual time", () => {
+  test("[ONC-7] the key of a killed process is free when its claim expires, without waiting for keepMs", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const dying = await world.another("dying");
@@ -29,7 +29,7 @@ describe("once over time", () => {
       })
       .catch(() => {});
     await clock.advance(60_000);
-    assert.notEqual(first, "", "it works, and extends its claim");
+    assert.notEqual(first, "", "the work should have started");
     const next = q.once("pay", options).run("k", ({ effectKey, attempt }) => [effectKey, attempt]);
     await clock.advance(1);
     const diedAt = clock.elapsedMs;
@@ -43,7 +43,7 @@ describe("once over time", () => {
     assert.ok(tookMs > 5_000 && tookMs < 12_000, `${tookMs} ms`);
   });
 
-  test("[ONC-8] a process that was paused past its claim is told, and its late result changes nothing (2 processes)", async () => {
+  test("[ONC-8] a process paused until its claim expires sees its signal aborted, and its result is discarded", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const paused = await world.another("paused");
@@ -61,7 +61,7 @@ describe("once over time", () => {
     assert.equal(signal?.aborted, true);
   });
 
-  test("[ONC-2] a payload may have a BigInt; one that refers to itself is INVALID", async () => {
+  test("[ONC-2] a payload may contain a BigInt, but a circular payload is INVALID", async () => {
     await using world = await virtual();
     const handle = world.q.once("pay", options);
     const pay = (payload: unknown): Promise<OnceResult<number>> =>
@@ -73,7 +73,7 @@ describe("once over time", () => {
     await assert.rejects(pay(form), /INVALID.*attachFieldsToBody/);
   });
 
-  test("[ONC-11] forgotten work keeps the effectKey of an earlier attempt that is unknown", async () => {
+  test("[ONC-11] forget keeps the effectKey if an earlier attempt has an unknown outcome", async () => {
     await using world = await virtual({ strict: true });
     for (const onUnknown of ["rerun", "hold"] as const) {
       const pay = world.q.once(onUnknown, { ...options, onUnknown });
@@ -123,7 +123,7 @@ describe("once over time", () => {
     });
   });
 
-  test("[ONC-9] records are deleted after keepMs, and an idle name leaves no key; one that waits for a person stays", async () => {
+  test("[ONC-9] records are deleted after keepMs, unless they are waiting for resolve", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const keys = async (): Promise<number> => {
@@ -148,7 +148,7 @@ describe("once over time", () => {
     assert.equal(await keys(), before);
   });
 
-  test("[ONC-13] while the backend is silent, the work is told before another process can begin (2 connections)", async () => {
+  test("[ONC-13] if the backend hangs, the work's signal aborts before another process can claim the key", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const { keyspace } = q.commitment;
@@ -173,7 +173,7 @@ describe("once over time", () => {
     assert.deepEqual(await clock.runUntil(next), { ok: true, value: true, duplicate: false });
   });
 
-  test("[ONC-14] closing waits for the work, tells it, and keeps its result (1 process)", async () => {
+  test("[ONC-14] close aborts the work's signal, waits for the work and stores its result", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const other = await world.another("other");
@@ -194,7 +194,7 @@ describe("once over time", () => {
     assert.deepEqual(again, { ok: true, value: "charged", duplicate: true });
   });
 
-  test("[ONC-9] a key that waits for a person costs no writes", async () => {
+  test("[ONC-9] a key that is waiting for resolve causes no writes", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const brief = { keepMs: 1_000, onUnknown: "hold" } as const;

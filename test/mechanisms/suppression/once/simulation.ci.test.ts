@@ -1,4 +1,4 @@
-/** Idempotency keys in simulated worlds: processes and servers are killed, paused and cut off during the work. */
+/** Simulates `once` while processes and servers are killed, paused and partitioned. */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 import { test } from "node:test";
@@ -9,16 +9,16 @@ import { simulate } from "../../../../src/testing/index.ts";
 const RUNS = 3 * EFFORT_FACTOR;
 const CALLERS = 50;
 
-test(`[ONC-15] each key has one effect and one result, whoever is killed or paused (4 clients with ${CALLERS} callers each, 1 to 5 servers, ${RUNS} worlds)`, async () => {
+test(`[ONC-15] each key has one effect and one result despite kills and pauses (4 clients with ${CALLERS} callers each, ${RUNS} simulations)`, async () => {
   await simulate({ seed: 1, runs: RUNS, faultsMs: 10_000 }, (world) => {
-    /** What the receiver of the effects has stored, by key: it deduplicates by `effectKey`. */
+    /** The distinct `effectKey` values that the downstream service has seen for each key. */
     const effects = new Map<string, Set<string>>();
     const results = new Map<string, unknown>();
     let next = 0;
     const live = async ({ q, calm }: Incarnation): Promise<void> => {
       const pay = q.once("pay", { keepMs: 3_600_000, onUnknown: "rerun", claimMs: 2_000 });
       while (!calm.aborted) {
-        // All processes ask for the same key at about the same time.
+        // All processes use the same key at about the same time.
         const order = `order ${Math.floor(next++ / 4)}`;
         const call = async (): Promise<void> => {
           const result = await pay.run(order, async ({ effectKey }) => {

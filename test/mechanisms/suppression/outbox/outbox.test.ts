@@ -1,15 +1,15 @@
-/** The relay of an outbox, on any backend. */
+/** Tests the backend-independent behaviour of the outbox relay. */
 import assert from "node:assert/strict";
 import { Agent, createServer, get } from "node:http";
 import { test } from "node:test";
 import { connect, define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { listening } from "../../../sdk/http/servers.ts";
+import { listen } from "../../../sdk/http/servers.ts";
 import { until } from "../../../support/until.ts";
 
 const Hooks = define.outbox<string>("hooks", { key: (payload) => payload.slice(0, 1) });
 
-test("[BOX-2] [BOX-3] a 500 is sent again without end, and holds up only its own key", async () => {
+test("[BOX-2] [BOX-3] a message that gets a 500 is retried indefinitely and blocks only its own key", async () => {
   const { q, clock } = await virtual();
   const { id } = await q.outbox(Hooks).publish("a1");
   for (const payload of ["a2", "b1", "b2"]) await q.outbox(Hooks).publish(payload);
@@ -32,7 +32,7 @@ test("[BOX-2] [BOX-3] a 500 is sent again without end, and holds up only its own
   await q.close();
 });
 
-test("[BOX-2] a receiver that never answers gets the message again, with a higher token", async () => {
+test("[BOX-2] if the receiver never responds, the message is resent with a higher token", async () => {
   const { q, clock } = await virtual();
   await q.outbox(Hooks).publish("a1");
   const tokens: number[] = [];
@@ -46,7 +46,7 @@ test("[BOX-2] a receiver that never answers gets the message again, with a highe
   await q.close();
 });
 
-test("[BOX-1] ids differ between outboxes, and a queue of the same name is another object", async () => {
+test("[BOX-1] message ids differ between outboxes, and explain does not list an outbox as a queue", async () => {
   await using q = await connect("memory:");
   assert.notDeepEqual(await q.outbox("a").publish(1), await q.outbox("b").publish(1));
   assert.deepEqual(
@@ -55,19 +55,19 @@ test("[BOX-1] ids differ between outboxes, and a queue of the same name is anoth
   );
 });
 
-test("[BOX-2] a response of node:http is checked, and its connection is used again", async () => {
+test("[BOX-2] the relay checks the status of a node:http response and frees the connection for reuse", async () => {
   const ports: unknown[] = [];
   const receiver = createServer((req, res) => {
     res.writeHead(ports.push(req.socket.remotePort) === 1 ? 500 : 200).end("body");
   });
-  await using server = await listening(receiver);
+  await using server = await listen(receiver);
   await using q = await connect("memory:");
   const agent = new Agent({ keepAlive: true, maxSockets: 1 });
   await q.outbox(define.outbox("http", { retry: { minMs: 1 } })).publish(1);
   q.outbox("http").relay(() => new Promise((resolve) => get(server.url, { agent }, resolve)));
   await until(
     () => ports.length === 2,
-    () => "the message is sent again",
+    () => "the message was not resent",
   );
   assert.equal(ports[1], ports[0]);
 });
@@ -88,6 +88,6 @@ test("[BOX-3] after its last attempt a message is kept as failed, and the next o
   assert.equal((await q.outbox(Limited).get(id))?.state, "failed");
 });
 
-test("an invalid option of an outbox is reported for the outbox", () => {
+test("the error for an invalid outbox option names the outbox", () => {
   assert.throws(() => define.outbox("a", { claimMs: 1 }), /outbox a: claimMs/);
 });

@@ -1,6 +1,6 @@
 /**
- * What provoking an error needs: connections, servers, a shell, and how to take what came of it. Everything that a row
- * opens is closed with the stage.
+ * Fixture for the error cases. It opens connections, servers and shells, and closes them after each
+ * case. The helper functions capture the resulting error.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -17,83 +17,83 @@ import { startServer } from "../../../../src/server/index.ts";
 import { Shell } from "../../../cli/shell.ts";
 import { Proxy } from "./proxy.ts";
 
-/** A failure as somebody met it, and the exit code that the command line ends with for it. */
-export interface Met {
+/** A captured error and the CLI exit code for it. */
+export interface CapturedError {
   readonly failure: Failure;
   readonly exit: number;
 }
 
-/** One way to an error, and what must be true of it. */
-export interface Row {
-  readonly how: string;
+/** One way to trigger an error, and the fields that the error must have. */
+export interface ErrorCase {
+  readonly title: string;
   readonly outcome: Failure["outcome"];
   readonly object: RegExp;
   readonly what?: RegExp;
   readonly remedy: RegExp;
-  /** Who is in the way; absent: nobody is named. */
+  /** The expected holder. If absent, the error must not name a holder. */
   readonly holder?: RegExp;
   readonly exit: number;
-  provoke(fixture: Fixture): Promise<Met>;
+  trigger(fixture: Fixture): Promise<CapturedError>;
 }
 
 export class Fixture {
   readonly #closing: (() => unknown)[] = [];
 
-  /** Closes everything, the last opened first. */
+  /** Closes all resources in reverse order of opening. */
   async close(): Promise<void> {
     for (const each of this.#closing.splice(0).reverse()) await each();
   }
 
-  later(close: () => unknown): void {
+  defer(close: () => unknown): void {
     this.#closing.push(close);
   }
 
   async connect(url: string | Backend = "memory:", options: ConnectOptions = {}): Promise<Quorate> {
     const q = await connect(url, { service: "provoked", ...options });
-    this.later(() => q.close());
+    this.defer(() => q.close());
     return q;
   }
 
   async server(options: ServerOptions = {}): Promise<RunningServer> {
     const server = await startServer({ listen: "127.0.0.1:0", ...options });
-    this.later(() => server.close());
+    this.defer(() => server.close());
     return server;
   }
 
-  /** A proxy before a server in memory. */
+  /** Starts an in-memory server and returns a proxy in front of it. */
   async proxy(): Promise<Proxy> {
-    const proxy = await Proxy.before((await this.server()).url);
-    this.later(() => proxy.close());
+    const proxy = await Proxy.start((await this.server()).url);
+    this.defer(() => proxy.close());
     return proxy;
   }
 
-  /** A shell whose commands go to `url`. */
+  /** Returns a shell whose CLI commands connect to `url`. */
   shell(url = "quorate://127.0.0.1:1"): Shell {
     const shell = new Shell();
     shell.environment["QUORATE_URL"] = url;
-    this.later(() => shell.close());
+    this.defer(() => shell.close());
     return shell;
   }
 
   directory(): string {
     const directory = mkdtempSync(join(tmpdir(), "quorate-provoked-"));
-    this.later(() => rmSync(directory, { recursive: true, force: true }));
+    this.defer(() => rmSync(directory, { recursive: true, force: true }));
     return directory;
   }
 }
 
-/** What `work` throws, which must be one of ours with a message in the documented form. */
-export async function thrown(work: () => unknown): Promise<Met> {
+/** Runs `work` and captures the error that it throws. See `captureError`. */
+export async function captureThrown(work: () => unknown): Promise<CapturedError> {
   try {
     await work();
   } catch (error) {
-    return met(error);
+    return captureError(error);
   }
   return assert.fail("nothing was thrown");
 }
 
-/** An error that was given rather than thrown: the reason of a signal. */
-export function met(error: unknown): Met {
+/** Asserts that `error` is a `QuorateError` with the documented message format, and captures it. */
+export function captureError(error: unknown): CapturedError {
   assert.ok(QuorateError.is(error), String(error));
   const { failure, message } = error as QuorateError;
   const held = failure.holder === undefined ? "" : ` Held by ${failure.holder}.`;
@@ -105,13 +105,19 @@ export function met(error: unknown): Met {
   return { failure, exit: exitCodeOf(failure) };
 }
 
-/** The failure in an answer. */
-export function refused(reply: Reply): Met {
-  return reply.ok ? assert.fail("it was carried out") : met(new QuorateError(reply.failure));
+/** Captures the error in `reply`. Fails if the request succeeded. */
+export function captureReplyError(reply: Reply): CapturedError {
+  return reply.ok
+    ? assert.fail("the request succeeded")
+    : captureError(new QuorateError(reply.failure));
 }
 
-/** The failure that a command prints as JSON, and the code with which it did end. */
-export async function printed(shell: Shell, line: string, input = ""): Promise<Met> {
+/** Runs a CLI command and captures its JSON error and its actual exit code. */
+export async function captureCliError(
+  shell: Shell,
+  line: string,
+  input = "",
+): Promise<CapturedError> {
   shell.environment["QUORATE_OUTPUT"] = "json";
   const { code, stderr } = await shell.run(line, input);
   const last = stderr.trimEnd().split("\n").at(-1) ?? "";

@@ -1,31 +1,43 @@
-/** Errors of requests that a keyspace refuses: limits, revisions, leases, quota; most of them from the command line. */
+/**
+ * Error cases for requests that the keyspace refuses because of limits, revisions, leases or the
+ * quota.
+ */
 import { utf8 } from "../../../../src/base/bytes.ts";
 import type { ErrorCode } from "../../../../src/base/errors.ts";
 import type { Request } from "../../../../src/contract/requests.ts";
 import { procedure } from "../../../../src/contract/procedure.ts";
-import type { Row, Fixture } from "./fixture.ts";
-import { printed, thrown } from "./fixture.ts";
+import type { ErrorCase, Fixture } from "./fixture.ts";
+import { captureCliError, captureThrown } from "./fixture.ts";
 
 const key = utf8("a");
 const value = utf8("1");
 const put: Request = { kind: "put", key, value };
 
-/** What a fresh keyspace in memory says to `requests`, the last of which it refuses. */
-async function asked(fixture: Fixture, ...requests: readonly Request[]): ReturnType<typeof thrown> {
+/** Sends `requests` to a new in-memory keyspace and captures the error from the last request. */
+async function sendRequests(
+  fixture: Fixture,
+  ...requests: readonly Request[]
+): ReturnType<typeof captureThrown> {
   const { keyspace } = (await fixture.connect()).commitment;
   for (const request of requests.slice(0, -1)) await keyspace.call(request);
-  return thrown(() => keyspace.call(requests.at(-1) as Request));
+  return captureThrown(() => keyspace.call(requests.at(-1) as Request));
 }
 
-/** What `quorate` prints for `line` against a server that has `a`. */
-async function typed(fixture: Fixture, line: string, input = ""): ReturnType<typeof printed> {
+/**
+ * Runs the CLI command `line` against a new server that has the key `a`, and captures the error.
+ */
+async function runCommand(
+  fixture: Fixture,
+  line: string,
+  input = "",
+): ReturnType<typeof captureCliError> {
   const { url } = await fixture.server();
   await (await fixture.connect(url)).commitment.keyspace.call(put);
-  return printed(fixture.shell(url), line, input);
+  return captureCliError(fixture.shell(url), line, input);
 }
 
-/** Writes more keys than one procedure may. */
-const many = procedure<null, null>(
+/** A procedure that exceeds the limit of 96 writes. */
+const tooManyWrites = procedure<null, null>(
   "test/many@1",
   (tx) => {
     for (let at = 0; at <= 96; at++) tx.put(utf8(`many/${at}`), value);
@@ -37,28 +49,28 @@ const many = procedure<null, null>(
 export const keyspaceErrors = {
   QUOTA: [
     {
-      how: "a write would fill the store beyond --quota-bytes",
+      title: "a write would exceed --quota-bytes",
       outcome: "definite",
       object: /^keyspace$/,
       what: /^the quota of 65536 bytes is used up$/,
       remedy: /^Delete keys, compact, then clear the alarm NOSPACE; or raise --quota-bytes\.$/,
       exit: 3,
-      provoke: async (fixture) => {
+      trigger: async (fixture) => {
         const { url } = await fixture.server({ quotaBytes: 65_536 });
-        return printed(fixture.shell(url), "quorate put big -", "v".repeat(70_000));
+        return captureCliError(fixture.shell(url), "quorate put big -", "v".repeat(70_000));
       },
     },
   ],
   COMPACTED: [
     {
-      how: "a revision is read that has been compacted",
+      title: "a client reads at a compacted revision",
       outcome: "definite",
       object: /^range$|^revision|^key a$/,
       what: /compacted/,
       remedy: /./,
       exit: 3,
-      provoke: (fixture) =>
-        asked(
+      trigger: (fixture) =>
+        sendRequests(
           fixture,
           put,
           put,
@@ -68,17 +80,17 @@ export const keyspaceErrors = {
         ),
     },
     {
-      how: "a watch begins at a revision that has been compacted",
+      title: "a watch starts at a compacted revision",
       outcome: "definite",
       object: /^watch a$/,
       what: /have been compacted/,
       remedy: /watch from the next revision\.$/,
       exit: 3,
-      provoke: async (fixture) => {
+      trigger: async (fixture) => {
         const { keyspace } = (await fixture.connect()).commitment;
         for (let at = 0; at < 3; at++) await keyspace.call(put);
         await keyspace.call({ kind: "compact", revision: 3 });
-        return thrown(async () => {
+        return captureThrown(async () => {
           for await (const _ of keyspace.watch({ key, startRevision: 1 }));
         });
       },
@@ -86,129 +98,129 @@ export const keyspaceErrors = {
   ],
   FUTURE_REVISION: [
     {
-      how: "a revision is read that has not happened",
+      title: "a client reads at a future revision",
       outcome: "definite",
       object: /./,
       what: /99/,
       remedy: /./,
       exit: 3,
-      provoke: (fixture) => typed(fixture, "quorate get a --rev 99"),
+      trigger: (fixture) => runCommand(fixture, "quorate get a --rev 99"),
     },
   ],
   TOO_LARGE: [
     {
-      how: "a value is larger than a request may be",
+      title: "a value exceeds the request size limit",
       outcome: "definite",
       object: /^request$/,
       what: /^holds more than 1572864 bytes/,
       remedy: /keep a reference here/,
       exit: 3,
-      provoke: (fixture) => typed(fixture, "quorate put big -", "v".repeat(1_600_000)),
+      trigger: (fixture) => runCommand(fixture, "quorate put big -", "v".repeat(1_600_000)),
     },
     {
-      how: "a request is larger than a frame",
+      title: "a request exceeds the frame size limit",
       outcome: "definite",
       object: /^put at quorate:\/\//,
       what: /^is longer than 4194304 bytes$/,
       remedy: /^Send less at once\.$/,
       exit: 3,
-      provoke: (fixture) => typed(fixture, "quorate put big -", "v".repeat(4_500_000)),
+      trigger: (fixture) => runCommand(fixture, "quorate put big -", "v".repeat(4_500_000)),
     },
   ],
   TOO_MANY_OPERATIONS: [
     {
-      how: "a transaction has more operations than one may",
+      title: "a transaction has more than 128 operations",
       outcome: "definite",
       object: /^transaction$/,
       what: /more than 128 operations/,
       remedy: /^Split the transaction\.$/,
       exit: 3,
-      provoke: (fixture) => {
+      trigger: (fixture) => {
         const success = Array.from({ length: 129 }, () => ({ kind: "range" as const, key }));
-        return asked(fixture, { kind: "txn", compare: [], success, failure: [] });
+        return sendRequests(fixture, { kind: "txn", compare: [], success, failure: [] });
       },
     },
     {
-      how: "a procedure writes more keys than one may",
+      title: "a procedure writes more than 96 keys",
       outcome: "definite",
       object: /^procedure test\/many@1$/,
       what: /more than 96 writes/,
-      remedy: /^Page the work/,
+      remedy: /^Split the work/,
       exit: 3,
-      provoke: async (fixture) => {
+      trigger: async (fixture) => {
         const { keyspace } = (await fixture.connect()).commitment;
-        return thrown(() => keyspace.run(many, null));
+        return captureThrown(() => keyspace.run(tooManyWrites, null));
       },
     },
   ],
   DUPLICATE_KEY: [
     {
-      how: "a transaction writes one key twice",
+      title: "a transaction writes one key twice",
       outcome: "definite",
       object: /^key a$|^transaction$/,
       what: /./,
       remedy: /./,
       exit: 3,
-      provoke: (fixture) =>
-        asked(fixture, { kind: "txn", compare: [], success: [put, put], failure: [] }),
+      trigger: (fixture) =>
+        sendRequests(fixture, { kind: "txn", compare: [], success: [put, put], failure: [] }),
     },
   ],
   KEY_NOT_FOUND: [
     {
-      how: "a write keeps the value of a key that does not exist",
+      title: "a put with ignoreValue names a key that does not exist",
       outcome: "definite",
       object: /^key a$/,
       remedy: /./,
       exit: 3,
-      provoke: (fixture) =>
-        asked(fixture, { kind: "put", key, value: utf8(""), ignoreValue: true, lease: 0n }),
+      trigger: (fixture) =>
+        sendRequests(fixture, { kind: "put", key, value: utf8(""), ignoreValue: true, lease: 0n }),
     },
   ],
   LEASE_NOT_FOUND: [
     {
-      how: "a key is tied to a lease that does not exist",
+      title: "a put names a lease that does not exist",
       outcome: "definite",
       object: /^lease 999$/,
       remedy: /./,
       exit: 3,
-      provoke: (fixture) => typed(fixture, "quorate put a 1 --lease 999"),
+      trigger: (fixture) => runCommand(fixture, "quorate put a 1 --lease 999"),
     },
   ],
   LEASE_EXISTS: [
     {
-      how: "a lease is granted by an id that is taken",
+      title: "a client requests a lease id that is already in use",
       outcome: "definite",
       object: /^lease 1000$/,
       what: /^already exists$/,
       remedy: /revoke the lease first\.$/,
       exit: 3,
-      provoke: async (fixture) => {
+      trigger: async (fixture) => {
         const shell = fixture.shell((await fixture.server()).url);
         await shell.run("quorate lease grant 60 --id 1000");
-        return printed(shell, "quorate lease grant 60 --id 1000");
+        return captureCliError(shell, "quorate lease grant 60 --id 1000");
       },
     },
   ],
   LEASE_TTL: [
     {
-      how: "a lease is to last longer than one may",
+      title: "a lease TTL exceeds the maximum",
       outcome: "definite",
       object: /^lease 0$/,
       what: /too large/,
       remedy: /keep the lease alive\.$/,
       exit: 3,
-      provoke: (fixture) => typed(fixture, "quorate lease grant 9000000001"),
+      trigger: (fixture) => runCommand(fixture, "quorate lease grant 9000000001"),
     },
   ],
   SLOW_CONSUMER: [
     {
-      how: "a watch is not read while history is compacted past it",
+      title: "compaction removes events that a slow watcher has not read",
       outcome: "definite",
       object: /^watch a$/,
       what: /^changes from revision \d+ on have been compacted, the oldest is \d+$/,
       remedy: /watch from the next revision\.$/,
       exit: 3,
-      provoke: async (fixture) => {
+      trigger: async (fixture) => {
         const { keyspace } = (await fixture.connect()).commitment;
         const watch = keyspace.watch({ key });
         await watch.ready;
@@ -217,10 +229,10 @@ export const keyspaceErrors = {
           ({ revision } = await keyspace.call({ kind: "put", key, value }));
         await keyspace.call({ kind: "compact", revision });
         await keyspace.call(put);
-        return thrown(async () => {
+        return captureThrown(async () => {
           for await (const _ of watch);
         });
       },
     },
   ],
-} satisfies Partial<Record<ErrorCode, readonly Row[]>>;
+} satisfies Partial<Record<ErrorCode, readonly ErrorCase[]>>;

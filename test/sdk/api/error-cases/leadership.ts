@@ -1,4 +1,7 @@
-/** Errors of a member that does not lead: a replica whose two others are played here. */
+/**
+ * Error cases for a member that loses leadership. The cases drive one replica and fake the messages
+ * of its peers.
+ */
 import assert from "node:assert/strict";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import type { ErrorCode } from "../../../../src/base/errors.ts";
@@ -10,29 +13,29 @@ import type { MessageBody } from "../../../../src/store/raft/messages.ts";
 import { startRaft } from "../../../../src/store/raft/raft.ts";
 import type { ReplicaInput } from "../../../../src/store/replica/inputs.ts";
 import { Replica } from "../../../../src/store/replica/replica.ts";
-import type { Row } from "./fixture.ts";
-import { refused } from "./fixture.ts";
+import type { ErrorCase } from "./fixture.ts";
+import { captureReplyError } from "./fixture.ts";
 
 const NOW = { monotonicMs: 0, wallMs: 1_700_000_000_000 };
 const put: Request = { kind: "put", key: utf8("a"), value: utf8("1") };
-const ASK: ReplicaInput = { kind: "request", id: 1, request: put, caller: undefined };
+const REQUEST: ReplicaInput = { kind: "request", id: 1, request: put, caller: undefined };
 
-function says(body: MessageBody, term = 1): ReplicaInput {
+function peerMessage(body: MessageBody, term = 1): ReplicaInput {
   return { kind: "message", message: { from: 2, to: 1, term, ...body } as never };
 }
-const DEPOSE = says({ kind: "heartbeat", commit: 0, round: 0 }, 7);
-const LEAD: readonly ReplicaInput[] = [
+const DEPOSE = peerMessage({ kind: "heartbeat", commit: 0, round: 0 }, 7);
+const BECOME_LEADER: readonly ReplicaInput[] = [
   { kind: "start" },
-  says({ kind: "preVoteReply", granted: true }),
+  peerMessage({ kind: "preVoteReply", granted: true }),
   { kind: "written", ticket: 1 },
-  says({ kind: "voteReply", granted: true }),
+  peerMessage({ kind: "voteReply", granted: true }),
   { kind: "written", ticket: 2 },
-  says({ kind: "appendReply", index: 1 }),
+  peerMessage({ kind: "appendReply", index: 1 }),
   { kind: "apply" },
 ];
 
-/** Has the member lead, then takes the steps; the answer to the request among them. */
-function answerAfter(...steps: readonly ReplicaInput[]): Reply {
+/** Makes a replica the leader and feeds it `steps`. Returns its reply to the request in `steps`. */
+function replyAfter(...steps: readonly ReplicaInput[]): Reply {
   const base = new Base();
   const config = { voters: [1, 2, 3], outgoing: [], learners: [] };
   base.members.configure(config);
@@ -63,32 +66,33 @@ function answerAfter(...steps: readonly ReplicaInput[]): Reply {
     tailBytes: 0,
   });
   let reply: Reply | undefined;
-  for (const step of LEAD) replica.step(step, NOW);
+  for (const step of BECOME_LEADER) replica.step(step, NOW);
   assert.ok(replica.leading);
   for (const step of steps)
     for (const output of replica.step(step, NOW)) if (output.kind === "reply") reply = output.reply;
-  return reply ?? assert.fail("no answer");
+  return reply ?? assert.fail("the replica did not reply");
 }
 
 export const leadershipErrors = {
   NOT_LEADER: [
     {
-      how: "a member is asked that no longer leads",
+      title: "a former leader receives a request",
       outcome: "definite",
       object: /./,
       remedy: /./,
       exit: 3,
-      provoke: () => Promise.resolve(refused(answerAfter(DEPOSE, ASK))),
+      trigger: () => Promise.resolve(captureReplyError(replyAfter(DEPOSE, REQUEST))),
     },
   ],
   LEADER_CHANGED: [
     {
-      how: "leadership is lost between evaluation and commit",
+      title: "the leader is deposed before it commits a write",
       outcome: "indefinite",
       object: /./,
       remedy: /./,
       exit: 4,
-      provoke: () => Promise.resolve(refused(answerAfter(ASK, { kind: "seal" }, DEPOSE))),
+      trigger: () =>
+        Promise.resolve(captureReplyError(replyAfter(REQUEST, { kind: "seal" }, DEPOSE))),
     },
   ],
-} satisfies Partial<Record<ErrorCode, readonly Row[]>>;
+} satisfies Partial<Record<ErrorCode, readonly ErrorCase[]>>;

@@ -1,6 +1,6 @@
 /**
- * A loopback proxy between a client and a server: what passes can be stopped, let go on, cut, or sent to another server
- * from the next connection on. Bytes that arrive while it is stopped wait.
+ * A loopback proxy between a client and a server. It can stall traffic, drop connections and
+ * redirect new connections to another server. Bytes that arrive during a stall are held back.
  */
 import { once } from "node:events";
 import type { Server, Socket } from "node:net";
@@ -21,25 +21,25 @@ export class Proxy {
     server.on("connection", (socket) => this.#accept(socket));
   }
 
-  /** Stands before the server at `url`. */
-  static async before(url: string): Promise<Proxy> {
+  /** Starts a proxy in front of the server at `url`. */
+  static async start(url: string): Promise<Proxy> {
     const server = createServer();
     await once(server.listen(0, "127.0.0.1"), "listening");
     return new Proxy(server, Number(new URL(url).port));
   }
 
-  /** Nothing passes any more, either way, on present and later connections. */
+  /** Stops traffic in both directions, on current and future connections. */
   stall(): void {
     this.#stalled = true;
     for (const pair of this.#pairs) for (const socket of pair) socket.pause();
   }
 
-  /** What the server says on present connections waits; what clients say still passes. */
+  /** Holds back the server's replies on current connections. Requests still pass. */
   stallReplies(): void {
     for (const [, target] of this.#pairs) target.pause();
   }
 
-  /** Ends every connection; whoever comes next reaches the server at `url`. */
+  /** Drops all connections and sends new connections to the server at `url`. */
   cutOver(url: string): void {
     this.#port = Number(new URL(url).port);
     this.#stalled = false;
