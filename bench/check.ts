@@ -14,7 +14,7 @@ import type { Answer, Call } from "../src/testing/checker/history/calls.ts";
 import type { History } from "../src/testing/checker/history/history.ts";
 import type { BenchOptions } from "./options.ts";
 import type { Row } from "./rows.ts";
-import { settingOf } from "./setting.ts";
+import { settingOf } from "./conditions.ts";
 
 const CLIENTS = 16;
 const KEYS = 200;

@@ -13,7 +13,7 @@
  */
 import { writeFileSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
-import { parseCommandLine, exitWithError, parsePositiveInteger } from "../tools/script.ts";
+import { parseCommandLine, exitWithError, parsePositiveInteger } from "../tools/command-line.ts";
 import type { ClusterProgram } from "./cluster-servers.ts";
 import { ClusterServers } from "./cluster-servers.ts";
 import { etcdWriter, sdkWriter } from "./cluster-writers.ts";

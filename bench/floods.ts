@@ -19,15 +19,15 @@ import { setTimeout as pause } from "node:timers/promises";
 import type { FloodJob, FloodKind, FloodState } from "./clients/flood.ts";
 import type { SteadyJob, SteadyCommand, SteadyResult } from "./clients/steady.ts";
 import { median } from "./drivers.ts";
-import { progress } from "./figures.ts";
+import { progress } from "./keys-report.ts";
 import type { LongestTask, ProbeRequest } from "./loop-probe.ts";
 import type { BenchOptions } from "./options.ts";
-import { endPhase } from "./probed.ts";
+import { endPhase } from "./probe-client.ts";
 import { cpuMs, residentBytes, stolenMs } from "./process-usage.ts";
 import type { FloodFigures, Row } from "./rows.ts";
 import type { BenchServer } from "./servers.ts";
 import { scratchDirectory, startQuorate } from "./servers.ts";
-import { settingOf } from "./setting.ts";
+import { settingOf } from "./conditions.ts";
 
 /** The target for the flooded p99, as a multiple of the quiet p99. */
 const RATIO_MAX = 2;

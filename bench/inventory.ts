@@ -5,15 +5,15 @@
  */
 import { connect, define } from "../src/sdk/index.ts";
 import { postgresMissing, startPostgres } from "../test/backends/postgres/postgres-process.ts";
-import { exitWithError } from "../tools/script.ts";
+import { exitWithError } from "../tools/command-line.ts";
 import { median } from "./drivers.ts";
-import { progress } from "./figures.ts";
+import { progress } from "./keys-report.ts";
 import type { Shop, Wanted } from "./inventory-sql.ts";
 import { PER_CUSTOMER, sqlShop, STYLES } from "./inventory-sql.ts";
 import type { BenchOptions } from "./options.ts";
 import type { Row } from "./rows.ts";
 import { startQuorate } from "./servers.ts";
-import { settingOf } from "./setting.ts";
+import { settingOf } from "./conditions.ts";
 
 const BUYERS = 64;
 /** The number of sales in a round is this value times `--seconds`. */

@@ -5,11 +5,11 @@
 import { readdirSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
 import { runClient } from "./drivers.ts";
-import type { ReportFigure } from "./figures.ts";
-import { progress, reportLongestTask } from "./figures.ts";
+import type { ReportFigure } from "./keys-report.ts";
+import { progress, reportLongestTask } from "./keys-report.ts";
 import type { BenchOptions } from "./options.ts";
-import type { Phase } from "./probed.ts";
-import { memoryOf, measurePhase } from "./probed.ts";
+import type { Phase } from "./probe-client.ts";
+import { memoryOf, measurePhase } from "./probe-client.ts";
 import { residentBytes } from "./process-usage.ts";
 import type { BenchServer } from "./servers.ts";
 

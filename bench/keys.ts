@@ -9,17 +9,17 @@
  */
 import { readdirSync, rmSync } from "node:fs";
 import { median, runClient } from "./drivers.ts";
-import type { ReportFigure } from "./figures.ts";
-import { progress, reportLongestTask } from "./figures.ts";
+import type { ReportFigure } from "./keys-report.ts";
+import { progress, reportLongestTask } from "./keys-report.ts";
 import { measureLongOperations } from "./keys-phases.ts";
 import { SMALL_VALUE } from "./large-keyspace.ts";
 import type { BenchOptions } from "./options.ts";
-import { endPhase, memoryOf, measureShutdown } from "./probed.ts";
+import { endPhase, memoryOf, measureShutdown } from "./probe-client.ts";
 import { cpuMs, mainThreadMs, residentBytes } from "./process-usage.ts";
 import type { Row } from "./rows.ts";
 import type { BenchServer } from "./servers.ts";
 import { scratchDirectory, startQuorate } from "./servers.ts";
-import { settingOf } from "./setting.ts";
+import { settingOf } from "./conditions.ts";
 
 const FEW = 10_000;
 const IN_FLIGHT = 256;

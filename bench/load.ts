@@ -19,7 +19,7 @@ import type { Row } from "./rows.ts";
 import type { BenchServer } from "./servers.ts";
 import { etcdVersion, startEtcd, startQuorate } from "./servers.ts";
 import { requirePrograms } from "./programs.ts";
-import { settingOf } from "./setting.ts";
+import { settingOf } from "./conditions.ts";
 import { KEY, VALUE } from "./workload.ts";
 
 export type LoadBench = "put" | "get" | "lock" | "fanout";

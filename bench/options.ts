@@ -1,5 +1,5 @@
 /** The command line of `npm run bench`. */
-import { parseCommandLine, parsePositiveInteger } from "../tools/script.ts";
+import { parseCommandLine, parsePositiveInteger } from "../tools/command-line.ts";
 
 export interface BenchOptions {
   readonly names: readonly string[];

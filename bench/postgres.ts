@@ -15,7 +15,7 @@ import { median } from "./drivers.ts";
 import type { BenchOptions } from "./options.ts";
 import { compareQueues, requirePgBoss } from "./queue.ts";
 import type { Row } from "./rows.ts";
-import { settingOf } from "./setting.ts";
+import { settingOf } from "./conditions.ts";
 import { transactionsBench } from "./transactions.ts";
 
 const ROWS: readonly (readonly [what: string, unit: string, ours: Load, peer?: Load])[] = [

@@ -5,7 +5,10 @@
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 
-/** The kernel's clock tick as user space sees it: 100 per second on every Linux platform that Node supports. */
+/**
+ * The kernel's clock tick as user space sees it: 100 per second on every Linux platform that Node
+ * supports.
+ */
 const TICK_MS = 10;
 
 function stat(pid: number | "self"): readonly string[] {

@@ -1,6 +1,6 @@
 /** The external programs that the benchmarks need. */
 import { spawnSync } from "node:child_process";
-import { exitWithError } from "../tools/script.ts";
+import { exitWithError } from "../tools/command-line.ts";
 
 /** Maps each program to its Debian and Ubuntu package. */
 const PACKAGES = {

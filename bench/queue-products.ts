@@ -1,4 +1,7 @@
-/** The queues that are compared, behind one interface. Each has the settings that its documentation recommends for throughput. */
+/**
+ * The queues that are compared, behind one interface. Each has the settings that its documentation
+ * recommends for throughput.
+ */
 export type ProductName = "quorate" | "bullmq" | "pg-boss";
 
 export interface Payload {

@@ -7,18 +7,18 @@ import { fork } from "node:child_process";
 import { join } from "node:path";
 import { connect } from "../src/sdk/index.ts";
 import { postgresMissing, startPostgres } from "../test/backends/postgres/postgres-process.ts";
-import { exitWithError } from "../tools/script.ts";
+import { exitWithError } from "../tools/command-line.ts";
 import type { Command } from "./clients/queue.ts";
 import { median } from "./drivers.ts";
-import { progress } from "./figures.ts";
+import { progress } from "./keys-report.ts";
 import type { BenchOptions } from "./options.ts";
-import { memoryOf } from "./probed.ts";
+import { memoryOf } from "./probe-client.ts";
 import { requirePrograms } from "./programs.ts";
 import type { ProductName } from "./queue-products.ts";
 import { CLAIM_MS, CONCURRENCY } from "./queue-products.ts";
 import type { Row } from "./rows.ts";
 import { startQuorate, startRedis } from "./servers.ts";
-import { settingOf } from "./setting.ts";
+import { settingOf } from "./conditions.ts";
 
 /** One queue on one server. */
 export interface QueueSide {

@@ -10,7 +10,7 @@ import { median, runProgram } from "./drivers.ts";
 import type { BenchOptions } from "./options.ts";
 import type { Row } from "./rows.ts";
 import { scratchDirectory } from "./servers.ts";
-import { settingOf } from "./setting.ts";
+import { settingOf } from "./conditions.ts";
 
 /** The entry point of the bundled package. */
 const ENTRY: string = import.meta.resolve("quorate");

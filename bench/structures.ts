@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { median, runProgram } from "./drivers.ts";
 import type { BenchOptions } from "./options.ts";
 import type { Row } from "./rows.ts";
-import { settingOf } from "./setting.ts";
+import { settingOf } from "./conditions.ts";
 import { KEYS, PAIRS } from "./structure-pairs.ts";
 
 const PROGRAM = join(import.meta.dirname, "clients", "structure-pair.js");

@@ -12,7 +12,7 @@ import type { Row } from "./rows.ts";
 import type { BenchServer } from "./servers.ts";
 import { requirePrograms } from "./programs.ts";
 import { startEtcd, startQuorate } from "./servers.ts";
-import { settingOf } from "./setting.ts";
+import { settingOf } from "./conditions.ts";
 import { KEY, VALUE } from "./workload.ts";
 
 /**

@@ -10,7 +10,7 @@ import { measureLoop } from "./clients/closed-loop.ts";
 import { median } from "./drivers.ts";
 import type { BenchOptions } from "./options.ts";
 import type { Row } from "./rows.ts";
-import { settingOf } from "./setting.ts";
+import { settingOf } from "./conditions.ts";
 import { VALUE } from "./workload.ts";
 
 const TRANSACTIONS = 32;

@@ -9,7 +9,7 @@ import { median, runProgram } from "./drivers.ts";
 import type { BenchOptions } from "./options.ts";
 import type { Row } from "./rows.ts";
 import { scratchDirectory } from "./servers.ts";
-import { settingOf } from "./setting.ts";
+import { settingOf } from "./conditions.ts";
 
 const ENTRY: string = import.meta.resolve("quorate/testing");
 const COMMAND = join(import.meta.dirname, "..", "src", "cli", "main.js");

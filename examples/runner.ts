@@ -16,7 +16,7 @@ import pg from "pg";
 import { freePorts } from "../test/support/free-ports.ts";
 import { postgresMissing, startPostgres } from "../test/backends/postgres/postgres-process.ts";
 import { PostgresProxy } from "../test/backends/postgres/proxy.ts";
-import { parseCommandLine, exitWithError, parsePositiveInteger } from "../tools/script.ts";
+import { parseCommandLine, exitWithError, parsePositiveInteger } from "../tools/command-line.ts";
 
 /** The definition of an example. It is the default export of `examples/NAME/index.ts`. */
 export interface Example {

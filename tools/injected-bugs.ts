@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { searchForBug } from "../test/support/injected-bugs/search.ts";
 import { SEEDS } from "../test/support/injected-bugs/seeds.ts";
 import { INJECTED_BUGS } from "../test/support/injected-bugs/table.ts";
-import { parseCommandLine, exitWithError, parsePositiveInteger } from "./script.ts";
+import { parseCommandLine, exitWithError, parsePositiveInteger } from "./command-line.ts";
 
 const SEEDS_FILE = "test/support/injected-bugs/seeds.ts";
 const USAGE = `npm run injected-bugs -- [options]

@@ -12,7 +12,7 @@
 import { spawn } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { join, relative } from "node:path";
-import { parseCommandLine, exitWithError, parsePositiveInteger } from "./script.ts";
+import { parseCommandLine, exitWithError, parsePositiveInteger } from "./command-line.ts";
 
 const TIERS = ["short", "ci", "long"] as const;
 

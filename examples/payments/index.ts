@@ -5,7 +5,7 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Context, Example, Outside } from "../runner.ts";
-import { BURST, LATE_S, RATE_PER_SECOND } from "./agreement.ts";
+import { BURST, LATE_S, RATE_PER_SECOND } from "./limits.ts";
 import type { Charge } from "./processor.ts";
 import { Processor } from "./processor.ts";
 
@@ -87,7 +87,7 @@ function findWrongCharges(
   return found;
 }
 
-/** Uses a leaky bucket to find customers who were charged faster than agreement.ts allows. */
+/** Uses a leaky bucket to find customers who were charged faster than limits.ts allows. */
 function findRateViolations(ledger: readonly Charge[]): readonly string[] {
   const found: string[] = [];
   const buckets = new Map<string, { level: number; atMs: number }>();

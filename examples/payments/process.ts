@@ -8,7 +8,7 @@ import express from "express";
 import { connect } from "quorate";
 import type { OnceAttempt } from "quorate/express";
 import { idempotent, rateLimit } from "quorate/express";
-import { BURST, CHARGE_WITHIN_MS, RATE_PER_SECOND } from "./agreement.ts";
+import { BURST, CHARGE_WITHIN_MS, RATE_PER_SECOND } from "./limits.ts";
 
 const { PORT, PROCESSOR = "", UNSAFE } = process.env;
 const q = await connect();

@@ -101,8 +101,9 @@ export interface Keyspace {
    */
   readonly batchesCalls?: true | undefined;
   /**
-   * Returns the features of a backend that lives in the user's SQL database. Other backends omit this member. A lazy connection
-   * opens its backend first, and resolves with undefined if that backend has no SQL.
+   * Returns the features of a backend that lives in the user's SQL database. Other backends omit
+   * this member. A lazy connection opens its backend first, and resolves with undefined if that
+   * backend has no SQL.
    */
   sql?(): Promise<SqlSupport | undefined>;
   /**

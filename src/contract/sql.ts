@@ -89,7 +89,10 @@ export interface JoinedTransaction {
     args: (transactionId: string) => A,
     settle: (result: R, transactionId: string) => Settlement | undefined,
   ): Promise<R>;
-  /** Claims an idempotency key until the transaction ends. Waits up to `waitMs` for another transaction that has claimed it. */
+  /**
+   * Claims an idempotency key until the transaction ends. Waits up to `waitMs` for another
+   * transaction that has claimed it.
+   */
   claim(key: Bytes, fingerprint: string, keepMs: number, waitMs: number): Promise<OnceClaim>;
   /** Stores the result of a claimed key. */
   finish(key: Bytes, result: unknown): Promise<void>;

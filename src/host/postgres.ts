@@ -66,7 +66,8 @@ export async function fromUrl(url: string): Promise<SqlConnect> {
       connectionTimeoutMillis: CONNECT_MS,
       fallback_application_name: "quorate",
     });
-    // An error may arrive in the same packet that completes the connection. Without a listener it would end the process.
+    // An error may arrive in the same packet that completes the connection. Without a listener it
+    // would end the process.
     client.on("error", () => {});
     const end = (): void => void client.end().catch(() => {});
     await client.connect().catch((error: unknown) => {

@@ -150,7 +150,10 @@ export interface Protocol<S = unknown, M extends Message = Message> {
   holds?(state: S): boolean;
 }
 
-/** Sends a copy of `message`. A message to the sender itself arrives in the same step and is not counted. */
+/**
+ * Sends a copy of `message`. A message to the sender itself arrives in the same step and is not
+ * counted.
+ */
 export function send<const M extends Message>(
   to: number | readonly number[],
   message: M,

@@ -39,7 +39,10 @@ export interface Checked {
   readonly shortest: Run | undefined;
 }
 
-/** Runs one seed until nothing is pending, the invariant is violated or time is up. Errors: INVALID (definite). */
+/**
+ * Runs one seed until nothing is pending, the invariant is violated or time is up. Errors: INVALID
+ * (definite).
+ */
 export function run(protocol: Protocol, options: RunOptions = {}): Run {
   return runSeed(protocol, options, []);
 }

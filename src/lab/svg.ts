@@ -1,7 +1,8 @@
 /**
- * Draws a run as a space-time diagram in SVG: one line per node, time going down.
- * Each event has its own row, so labels never overlap. The time axis is therefore not to scale.
- * Source: Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System" (1978), figure 1.
+ * Draws a run as a space-time diagram in SVG: one line per node, time going down. Each event has
+ * its own row, so labels never overlap. The time axis is therefore not to scale.
+ * Source: Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System" (1978),
+ * figure 1.
  */
 import type { Line, Run, RunEvent } from "./trace.ts";
 import { conditionsOf, lineAfter, requireRun, titleOf, verdictOf } from "./trace.ts";

@@ -184,7 +184,10 @@ export class System {
     }
   }
 
-  /** Handles `first` and the messages that the node sends to itself. Returns whether it sent any message. */
+  /**
+   * Handles `first` and the messages that the node sends to itself. Returns whether it sent any
+   * message.
+   */
   #step(node: number, first: Input<Message>): boolean {
     const self = must(this.setup.selves[node - 1], "the id is validated");
     const inputs = [first];

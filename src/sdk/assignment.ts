@@ -15,7 +15,7 @@ export type {
   ScheduledRun,
   ScheduledWork,
   ScheduleWorkOptions,
-} from "../mechanisms/assignment/schedule/work.ts";
+} from "../mechanisms/assignment/schedule/worker.ts";
 export { define } from "./define.ts";
 export { queue } from "../mechanisms/assignment/queue/queue.ts";
 export type {

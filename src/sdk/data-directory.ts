@@ -9,7 +9,7 @@ import type { Keyspace } from "../contract/keyspace.ts";
 import { FILE_GUARANTEE } from "../backends/embedded/embedded.ts";
 import type { LocalOptions } from "./embedded.ts";
 import { lazyKeyspace } from "./lazy.ts";
-import { serveDirectory } from "./serving.ts";
+import { serveDirectory } from "./serve-directory.ts";
 
 /**
  * Opens `directory`, or attaches to the process that has it open. After a disk error, such as a

@@ -9,7 +9,7 @@ import type { Guarantee } from "../contract/guarantee.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { TIMEOUT_MS } from "../contract/keyspace.ts";
 import type { CommitmentLayer, Identity, Session } from "../contract/layer.ts";
-import { causeSuffix } from "../contract/pending.ts";
+import { causeSuffix } from "../contract/await-reply.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostSha256 } from "../host/digest.ts";
 import { hostEntropy } from "../host/entropy.ts";

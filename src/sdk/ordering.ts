@@ -27,8 +27,9 @@ export type {
 };
 
 /**
- * Creates a hybrid logical clock. Its timestamps respect causality, stay close to the wall clock, and sort as strings:
- * `2026-01-01T00:00:00.000Z-0003`. Two processes may give the same timestamp, so break ties with their names.
+ * Creates a hybrid logical clock. Its timestamps respect causality, stay close to the wall clock,
+ * and sort as strings: `2026-01-01T00:00:00.000Z-0003`. Two processes may give the same timestamp,
+ * so break ties with their names.
  */
 export function hybridClock(options: HybridClockOptions = {}): LogicalClock<string> {
   return createHybridClock(options, environmentOf("hybridClock", options));

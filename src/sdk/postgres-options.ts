@@ -8,7 +8,10 @@ import { redactUrl } from "./address.ts";
 
 /** Options for `postgres()`. Set either `pool` or `url`. */
 export interface PostgresOptions {
-  /** Your own `pg.Pool`. Quorate keeps 3 of its connections until `q.close()`, and never ends the pool. */
+  /**
+   * Your own `pg.Pool`. Quorate keeps 3 of its connections until `q.close()`, and never ends the
+   * pool.
+   */
   readonly pool?: PgPool | undefined;
   /** A connection string in the format of `pg`. */
   readonly url?: string | undefined;

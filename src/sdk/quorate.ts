@@ -67,7 +67,7 @@ import type {
   OutboxDefinition,
   OutboxOptions,
 } from "../mechanisms/suppression/outbox/definition.ts";
-import { loadExplain } from "./explaining.ts";
+import { loadExplain } from "./load-explain.ts";
 import type { OwnedLayer, LayerOptions } from "./layer.ts";
 import { commitmentLayer } from "./layer.ts";
 import type { ConnectionState } from "./states.ts";

@@ -90,14 +90,14 @@ export type {
   DispatchHandle,
   DispatchOptions,
 } from "../mechanisms/selection/dispatch/dispatch.ts";
-export type { OfferOptions, OfferResult } from "../mechanisms/selection/dispatch/offering.ts";
+export type { OfferOptions, OfferResult } from "../mechanisms/selection/dispatch/offer.ts";
 export type { DispatchState } from "../mechanisms/selection/dispatch/procedures.ts";
 export type {
   Offer,
   TakerOptions,
   TakerRefused,
   TakerResult,
-} from "../mechanisms/selection/dispatch/taking.ts";
+} from "../mechanisms/selection/dispatch/taker.ts";
 export { accepts, guard } from "../mechanisms/selection/guard/guard.ts";
 export type { Guarded, Owner } from "../mechanisms/selection/guard/guard.ts";
 export { storedGuard } from "../mechanisms/selection/guard/stored-guard.ts";

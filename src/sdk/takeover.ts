@@ -28,7 +28,7 @@ import { sleep } from "../base/ports/clock.ts";
 import type { Network } from "../base/ports/network.ts";
 import { StoreIdentity } from "./data-directory.ts";
 import type { LocalOptions } from "./embedded.ts";
-import { serveDirectory } from "./serving.ts";
+import { serveDirectory } from "./serve-directory.ts";
 
 /**
  * How long to wait for the first reply from the serving process, which may still be loading its

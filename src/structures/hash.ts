@@ -1,5 +1,6 @@
 /**
- * The hash of all structures: MurmurHash3 x86_128 (Appleby, 2011) of a key's UTF-8 bytes, with a fixed seed.
+ * The hash of all structures: MurmurHash3 x86_128 (Appleby, 2011) of a key's UTF-8 bytes, with a
+ * fixed seed.
  *
  * Invariants:
  * - I1 The hash of a key never changes. Stored filters and the placement of keys depend on it.
@@ -9,7 +10,9 @@
  */
 import { invalid, isByteArray } from "./arguments.ts";
 
-/** A value that can be hashed. `42`, `42n`, `"42"` and the UTF-8 bytes of `"42"` are the same key. */
+/**
+ * A value that can be hashed. `42`, `42n`, `"42"` and the UTF-8 bytes of `"42"` are the same key.
+ */
 export type Key = string | number | bigint | Uint8Array;
 
 /** Four signed 32-bit words. The next hash overwrites them, which avoids an allocation. */

@@ -6,7 +6,10 @@
 import type { Environment } from "../base/ports/environment.ts";
 
 export interface ClockOptions {
-  /** For tests: the `clock` of `virtual()`. Default: real time, or inside `simulate()` the time of the simulated process. */
+  /**
+   * For tests: the `clock` of `virtual()`. Default: real time, or inside `simulate()` the time of
+   * the simulated process.
+   */
   readonly clock?: { advance(ms: number): Promise<void> } | undefined;
 }
 

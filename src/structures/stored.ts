@@ -1,5 +1,6 @@
 /**
- * The stored form of filters and sketches: the byte "Q", the kind, the version, the body, and a CRC-32C of all that.
+ * The stored form of filters and sketches: the byte "Q", the kind, the version, the body, and a
+ * CRC-32C of all that.
  *
  * Invariants:
  * - I1 Reading gives a working structure or throws a QuorateError, whatever the bytes are.
@@ -33,8 +34,9 @@ const CHECKSUM_BYTES = 4;
 export interface Restorable<Arguments extends unknown[], Structure> {
   (...given: Arguments): Structure;
   /**
-   * Restores what `toBytes()` returned, in any process. Throws DAMAGED (definite) for bytes that were changed or cut off.
-   * Throws INVALID (definite) for the bytes of another structure or of a newer format.
+   * Restores what `toBytes()` returned, in any process. Throws DAMAGED (definite) for bytes that
+   * were changed or cut off. Throws INVALID (definite) for the bytes of another structure or of a
+   * newer format.
    */
   fromBytes(bytes: Uint8Array): Structure;
 }

@@ -5,7 +5,7 @@
 import { fail } from "../base/errors.ts";
 import { minimise } from "./simulator/minimise.ts";
 import { loadCron } from "../mechanisms/assignment/schedule/times.ts";
-import { loadExplain } from "../sdk/explaining.ts";
+import { loadExplain } from "../sdk/load-explain.ts";
 import type { FaultKind, Plan, PlanSpace } from "./simulator/plan.ts";
 import { FAULT_KINDS, parsePlan, SERVERS_MAX } from "./simulator/plan.ts";
 import type { Recorder } from "./simulator/recorder.ts";

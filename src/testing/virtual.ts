@@ -13,7 +13,7 @@ import { Runner } from "./simulator/runner.ts";
 import { Trace } from "./simulator/trace.ts";
 import { loadCron } from "../mechanisms/assignment/schedule/times.ts";
 import { openReplica } from "../sdk/embedded.ts";
-import { loadExplain } from "../sdk/explaining.ts";
+import { loadExplain } from "../sdk/load-explain.ts";
 import { Quorate } from "../sdk/quorate.ts";
 import { silentMeter } from "../base/ports/meter.ts";
 import { Acceptor } from "../store/service/acceptor.ts";

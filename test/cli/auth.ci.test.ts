@@ -59,7 +59,7 @@ describe("quorate auth", { timeout: 480_000 }, () => {
     await assertOutput("quorate --help", 0, /root@/);
     await assertOutput("quorate snapshot save all.snap", 0, /saved quorate:\/\/root@/);
     if (spawnSync("script", ["--version"]).status === 0)
-      await assertOutput(`script -qec "quorate top --looks 1" /dev/null`, 0, /root@/);
+      await assertOutput(`script -qec "quorate top --updates 1" /dev/null`, 0, /root@/);
     await assertOutput("quorate auth disable", 0, /disabled/);
     shell.environment["QUORATE_URL"] = url;
     delete shell.environment["QUORATE_USER"];

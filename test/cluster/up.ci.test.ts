@@ -110,7 +110,7 @@ describe("quorate up", { timeout: 480_000 }, () => {
     assert.equal((await shell.run(`quorate put alive 1 --url ${member?.url}`)).code, 0);
     first.running.signal("SIGINT");
     assert.equal((await first.running.ended).code, 0);
-    assert.equal((await shell.run("quorate up --looks 1 --data-dir ./once")).code, 0);
+    assert.equal((await shell.run("quorate up --updates 1 --data-dir ./once")).code, 0);
   });
 
   test("[UP-2] all members exit when `up` is killed, including paused members", async () => {
@@ -132,7 +132,7 @@ describe("quorate up", { timeout: 480_000 }, () => {
 
   test("[UP-3] `up` prints the cluster's URL, how to stop it, and one line per status update", async () => {
     const { code, stdout, stderr } = await shell.run(
-      "quorate up --nodes 1 --looks 2 --every-ms 50 --data-dir ./three",
+      "quorate up --nodes 1 --updates 2 --every-ms 50 --data-dir ./three",
     );
     assert.equal(code, 0, stderr);
     assert.match(stderr, /a cluster of 1 serves quorate:\/\/127\.0\.0\.1:\d+; \^C stops/);

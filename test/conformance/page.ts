@@ -5,7 +5,7 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { parseCommandLine, exitWithError } from "../../tools/script.ts";
+import { parseCommandLine, exitWithError } from "../../tools/command-line.ts";
 import type { Variant } from "./variants.ts";
 import {
   etcdVariant,

@@ -1,4 +1,7 @@
-/** Generates `docs/lab/README.md` and its diagrams: `node dist/tools/run-tests.js --match lab/page --rewrite`. */
+/**
+ * Generates `docs/lab/README.md` and its diagrams:
+ * `node dist/tools/run-tests.js --match lab/page --rewrite`.
+ */
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -89,7 +92,7 @@ ${Object.entries(FAULTS)
   .join("\n")}
 
 Without \`--fault\`, each seed picks some of the faults that the algorithm tolerates. The network recovers after 160 ms of virtual time.
-Then the algorithm must finish its work. [The rules](../internals/spec/lab.md) say what the lab guarantees.
+Then the algorithm must finish its work.
 
 ${algorithms.map(section).join("\n")}`;
 }

@@ -174,7 +174,8 @@ test("[POLICY-3] a retry waits for retryAfterMs, and is skipped if that is past 
 });
 
 test("[POLICY-3] full jitter more than halves the calls of 100 clients that contend for a row", async (t) => {
-  // The experiment of Brooker (2015): read a version, then write if it is unchanged. A message takes 10 ± 2 ms.
+  // The experiment of Brooker (2015): read a version, then write if it is unchanged. A message
+  // takes 10 ± 2 ms.
   const contend = async (retrying: (update: () => Promise<void>) => Promise<void>) => {
     const { normal } = distributions(1);
     const message = (): number => Math.abs(10 + 2 * normal());

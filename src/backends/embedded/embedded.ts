@@ -22,7 +22,7 @@ import type { Request, ResponseOf, RunResponse } from "../../contract/requests.t
 import type { Driver } from "../../store/driver/api.ts";
 import { encodeArgs, decodeData } from "../../contract/json-data.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import { awaitReply } from "../../contract/pending.ts";
+import { awaitReply } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 
 /** The guarantees of the `file:` backend. */

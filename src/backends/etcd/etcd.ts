@@ -35,7 +35,7 @@ import { METHODS } from "../../wire/etcd/messages.ts";
 import type { Init } from "../../wire/protobuf.ts";
 import type { Evaluate } from "../optimistic/pump.ts";
 import { optimistic } from "../optimistic/pump.ts";
-import { connectAbortedError, changesState, awaitReply } from "../../contract/pending.ts";
+import { connectAbortedError, changesState, awaitReply } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import * as convert from "./convert.ts";
 import { failureOf, decodeReply } from "./errors.ts";

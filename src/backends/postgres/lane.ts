@@ -9,7 +9,7 @@
  * - I3 An error is definite only if no copy of the message can have taken effect.
  */
 import type { Failure } from "../../base/errors.ts";
-import type { CallState } from "../../contract/pending.ts";
+import type { CallState } from "../../contract/await-reply.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { sleep } from "../../base/ports/clock.ts";
 import type { Command, Result } from "./commands.ts";

@@ -20,7 +20,7 @@ import type { Guarantee } from "../../contract/guarantee.ts";
 import type { JoinedTransaction, JoinOptions, SqlSupport } from "../../contract/sql.ts";
 import type * as keyspace from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
-import { connectAbortedError, awaitReply } from "../../contract/pending.ts";
+import { connectAbortedError, awaitReply } from "../../contract/await-reply.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
 import { validateRequest, requestBytes } from "../../contract/validate.ts";
@@ -328,7 +328,10 @@ class Postgres implements PostgresKeyspace {
     return await this.#submit(request, command, addTxn(command, request, true), options);
   }
 
-  /** Holds the commit lock from the first read of `work` to its commit. The commit keeps its conditions, so losing the lock is safe. */
+  /**
+   * Holds the commit lock from the first read of `work` to its commit. The commit keeps its
+   * conditions, so losing the lock is safe.
+   */
   async #exclusively(work: (transact: Transact) => Promise<void>): Promise<void> {
     const resume = await this.#commits.borrow();
     let isBorrowed = true;

@@ -32,7 +32,7 @@ import {
   REQUEST_FRAME_BYTES_MAX,
   serverCodec,
 } from "../../wire/native/messages.ts";
-import { connectAbortedError } from "../../contract/pending.ts";
+import { connectAbortedError } from "../../contract/await-reply.ts";
 import { Endpoints } from "./endpoints.ts";
 import {
   wrongProtocolError,

@@ -12,7 +12,7 @@ import { AUTH } from "./auth.ts";
 import { CLUSTER, UP } from "./cluster.ts";
 import { POSTGRES } from "./postgres.ts";
 import { PRIMITIVE_COMMANDS } from "./primitives.ts";
-import { SERVING } from "./serving.ts";
+import { SERVING } from "./server.ts";
 
 /** The syntax and help text of a flag. */
 export interface FlagSpec {
@@ -312,9 +312,9 @@ Exit code 1 if no object has that name.`,
       "If the output is not a terminal, or with --output json, it prints one line for each update.",
     flags: [
       { usage: "--every-ms <ms>", meaning: "time between two updates (default 1000)" },
-      { usage: "--looks <n>", meaning: "exit after this many updates" },
+      { usage: "--updates <n>", meaning: "exit after this many updates" },
     ],
-    examples: ["quorate top --looks 2 --every-ms 100", "quorate top --looks 1 --output json"],
+    examples: ["quorate top --updates 2 --every-ms 100", "quorate top --updates 1 --output json"],
     load: async () => (await import("../commands/top.ts")).run,
   },
 ];

@@ -17,9 +17,9 @@ or with --output json, it prints one line for each update.`,
     },
     { usage: "--data-dir <DIR>", meaning: "the directory for the data (default ./.quorate/up)" },
     { usage: "--every-ms <ms>", meaning: "time between two updates (default 500)" },
-    { usage: "--looks <n>", meaning: "exit after this many updates" },
+    { usage: "--updates <n>", meaning: "exit after this many updates" },
   ],
-  examples: ["quorate up --nodes 3", "quorate up --looks 2 --every-ms 100 --output json"],
+  examples: ["quorate up --nodes 3", "quorate up --updates 2 --every-ms 100 --output json"],
   load: async () => (await import("../commands/up.ts")).run,
 };
 

@@ -9,8 +9,8 @@
 import { withConnection, type Context, operand, sessionTtl } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
-import { escapeText } from "../explained.ts";
-import { holdUntilInterrupted } from "../holding.ts";
+import { escapeText } from "../explain-format.ts";
+import { holdUntilInterrupted } from "../hold-until-interrupted.ts";
 import type { Party } from "../../mechanisms/selection/contention/explain.ts";
 import type { Quorate } from "../../sdk/index.ts";
 

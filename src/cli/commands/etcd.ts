@@ -25,7 +25,7 @@ import {
 import { EXIT, type ExitCode, exitCodeOf } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { notifyManager } from "../service-manager.ts";
-import { prepareProcess } from "../serving-process.ts";
+import { prepareProcess } from "../process-tuning.ts";
 
 export async function run(
   context: Context,

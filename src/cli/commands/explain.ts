@@ -15,7 +15,7 @@ import {
   PARTY_HEADING,
   partyRows,
   summarize,
-} from "../explained.ts";
+} from "../explain-format.ts";
 import { table } from "../output.ts";
 
 export async function run(context: Context, operands: readonly string[]): Promise<ExitCode> {

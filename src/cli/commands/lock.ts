@@ -13,8 +13,8 @@ import type { NotHeld } from "../../mechanisms/selection/contention/api.ts";
 import { withConnection, type Context, operand, sessionTtl } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
-import { type Held, runHolding } from "../held-command.ts";
-import { holdUntilInterrupted } from "../holding.ts";
+import { type Held, runHolding } from "../run-under-lock.ts";
+import { holdUntilInterrupted } from "../hold-until-interrupted.ts";
 import type { Quorate } from "../../sdk/index.ts";
 
 const KILL_AFTER_MS = 1000;

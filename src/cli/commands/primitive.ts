@@ -15,7 +15,7 @@ import { flag, json } from "../../mechanisms/kit/schema.ts";
 import { needsConfirmation, EXPLAIN, flagOf, flagsOf, kebabCase } from "../catalogue/primitives.ts";
 import { callOptions, withConnection, type CommandHandler } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
-import { escapeText, formatValue } from "../explained.ts";
+import { escapeText, formatValue } from "../explain-format.ts";
 import type { Flags } from "../flags.ts";
 import { table, type Terminal } from "../output.ts";
 

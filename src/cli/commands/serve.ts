@@ -13,7 +13,7 @@ import { type Context, report } from "../context.ts";
 import { EXIT, type ExitCode, exitCodeOf } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { notifyManager } from "../service-manager.ts";
-import { prepareProcess } from "../serving-process.ts";
+import { prepareProcess } from "../process-tuning.ts";
 import { serverLog } from "../server-log.ts";
 import {
   findMisspeltVariables,

@@ -55,7 +55,7 @@ export async function run(
   flags: Flags,
 ): Promise<ExitCode> {
   const everyMs = flags.delayMs("every-ms", 50) ?? 1_000;
-  const updates = flags.integer("looks", 1) ?? Infinity;
+  const updates = flags.integer("updates", 1) ?? Infinity;
   const live = process.stdout.isTTY && context.terminal.format === "table";
   return await withKeyspace(context, async (keyspace) => {
     if (live) process.stdout.write(SCREEN.enter);

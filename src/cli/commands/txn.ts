@@ -6,7 +6,7 @@ import type { TxnOperationResponse, TxnResponse } from "../../contract/requests.
 import { callOptions, type Context, withKeyspace } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { jsonKeyValue, escapeBytes, readStdin } from "../output.ts";
-import { parseTxn } from "../txn-text.ts";
+import { parseTxn } from "../txn-parser.ts";
 
 export async function run(context: Context, operands: readonly string[]): Promise<ExitCode> {
   const [file = "-"] = operands;

@@ -25,7 +25,7 @@ const READY_TIMEOUT_MS = 20_000;
 
 export const run: CommandHandler = async (context, _operands, flags) => {
   const everyMs = flags.delayMs("every-ms", 10) ?? EVERY_MS;
-  const looks = flags.integer("looks", 1) ?? Infinity;
+  const updates = flags.integer("updates", 1) ?? Infinity;
   const nodes = flags.integer("nodes", 1, NODES_MAX);
   const directory = resolve(flags.text("data-dir") ?? ".quorate/up");
   const lock = await lockCluster(directory);
@@ -33,7 +33,7 @@ export const run: CommandHandler = async (context, _operands, flags) => {
     const plan = await loadOrCreatePlan(directory, nodes);
     const members = plan.map((each) => new MemberProcess(each, plan));
     await lock.announce(clusterUrl(members));
-    await runCluster(context, members, { everyMs, looks });
+    await runCluster(context, members, { everyMs, updates });
   } finally {
     await lock.release();
   }
@@ -74,18 +74,18 @@ async function runCluster(
 
 interface DisplayOptions {
   readonly everyMs: number;
-  readonly looks: number;
+  readonly updates: number;
 }
 
 async function show(
   context: Context,
   members: readonly MemberProcess[],
   keyboard: Keyboard,
-  { everyMs, looks }: DisplayOptions,
+  { everyMs, updates }: DisplayOptions,
 ): Promise<void> {
   const { terminal, interrupt } = context;
   const isScreen =
-    terminal.format === "table" && process.stdout.isTTY === true && looks === Infinity;
+    terminal.format === "table" && process.stdout.isTTY === true && updates === Infinity;
   const stop = AbortSignal.any([interrupt, keyboard.quit]);
   const began = performance.now();
   let before: ReadonlyMap<string, MemberMetrics> = new Map();
@@ -93,7 +93,7 @@ async function show(
   let shown = 0;
   let last = "";
   if (isScreen) keyboard.listen();
-  while (!stop.aborted && shown < looks) {
+  while (!stop.aborted && shown < updates) {
     const reported = await pollMembers(members);
     const found = computeStatuses(members, reported, before);
     before = reported;
@@ -110,12 +110,12 @@ async function show(
         process.stdout.write(`\x1b[H\x1b[2J${formatScreen(found, keyboard.selected)}`);
       else {
         const now = formatLine(found);
-        // Without --looks, print only changes.
-        if (now !== last || looks !== Infinity) terminal.line(now);
+        // Without --updates, print only changes.
+        if (now !== last || updates !== Infinity) terminal.line(now);
         last = now;
       }
     }
-    if (shown < looks) await pause(everyMs, stop, keyboard);
+    if (shown < updates) await pause(everyMs, stop, keyboard);
   }
 }
 

@@ -7,7 +7,7 @@ import { monitorEventLoopDelay, performance } from "node:perf_hooks";
 import { setTimeout as wait } from "node:timers/promises";
 import { getHeapStatistics } from "node:v8";
 import { type Check, pass } from "./check.ts";
-import { openFilesMax } from "../serving-process.ts";
+import { openFilesMax } from "../process-tuning.ts";
 
 const SAMPLE_MS = 300;
 const MIB = 2 ** 20;

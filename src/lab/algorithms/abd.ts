@@ -3,8 +3,8 @@
  * Node 1 is the only writer. It writes 1, 2, 3 and so on, so a value is also its own version.
  *
  * A write stores its value at a majority. A read asks a majority and takes the newest value. That
- * value may come from a write that has reached only a few nodes. So the reader stores it at a majority
- * before it returns. The whole state is on disk.
+ * value may come from a write that has reached only a few nodes. So the reader stores it at a
+ * majority before it returns. The whole state is on disk.
  */
 import type { Algorithm } from "../algorithm.ts";
 import type { Effects, Self } from "../protocol.ts";

@@ -2,9 +2,9 @@
  * Total order broadcast by agreed priorities: Skeen's algorithm, called ABCAST in ISIS.
  *
  * Each node proposes a priority for a message. The sender makes the highest proposal final. Nodes
- * deliver in the order of final priorities. A priority can only grow, so a final message at the front
- * of the queue cannot be overtaken. The values of the messages must differ.
- * It needs a proposal from every node. To survive crashes, use a log of Multi-Paxos or Raft.
+ * deliver in the order of final priorities. A priority can only grow, so a final message at the
+ * front of the queue cannot be overtaken. The values of the messages must differ. It needs a
+ * proposal from every node. To survive crashes, use a log of Multi-Paxos or Raft.
  */
 import { must } from "../../base/assert.ts";
 import { type Algorithm, byStamp, findDivergence, type Stamp } from "../algorithm.ts";

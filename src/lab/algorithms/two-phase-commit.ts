@@ -1,9 +1,9 @@
 /**
  * Two-phase commit. Node 1 is the coordinator. It commits only if every participant votes yes.
  *
- * A participant that voted yes is in doubt: it can neither commit nor abort on its own. It keeps its
- * locks for as long as the coordinator is down. So the protocol blocks, and under the fault `crash`
- * some runs never finish. Votes and decisions are on disk before they are sent.
+ * A participant that voted yes is in doubt: it can neither commit nor abort on its own. It keeps
+ * its locks for as long as the coordinator is down. So the protocol blocks, and under the fault
+ * `crash` some runs never finish. Votes and decisions are on disk before they are sent.
  */
 import { type Algorithm, formatNames } from "../algorithm.ts";
 import type { Effects, Input, Self } from "../protocol.ts";

@@ -5,7 +5,9 @@ import type { PrimitiveObject } from "./object.ts";
 const ID_LENGTH_MAX = 256;
 const YEAR_MS = 365 * 86_400_000;
 
-/** Requires text of 1 to 256 characters. Ids often come from a request, so their length is limited. */
+/**
+ * Requires text of 1 to 256 characters. Ids often come from a request, so their length is limited.
+ */
 export function requireId(on: PrimitiveObject, what: string, id: unknown): void {
   const remedy = `Give text of 1 to ${ID_LENGTH_MAX} characters.`;
   // A lone surrogate has no UTF-8 encoding, so two different ids could map to the same key.

@@ -22,7 +22,10 @@ export interface HoldInit {
   readonly token: FencingToken;
   readonly session: Session;
   readonly layer: CommitmentLayer;
-  /** Sends one request that deletes the keys. It is retried until it succeeds, so it must be idempotent. */
+  /**
+   * Sends one request that deletes the keys. It is retried until it succeeds, so it must be
+   * idempotent.
+   */
   readonly release: () => Promise<unknown>;
 }
 
@@ -201,7 +204,10 @@ export class Held implements AsyncDisposable {
   }
 }
 
-/** Reports whether aborting `signal` caused `error`: the error or one of its causes is the abort reason or an AbortError. */
+/**
+ * Reports whether aborting `signal` caused `error`: the error or one of its causes is the abort
+ * reason or an AbortError.
+ */
 export function isCausedByAbort(error: unknown, signal: AbortSignal): boolean {
   if (!signal.aborted) return false;
   for (let each = error, left = 8; each instanceof Error && left > 0; each = each.cause, left--)

@@ -1,6 +1,6 @@
 /**
- * Lets a waiting call outlast its session. A waiter holds nothing yet, so a lost session costs only its place in the queue. The call
- * opens a new session and joins again.
+ * Lets a waiting call outlast its session. A waiter holds nothing yet, so a lost session costs only
+ * its place in the queue. The call opens a new session and joins again.
  */
 import type { CommitmentLayer, Session } from "../../contract/layer.ts";
 import { CallTime } from "./call-time.ts";
@@ -8,20 +8,30 @@ import { type PrimitiveObject, withObjectName } from "./object.ts";
 
 /** Options of a call that waits in a queue. */
 export interface QueueingOptions {
-  /** How long to wait in the queue, in ms. `Infinity` waits until `signal` aborts. The default for locks is 0. */
+  /**
+   * How long to wait in the queue, in ms. `Infinity` waits until `signal` aborts. The default for
+   * locks is 0.
+   */
   readonly waitMs?: number | undefined;
-  /** Aborting leaves the queue and rejects with ABORTED. The error is indefinite until the backend's first reply, then definite. */
+  /**
+   * Aborting leaves the queue and rejects with ABORTED. The error is indefinite until the backend's
+   * first reply, then definite.
+   */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Limits the whole call except the callback of `run`, in ms. Default: 10 s if the call does not wait, otherwise no limit.
+   * Limits the whole call except the callback of `run`, in ms. Default: 10 s if the call does not
+   * wait, otherwise no limit.
    *
-   * At the limit, the call throws TIMEOUT and leaves the queue in the background. If the backend has replied before, the error is
-   * definite and names the holder. Otherwise it is indefinite.
+   * At the limit, the call throws TIMEOUT and leaves the queue in the background. If the backend
+   * has replied before, the error is definite and names the holder. Otherwise it is indefinite.
    */
   readonly timeoutMs?: number | undefined;
 }
 
-/** Reports whether a failed call has lost its session and may still wait, so that it should join again. */
+/**
+ * Reports whether a failed call has lost its session and may still wait, so that it should join
+ * again.
+ */
 export function shouldRejoin(
   layer: CommitmentLayer,
   session: Session,
@@ -32,7 +42,10 @@ export function shouldRejoin(
   return mayWait && session.signal.aborted;
 }
 
-/** Calls `attempt` with the connection's session. Repeats it with a new session while `shouldRejoin` is true. */
+/**
+ * Calls `attempt` with the connection's session. Repeats it with a new session while `shouldRejoin`
+ * is true.
+ */
 export async function retryAcrossSessions<T>(
   on: Pick<PrimitiveObject, "layer" | "object">,
   options: QueueingOptions,

@@ -1,16 +1,23 @@
 /**
  * Fencing tokens. A token is the store's token base plus the revision at which a hold began.
  *
- * The base is the store's creation time in microseconds, so tokens keep growing after a move to a new store (SEL-6).
+ * The base is the store's creation time in microseconds, so tokens keep growing after a move to a
+ * new store (SEL-6).
  * Source: Burrows, Chubby (OSDI 2006) §2.4.
  */
 import type { Tx } from "../../contract/procedure.ts";
 
 declare const tokenBrand: unique symbol;
-/** A safe integer that grows with each new holder. A resource that rejects lower tokens is safe from former holders. */
+/**
+ * A safe integer that grows with each new holder. A resource that rejects lower tokens is safe from
+ * former holders.
+ */
 export type FencingToken = number & { readonly [tokenBrand]: "token" };
 
-/** Returns the token base. It is 0 for keys shared with etcd programs, which use the plain revision as the token. */
+/**
+ * Returns the token base. It is 0 for keys shared with etcd programs, which use the plain revision
+ * as the token.
+ */
 export function tokenBase(tx: Tx, sharedWithEtcd = false): number {
   return sharedWithEtcd ? 0 : tx.tokenBase;
 }

@@ -82,7 +82,10 @@ export type KvChange =
 export interface Kv {
   /** Returns the entry for `key`, or undefined if it does not exist. Cost: one round trip. */
   get(key: Name, options?: CallOptions): Promise<KvEntry | undefined>;
-  /** Writes `value`. Without conditions, the result is always `ok`. Cost: one round trip and one flush. */
+  /**
+   * Writes `value`. Without conditions, the result is always `ok`. Cost: one round trip and one
+   * flush.
+   */
   put(
     key: Name,
     value: string,

@@ -52,7 +52,10 @@ export interface DriverOptions {
   readonly minLeaseTtlMs?: number | undefined;
   /** How long history stays readable and watchable, in keyspace time. Default ten minutes. */
   readonly historyMs?: number | undefined;
-  /** Bytes that history may occupy; default a quarter of the quota. Unbounded if `historyMs` is Infinity. */
+  /**
+   * Bytes that history may occupy; default a quarter of the quota. Unbounded if `historyMs` is
+   * Infinity.
+   */
   readonly historyBytes?: number | undefined;
   /**
    * Number of revisions that stay readable and watchable. By default, only the other history limits

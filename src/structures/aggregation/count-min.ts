@@ -33,7 +33,10 @@ export interface CountMinSketch {
   count(key: Key): number;
   /** The exact sum of all counts. */
   readonly total: number;
-  /** Adds the counts of `other`. Merging twice counts twice. Throws INVALID unless both have the same size. */
+  /**
+   * Adds the counts of `other`. Merging twice counts twice. Throws INVALID unless both have the
+   * same size.
+   */
   merge(other: CountMinSketch): this;
   /** Serialises the sketch. Restore it with `fromBytes`. */
   toBytes(): Uint8Array;
@@ -41,7 +44,9 @@ export interface CountMinSketch {
 
 const OBJECT = "countMinSketch";
 
-/** Creates a sketch of ⌈e / error⌉ × ⌈−ln(1 − confidence)⌉ counters of 8 bytes: 106 KiB by default. */
+/**
+ * Creates a sketch of ⌈e / error⌉ × ⌈−ln(1 − confidence)⌉ counters of 8 bytes: 106 KiB by default.
+ */
 export const countMinSketch: Restorable<[options?: CountMinOptions], CountMinSketch> = restorable(
   OBJECT,
   (options = {}) => {

@@ -1,12 +1,14 @@
 /**
- * DDSketch: a histogram whose buckets grow by a constant factor, so that each quantile has a bounded relative error.
+ * DDSketch: a histogram whose buckets grow by a constant factor, so that each quantile has a
+ * bounded relative error.
  *
  * Invariants:
  * - I1 Bucket i counts the magnitudes in (γ^(i−1), γ^i], where γ = (1 + error) / (1 − error).
- * - I2 The buckets do not depend on the order of values. So merging gives the quantiles of one sketch of all values.
+ * - I2 The buckets do not depend on the order of values. So merging gives the quantiles of one
+ *   sketch of all values.
  *
- * Source: Masson, Rim and Lee, "DDSketch" (2019).
- * Not implemented: collapsing buckets, which would break I1. Only buckets that are in use take memory.
+ * Source: Masson, Rim and Lee, "DDSketch" (2019). Not implemented: collapsing buckets, which would
+ * break I1. Only buckets that are in use take memory.
  */
 import type { ByteReader } from "../../base/codec.ts";
 import { intCodec, Malformed, numberCodec } from "../../base/codec.ts";
@@ -22,7 +24,10 @@ export interface DdSketchOptions {
 
 /** Estimates quantiles, such as the 99th percentile of a latency. */
 export interface DdSketch {
-  /** Records a value from −1e100 to 1e100, `count` times (default 1). Magnitudes below 1e-100 count as 0. */
+  /**
+   * Records a value from −1e100 to 1e100, `count` times (default 1). Magnitudes below 1e-100 count
+   * as 0.
+   */
   add(value: number, count?: number): void;
   /**
    * Estimates the value of rank ⌊q × (total − 1)⌋. Returns undefined if the sketch is empty. The
@@ -33,7 +38,10 @@ export interface DdSketch {
   readonly total: number;
   /** The sum of the values. */
   readonly sum: number;
-  /** Adds the values of `other`. Merging twice counts twice. Throws INVALID unless both have the same relative error. */
+  /**
+   * Adds the values of `other`. Merging twice counts twice. Throws INVALID unless both have the
+   * same relative error.
+   */
   merge(other: DdSketch): this;
   /** Serialises the sketch. Restore it with `fromBytes`. */
   toBytes(): Uint8Array;

@@ -1,10 +1,13 @@
 /**
- * HyperLogLog: a key chooses a register, which keeps the longest run of leading zeros that it has seen in a hash.
+ * HyperLogLog: a key chooses a register, which keeps the longest run of leading zeros that it has
+ * seen in a hash.
  *
- * Invariant: the registers depend only on the set of keys. So merging two sketches gives the sketch of the union.
- * Sources: Flajolet, Fusy, Gandouet and Meunier, "HyperLogLog" (2007). The estimator is from Ertl, "New Cardinality Estimation
- * Algorithms for HyperLogLog Sketches" (2017), which needs no table of corrections.
- * Not implemented: Ertl's correction for saturated registers, which matters only near 2^32 keys per register.
+ * Invariant: the registers depend only on the set of keys. So merging two sketches gives the sketch
+ * of the union.
+ * Sources: Flajolet, Fusy, Gandouet and Meunier, "HyperLogLog" (2007). The estimator is from Ertl,
+ * "New Cardinality Estimation Algorithms for HyperLogLog Sketches" (2017), which needs no table of
+ * corrections. Not implemented: Ertl's correction for saturated registers, which matters only near
+ * 2^32 keys per register.
  */
 import { Malformed } from "../../base/codec.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
@@ -15,7 +18,10 @@ import type { Restorable } from "../stored.ts";
 import { readInteger, restorable, store } from "../stored.ts";
 
 export interface HyperLogLogOptions {
-  /** From 6 to 18. The sketch takes 2^precision bytes. Default 14: 16 KiB, and a standard error of 0.81 %. */
+  /**
+   * From 6 to 18. The sketch takes 2^precision bytes. Default 14: 16 KiB, and a standard error of
+   * 0.81 %.
+   */
   readonly precision?: number | undefined;
 }
 
@@ -26,7 +32,10 @@ export interface HyperLogLog {
    * Returns the estimate, with a standard error of 1.04 / √(2^precision). Scans the whole sketch.
    */
   count(): number;
-  /** Adds all keys of `other`. Merging twice does no harm. Throws INVALID unless both have the same precision. */
+  /**
+   * Adds all keys of `other`. Merging twice does no harm. Throws INVALID unless both have the same
+   * precision.
+   */
   merge(other: HyperLogLog): this;
   /** Serialises the sketch. Restore it with `fromBytes`. */
   toBytes(): Uint8Array;

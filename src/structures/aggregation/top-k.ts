@@ -44,7 +44,10 @@ export interface TopK {
   top(k: number): TopKEntry[];
   /** The exact sum of all counts. */
   readonly total: number;
-  /** Adds the counts of `other`. Merging twice counts twice. Throws INVALID unless both have the same number of counters. */
+  /**
+   * Adds the counts of `other`. Merging twice counts twice. Throws INVALID unless both have the
+   * same number of counters.
+   */
   merge(other: TopK): this;
   /** Serialises the sketch. Restore it with `fromBytes`. */
   toBytes(): Uint8Array;

@@ -32,9 +32,13 @@ export interface AnchorOptions {
  * must share `toBytes()` or make the same changes in the same order.
  */
 export interface AnchorHash extends Placement {
-  /** Adds a node. Returns false if it is already there. Throws QUOTA (definite) beyond the capacity. */
+  /**
+   * Adds a node. Returns false if it is already there. Throws QUOTA (definite) beyond the capacity.
+   */
   add(node: string): boolean;
-  /** Removes a node. Returns false if it is not there. Throws INVALID (definite) for the last node. */
+  /**
+   * Removes a node. Returns false if it is not there. Throws INVALID (definite) for the last node.
+   */
   remove(node: string): boolean;
   /** Serialises the placement. Restore it with `fromBytes`. */
   toBytes(): Uint8Array;
@@ -42,7 +46,10 @@ export interface AnchorHash extends Placement {
 
 const OBJECT = "anchorHash";
 
-/** Creates a placement with even load. A change takes O(1), and a lookup about 1 + ln(capacity / nodes) steps. */
+/**
+ * Creates a placement with even load. A change takes O(1), and a lookup about 1 + ln(capacity /
+ * nodes) steps.
+ */
 export const anchorHash: Restorable<
   [nodes: readonly string[], options?: AnchorOptions],
   AnchorHash

@@ -22,7 +22,9 @@ export function jumpHash(key: Key, buckets: number): number {
 const MULTIPLIER_HIGH = 0x27bb2ee6;
 const MULTIPLIER_LOW = 0x87b0b0fd;
 
-/** The paper's function. The 64-bit key comes in two halves, because arithmetic on bigint is slow. */
+/**
+ * The paper's function. The 64-bit key comes in two halves, because arithmetic on bigint is slow.
+ */
 export function jump(keyHigh: number, keyLow: number, buckets: number): number {
   let high = keyHigh;
   let low = keyLow >>> 0;

@@ -2,7 +2,8 @@
  * Maglev hashing: nodes take turns to claim slots of a table, each in its own order of preference.
  *
  * Invariant: the numbers of slots of any two nodes differ by at most one.
- * Source: Eisenbud et al., "Maglev: A Fast and Reliable Software Network Load Balancer" (2016), §3.4.
+ * Source: Eisenbud et al., "Maglev: A Fast and Reliable Software Network Load Balancer" (2016),
+ * §3.4.
  */
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { invalid, requireInteger } from "../arguments.ts";

@@ -3,7 +3,10 @@ import { fail } from "../../base/errors.ts";
 import { invalid, requireInteger, requireNumber, requireText } from "../arguments.ts";
 import type { Key } from "../hash.ts";
 
-/** Names of nodes, or names with weights from 0.01 to 1,000: `{ small: 1, large: 4 }`. The order does not matter. */
+/**
+ * Names of nodes, or names with weights from 0.01 to 1,000: `{ small: 1, large: 4 }`. The order
+ * does not matter.
+ */
 export type Nodes = readonly string[] | Readonly<Record<string, number>>;
 
 /** Assigns keys to nodes. */

@@ -1,9 +1,10 @@
 /**
  * Rendezvous hashing: each node gets a score for the key, and the highest score wins.
  *
- * Invariant: a score depends only on the key and on that node. So a key moves only from or to a node that changes.
- * Sources: Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998). For weights: Schindelhauer and
- * Schomaker, "Weighted Distributed Hash Tables" (2005).
+ * Invariant: a score depends only on the key and on that node. So a key moves only from or to a
+ * node that changes.
+ * Sources: Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates" (1998). For
+ * weights: Schindelhauer and Schomaker, "Weighted Distributed Hash Tables" (2005).
  */
 import { requireInteger } from "../arguments.ts";
 import type { Hash } from "../hash.ts";

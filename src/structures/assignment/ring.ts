@@ -2,11 +2,13 @@
  * Consistent hashing on a ring with virtual nodes, and the same with a bound on each node's load.
  *
  * Invariants:
- * - I1 The points of a node depend only on its name and weight. So a key moves only from or to a node that changes.
+ * - I1 The points of a node depend only on its name and weight. So a key moves only from or to a
+ *   node that changes.
  * - I2 With bounded load, no node is given more than `factor` times its share, rounded up.
  *
- * Sources: Karger et al., "Consistent Hashing and Random Trees" (1997). Mirrokni, Thorup and Zadimoghaddam, "Consistent
- * Hashing with Bounded Loads" (2018). Deviation: work that is in progress never moves.
+ * Sources: Karger et al., "Consistent Hashing and Random Trees" (1997). Mirrokni, Thorup and
+ * Zadimoghaddam, "Consistent Hashing with Bounded Loads" (2018). Deviation: work that is in
+ * progress never moves.
  */
 import { must } from "../../base/assert.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
@@ -17,7 +19,10 @@ import type { Nodes, ReplicaPlacement } from "./nodes.ts";
 import { NODES_MAX, parseNodes } from "./nodes.ts";
 
 export interface HashRingOptions {
-  /** Points on the ring per unit of weight. The load of a node deviates by 1 / √virtualNodes. Default 256, which gives 6 %. */
+  /**
+   * Points on the ring per unit of weight. The load of a node deviates by 1 / √virtualNodes.
+   * Default 256, which gives 6 %.
+   */
   readonly virtualNodes?: number | undefined;
 }
 
@@ -53,7 +58,10 @@ export function hashRing(nodes: Nodes, options: HashRingOptions = {}): ReplicaPl
   return new Ring("hashRing", nodes, options.virtualNodes);
 }
 
-/** Creates a ring for routing requests: a hot key spills over to the next nodes. Do not use it to find stored data. */
+/**
+ * Creates a ring for routing requests: a hot key spills over to the next nodes. Do not use it to
+ * find stored data.
+ */
 export function boundedLoadRing(nodes: Nodes, options: BoundedLoadOptions = {}): BoundedLoadRing {
   const object = "boundedLoadRing";
   requireKnownOptions(object, options, { virtualNodes: true, factor: true });

@@ -34,7 +34,10 @@ export interface DottedState<T> {
 export interface DottedVersions<T> {
   /** Returns the concurrent values, and the context to pass to `put`. */
   get(): { readonly values: T[]; readonly context: Vector };
-  /** Writes a value. It replaces the values that were read with `context`, at any replica. Without a context, it replaces none. */
+  /**
+   * Writes a value. It replaces the values that were read with `context`, at any replica. Without a
+   * context, it replaces none.
+   */
   put(value: T, context?: Vector): void;
   /**
    * Merges the result of `toJSON()` from any replica. Order and repetition do not matter. An
@@ -46,7 +49,10 @@ export interface DottedVersions<T> {
 
 const OBJECT = "dottedVersions";
 
-/** Creates an empty copy at `replica`. After a restart, merge the replica's last state before you write, or use a new name. */
+/**
+ * Creates an empty copy at `replica`. After a restart, merge the replica's last state before you
+ * write, or use a new name.
+ */
 export function dottedVersions<T>(replica: string): DottedVersions<T> {
   requireText(OBJECT, "replica", replica);
   const known = new Counters();

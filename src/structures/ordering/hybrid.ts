@@ -21,7 +21,10 @@ import { perProcess } from "../process-state.ts";
 import type { LogicalClock } from "./logical.ts";
 
 export interface HybridClockOptions extends ClockOptions {
-  /** `receive` refuses a timestamp that would move the clock further than this ahead of the wall clock. Default 500. */
+  /**
+   * `receive` refuses a timestamp that would move the clock further than this ahead of the wall
+   * clock. Default 500.
+   */
   readonly maxOffsetMs?: number | undefined;
 }
 

@@ -5,8 +5,8 @@
  * - I1 If an event happened before another, its Lamport time is lower.
  * - I2 An event happened before another if and only if its vector is lower.
  *
- * Sources: Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System" (1978). Mattern, "Virtual Time and Global
- * States of Distributed Systems" (1989).
+ * Sources: Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System" (1978).
+ * Mattern, "Virtual Time and Global States of Distributed Systems" (1989).
  */
 import { invalid, requireInteger, requireText } from "../arguments.ts";
 
@@ -39,7 +39,10 @@ export function lamportClock(): LogicalClock<number> {
   };
 }
 
-/** Creates the vector clock of the process `id`. After a restart, pass the last timestamp to `receive`, or use a new id. */
+/**
+ * Creates the vector clock of the process `id`. After a restart, pass the last timestamp to
+ * `receive`, or use a new id.
+ */
 export function vectorClock(id: string): LogicalClock<Vector> {
   requireText("vectorClock", "id", id);
   const known = new Counters();

@@ -1,12 +1,13 @@
 /**
- * Snowflake ids: 41 bits of milliseconds, 10 bits of machine id and 12 bits of sequence, in a positive 64-bit integer.
+ * Snowflake ids: 41 bits of milliseconds, 10 bits of machine id and 12 bits of sequence, in a
+ * positive 64-bit integer.
  *
  * Invariants:
  * - I1 The ids of one process with the same machine id and epoch increase, even across generators.
  * - I2 The time in an id is at most one second ahead of the wall clock.
  *
- * Source: Twitter, "Announcing Snowflake" (2010). Deviation: after 4,096 ids it borrows the next millisecond, because waiting
- * would block the event loop.
+ * Source: Twitter, "Announcing Snowflake" (2010). Deviation: after 4,096 ids it borrows the next
+ * millisecond, because waiting would block the event loop.
  */
 import { fail } from "../../base/errors.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";

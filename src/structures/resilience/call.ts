@@ -1,13 +1,18 @@
 /**
- * One call under a policy. It runs in rounds: a round is one attempt and perhaps its hedge, and a retry starts the next round.
+ * One call under a policy. It runs in rounds: a round is one attempt and perhaps its hedge, and a
+ * retry starts the next round.
  *
  * Invariants:
- * - I1 Unless the function is idempotent, an attempt starts only if all earlier ones certainly had no effect.
+ * - I1 Unless the function is idempotent, an attempt starts only if all earlier ones certainly had
+ *   no effect.
  * - I2 The call throws a definite QuorateError only if no attempt can have had an effect.
- * - I3 Once the call has ended, no attempt starts, the unfinished ones are aborted, and no timer or listener is left.
- * - I4 An attempt keeps its slot in the bulkhead until the function has ended, even after a timeout.
+ * - I3 Once the call has ended, no attempt starts, the unfinished ones are aborted, and no timer or
+ *   listener is left.
+ * - I4 An attempt keeps its slot in the bulkhead until the function has ended, even after a
+ *   timeout.
  *
- * Sources: Brooker, "Exponential Backoff and Jitter" (2015). Dean and Barroso, "The Tail at Scale" (2013).
+ * Sources: Brooker, "Exponential Backoff and Jitter" (2015). Dean and Barroso, "The Tail at Scale"
+ * (2013).
  */
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
@@ -20,7 +25,10 @@ import type { Settings, Verdict } from "./options.ts";
 
 /** The argument that a policy passes to your function. */
 export interface PolicyAttempt {
-  /** Aborts when the result is no longer wanted: after a timeout, when the caller aborts, or when another attempt has won. */
+  /**
+   * Aborts when the result is no longer wanted: after a timeout, when the caller aborts, or when
+   * another attempt has won.
+   */
   readonly signal: AbortSignal;
   /** 1 for the first attempt. Each retry and each hedge has the next number. */
   readonly attempt: number;

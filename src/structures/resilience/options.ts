@@ -58,7 +58,10 @@ type Optional<T> = { readonly [K in keyof T]?: T[K] | undefined };
 export interface PolicyOptions extends ClockOptions {
   /** The name of the dependency, for error messages. */
   readonly name?: string | undefined;
-  /** How long a whole call may take, with all waits and retries. Default 10,000. Infinity turns it off. */
+  /**
+   * How long a whole call may take, with all waits and retries. Default 10,000. Infinity turns it
+   * off.
+   */
   readonly timeoutMs?: number | undefined;
   /**
    * How long one attempt may take. By default only `timeoutMs` applies. A value above 10,000

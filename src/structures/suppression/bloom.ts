@@ -1,12 +1,15 @@
 /**
- * Bloom filters of a fixed size: the classic one, and one that keeps the bits of a key in one block of 32 bytes.
+ * Bloom filters of a fixed size: the classic one, and one that keeps the bits of a key in one block
+ * of 32 bytes.
  *
  * Invariants:
  * - I1 A key that was added is always found.
- * - I2 The bits depend only on the set of keys. So merging two filters gives the filter of the union.
+ * - I2 The bits depend only on the set of keys. So merging two filters gives the filter of the
+ *   union.
  *
- * Sources: Bloom, "Space/Time Trade-offs in Hash Coding with Allowable Errors" (1970). Putze, Sanders and Singler,
- * "Cache-, Hash- and Space-Efficient Bloom Filters" (2007). Apple, "Split Block Bloom Filters" (2021).
+ * Sources: Bloom, "Space/Time Trade-offs in Hash Coding with Allowable Errors" (1970). Putze,
+ * Sanders and Singler, "Cache-, Hash- and Space-Efficient Bloom Filters" (2007). Apple, "Split
+ * Block Bloom Filters" (2021).
  */
 import type { ByteReader, ByteWriter } from "../../base/codec.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
@@ -28,7 +31,10 @@ export interface FilterOptions {
 
 /** A probabilistic set with false positives but no false negatives. */
 export interface BloomFilter {
-  /** Adds a key. Returns true if the key is certainly new. Beyond the capacity, false positives become more frequent. */
+  /**
+   * Adds a key. Returns true if the key is certainly new. Beyond the capacity, false positives
+   * become more frequent.
+   */
   add(key: Key): boolean;
   /** Returns true if the key was probably added, and false if it certainly was not. */
   has(key: Key): boolean;
@@ -40,14 +46,19 @@ export interface BloomFilter {
   toBytes(): Uint8Array;
 }
 
-/** Creates a Bloom filter. It takes 9.6 bits per key at 1 % false positives, and 14.4 bits at 0.1 %. */
+/**
+ * Creates a Bloom filter. It takes 9.6 bits per key at 1 % false positives, and 14.4 bits at 0.1 %.
+ */
 export const bloomFilter: Restorable<[options: FilterOptions], BloomFilter> = restorable(
   "bloomFilter",
   (options) => ClassicBloom.sized(...parseFilterOptions("bloomFilter", options, 1e-12)),
   (body) => ClassicBloom.read(body),
 );
 
-/** Creates a Bloom filter that reads one block of memory per key. It is faster when large, and takes 10.5 bits per key at 1 %. */
+/**
+ * Creates a Bloom filter that reads one block of memory per key. It is faster when large, and takes
+ * 10.5 bits per key at 1 %.
+ */
 export const blockedBloomFilter: Restorable<[options: FilterOptions], BloomFilter> = restorable(
   "blockedBloomFilter",
   (options) => BlockedBloom.sized(...parseFilterOptions("blockedBloomFilter", options, 1e-6)),

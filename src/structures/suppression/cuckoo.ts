@@ -1,12 +1,15 @@
 /**
- * A cuckoo filter: short fingerprints of keys in buckets of four slots. Each fingerprint has two possible buckets.
+ * A cuckoo filter: short fingerprints of keys in buckets of four slots. Each fingerprint has two
+ * possible buckets.
  *
  * Invariants:
  * - I1 A key that was added more often than deleted is always found.
  * - I2 An `add` or `merge` that finds no space changes nothing.
  *
- * Source: Fan, Andersen, Kaminsky and Mitzenmacher, "Cuckoo Filter: Practically Better Than Bloom" (2014).
- * Deviation: the other bucket is found by subtraction instead of XOR, so the table need not be a power of two.
+ * Source: Fan, Andersen, Kaminsky and Mitzenmacher, "Cuckoo Filter: Practically Better Than Bloom"
+ * (2014).
+ * Deviation: the other bucket is found by subtraction instead of XOR, so the table need not be a
+ * power of two.
  */
 import { fail } from "../../base/errors.ts";
 import { requireMergeable, requireTableSize } from "../arguments.ts";
@@ -17,15 +20,26 @@ import { readInteger, restorable, store } from "../stored.ts";
 import type { FilterOptions } from "./bloom.ts";
 import { parseFilterOptions } from "./bloom.ts";
 
-/** Like a Bloom filter, but keys can be deleted. A key that is added twice must be deleted twice. */
+/**
+ * Like a Bloom filter, but keys can be deleted. A key that is added twice must be deleted twice.
+ */
 export interface CuckooFilter {
-  /** Adds one copy of a key. Throws QUOTA (definite) if the filter is full, or holds eight copies of the key. */
+  /**
+   * Adds one copy of a key. Throws QUOTA (definite) if the filter is full, or holds eight copies of
+   * the key.
+   */
   add(key: Key): void;
   /** Returns true if the key is probably in the filter, and false if it certainly is not. */
   has(key: Key): boolean;
-  /** Deletes one copy, and returns whether there was one. Delete only keys that you added: otherwise another key may be lost. */
+  /**
+   * Deletes one copy, and returns whether there was one. Delete only keys that you added: otherwise
+   * another key may be lost.
+   */
   delete(key: Key): boolean;
-  /** Adds all keys of `other`, or throws QUOTA (definite). Throws INVALID unless both have the same size. */
+  /**
+   * Adds all keys of `other`, or throws QUOTA (definite). Throws INVALID unless both have the same
+   * size.
+   */
   merge(other: CuckooFilter): this;
   /** The size of the table. */
   readonly sizeBytes: number;
@@ -43,7 +57,10 @@ const KICKS_MAX = 1_000;
 const BITS_MIN = 8;
 const BITS_MAX = 24;
 
-/** Creates a cuckoo filter. It takes 10.6 bits per key at 1 % false positives, and 13.8 bits at 0.1 %. */
+/**
+ * Creates a cuckoo filter. It takes 10.6 bits per key at 1 % false positives, and 13.8 bits at 0.1
+ * %.
+ */
 export const cuckooFilter: Restorable<[options: FilterOptions], CuckooFilter> = restorable(
   OBJECT,
   (options) => {

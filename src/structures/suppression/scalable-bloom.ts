@@ -33,7 +33,10 @@ const OBJECT = "scalableBloomFilter";
 const RATE_MIN = 1e-12;
 const TIGHTENING = 0.85;
 
-/** Creates a Bloom filter for an unknown number of keys. It takes 14 to 40 bits per key at 1 % false positives, and at least 7 KiB. */
+/**
+ * Creates a Bloom filter for an unknown number of keys. It takes 14 to 40 bits per key at 1 % false
+ * positives, and at least 7 KiB.
+ */
 export const scalableBloomFilter: Restorable<
   [options?: ScalableBloomOptions],
   ScalableBloomFilter

@@ -4,7 +4,11 @@
  * invalid history or growing memory use.
  */
 import { writeFileSync } from "node:fs";
-import { parseCommandLine, exitWithError, parsePositiveInteger } from "../../../tools/script.ts";
+import {
+  parseCommandLine,
+  exitWithError,
+  parsePositiveInteger,
+} from "../../../tools/command-line.ts";
 import { ProcessCluster } from "../processes.ts";
 import { straceMissing } from "./faults.ts";
 import { NamespacedCluster, namespacesMissing } from "./namespaces.ts";

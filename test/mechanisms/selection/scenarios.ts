@@ -1,4 +1,7 @@
-/** Programs that use a dispatch or a waiting room in the simulator. The checks read what riders, drivers and visitors saw. */
+/**
+ * Programs that use a dispatch or a waiting room in the simulator. The checks read what riders,
+ * drivers and visitors saw.
+ */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 import type { World } from "../../../src/testing/index.ts";

@@ -69,7 +69,8 @@ describe("the installed package", { timeout: 480_000 }, () => {
     for (const name of ["README.md", "CHANGELOG.md", "SECURITY.md"])
       assert.ok(documents.includes(name), name);
     const dead = documents.flatMap((name) => {
-      const links = readFileSync(join(installed, name), "utf8").matchAll(/\]\(([^)\s#]+)[^)]*\)/g);
+      const [text = ""] = readFileSync(join(installed, name), "utf8").split("## In the repository");
+      const links = text.matchAll(/\]\(([^)\s#]+)[^)]*\)/g);
       return [...links]
         .map(([, link = ""]) => link)
         .filter((link) => !/^[a-z]+:/.test(link))

@@ -1,6 +1,6 @@
 /**
  * Compile-time assertions about the public API's types. A false assertion does not compile. The
- * text of compiler errors is tested in `messages.test.ts`.
+ * text of compiler errors is tested in `compiler-errors.test.ts`.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,7 +1,7 @@
 /** Tests calls that wait while the backend is unreachable. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { awaitReply } from "../../../src/contract/pending.ts";
+import { awaitReply } from "../../../src/contract/await-reply.ts";
 import { fail, QuorateError } from "../../../src/base/errors.ts";
 import { prng } from "../../../src/base/prng.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";

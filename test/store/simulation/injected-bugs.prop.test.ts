@@ -1,4 +1,6 @@
-/** The simulations must find the injected bugs. The long tier checks all, the others every tenth. */
+/**
+ * The simulations must find the injected bugs. The long tier checks all, the others every tenth.
+ */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { isLong } from "../../support/effort.ts";

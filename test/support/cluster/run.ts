@@ -10,7 +10,7 @@
  * - Cluster: membership changes and leadership transfers.
  *
  * Then the faults end. Some runs add a liveness phase in which only a minority has faults
- * (`outsiders.ts`). The run ends with `final-checks.ts`. At all times, no member may stop with BUG
+ * (`liveness-phase.ts`). The run ends with `final-checks.ts`. At all times, no member may stop with BUG
  * or reject intact data, and a leader with a stalled disk must step down.
  *
  * Sources: TigerBeetle for the two phases, and Groce's swarm testing (ISSTA 2012) for disabling

@@ -1,5 +1,6 @@
 /**
- * Bugs that are known from systems like this one. The randomized simulations must find each of them.
+ * Bugs that are known from systems like this one. The randomized simulations must find each of
+ * them.
  *
  * The letter of an id names the area: E elections, G log, M membership, N snapshots, R reads and
  * clocks, K leases and locks, W watches, D storage.

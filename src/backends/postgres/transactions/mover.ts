@@ -18,7 +18,7 @@
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { type CallOptions, type Keyspace, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
-import { causeSuffix } from "../../../contract/pending.ts";
+import { causeSuffix } from "../../../contract/await-reply.ts";
 import type { Procedure, ProcedureSet } from "../../../contract/procedure.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import { idle, sleep } from "../../../base/ports/clock.ts";

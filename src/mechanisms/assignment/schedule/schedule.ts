@@ -28,8 +28,8 @@ import { scheduleState } from "./state.ts";
 import type { ScheduleExplanation, ScheduleStatus } from "./status.ts";
 import { explanationOf, statusOf } from "./status.ts";
 import { loadPlannedTimes } from "./times.ts";
-import type { ScheduledWork, ScheduleWorkOptions, WorkerOptions } from "./work.ts";
-import { Worker } from "./work.ts";
+import type { ScheduledWork, ScheduleWorkOptions, WorkerOptions } from "./worker.ts";
+import { Worker } from "./worker.ts";
 
 export const SCHEDULE: Kind = { name: "schedule", requires: { consistency: "linearizable" } };
 

@@ -14,7 +14,7 @@ import { keepingAlive, waitForKey, interruptionError } from "../../kit/follow.ts
 import { type Name, prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject } from "../../kit/object.ts";
 import { attachObjectName, runProcedure, objectOf, withObjectName } from "../../kit/object.ts";
-import { toSessionError } from "../../membership/session/ended-by.ts";
+import { toSessionError } from "../../membership/session/session-error.ts";
 import type { CallTime } from "../../kit/call-time.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
 import type { CallOptions, ProcedureResult, WatchEvent } from "../../../contract/keyspace.ts";

@@ -2,8 +2,10 @@
  * The client side of every lock: join the queue, wait, hold, release. Start at `run` and read down.
  *
  * Invariants:
- * - I1 The session is checked again after the wait, because a wait can outlast the lease (Jepsen, etcd 3.4.3, 2020).
- * - I2 A call that stops waiting leaves the queue. That request is retried until the backend confirms it or the session ends.
+ * - I1 The session is checked again after the wait, because a wait can outlast the lease (Jepsen,
+ *   etcd 3.4.3, 2020).
+ * - I2 A call that stops waiting leaves the queue. That request is retried until the backend
+ *   confirms it or the session ends.
  * - I3 A join with an unknown outcome is undone, even if the backend applies it late.
  *
  * Cost: one round trip and one flush if the lock is free, plus one round trip per wake-up.
@@ -20,7 +22,7 @@ import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
 import { Held, isCausedByAbort } from "../../kit/session-hold.ts";
 import { shouldRejoin } from "../../kit/sessions.ts";
 import { fencingToken } from "../../kit/token.ts";
-import { toSessionError } from "../../membership/session/ended-by.ts";
+import { toSessionError } from "../../membership/session/session-error.ts";
 import {
   type Acquirable,
   type AcquireOptions,
@@ -32,7 +34,10 @@ import {
 import type { Acquired, Attempt, Claim, PositionReply, Ticket } from "./ticket.ts";
 import { waitForEvent } from "./wake-up.ts";
 
-/** The parts that differ between lock, locks, rwlock, semaphore and election. None of these functions does I/O. */
+/**
+ * The parts that differ between lock, locks, rwlock, semaphore and election. None of these
+ * functions does I/O.
+ */
 export interface Recipe<H extends Held, C> {
   readonly on: Attempt["on"];
   /** The names of the primitive's own options. */
@@ -118,7 +123,10 @@ async function tryAcquire<H extends Held, C>(
   return await contend(recipe, recipe.parseClaim(options), options ?? {});
 }
 
-/** Makes one attempt per session. If the session is lost during the wait, joins the queue again with a new session. */
+/**
+ * Makes one attempt per session. If the session is lost during the wait, joins the queue again with
+ * a new session.
+ */
 async function contend<H extends Held, C>(
   recipe: Recipe<H, C>,
   claim: Claim,
@@ -184,7 +192,10 @@ async function joinAndWait<H extends Held, C>(
   }
 }
 
-/** Joins the queue. After an indefinite error the key may exist or appear later, so it is deleted in the background (I3). */
+/**
+ * Joins the queue. After an indefinite error the key may exist or appear later, so it is deleted in
+ * the background (I3).
+ */
 async function join(ticket: Ticket, { on, session }: Attempt): Promise<PositionReply> {
   try {
     return await ticket.join();
@@ -195,7 +206,10 @@ async function join(ticket: Ticket, { on, session }: Attempt): Promise<PositionR
   }
 }
 
-/** Checks the position after each wake-up, and returns the last one. Its state is still `waits` if the time ran out. */
+/**
+ * Checks the position after each wake-up, and returns the last one. Its state is still `waits` if
+ * the time ran out.
+ */
 async function waitForTurn(
   ticket: Ticket,
   attempt: Attempt,
@@ -216,7 +230,8 @@ async function waitForTurn(
     }
     return last;
   } catch (error) {
-    // If an abort or the timeout interrupted a request, report that cause instead of the request's error.
+    // If an abort or the timeout interrupted a request, report that cause instead of the request's
+    // error.
     throwIfStopped(attempt);
     if (time.hasTimedOut) return last;
     throw attachObjectName(on, error);

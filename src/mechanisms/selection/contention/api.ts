@@ -1,35 +1,43 @@
-/** The methods, options and results that lock, locks, rwlock and semaphore share. `acquire.ts` implements the methods. */
+/**
+ * The methods, options and results that lock, locks, rwlock and semaphore share. `acquire.ts`
+ * implements the methods.
+ */
 import type { Held } from "../../kit/session-hold.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import type { Holder, QueuePosition } from "./contenders.ts";
 import { describe } from "./layout.ts";
 
-/** `H` is the type of the hold. `C` adds the primitive's own options, such as `priority` or `weight`. */
+/**
+ * `H` is the type of the hold. `C` adds the primitive's own options, such as `priority` or
+ * `weight`.
+ */
 export interface Acquirable<H extends Held = Held, C = unknown> {
   /**
-   * Tries to acquire the lock, waiting at most `waitMs` (default 0). Returns `ok: false` with the holder if the lock is taken.
+   * Tries to acquire the lock, waiting at most `waitMs` (default 0). Returns `ok: false` with the
+   * holder if the lock is taken.
    * Cost: one round trip and one flush, plus one round trip per wake-up.
    */
   tryAcquire(options?: AcquireOptions & C): Promise<H | NotHeld>;
   /** Waits until the lock is acquired. Throws ABORTED if `signal` aborts first. */
   acquire(options?: WaitOptions & C): Promise<H>;
   /**
-   * Acquires like `tryAcquire`, calls `work`, and releases. Returns `ok: false` if the lock is taken, or if `work` failed because
-   * `held.signal` aborted. Rethrows any other error of `work`.
+   * Acquires like `tryAcquire`, calls `work`, and releases. Returns `ok: false` if the lock is
+   * taken, or if `work` failed because `held.signal` aborted. Rethrows any other error of `work`.
    */
   tryRun<T>(work: (held: H) => T | Promise<T>, options?: AcquireOptions & C): Promise<RunResult<T>>;
   /**
-   * Acquires like `acquire`, calls `work`, and releases. Returns the result of `work` or rethrows its error. If `work` failed because
-   * `held.signal` aborted, throws the signal's reason.
+   * Acquires like `acquire`, calls `work`, and releases. Returns the result of `work` or rethrows
+   * its error. If `work` failed because `held.signal` aborted, throws the signal's reason.
    */
   run<T>(work: (held: H) => T | Promise<T>, options?: WaitOptions & C): Promise<T>;
 }
 
 export interface AcquireOptions extends QueueingOptions {
   /**
-   * The locks that the caller keeps while it waits. Naming them enables deadlock detection: the call that completes a cycle leaves
-   * the queue and throws DEADLOCK (definite). Cost: one key per named lock, and one more round trip if the call has to wait.
+   * The locks that the caller keeps while it waits. Naming them enables deadlock detection: the
+   * call that completes a cycle leaves the queue and throws DEADLOCK (definite). Cost: one key per
+   * named lock, and one more round trip if the call has to wait.
    */
   readonly within?: Held | readonly Held[] | undefined;
 }
@@ -37,7 +45,10 @@ export interface AcquireOptions extends QueueingOptions {
 /** Options of a call that waits until it holds the lock. */
 export type WaitOptions = Omit<AcquireOptions, "waitMs">;
 
-/** The lock was not acquired. Disposal does nothing; it exists so that `await using` accepts either result. */
+/**
+ * The lock was not acquired. Disposal does nothing; it exists so that `await using` accepts either
+ * result.
+ */
 export interface NotHeld {
   readonly ok: false;
   readonly reason: "held" | "timeout";
@@ -48,7 +59,10 @@ export interface NotHeld {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-/** The result of `tryRun`. The reason `lost` means that the work stopped because the lock was lost or revoked. */
+/**
+ * The result of `tryRun`. The reason `lost` means that the work stopped because the lock was lost
+ * or revoked.
+ */
 export type RunResult<T> =
   | { readonly ok: true; readonly value: T; readonly token: FencingToken }
   | NotHeld

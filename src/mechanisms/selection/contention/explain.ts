@@ -7,7 +7,9 @@ import type { LockObject } from "./lock-object.ts";
 import { list, type ListedGrant, type Listing } from "./procedures.ts";
 import { type Contender, findBlocker } from "./rules.ts";
 
-/** A holder or waiter, as its record describes it. A contender from another program has only `who`. */
+/**
+ * A holder or waiter, as its record describes it. A contender from another program has only `who`.
+ */
 export interface ContenderInfo {
   readonly who: string;
   readonly service: string | undefined;

@@ -1,16 +1,21 @@
 /**
- * The grant: a record that names the holder when arrival order does not decide, because of a priority or a hand-over.
+ * The grant: a record that names the holder when arrival order does not decide, because of a
+ * priority or a hand-over.
  *
- * The grant lies in the range that procedures read anyway, so a lock without a grant pays nothing for it. It names a contender by
- * key and create revision, and becomes stale when that key is deleted.
+ * The grant lies in the range that procedures read anyway, so a lock without a grant pays nothing
+ * for it. It names a contender by key and create revision, and becomes stale when that key is
+ * deleted.
  *
- * Each waiter watches its own key, which is touched when it receives the grant. It also watches the previous waiter, and the oldest
- * waiter watches the holder. So one waiter always notices a dead holder and runs `promote`.
+ * Each waiter watches its own key, which is touched when it receives the grant. It also watches the
+ * previous waiter, and the oldest waiter watches the holder. So one waiter always notices a dead
+ * holder and runs `promote`.
  *
  * Invariants:
- * - I1 A new holder's token is the revision of its grant. So tokens grow even if a contender overtakes an older one.
+ * - I1 A new holder's token is the revision of its grant. So tokens grow even if a contender
+ *   overtakes an older one.
  * - I2 A grant that is added to a held lock names the current holder, which keeps its token.
- * - I3 A grant is deleted only if the queue is empty, or if arrival order gives the same holder and token.
+ * - I3 A grant is deleted only if the queue is empty, or if arrival order gives the same holder and
+ *   token.
  */
 import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
@@ -31,7 +36,9 @@ interface Grant {
   readonly layout: 1;
   /** The holder's key. */
   readonly key: string;
-  /** The create revision of the holder's key, or 0 if the key was created together with this record. */
+  /**
+   * The create revision of the holder's key, or 0 if the key was created together with this record.
+   */
   readonly created: number;
   /** Keyspace time of the grant, in ms. */
   readonly since: number;
@@ -45,7 +52,10 @@ export interface CurrentHolder {
   readonly token: number;
 }
 
-/** Returns the contender that the grant names, or the oldest if there is no grant. Returns undefined if the grant is stale. */
+/**
+ * Returns the contender that the grant names, or the oldest if there is no grant. Returns undefined
+ * if the grant is stale.
+ */
 export function currentHolder(
   tx: Tx,
   { present, grant }: Pick<Queue, "present" | "grant">,
@@ -68,7 +78,10 @@ interface Arrival {
   readonly queue: boolean;
 }
 
-/** Returns the position of a new contender, and writes the grant if it is missing or stale. The caller stores the contender. */
+/**
+ * Returns the position of a new contender, and writes the grant if it is missing or stale. The
+ * caller stores the contender.
+ */
 export function enterByGrant(tx: Tx, queue: Queue, base: number, arrival: Arrival): QueuePosition {
   const { prefix, key, record } = arrival;
   const { present, grant } = queue;
@@ -135,14 +148,20 @@ export function grantTo(tx: Tx, prefix: string, waiter: KeyValue): void {
   touch(tx, waiter);
 }
 
-/** Rewrites a contender's key to wake its watchers. A value written by another program stays unchanged. */
+/**
+ * Rewrites a contender's key to wake its watchers. A value written by another program stays
+ * unchanged.
+ */
 export function touch(tx: Tx, kv: KeyValue): void {
   const { layout, bell = 0 } = decodeRecord(kv);
   const value = layout === 1 ? updateRecord(kv, { bell: bell + 1 }) : kv.value;
   tx.put(kv.key, value, { lease: kv.lease });
 }
 
-/** Throws INVALID if a `q.locks` call is in the queue. Such calls rely on arrival order to avoid deadlocks. */
+/**
+ * Throws INVALID if a `q.locks` call is in the queue. Such calls rely on arrival order to avoid
+ * deadlocks.
+ */
 export function refuseMultiLock(prefix: string, present: readonly KeyValue[]): void {
   const found = present.find((each) => decodeRecord(each).with !== undefined);
   if (found === undefined) return;

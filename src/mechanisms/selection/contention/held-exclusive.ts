@@ -121,7 +121,10 @@ export class HeldExclusive extends Held {
     return fail("LOST", { object: this.#on.object, what, remedy: "Acquire it again." });
   }
 
-  /** Watches the holder's own key after revision `after`, and aborts `signal` when `revoke` marks the key. */
+  /**
+   * Watches the holder's own key after revision `after`, and aborts `signal` when `revoke` marks
+   * the key.
+   */
   async #watchForRevoke(after: number): Promise<void> {
     const { layer, object } = this.#on;
     const { signal, stop } = layer.anySignal([this.ending, this.session.signal]);

@@ -1,4 +1,7 @@
-/** A named lock, read/write lock, semaphore or election: a queue of contenders, and the rule that decides which of them hold it. */
+/**
+ * A named lock, read/write lock, semaphore or election: a queue of contenders, and the rule that
+ * decides which of them hold it.
+ */
 import { utf8 } from "../../../base/bytes.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Name } from "../../kit/name.ts";
@@ -12,7 +15,10 @@ export interface LockObject extends PrimitiveObject {
   readonly etcdName: boolean;
 }
 
-/** Returns the object, without I/O. Throws INVALID for an invalid name and GUARANTEE if the backend is too weak. */
+/**
+ * Returns the object, without I/O. Throws INVALID for an invalid name and GUARANTEE if the backend
+ * is too weak.
+ */
 export function lockObject(
   on: OnCommitment,
   kind: Kind,
@@ -32,7 +38,9 @@ export function requirePriority(on: LockObject, priority = 0): void {
   if (priority !== 0) refuseIfShared(on, "priority");
 }
 
-/** Throws INVALID if the object is shared with etcd programs, because they would ignore `feature`. */
+/**
+ * Throws INVALID if the object is shared with etcd programs, because they would ignore `feature`.
+ */
 export function refuseIfShared(on: LockObject, feature: string): void {
   if (!on.etcdName) return;
   const what = `is shared with etcd programs, which do not support ${feature}`;

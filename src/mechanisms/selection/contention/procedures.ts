@@ -76,7 +76,8 @@ export const enter: Procedure<EnterArgs, QueuePosition> = procedure(
         : enterByAge(tx, queue, base, args);
     if (position.state === "refused") return position;
     const joined = { ...position, expiresAt: storeContender(tx, args) };
-    // A waiter that holds other locks gets no key to watch. It then checks its position at once, which detects deadlocks.
+    // A waiter that holds other locks gets no key to watch. It then checks its position at once,
+    // which detects deadlocks.
     return args.within === undefined
       ? joined
       : { ...joined, behind: undefined, granted: undefined };
@@ -84,7 +85,9 @@ export const enter: Procedure<EnterArgs, QueuePosition> = procedure(
   (args) => args.prefix,
 );
 
-/** Returns the position of a new contender at the end of the queue. The caller stores the contender. */
+/**
+ * Returns the position of a new contender at the end of the queue. The caller stores the contender.
+ */
 function enterByAge(tx: Tx, { present, all }: Queue, base: number, args: EnterArgs): QueuePosition {
   const { mode, weight = 1 } = args.record;
   const own: Contender = { key: args.key, shared: mode === "read", weight, created: Infinity };

@@ -1,7 +1,9 @@
 /**
- * A ticket is one call's place in a queue. `acquire.ts` decides when to join, check and leave; the ticket sends those requests.
+ * A ticket is one call's place in a queue. `acquire.ts` decides when to join, check and leave; the
+ * ticket sends those requests.
  *
- * A release wakes one waiter of a lock, or at most two if the lock has a grant. It wakes every waiter of a semaphore.
+ * A release wakes one waiter of a lock, or at most two if the lock has a grant. It wakes every
+ * waiter of a semaphore.
  */
 import type { ProcedureResult } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
@@ -55,7 +57,10 @@ export interface Ticket {
   /** The contender's key in each queue. */
   readonly keys: HoldInit["keys"];
   join(): Promise<PositionReply>;
-  /** Returns the events that can change `position`. An empty list makes the waiter check again at once. */
+  /**
+   * Returns the events that can change `position`. An empty list makes the waiter check again at
+   * once.
+   */
   triggers(position: QueuePosition): readonly Trigger[];
   /** Reads the current position. `created` is the create revision of the keys. */
   check(created: number, signal: AbortSignal): Promise<PositionReply>;
@@ -71,7 +76,10 @@ export class SingleTicket implements Ticket {
   readonly keys: readonly [string];
   readonly #on: LockObject;
   readonly #attempt: Attempt;
-  /** Whether the lock is known to have a grant. If the holder is unaware of a grant, a waiter runs `promote` after it leaves. */
+  /**
+   * Whether the lock is known to have a grant. If the holder is unaware of a grant, a waiter runs
+   * `promote` after it leaves.
+   */
   #hasGrant: boolean;
 
   constructor(on: LockObject, attempt: Attempt) {

@@ -1,4 +1,6 @@
-/** Waits for a change in a queue. A wake-up is only a hint: the caller always reads the queue again. */
+/**
+ * Waits for a change in a queue. A wake-up is only a hint: the caller always reads the queue again.
+ */
 import type { Bytes } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/ports/clock.ts";
@@ -19,7 +21,10 @@ export interface Trigger {
   readonly matches?: (event: WatchEvent) => boolean;
 }
 
-/** Resolves at the first matching event after `revision`, when the wait time ends, or when one of `signals` aborts. */
+/**
+ * Resolves at the first matching event after `revision`, when the wait time ends, or when one of
+ * `signals` aborts.
+ */
 export async function waitForEvent(
   layer: CommitmentLayer,
   triggers: readonly Trigger[],
@@ -49,7 +54,10 @@ export async function waitForEvent(
   }
 }
 
-/** Returns a trigger that fires when the contender at `key` leaves, or when `touch` rewrites its key. */
+/**
+ * Returns a trigger that fires when the contender at `key` leaves, or when `touch` rewrites its
+ * key.
+ */
 export function predecessorTrigger(key: string): Trigger {
   return { key, matches: isDeletedOrTouched };
 }

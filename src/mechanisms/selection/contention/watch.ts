@@ -27,7 +27,10 @@ export type LockEvent =
       readonly contender: QueueEntry;
     };
 
-/** Yields events until `signal` aborts. Throws COMPACTED or SLOW_CONSUMER instead of skipping events. Cost: one read and one watch. */
+/**
+ * Yields events until `signal` aborts. Throws COMPACTED or SLOW_CONSUMER instead of skipping
+ * events. Cost: one read and one watch.
+ */
 export function watch(
   on: LockObject,
   options: { readonly signal?: AbortSignal | undefined } = {},

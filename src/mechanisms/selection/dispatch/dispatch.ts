@@ -18,13 +18,13 @@ import { prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf, withObjectName } from "../../kit/object.ts";
 import type { Accepted } from "../../kit/results.ts";
-import type { OfferOptions, OfferResult } from "./offering.ts";
-import { offer } from "./offering.ts";
+import type { OfferOptions, OfferResult } from "./offer.ts";
+import { offer } from "./offer.ts";
 import type { DispatchState } from "./procedures.ts";
 import { jobKey, jobRecord, takerKey, takerRecord } from "./procedures.ts";
 import { send } from "./steps.ts";
-import type { Offer, TakerOptions, TakerResult } from "./taking.ts";
-import { offerFor, offersFor, respond } from "./taking.ts";
+import type { Offer, TakerOptions, TakerResult } from "./taker.ts";
+import { offerFor, offersFor, respond } from "./taker.ts";
 
 export const DISPATCH: Kind = { name: "dispatch", requires: { consistency: "linearizable" } };
 
@@ -66,8 +66,9 @@ export interface DispatchExplanation {
 }
 
 /**
- * Unless stated otherwise, a method costs 1 round trip and 1 flush, shared by all callers of this process. It throws INVALID
- * (definite), or TIMEOUT or UNAVAILABLE, which may be indefinite. Repeating a call is safe.
+ * Unless stated otherwise, a method costs 1 round trip and 1 flush, shared by all callers of this
+ * process. It throws INVALID (definite), or TIMEOUT or UNAVAILABLE, which may be indefinite.
+ * Repeating a call is safe.
  */
 export interface DispatchHandle<T = unknown> {
   readonly name: string;
@@ -102,13 +103,19 @@ export interface DispatchHandle<T = unknown> {
    * if there is an offer.
    */
   current(taker: string, options?: CallOptions): Promise<Offer<T> | undefined>;
-  /** Takes the job, if its offer to `taker` is still open. The taker is busy until `complete`, `release` or `cancel`. */
+  /**
+   * Takes the job, if its offer to `taker` is still open. The taker is busy until `complete`,
+   * `release` or `cancel`.
+   */
   accept(job: string, taker: string, options?: TakerOptions): Promise<TakerResult>;
   /** Passes an open offer on to the next candidate. */
   decline(job: string, taker: string, options?: TakerOptions): Promise<TakerResult>;
   /** Ends an accepted job and frees its taker. */
   complete(job: string, taker: string, options?: TakerOptions): Promise<TakerResult>;
-  /** Gives an accepted job back and frees its taker. The search continues with the remaining candidates. */
+  /**
+   * Gives an accepted job back and frees its taker. The search continues with the remaining
+   * candidates.
+   */
   release(job: string, taker: string, options?: TakerOptions): Promise<TakerResult>;
   /** Returns the state of a job, or undefined if the job is unknown. Cost: 1 round trip. */
   get(job: string, options?: CallOptions): Promise<DispatchedJob<T> | undefined>;

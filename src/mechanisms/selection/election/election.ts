@@ -47,7 +47,10 @@ const RETRY_MS_MAX = 5_000;
 export interface ElectionOptions {
   /** Identifies this candidate in messages and in `explain`. */
   readonly label?: string | undefined;
-  /** Uses the name as an etcd prefix, to share an election with etcd programs (`etcdctl elect NAME`). */
+  /**
+   * Uses the name as an etcd prefix, to share an election with etcd programs
+   * (`etcdctl elect NAME`).
+   */
   readonly etcdName?: boolean | undefined;
 }
 

@@ -7,9 +7,10 @@ import type { Deleted } from "../../kit/results.ts";
 import type { HoldState, Units } from "./layout.ts";
 
 /**
- * Unless a method says otherwise, it costs one round trip and one flush, shared by all callers of this process.
- * Errors: INVALID (definite); TIMEOUT and UNAVAILABLE, which may be indefinite. After an indefinite error, repeat the call:
- * no method takes or returns stock twice.
+ * Unless a method says otherwise, it costs one round trip and one flush, shared by all callers of
+ * this process.
+ * Errors: INVALID (definite); TIMEOUT and UNAVAILABLE, which may be indefinite. After an indefinite
+ * error, repeat the call: no method takes or returns stock twice.
  */
 export interface InventoryHandle {
   readonly name: string;
@@ -35,7 +36,10 @@ export interface InventoryHandle {
    * own `line`.
    */
   hold(units: Units, options: HoldOptions): Promise<HoldResult>;
-  /** Moves the deadline to `holdMs` from now, but not beyond `maxHoldMs` after the hold began. Never shortens a hold. */
+  /**
+   * Moves the deadline to `holdMs` from now, but not beyond `maxHoldMs` after the hold began. Never
+   * shortens a hold.
+   */
   extend(id: string, options?: ExtendOptions): Promise<Extended>;
   /**
    * Turns a hold into a sale. A retry with the same `key` returns the same sale.
@@ -66,7 +70,10 @@ export interface InventoryHandle {
   explain(options?: CallOptions): Promise<InventorySummary>;
   /** Yields the totals now and after changes, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<InventorySummary, void>;
-  /** Deletes the inventory with all its holds and sales. Cost: one round trip and flush for each 90 keys. */
+  /**
+   * Deletes the inventory with all its holds and sales. Cost: one round trip and flush for each 90
+   * keys.
+   */
   delete(options?: CallOptions): Promise<Deleted>;
 }
 
@@ -103,7 +110,10 @@ export interface ConfirmOptions extends TxOptions {
   readonly key: string;
   /** Sells only these units or this quantity, and returns the rest. */
   readonly only?: Units | undefined;
-  /** "retake" sells an expired hold if its stock is free and `perCustomer` allows it. Default "refuse". */
+  /**
+   * "retake" sells an expired hold if its stock is free and `perCustomer` allows it. Default
+   * "refuse".
+   */
   readonly onExpired?: "refuse" | "retake" | undefined;
 }
 

@@ -327,8 +327,8 @@ function sellOrPin(
 ): Reply {
   const part = partOf(open, only);
   if (transaction === undefined) return { is: "done", hold: ledger.sell(open, part, key) };
-  // After a rollback to a savepoint, the same transaction may confirm again. This step cannot see whether
-  // the earlier confirmation was rolled back, so both must sell the same part.
+  // After a rollback to a savepoint, the same transaction may confirm again. This step cannot see
+  // whether the earlier confirmation was rolled back, so both must sell the same part.
   const selling = `${part.quantity}:${part.ranks.toSorted((a, b) => a - b).join()}`;
   if (open.selling !== undefined && open.selling !== selling)
     throw invalid(

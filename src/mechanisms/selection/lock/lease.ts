@@ -1,4 +1,7 @@
-/** Leases: a lock that is held until a deadline, without a session. Any process that knows the id can extend or release it. */
+/**
+ * Leases: a lock that is held until a deadline, without a session. Any process that knows the id
+ * can extend or release it.
+ */
 import { QuorateError } from "../../../base/errors.ts";
 import { idle } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
@@ -17,7 +20,10 @@ const TTL_MS_MAX = 9_000_000_000_000;
 const RETRY_MS_MAX = 5_000;
 
 export interface LeaseOptions extends CallOptions {
-  /** How long the lock is held, in ms. A short TTL frees the lock sooner after a crash, but needs more extensions. */
+  /**
+   * How long the lock is held, in ms. A short TTL frees the lock sooner after a crash, but needs
+   * more extensions.
+   */
   readonly ttlMs: number;
 }
 
@@ -85,7 +91,10 @@ export async function releaseLease(
   return left ? { ok: true } : notFound(id);
 }
 
-/** Releases a lease that may exist although the caller never got its id. Stops retrying after `ttlMs` or when the connection closes. */
+/**
+ * Releases a lease that may exist although the caller never got its id. Stops retrying after
+ * `ttlMs` or when the connection closes.
+ */
 async function releaseOrphan(on: LockObject, id: string, ttlMs: number): Promise<void> {
   const clock = idle(on.layer.clock);
   const expired = new AbortController();

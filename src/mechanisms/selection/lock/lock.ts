@@ -76,7 +76,10 @@ export interface RevokeOptions extends CallOptions {
   readonly reason: string;
 }
 
-/** The result of `revoke`. `ok: true` means that the holder was asked to release, not that it has released. */
+/**
+ * The result of `revoke`. `ok: true` means that the holder was asked to release, not that it has
+ * released.
+ */
 export type Revoked =
   | { readonly ok: true; readonly holder: string }
   | (Refused<"free" | "not-revocable"> & { readonly holder: string | undefined });

@@ -37,7 +37,10 @@ export interface WaitingRoomOptions {
   readonly admit: Rate;
   /** How many visitors may be inside at a time. */
   readonly inside: number;
-  /** How long a visitor may stay, from the first `enter` that returns `ok: true`. Default 10 minutes. */
+  /**
+   * How long a visitor may stay, from the first `enter` that returns `ok: true`. Default 10
+   * minutes.
+   */
   readonly stayMs?: number | undefined;
   /**
    * A waiting visitor may lose their place after this long without a call to `enter`. Default: 2
@@ -87,9 +90,12 @@ export interface WaitingRoomExplanation {
 export interface WaitingRoomHandle {
   readonly name: string;
   /**
-   * Admits `visitor`, or returns the place in the line. Call it for each request: the same id keeps its place.
-   * Cost: 1 round trip, shared by all callers of this process. It flushes only if something changes.
-   * Errors: INVALID (definite); TIMEOUT and UNAVAILABLE, which may be indefinite. It is always safe to call again.
+   * Admits `visitor`, or returns the place in the line. Call it for each request: the same id keeps
+   * its place.
+   * Cost: 1 round trip, shared by all callers of this process. It flushes only if something
+   * changes.
+   * Errors: INVALID (definite); TIMEOUT and UNAVAILABLE, which may be indefinite. It is always safe
+   * to call again.
    */
   enter(visitor: string, options?: CallOptions): Promise<PlaceInside | PlaceInLine>;
   /** Frees the place of `visitor`, inside or in the line. Cost: 1 round trip and flush. */

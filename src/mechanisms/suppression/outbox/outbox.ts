@@ -54,8 +54,8 @@ export interface OutboxHandle<In = unknown, Out = In> extends Pick<QueueHandle, 
    */
   publish(payload: In, options?: PublishOptions): Promise<Added>;
   /**
-   * Calls `send` at least once for each message. Any number of processes may relay. A message is sent again if `send` throws,
-   * or returns an HTTP response whose status is not 2xx.
+   * Calls `send` at least once for each message. Any number of processes may relay. A message is
+   * sent again if `send` throws, or returns an HTTP response whose status is not 2xx.
    */
   relay(send: (message: Message<Out>) => unknown, options?: RelayOptions): Work;
 }

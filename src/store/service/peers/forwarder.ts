@@ -15,7 +15,7 @@ import type { Identity } from "../../../contract/auth.ts";
 import type { ClusterCommand } from "../../../contract/cluster.ts";
 import type { CallerStamp, Reply, Request } from "../../../contract/requests.ts";
 import type { PeerAddress } from "../../driver/peers.ts";
-import { changesState } from "../../../contract/pending.ts";
+import { changesState } from "../../../contract/await-reply.ts";
 import type { Cancel } from "../../../base/ports/clock.ts";
 import type { ClusterReply } from "../../../wire/native/member-commands.ts";
 import type { PeerReply, PeerRequest } from "./peer-requests.ts";

@@ -10,7 +10,7 @@ import { optimisticKeyspace } from "../../../support/optimistic-keyspace.ts";
 import { startServer } from "../../../../src/server/index.ts";
 import { Proxy } from "../../../sdk/api/error-cases/proxy.ts";
 import { until } from "../../../support/until.ts";
-import { serve } from "../serving.ts";
+import { serve } from "../server-process.ts";
 
 const isIndefinite = (error: unknown): boolean =>
   QuorateError.is(error, "TIMEOUT") && error.outcome === "indefinite";

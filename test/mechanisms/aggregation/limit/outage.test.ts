@@ -6,7 +6,7 @@ import type { LimitOptions } from "../../../../src/sdk/aggregation.ts";
 import { connect } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { until } from "../../../support/until.ts";
-import { serve } from "../serving.ts";
+import { serve } from "../server-process.ts";
 
 const rate = "50/d";
 const policies = ["open", "closed", "local-share"] as const;

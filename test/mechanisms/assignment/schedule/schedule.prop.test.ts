@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../support/properties.ts";
-import { CLAIM_MS, ScheduleStore } from "./store.ts";
+import { CLAIM_MS, ScheduleStore } from "./fixture.ts";
 
 const ATTEMPTS = 2;
 const EVERY_MS = 7;

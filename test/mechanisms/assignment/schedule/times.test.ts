@@ -6,7 +6,7 @@ import {
   loadPlannedTimes,
 } from "../../../../src/mechanisms/assignment/schedule/times.ts";
 import { connect } from "../../../../src/sdk/index.ts";
-import { ScheduleStore } from "./store.ts";
+import { ScheduleStore } from "./fixture.ts";
 
 const [MINUTE_MS, HOUR_MS, DAY_MS] = [60_000, 3_600_000, 86_400_000];
 

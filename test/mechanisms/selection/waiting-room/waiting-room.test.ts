@@ -1,7 +1,7 @@
 /** Tests the waiting room under virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { summarize } from "../../../../src/cli/explained.ts";
+import { summarize } from "../../../../src/cli/explain-format.ts";
 import { isLong } from "../../../support/effort.ts";
 import type { WaitingRoomHandle } from "../../../../src/sdk/selection.ts";
 import { virtual } from "../../../../src/testing/index.ts";

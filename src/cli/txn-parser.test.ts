@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { fc } from "../../test/support/properties.ts";
 import { utf8 } from "../base/bytes.ts";
 import { QuorateError } from "../base/errors.ts";
-import { parseTxn } from "./txn-text.ts";
+import { parseTxn } from "./txn-parser.ts";
 
 test("[CLI-25] etcdctl's syntax is parsed into conditions, success operations and failure operations", () => {
   const txn = parseTxn(`# raise the limit

@@ -23,7 +23,7 @@ const WRONG: readonly (readonly [name: string, program: string, message: RegExp]
   [
     "not-told-apart",
     `const held = await q.lock("a").tryAcquire(); held.token;`,
-    /Property 'token' does not exist on type 'HeldExclusive \\| NotHeld'/,
+    /Property 'token' does not exist on type 'HeldExclusive \| NotHeld'/,
   ],
   [
     "number-as-token",
@@ -38,7 +38,7 @@ const WRONG: readonly (readonly [name: string, program: string, message: RegExp]
   [
     "unknown-code",
     `import { QuorateError } from "quorate"; QuorateError.is(0, "GONE");`,
-    /Argument of type '"GONE"' is not assignable to parameter of type 'ErrorCode \\| undefined'/,
+    /Argument of type '"GONE"' is not assignable to parameter of type 'ErrorCode \| undefined'/,
   ],
   [
     "handle-is-not-held",

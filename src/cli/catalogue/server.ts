@@ -169,7 +169,8 @@ running server may be writing one. It contains no confirmed writes.`,
       path: "check",
       operands: "<file>",
       summary: "Check a recorded history for violations of consistency",
-      details: `FILE contains the calls of clients and their results, one event per line. docs/internals/spec/history.md describes the
+      details: `FILE contains the calls of clients and their results, one event per line.
+The repository's docs/internals/spec/history.md describes the
 format. Jepsen and porcupine logs are also accepted. If FILE is -, standard input is read. Exit code 1 if the history is invalid, 6
 if the check reached the --steps limit.`,
       flags: [

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { setTimeout as wait } from "node:timers/promises";
 import { fail, type Failure, type QuorateError } from "../base/errors.ts";
-import { runHolding } from "./held-command.ts";
+import { runHolding } from "./run-under-lock.ts";
 import type { Terminal } from "./output.ts";
 
 const lost = (): QuorateError =>

@@ -15,7 +15,10 @@ import { probeFile } from "./servers.ts";
 /** The pause between two puts of the background client. */
 const PUT_EVERY_MS = 2;
 
-/** One phase: the longest task, how long the work took, and the latency of another client's puts during it. */
+/**
+ * One phase: the longest task, how long the work took, and the latency of another client's puts
+ * during it.
+ */
 export interface Phase extends LongestTask {
   readonly tookMs: number;
   readonly others: { readonly p50Ms: number; readonly p99Ms: number; readonly maxMs: number };

@@ -222,7 +222,7 @@ describe("commands against a server", () => {
     if (spawnSync("script", ["--version"]).error !== undefined)
       return t.skip("script (util-linux) is not installed");
     const { code, stdout } = await shell.run(
-      `script -qec "quorate top --looks 2 --every-ms 100" /dev/null`,
+      `script -qec "quorate top --updates 2 --every-ms 100" /dev/null`,
     );
     assert.equal(code, 0);
     const [enter, leave] = ["\x1b[?1049h", "\x1b[?1049l"];
@@ -230,7 +230,7 @@ describe("commands against a server", () => {
     assert.equal(stdout.split("\x1b[H\x1b[J").length, 3, "drawn twice");
     assert.match(stdout, /writes +\d+\/s, at revision \d+/);
     assert.match(stdout, /store +\[[#.]+\] .* of /);
-    const plain = await shell.run("quorate top --looks 1");
+    const plain = await shell.run("quorate top --updates 1");
     assert.match(plain.stdout, /^revision=\d+ writesPerS=0 flushesPerS=\d+ .*alarms=\n$/);
   });
 });

@@ -47,7 +47,10 @@ export interface Offer<T = unknown> {
   readonly job: string;
   readonly taker: string;
   readonly payload: T | undefined;
-  /** The deadline to accept, by the backend's clock. It no longer matters once the offer is accepted. */
+  /**
+   * The deadline to accept, by the backend's clock. It no longer matters once the offer is
+   * accepted.
+   */
   readonly expiresAt: Date;
   /**
    * True if the taker has already accepted, for example before a restart, in another process, or in

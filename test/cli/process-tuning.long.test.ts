@@ -9,7 +9,7 @@ import { test } from "node:test";
 import type { TLSSocket } from "node:tls";
 import { connect } from "node:tls";
 import { getHeapSpaceStatistics } from "node:v8";
-import { openFilesMax, prepareProcess } from "../../src/cli/serving-process.ts";
+import { openFilesMax, prepareProcess } from "../../src/cli/process-tuning.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { Authority, noOpenssl } from "../server/authority.ts";
 import { Process, ProcessCluster } from "../cluster/processes.ts";

@@ -8,7 +8,7 @@ import type { BenchOptions } from "./options.ts";
 import { requirePrograms } from "./programs.ts";
 import type { Row } from "./rows.ts";
 import { startQuorate, startRedis } from "./servers.ts";
-import { settingOf } from "./setting.ts";
+import { settingOf } from "./conditions.ts";
 
 const PEERS = {
   limit: "rate-limiter-flexible on Redis",

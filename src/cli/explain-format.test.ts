@@ -12,7 +12,7 @@ import {
   partyRows,
   summarize,
   formatDuration,
-} from "./explained.ts";
+} from "./explain-format.ts";
 
 const SERVICE = "billing";
 
