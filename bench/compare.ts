@@ -12,7 +12,7 @@ import type { BenchServer } from "./servers.ts";
 /** One side of a comparison. */
 export interface Contestant {
   readonly server: BenchServer;
-  /** Runs the driver once. */
+  /** Runs the load generator once. */
   run(shape: LoadShape): Promise<LoadResult>;
 }
 
@@ -29,8 +29,8 @@ async function measure(contestant: Contestant, shape: LoadShape): Promise<Measur
     flushes: (await server.flushes()) - before.flushes,
     serverCpuMs: cpuMs(server.pid) - before.server,
     driverCpuMs: childrenCpuMs() - before.driver,
-    // Flushes and CPU time include the warm-up. Not every driver counts warm-up operations, so
-    // estimate them.
+    // The flush count and CPU time include the warm-up, so the operation count must too. Estimate
+    // it from the rate, because some load generators do not count warm-up operations.
     operations: load.perSecond * (shape.seconds + shape.warmUpS),
   };
 }

@@ -12,11 +12,11 @@ import type { PreparedCall } from "./etcd-messages.ts";
 import type { BenchServer } from "./servers.ts";
 import { BENCH_DIRECTORY } from "./servers.ts";
 
-/** The measurements from one run of a driver. */
+/** The measurements from one run of a load generator. */
 export interface LoadResult {
   readonly operations: number;
   readonly perSecond: number;
-  /** The median latency, or NaN if the driver does not record latencies. */
+  /** The median latency, or NaN if the load generator does not record latencies. */
   readonly p50Ms: number;
   readonly p99Ms: number;
   /** The duration, if the workload runs to completion rather than for a fixed time. */

@@ -1,6 +1,6 @@
 /**
- * The etcd requests that the benchmarks send, as prepared gRPC bodies. The driver spends no time on
- * encoding, so the benchmark measures the server.
+ * The etcd requests that the benchmarks send, as prepared gRPC bodies. The load generator spends no
+ * time on encoding, so the benchmark measures the server.
  */
 type Field = Buffer;
 

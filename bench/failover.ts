@@ -237,8 +237,8 @@ async function main(): Promise<void> {
   const runs: Run[] = [];
   try {
     for (const program of programs) runs.push(await Run.start(program, fault));
-    // Alternate so that both clusters see the same machine conditions. The waiting cluster stays
-    // under load.
+    // Inject faults into the two clusters in turn, so that both see the same machine conditions.
+    // Both stay under load throughout.
     for (let count = 0; count < kills; count++) {
       if (count > 0 && count % FAULTS_PER_CLUSTER === 0)
         for (const run of runs) await run.replaceCluster();

@@ -29,16 +29,19 @@ import type { BenchServer } from "./servers.ts";
 import { scratchDirectory, startQuorate } from "./servers.ts";
 import { settingOf } from "./conditions.ts";
 
-/** The target for the flooded p99, as a multiple of the quiet p99. */
+/** The highest acceptable p99 latency during a flood, as a multiple of the p99 without a flood. */
 const RATIO_MAX = 2;
 /** The time that the server gets to settle after a flood. */
 const REST_MS = 1_000;
 const WARM_UP_ROUNDS = 2;
-/** The maximum share of CPU steal time in a valid round. More than 1% could determine the p99. */
+/**
+ * A round is valid only if the hypervisor stole at most this share of the CPU time. More than 1%
+ * could distort the p99 latency.
+ */
 const STOLEN_MAX = 0.01;
 /**
- * The average number of retries allowed per round. When they are used up, disturbed rounds count
- * too.
+ * How often a round may be repeated, on average, because the hypervisor stole CPU time. After that,
+ * such rounds are included in the results.
  */
 const RETRIES_MAX = 3;
 
@@ -48,7 +51,7 @@ interface Flood {
   readonly name: string;
   readonly kind: FloodKind;
   readonly tls?: true;
-  /** A background load that also runs in the quiet phase. */
+  /** A background load that runs both with and without the flood. */
   readonly background?: FloodKind;
   /**
    * Whether to measure while the flood builds up (`opening`) or once it is established

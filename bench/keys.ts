@@ -24,7 +24,8 @@ import { settingOf } from "./conditions.ts";
 const FEW = 10_000;
 const IN_FLIGHT = 256;
 /**
- * The number of log segments just before a snapshot. This is the most that a restart must replay.
+ * The number of segment files in the log just before the server takes a snapshot. A restart never
+ * has to replay more.
  */
 const SEGMENTS_BEFORE_SNAPSHOT = 15;
 /**
@@ -122,8 +123,8 @@ function countSegments(directory: string): number {
 }
 
 /**
- * Measures startup after kill -9 and after a clean stop. Each case runs twice: without the probe to
- * measure the time, and with the probe to find the longest task.
+ * Measures startup after kill -9 and after a clean stop. Each case runs twice: once to measure the
+ * startup time, and once with `loop-probe.ts` loaded to find the longest event-loop task.
  */
 async function measureStartups(
   directory: string,

@@ -24,7 +24,7 @@ import { KEY, VALUE } from "./workload.ts";
 
 export type LoadBench = "put" | "get" | "lock" | "fanout";
 
-/** The peer's drivers for each benchmark, fastest first. */
+/** The load generators that each benchmark uses for etcd, fastest first. */
 const DRIVERS: Readonly<Record<LoadBench, readonly string[]>> = {
   put: ["h2load", "grpc-js"],
   get: ["h2load", "grpc-js"],
@@ -52,7 +52,7 @@ function peerOf(bench: LoadBench, driver: string, server: BenchServer): Contesta
   };
 }
 
-/** Starts each side as a single server or as a cluster. */
+/** Functions that start Quorate and etcd, either as single servers or as clusters. */
 interface Topology {
   readonly prefix: string;
   readonly ours: () => Promise<BenchServer>;
@@ -62,7 +62,7 @@ interface Topology {
 
 const SINGLE_SERVER: Topology = { prefix: "", ours: startQuorate, peer: startEtcd };
 
-/** Each side has three members on this machine. The load goes to the leader. */
+/** Quorate and etcd each run three members on this machine. The load goes to the leader. */
 export const CLUSTER: Topology = {
   prefix: "cluster-",
   ours: () => startCluster("quorate"),
@@ -84,7 +84,9 @@ export async function loadBench(
   }));
 }
 
-/** Runs a benchmark that calls both sides through the etcd API, with the same driver. */
+/**
+ * Runs a benchmark that calls Quorate and etcd through the etcd API, with the same load generator.
+ */
 export async function etcdApiBench(
   bench: LoadBench,
   options: BenchOptions,
@@ -98,7 +100,7 @@ export async function etcdApiBench(
   }));
 }
 
-/** Quorate's side of a comparison with one of the peer's drivers. */
+/** Quorate's side of a comparison with etcd. */
 interface QuorateSide {
   readonly name: string;
   readonly driver: string;

@@ -21,7 +21,7 @@ export type ProbeRequest = "begin" | "end" | "memory";
 
 /** The longest event-loop task of a phase. */
 export interface LongestTask {
-  /** Excludes garbage collection and time spent waiting for a core. */
+  /** The task's duration, excluding garbage collection and time spent waiting for a core. */
   readonly longestMs: number;
   readonly wallMs: number;
   /** The number of tasks longer than 10 ms, measured in the same way as `longestMs`. */
@@ -56,7 +56,7 @@ interface Sample {
 
 /** The interval between two turns of an idle event loop. */
 const TURN_MS = 1;
-/** Shorter gaps between turns are not recorded. */
+/** A gap between two event-loop turns is not recorded if it is shorter than this. */
 const GAP_MS = 3;
 const SAMPLE_US = 1_000;
 

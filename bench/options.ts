@@ -6,7 +6,7 @@ export interface BenchOptions {
   readonly inFlight: readonly number[];
   readonly rounds: number;
   readonly seconds: number;
-  /** If set, only this driver runs. */
+  /** If set, only the load generator with this name runs. */
   readonly driver: string | undefined;
   readonly keys: number;
   readonly json: string | undefined;

@@ -1,6 +1,6 @@
 /**
- * Measures phases of work on a server that has `loop-probe.ts` loaded, and the latency that other
- * clients see meanwhile.
+ * Measures a server's longest event-loop task during an operation, and the latency that other
+ * clients see meanwhile. The server must have `loop-probe.ts` loaded.
  */
 import { once } from "node:events";
 import { readFileSync, rmSync } from "node:fs";
@@ -16,8 +16,8 @@ import { probeFile } from "./servers.ts";
 const PUT_EVERY_MS = 2;
 
 /**
- * One phase: the longest task, how long the work took, and the latency of another client's puts
- * during it.
+ * The measurements of one operation: its duration, the server's longest event-loop task, and the
+ * latency of another client's puts meanwhile.
  */
 export interface Phase extends LongestTask {
   readonly tookMs: number;

@@ -70,7 +70,8 @@ export function requirePgBoss(bench: string): void {
 }
 
 /**
- * Reports the throughput and the delay until an idle worker starts a job, with one row per peer.
+ * Reports the throughput and the delay until an idle worker starts a job, with one row per
+ * competing product.
  */
 export async function compareQueues(
   bench: string,

@@ -13,8 +13,8 @@ export interface Side {
 }
 
 /**
- * A row of the result file. `ours` and `peer` are in `unit`. A `ratio` above 1 means that Quorate
- * did better.
+ * A row of the result file. `ours` is Quorate's figure and `peer` is the competitor's, both in
+ * `unit`. A `ratio` above 1 means that Quorate did better.
  */
 export interface Row {
   readonly bench: string;
@@ -42,7 +42,7 @@ export interface FloodFigures {
   readonly quietP99: number;
   readonly floodedP50: number;
   readonly floodedP99: number;
-  /** The flooded p99 divided by the quiet p99. */
+  /** The p99 latency during the flood, divided by the p99 without it. */
   readonly ratio: number;
   readonly rssBefore: number;
   readonly rssAfter: number;

@@ -1,6 +1,6 @@
 /**
- * The pairs of implementations that `npm run bench -- structures` compares. Peers are imported on
- * demand.
+ * The pairs of implementations that `npm run bench -- structures` compares. The competing npm
+ * packages are imported on demand.
  */
 import { countMinSketch, ddSketch, hyperLogLog, topK } from "../src/sdk/aggregation.ts";
 import type { Placement } from "../src/sdk/assignment.ts";
@@ -25,7 +25,9 @@ export type Operation = (key: string, index: number) => unknown;
 interface Pair {
   readonly name: string;
   readonly peerName: string;
-  /** Returns Quorate's operation, followed by the peer's if there is a peer. */
+  /**
+   * Returns the operations to time: first Quorate's, then the competing package's if there is one.
+   */
   create(): Promise<Operation[]>;
 }
 

@@ -114,8 +114,8 @@ async function measureAddingJobs(
 }
 
 /**
- * Measures uncontended locks with and without an open transaction that has used a queue, an inbox
- * and a guard.
+ * Measures uncontended locks twice: with and without a PostgreSQL transaction left open. That
+ * transaction has used a queue, an inbox and a guard.
  */
 async function measureWithOpenTransaction(q: Quorate, pool: pg.Pool): Promise<Figure[]> {
   const measure = (warmUpS: number): ReturnType<typeof measureLoop> =>

@@ -186,8 +186,8 @@ async function runWithKills(
     // Kill only if there has been progress since the last kill, so that a slow machine can recover.
     if (ms - killedMs >= killEveryMs && outside.operations() > before) {
       [killedMs, before] = [ms, outside.operations()];
-      // Servers are at the end of the list. Every fourth kill picks the last entry, so that even a
-      // short run kills a server.
+      // Every fourth kill picks the last program in the list. Servers come last, so even a short
+      // run kills a server.
       const victims = programs.filter((each) => each.restart !== undefined);
       await victims
         .at(kills % 4 === 1 ? -1 : Math.floor(Math.random() * victims.length))
@@ -201,7 +201,7 @@ async function runWithKills(
     console.log(`${after}: ${outside.operations()} operations, ${faults}`);
   }
   stop.abort();
-  // An unsafe run only needs to show one violation, so do not wait for the load.
+  // A run with `--unsafe` only needs to show one violation, so do not wait for the load to finish.
   if (unsafe) return { kills, found: outside.violations(false) };
   const finished = await Promise.race([load.then(() => true), sleep(finishSeconds * 1_000, false)]);
   const late = finished ? [] : [`not finished ${finishSeconds} s after the last kill`];

@@ -38,8 +38,8 @@ const entryPoints = {
   testing: join(compiled, "testing", "index.js"),
 };
 /**
- * These are bundled separately. Sharing code with them would split the chunks of `index` into many
- * small files.
+ * These entry points are bundled separately. If they shared code with the main entry point, the
+ * bundler would split that code into many small files.
  */
 const separateEntryPoints = {
   lab: join(compiled, "lab", "index.js"),
@@ -127,7 +127,7 @@ function readLicence(folder: string): string {
     try {
       return readFileSync(join(folder, file), "utf8");
     } catch {
-      // Try the next name.
+      // Try the next file name.
     }
   }
   throw new Error(`${folder} has no licence file under a known name`);

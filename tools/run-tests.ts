@@ -41,7 +41,10 @@ const isAnyTier = values.tier === undefined && values.match !== "";
 const effort = parsePositiveInteger("effort", values.effort ?? (tier === "long" ? "10" : "1"));
 const root = join(import.meta.dirname, "..", "..");
 
-/** Lists the sources, because `dist` may still hold a test that was moved or deleted. */
+/**
+ * Returns the paths of the compiled tests. It derives them from the source files, because `dist`
+ * may still hold a test that was moved or deleted.
+ */
 function testFiles(folder: string): string[] {
   return readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })
     .filter((name) => name.endsWith(".test.ts"))

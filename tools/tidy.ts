@@ -44,7 +44,10 @@ function* checkModuleOrder(): Generator<string> {
         yield `${module}/tsconfig.json: ${reference} is not listed before this module`;
 }
 
-/** Without this check, moving a folder would silently turn off its lint rules. */
+/**
+ * Checks that every path in the lint configuration exists. Otherwise, moving a folder would
+ * silently turn off its lint rules.
+ */
 function* checkLintPaths(): Generator<string> {
   for (const [path] of read(".oxlintrc.json").matchAll(/(?<=")(src|test)\/[^"*]*/g))
     if (!files.some((file) => file.startsWith(path)))
@@ -63,7 +66,10 @@ function* checkRuleIds(): Generator<string> {
   if (pageOfId.size === 0) yield "docs/internals/spec has no rules";
 }
 
-/** Links must lead to a file, and each `--match` in a command must select a test. */
+/**
+ * Checks the Markdown pages. Each link must lead to a file, and each `--match` in a command must
+ * select a test.
+ */
 function* checkPages(): Generator<string> {
   const tests = files.filter((path) => path.endsWith(".test.ts"));
   for (const page of pages) {

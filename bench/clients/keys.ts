@@ -25,8 +25,8 @@ const FILLERS = 16;
 /** The number of keys per range read or deletion. A transaction may not change more than this. */
 const PAGE = 10_000;
 /**
- * The stride is odd and far from any power of two. If the key count is a power of ten, it visits
- * every key before repeating.
+ * The step between consecutive key numbers in a scattered write order. It is odd and far from any
+ * power of two. If the key count is a power of ten, every key is visited before any repeats.
  */
 const STRIDE = 617_441;
 const LEASE = 0x6b657973n;
@@ -75,8 +75,8 @@ async function readPages(keyspace: Keyspace): Promise<number> {
 async function watchAll(keyspace: Keyspace): Promise<number> {
   const { compactRevision } = await keyspace.call({ kind: "status" });
   const startRevision = compactRevision + 1;
-  // This put marks the end. The newest revision may be another client's write outside the watched
-  // range.
+  // Write a watched key, and stop watching when its event arrives. The store's newest revision
+  // would not work as the end, because it may belong to a write outside the watched range.
   const { revision } = await keyspace.call(put(0));
   let seen = 0;
   for await (const batch of keyspace.watch({ key: PREFIX, end: END, startRevision })) {

@@ -18,7 +18,10 @@ import { KEY, WATCH_CONNECTIONS, WATCHERS } from "../workload.ts";
 import type { Job } from "./closed-loop.ts";
 
 const PER_CONNECTION = WATCHERS / WATCH_CONNECTIONS;
-/** Batches are acknowledged after this many rounds, well before the server would stop sending. */
+/**
+ * Each watcher sends an acknowledgement after this many batches of events, well before the server
+ * would stop sending.
+ */
 const ACKNOWLEDGED_EVERY = WATCH_WINDOW / 2;
 
 export interface Watchers {

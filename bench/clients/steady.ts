@@ -44,7 +44,8 @@ function put(into: number[] | undefined): void {
 }
 
 setInterval(() => {
-  // Catch up if the timer fires late. A real service's callers would not slow down either.
+  // If the timer fires late, send all overdue puts now. A real service's callers would not slow
+  // down either.
   for (; due <= performance.now(); due += PERIOD_MS) put(latencies);
 }, PERIOD_MS);
 

@@ -1,6 +1,7 @@
 /**
- * Measures the two sides of one pair alternately, and prints the ns per operation for each round.
- * The arguments are the pair's index, the number of rounds and the ms per round.
+ * Times a Quorate data structure and its competitor alternately, and prints the ns per operation
+ * for each round. The arguments are the index into `PAIRS`, the number of rounds and the ms per
+ * round.
  */
 import { must } from "../../src/base/assert.ts";
 import type { Operation } from "../structure-pairs.ts";

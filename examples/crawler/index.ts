@@ -9,7 +9,7 @@ import type { Example, Outside } from "../runner.ts";
 import { CRAWL_DELAY_MS, domainOf, SEEDS } from "./sites.ts";
 
 class Web {
-  /** The seeds, and every page that a response has linked to. */
+  /** The start pages, and every page that a response has linked to. */
   readonly pages = [...SEEDS];
   readonly violations: string[] = [];
   isGrowing = true;

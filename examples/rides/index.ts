@@ -20,7 +20,7 @@ type Point = readonly [x: number, y: number];
 interface Driver {
   readonly name: string;
   at: Point;
-  /** The unfinished rides that were promised this driver. */
+  /** The unfinished rides whose riders were told that this driver is coming. */
   readonly expected: Set<string>;
 }
 
@@ -115,7 +115,7 @@ class City implements Outside {
         if (chance(0.02)) await sleep(DISTRACTED_MS);
         const action = chance(0.1) ? "decline" : "accept";
         const { ok } = await this.#post<TakerResult>(`${path}/${action}`, offer);
-        // Some apps crash before they have shown the result.
+        // Sometimes simulate an app that crashes before it shows the accepted ride to the driver.
         if (!ok || action === "decline" || chance(0.05)) continue;
       }
       await this.#drive(driver, offer.job);

@@ -32,7 +32,7 @@ class Crowd {
     this.#stop = stop;
   }
 
-  /** Returns how many people came. */
+  /** Simulates the crowd and returns the number of people who arrived. */
   async run(): Promise<number> {
     let people = 0;
     const arrivalLoop = async (): Promise<void> => {

@@ -39,8 +39,8 @@ export class Outside {
   /** The seats requested from the browser. They may still be held when the run ends. */
   readonly #atBoxOffice = new Set<string>();
   /**
-   * Maps a port to the time until which it is skipped. Connection attempts would slow the process's
-   * restart.
+   * For each port whose process is down, the time until which it gets no requests. Connection
+   * attempts would slow the restart.
    */
   readonly #downUntil = new Map<number, number>();
   readonly #ports: readonly number[];

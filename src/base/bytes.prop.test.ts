@@ -54,7 +54,7 @@ test("[BYTES-4] text() reverses utf8() and never throws on invalid UTF-8", () =>
   );
 });
 
-test("[BYTES-3] [BYTES-4] long input is converted like short input, valid or not", () => {
+test("[BYTES-3] [BYTES-4] UTF-8 conversion treats long and short input alike, even if the input is invalid", () => {
   const tail = "x".repeat(100);
   for (const given of ["é€😀", "\ud800", "\ufeff", "\ufffd"]) {
     assert.equal(utf8(given + tail), utf8(given) + tail);

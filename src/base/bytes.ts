@@ -40,8 +40,8 @@ const write = nodeBuffer?.prototype.latin1Write;
 // Up to this length, a loop is faster than a native call. The measured crossover is 20–40 bytes on
 // Node 20.
 const LOOP_MAX = 24;
-// V8 stores a concatenation of more than 12 characters as a rope. A rope of 22 characters took 360
-// bytes instead of 48.
+// The longest string to build by concatenation. V8 stores a longer result as a rope (a tree of
+// pieces). A rope of 22 characters took 360 bytes instead of 48.
 const CONCATENATE_MAX = 12;
 
 /** Returns the smallest byte string greater than `bytes`. */

@@ -20,8 +20,8 @@ export class Malformed extends Error {
 }
 
 /**
- * Caches the last 64-bit integer and its halves. The same caller id often repeats, and bigint
- * arithmetic is slow.
+ * Caches the last 64-bit integer that was converted, with its two 32-bit halves. Consecutive
+ * messages often carry the same id, and bigint arithmetic is slow.
  */
 let memo = { value: 0n, high: 0, low: 0 };
 

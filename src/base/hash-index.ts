@@ -22,7 +22,7 @@ const TABLE_BITS = 8;
 const TABLE_SIZE_MIN = 8;
 
 interface Table<E> {
-  /** The length is a power of two. */
+  /** The slots of the table. Their number is a power of two. */
   entries: (E | undefined)[];
   hashes: Int32Array;
   count: number;

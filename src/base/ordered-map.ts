@@ -212,8 +212,8 @@ export class OrderedMap<V> {
     }
     this.#size++;
     if (leaf.keys.length <= LEAF_MAX) return undefined;
-    // After an append, split at the end, so that ascending keys (sequences, queues) produce full
-    // leaves.
+    // If the new key is the leaf's last, split there instead of in the middle. Keys inserted in
+    // ascending order, as in a queue, then fill each leaf completely.
     const middle = at === leaf.keys.length - 1 ? LEAF_MAX : leaf.keys.length >> 1;
     const right: Leaf<V> = {
       leaf: true,

@@ -80,7 +80,10 @@ function addFlag({ flags }: Scope, { usage, meaning }: FlagSpec): void {
     flags.set(name, { meaning, value });
 }
 
-/** Returns the flags, across all commands, whose placeholder satisfies `value`. */
+/**
+ * Returns the flags of all commands, filtered by their value placeholder (such as `file`) with the
+ * predicate `value`.
+ */
 function flagsWith(scopes: Scopes, value: (text: string) => boolean): readonly string[] {
   const found = new Set<string>();
   for (const { flags } of scopes.values())

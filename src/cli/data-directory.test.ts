@@ -104,7 +104,7 @@ describe("data directory maintenance", () => {
     return path;
   }
 
-  test("[CLI-12] log inspect counts the batches in a killed server's log", async () => {
+  test("[CLI-12] `log inspect` counts the write batches in the log of a killed server", async () => {
     await populate("data");
     const { code, document } = await inspectLog("killed");
     assert.equal(code, 0);
@@ -129,7 +129,7 @@ describe("data directory maintenance", () => {
     assert.ok(path.endsWith(".seg"));
   });
 
-  test("[CLI-12] log inspect does not report a torn last batch as corruption", async () => {
+  test("[CLI-12] `log inspect` does not report a partly written last batch as corruption", async () => {
     const driver = await open(at("data"));
     await call(driver, { kind: "put", key: utf8("long"), value: utf8("v".repeat(2000)) });
     copyOpenDirectory(at("data"), at("killed"));
@@ -144,7 +144,7 @@ describe("data directory maintenance", () => {
     assert.equal(document.segments[0]?.state, "torn");
   });
 
-  test("[CLI-12] a restored directory has every key, and its revision is 2^40 higher", async () => {
+  test("[CLI-12] a restored directory has every key, and its revision is 2^40 above the snapshot's", async () => {
     await populate("data");
     const saved = await saveSnapshot(at("killed"), at("all.snap"));
     assert.deepEqual([saved.keys, saved.revision], [5, 6]);
@@ -167,7 +167,7 @@ describe("data directory maintenance", () => {
     }
   });
 
-  test("[SEL-6] tokens after a restore are higher than earlier tokens and start at the current time", async () => {
+  test("[SEL-6] fencing tokens keep increasing after a restore, and do not exceed the current time in microseconds", async () => {
     await populate("data");
     const before = await open(at("data"));
     const last = before.status();

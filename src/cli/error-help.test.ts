@@ -8,7 +8,7 @@ import { exitCodeOf } from "./exit-codes.ts";
 
 const CODES = Object.keys(ERROR_CODES) as ErrorCode[];
 
-test("[CLI-5] every code has a cause, an effect and a remedy", () => {
+test("[CLI-5] the help for every error code gives a cause, an effect and a remedy", () => {
   assert.deepEqual(Object.keys(ERROR_HELP).sort(), [...CODES].sort());
   for (const code of CODES) {
     const { cause, effect, remedy } = ERROR_HELP[code];

@@ -35,7 +35,8 @@ describe("explain", { timeout: 60_000 }, () => {
       const [found] = await q.explain("a/b", { primitive: kind });
       const sentence = found === undefined ? "" : summarize(found);
       if (pattern.test(sentence)) return;
-      // A waiter may not have joined yet. Any other mismatch fails the test.
+      // Keep polling only if the mismatch could mean that a waiter has not queued yet. Otherwise
+      // fail the test.
       assert.match(sentence, /^$|waiting|\d of \d|held|led/);
       await new Promise((resolve) => setImmediate(resolve));
     }

@@ -10,7 +10,7 @@ import { escapeBytes } from "./output.ts";
 interface Party {
   readonly who: string;
   readonly sinceMs?: number | undefined;
-  /** The deadline of a timed hold, on the backend's clock. */
+  /** For a lock held for a fixed time, when it expires on the backend's clock. */
   readonly expiresAt?: Date | undefined;
   readonly token?: number | undefined;
   readonly mode?: string | undefined;

@@ -7,8 +7,8 @@ export interface GlobalFlag extends FlagSpec {
   /** The default, if any, when the variable is not set. */
   readonly defaultValue?: string | undefined;
   /**
-   * Keeps the value out of the help. The variable is then read at the point of use instead of
-   * becoming the flag's default.
+   * If set, the flag's environment variable is read only where it is used. It does not become the
+   * flag's default, because the help would print that value.
    */
   readonly secret?: true | undefined;
 }

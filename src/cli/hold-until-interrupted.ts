@@ -2,9 +2,12 @@
 import { type Context, report } from "./context.ts";
 import { EXIT, type ExitCode } from "./exit-codes.ts";
 
-/** Returns 0 when the user interrupts. If `held` aborts, reports its reason and returns 5. */
+/**
+ * Waits for an interrupt and returns exit code 0. If `held` aborts first, prints the reason and
+ * returns exit code 5.
+ */
 export async function holdUntilInterrupted(context: Context, held: AbortSignal): Promise<ExitCode> {
-  // Keep the process alive, which an idle connection does not do.
+  // This timer keeps the process alive, because an idle connection does not.
   const alive = setInterval(() => {}, 60_000);
   await new Promise<void>((resolve) => {
     for (const signal of [context.interrupt, held]) {

@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - I1 An empty key with `--prefix` matches every key.
- * - I2 A prefix range ends at the prefix's byte successor.
+ * - I2 A prefix range ends at the smallest key that sorts after all keys with that prefix.
  */
 import { type Bytes, EMPTY } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";

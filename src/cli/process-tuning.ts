@@ -16,11 +16,14 @@ const openFile = promisify(open);
 /** Opening this many files grows the descriptor table to 2,048 slots. */
 const DESCRIPTORS = 1_025;
 /**
- * The open file limit must be at least this multiple of `DESCRIPTORS`, so that other code can still
- * open files.
+ * The descriptor table is grown only if the open file limit is at least `DESCRIPTORS` times this
+ * factor, so that other code can still open files.
  */
 const HEADROOM_FACTOR = 4;
-/** Up to this size, it is cheap to let the heap grow to four times its used size. */
+/**
+ * A heap up to this size counts as small. Letting it grow fourfold between full GCs costs little
+ * memory.
+ */
 const SMALL_HEAP_BYTES = 64 << 20;
 /**
  * How far a small heap may grow beyond its used size before a full GC. V8 uses the same value for a
@@ -38,7 +41,7 @@ export function prepareProcess(): void {
 }
 
 /**
- * Keeps the young generation at its size after startup. By default it grows to 16 MiB or more. A
+ * Stops V8's young generation from growing after startup. By default it grows to 16 MiB or more. A
  * minor GC pauses the process while it copies live objects, such as watches and connections. A
  * smaller generation therefore means shorter pauses.
  */

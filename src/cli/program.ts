@@ -107,7 +107,7 @@ async function runCommand(
     const timeoutMs = parseInteger("--timeout-ms", String(flags["timeoutMs"]), 1, DELAY_MAX_MS);
     const context: Context = {
       terminal,
-      // This is a getter so that only commands that connect require a URL.
+      // A getter, so that a missing URL is an error only for commands that open a connection.
       get url() {
         const { url } = flags;
         if (typeof url === "string" && url !== "") return url;
@@ -128,8 +128,8 @@ async function runCommand(
 }
 
 /**
- * Returns the TLS options. Without any TLS flag it returns undefined, and the URL alone selects
- * TLS.
+ * Returns the TLS options, or undefined if no TLS flag is set. In that case the URL determines
+ * whether TLS is used.
  */
 function tlsOf(flags: Readonly<Record<string, unknown>>): Context["tls"] {
   const [ca, cert, key] = ["cacert", "cert", "key"].map((name) => {

@@ -44,7 +44,7 @@ export interface ServeSettings extends ClusterSettings {
   readonly dataDir: string;
   readonly quotaBytes: number | undefined;
   readonly minLeaseTtlS: number | undefined;
-  /** In seconds. */
+  /** How long past revisions stay readable, in seconds. */
   readonly historyKeep: number | undefined;
   readonly insecureBind: boolean;
   readonly certFile: string | undefined;
@@ -53,7 +53,7 @@ export interface ServeSettings extends ClusterSettings {
   readonly clientCertAuth: boolean;
   readonly clientCrlFile: string | undefined;
   readonly authToken: string | undefined;
-  /** In seconds. */
+  /** The lifetime of an authentication token, in seconds. */
   readonly authTokenTtlS: number | undefined;
 }
 

@@ -37,7 +37,7 @@ export interface SnapshotInfo {
   readonly compactRevision: number;
   readonly index: number;
   readonly term: number;
-  /** Keyspace time, ms since 1970. */
+  /** The store's clock when the snapshot was taken, in ms since 1970. */
   readonly time: number;
   readonly keys: number;
   readonly leases: number;
@@ -127,8 +127,9 @@ export async function restoreSnapshot(file: string, directory: string): Promise<
 }
 
 /**
- * Returns a token base that makes the next token the current time in microseconds, as in a new
- * store. Keeps the old base if the clock is behind the existing tokens.
+ * Returns the offset that the restored store adds to a revision to form a fencing token. As in a
+ * new store, the offset is chosen so that tokens start at the current time in microseconds. If that
+ * would not exceed the snapshot's tokens, returns the old offset.
  */
 function restoredTokenBase({ tokenBase, revision: last }: Base, revision: number): number {
   const now = Math.floor(hostClock.wallMs() * 1_000);

@@ -40,9 +40,9 @@ export type AuthCommand =
   | { readonly kind: "grantPermission"; readonly name: string; readonly permission: Permission }
   | { readonly kind: "revokePermission"; readonly name: string; readonly range: KeyRange }
   /**
-   * Records that a member issued a token to the user at auth revision `revision`. Other members
-   * recognise the token by its SHA-256 digest. Only members send this command, and it changes no
-   * permissions.
+   * Records that a cluster member issued an auth token to the user. `revision` is the version of
+   * the users and roles at that time. Other members recognise the token by its SHA-256 digest. Only
+   * members send this command, and it changes no permissions.
    */
   | {
       readonly kind: "giveToken";
@@ -61,7 +61,9 @@ export type Identity =
   | { readonly kind: "system" }
   /** The sender's credentials were rejected. */
   | { readonly kind: "refused"; readonly reason: "badToken" | "badPassword" | "changed" }
-  /** `revision` is the auth revision at which the credentials were verified. */
+  /**
+   * `revision` is the version of the users and roles against which the credentials were verified.
+   */
   | { readonly kind: "user"; readonly name: string; readonly revision: number };
 
 export const NOBODY: Identity = { kind: "nobody" };

@@ -14,7 +14,10 @@ import type { Reply, Request, ResponseOf } from "./requests.ts";
 import type { Clock } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 
-/** The progress of a call, which decides whether an abort or timeout is definite. */
+/**
+ * Tracks whether a request was sent. If it was not, an aborted or timed-out call certainly had no
+ * effect.
+ */
 export interface CallState {
   /** True if the request may have reached the backend. */
   sent: boolean;

@@ -26,7 +26,7 @@ function misuseError(how: string): Error {
   });
 }
 
-/** The only instance of the placeholder. */
+/** The value of `tx.commitRevision`. It stands in for the real revision until the commit. */
 export const COMMIT_REVISION: CommitRevision = new Placeholder() as unknown as CommitRevision;
 
 /**

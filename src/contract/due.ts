@@ -19,11 +19,11 @@ import { procedure } from "./procedure.ts";
 
 export const DUE_PREFIX: Bytes = utf8("due/");
 export const DUE_END: Bytes = utf8("due0");
-/** The name of the procedure that `fireDue` returns. */
+/** The name of the procedure that fires a stored timer. See `fireDue`. */
 export const FIRE_DUE = "ordering/due/fire@1";
 const TIME_DIGITS = 16;
 
-/** The stored value of a due record. */
+/** A stored timer: the procedure to run at a deadline, and its arguments. */
 export interface DueRecord {
   readonly layout: 1;
   readonly procedure: string;
@@ -33,7 +33,8 @@ export interface DueRecord {
 }
 
 /**
- * Returns the key of the due record for `object`. `atMs` is in ms since 1970 and is rounded down.
+ * Returns the key of the timer that fires for `object` at `atMs`. The time is in ms since 1970 and
+ * is rounded down.
  */
 export function dueKey(atMs: number, object: string): Bytes {
   const time = String(Math.max(0, Math.floor(atMs))).padStart(TIME_DIGITS, "0");
@@ -45,7 +46,7 @@ export function dueTime(key: Bytes): number {
   return Number(key.slice(DUE_PREFIX.length, DUE_PREFIX.length + TIME_DIGITS));
 }
 
-/** Parses a due record. Throws LAYOUT if its layout is unknown. */
+/** Parses a stored timer. Throws LAYOUT if its format is unknown. */
 export function parseDue(key: Bytes, value: Bytes): DueRecord {
   const read: unknown = JSON.parse(text(value));
   const record = (typeof read === "object" && read !== null ? read : {}) as Partial<DueRecord>;
@@ -60,14 +61,14 @@ export function parseDue(key: Bytes, value: Bytes): DueRecord {
 }
 
 export interface FireArgs {
-  /** The record's key, as a byte string. */
+  /** The key of the timer to fire, as a byte string. */
   readonly key: string;
   readonly modRevision: number;
 }
 
 /**
- * Returns the procedure that fires a due record. Firing deletes the record and runs its target
- * procedure in one transaction.
+ * Returns the procedure that fires a stored timer. In one transaction, it deletes the timer and
+ * runs the procedure that the timer names.
  */
 export function fireDue(
   procedures: ProcedureSet,
@@ -97,8 +98,8 @@ export function fireDue(
 }
 
 /**
- * Returns a view of `tx` that adds `prefix` to every key. Due records stay in the global index and
- * store the prefix in their value.
+ * Returns a view of `tx` that adds `prefix` to every key. Timers set with `due` are the exception:
+ * they share one global index, and store the prefix in their value.
  */
 export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
   if (prefix === "") return tx;
@@ -131,7 +132,7 @@ export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
   };
 }
 
-/** Encodes the value of a due record. */
+/** Encodes a timer that will run the procedure `target` with `args`. */
 export function dueValue<A>(target: ProcedureName<A>, args: A, prefix: Bytes): Bytes {
   const record: DueRecord = { layout: 1, procedure: target.name, args, prefix };
   return utf8(JSON.stringify(record));

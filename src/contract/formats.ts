@@ -28,9 +28,11 @@ export const FORMAT_WITH_CLOCKS = 3;
 /** The first format in which members replicate the auth tokens that they issue. */
 export const FORMAT_WITH_AUTH_TOKENS = 3;
 /**
- * The first format that stores the cluster's format, removed members and pending learner
- * promotions.
+ * The first format version that stores removed members, pending learner promotions, and the version
+ * that the cluster currently writes.
  */
 export const FORMAT_WITH_MEMBER_STATE = 3;
-/** The first format in which a new store has a fencing token base. */
+/**
+ * The first format in which a new store adds a fixed offset to revisions to form fencing tokens.
+ */
 export const FORMAT_WITH_TOKEN_BASE = 3;

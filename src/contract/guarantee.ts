@@ -22,7 +22,7 @@ export interface Guarantee {
   readonly watch: "polling" | "resumable";
 }
 
-/** Minimum guarantee levels. An omitted aspect accepts any level. */
+/** The minimum guarantees that a primitive needs. If a field is omitted, any level is enough. */
 export type Requirement = Partial<Guarantee>;
 
 const ORDER = {
@@ -33,7 +33,7 @@ const ORDER = {
   watch: WATCH,
 } as const;
 
-/** Returns the aspects in which `given` is weaker than `needed`. */
+/** Returns the guarantees, such as durability, for which `given` is weaker than `needed`. */
 export function unmetRequirements(
   given: Guarantee,
   needed: Requirement,

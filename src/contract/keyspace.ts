@@ -101,9 +101,9 @@ export interface Keyspace {
    */
   readonly batchesCalls?: true | undefined;
   /**
-   * Returns the features of a backend that lives in the user's SQL database. Other backends omit
-   * this member. A lazy connection opens its backend first, and resolves with undefined if that
-   * backend has no SQL.
+   * Returns the API for taking part in the user's SQL transactions. Only SQL backends have this
+   * method. A lazily opened connection also has it, and resolves with undefined if its backend
+   * turns out not to use SQL.
    */
   sql?(): Promise<SqlSupport | undefined>;
   /**

@@ -17,15 +17,15 @@ export interface Identity {
 }
 
 /**
- * A connection's lease. One heartbeat keeps all of the connection's holds alive. The session tracks
- * the remaining time locally and aborts before the backend can expire the lease.
+ * A connection's lease. One heartbeat keeps alive every lock that the connection holds. The session
+ * tracks the remaining time locally and aborts its signal before the backend can expire the lease.
  */
 export interface Session {
   readonly lease: bigint;
   readonly ttlMs: number;
   /**
-   * Aborts when the session's holds can no longer be relied on. The reason is a `QuorateError` with
-   * code LOST, EXPIRED or SHUTDOWN.
+   * Aborts when locks held through this session can no longer be relied on. The reason is a
+   * `QuorateError` with code LOST, EXPIRED or SHUTDOWN.
    */
   readonly signal: AbortSignal;
   /**
@@ -34,8 +34,8 @@ export interface Session {
    */
   remainingMs(): number;
   /**
-   * Returns a number that is unique within this session. It distinguishes two holds on the same
-   * object.
+   * Returns a number that is unique within this session. It gives two acquisitions of the same lock
+   * different keys.
    */
   nextHold(): number;
   /**
@@ -61,9 +61,9 @@ export interface CommitmentLayer {
   /** The namespace prefix of every key. Empty by default. */
   readonly prefix: Bytes;
   /**
-   * Returns the connection's session. Opens a new session on first use and after a loss. Throws
-   * ABORTED or TIMEOUT (both definite) if `signal` aborts or `timeoutMs` elapses. The session then
-   * continues to open, because other calls may be waiting for it.
+   * Returns the connection's session. Opens a new session on first use, and after the previous
+   * session was lost. Throws ABORTED or TIMEOUT (both definite) if `signal` aborts or `timeoutMs`
+   * elapses. Opening then continues in the background, because other calls may need the session.
    */
   session(signal?: AbortSignal | undefined, timeoutMs?: number | undefined): Promise<Session>;
   /** Aborts when the connection is closed. */
@@ -83,8 +83,8 @@ export interface CommitmentLayer {
 }
 
 /**
- * An object that has a commitment layer, such as a `Quorate` connection or a library's wrapper
- * around it.
+ * An object on which primitives can be created, such as a `Quorate` connection or a library's
+ * wrapper around it.
  */
 export interface OnCommitment {
   readonly commitment: CommitmentLayer;

@@ -24,7 +24,7 @@ import { toKeyValue } from "./range.ts";
  * first.
  */
 export interface ReadSource {
-  /** The store's fencing token base. */
+  /** The offset that is added to a revision to form a fencing token. */
   readonly tokenBase: number;
   get(key: Bytes): KeyValue | undefined;
   range(key: Bytes, end: Bytes, options: TxRangeOptions): readonly KeyValue[];
@@ -66,7 +66,7 @@ export class ProcedureTx implements Tx {
   get writes(): readonly Write[] {
     return [...this.#writes.values()];
   }
-  /** The keys that were written through `due` or `cancelDue`, as opposed to `put` or `delete`. */
+  /** The keys of the timers that this transaction set with `due` or removed with `cancelDue`. */
   get deadlines(): ReadonlySet<Bytes> {
     return this.#deadlines;
   }

@@ -51,14 +51,14 @@ export interface Tx {
   put(key: Bytes, value: Bytes, options?: { readonly lease?: bigint | undefined }): void;
   delete(key: Bytes): void;
   /**
-   * Keyspace time, in ms since 1970. It never decreases and never jumps ahead of the members'
-   * clocks.
+   * The backend's current time, in ms since 1970. It never decreases and never jumps ahead of the
+   * cluster members' clocks.
    */
   readonly now: number;
   readonly commitRevision: CommitRevision;
   /**
-   * The offset that is added to a revision to form a fencing token. It is 0 if the store has no
-   * token base.
+   * The offset that is added to a revision to form a fencing token, or 0 if the store uses no
+   * offset.
    */
   readonly tokenBase: number;
   /**
@@ -71,8 +71,8 @@ export interface Tx {
     procedure: ProcedureName<A>,
     args: A,
     /**
-     * An optional prefix for the procedure's keys. The due record itself is always stored in the
-     * global index.
+     * An optional prefix for the keys that `procedure` uses. It does not apply to the key of the
+     * timer itself.
      */
     prefix?: Bytes,
   ): void;
@@ -91,8 +91,8 @@ export interface Procedure<A, R> {
    */
   contention(args: A): string;
   /**
-   * True if the arguments are the steps of many callers. A batch procedure may read and write more
-   * keys.
+   * True if the argument is a list of operations from many callers. Such a procedure may read and
+   * write up to `BATCH_KEYS_MAX` keys.
    */
   readonly isBatch?: true | undefined;
   /**
@@ -102,7 +102,9 @@ export interface Procedure<A, R> {
   readonly ignoresRevisions?: true | undefined;
 }
 
-/** Identifies the procedure that a due record runs. */
+/**
+ * Identifies a procedure without including its code. This is enough to schedule it with `tx.due`.
+ */
 export type ProcedureName<A> = Omit<Procedure<A, unknown>, "run">;
 
 /** Declares a procedure. */

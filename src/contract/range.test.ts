@@ -1,4 +1,4 @@
-/** Tests how deleted keys affect the number of steps in a range read. */
+/** Tests how deleted keys affect the number of times that a range read yields. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../base/bytes.ts";
@@ -30,7 +30,7 @@ function storeWithDeletedKeys(): Base {
   return base;
 }
 
-/** Runs a range request. Returns the number of steps and the response. */
+/** Runs a range request. Returns the number of generator steps that it took, and the response. */
 function runRange(base: Base, request: RangeRequest): readonly [number, RangeResponse] {
   const work = base.range(request);
   assert.ok(!("code" in work));

@@ -68,7 +68,10 @@ export function checkRevision(
   });
 }
 
-/** Evaluates `request` against `source` in steps. `revision` is the store's current revision. */
+/**
+ * Evaluates `request` against `source`, yielding regularly so that other work can run. `revision`
+ * is the store's current revision.
+ */
 export function* rangeWork(
   source: RangeSource,
   request: RangeRequest,

@@ -235,13 +235,13 @@ export interface StatusResponse {
   readonly leases: number;
   readonly watchers: number;
   readonly alarms: readonly AlarmKind[];
-  /** Keyspace time, in ms since 1970. */
+  /** The backend's current time, in ms since 1970. */
   readonly time: number;
   /** The names of the procedures that the backend can run. */
   readonly procedures: readonly string[];
   /**
-   * The offset that is added to a revision to form a fencing token. It is 0 if the store has no
-   * token base.
+   * The offset that is added to a revision to form a fencing token, or 0 if the store uses no
+   * offset.
    */
   readonly tokenBase: number;
 }

@@ -1,13 +1,14 @@
 /**
- * Lets a backend in the user's SQL database take part in the user's transactions. A staged call is
- * recorded inside the transaction and runs after the commit.
+ * Lets a backend in the user's SQL database take part in the user's transactions. A call can be
+ * *staged*: it is recorded inside the transaction and runs after the commit.
  *
  * Invariants:
  * - I1 A staged call runs exactly once, shortly after the transaction commits. It never runs if the
  *   transaction rolls back.
  * - I2 Calls run in the order in which they were staged, both within a transaction and across
  *   transactions that do not overlap.
- * - I3 Exactly one of the two calls of a `Settlement` runs, even if the process dies.
+ * - I3 For each `Settlement`, exactly one of `onCommit` and `onRollback` runs, even if the process
+ *   dies.
  * - I4 An open transaction delays only calls that use the same idempotency key or guard.
  */
 import type { Bytes } from "../base/bytes.ts";
@@ -19,11 +20,15 @@ export interface SqlSupport {
   /** Takes part in a user's SQL transaction. Throws INVALID if `tx` is not a transaction. */
   join(tx: unknown, options: JoinOptions): Promise<JoinedTransaction>;
   /**
-   * Waits until the staged calls of all committed transactions have run. Callers resume in the
-   * order in which they called. Throws TIMEOUT or ABORTED (both definite).
+   * Waits until every call that a committed transaction deferred with `stage` has run. Concurrent
+   * waiters resume in the order in which they began to wait. Throws TIMEOUT or ABORTED (both
+   * definite).
    */
   awaitStaged(options?: CallOptions): Promise<void>;
-  /** The table that stores all guards. Backends without SQL store guards as keys. */
+  /**
+   * The table that stores the highest fencing token of each guard. Backends without SQL use keys
+   * instead.
+   */
   readonly guardTable: GuardTable;
 }
 
@@ -58,7 +63,10 @@ export function deferCall<A>(procedure: Procedure<A, unknown>, args: A): Deferre
 
 export interface Settlement {
   readonly onCommit: DeferredCall;
-  /** Also runs after a rollback to an earlier savepoint, once the whole transaction has ended. */
+  /**
+   * Runs if the transaction rolls back. A rollback to a savepoint set before `prepare` also counts,
+   * but this call then waits until the whole transaction has ended.
+   */
   readonly onRollback: DeferredCall;
 }
 
@@ -78,9 +86,10 @@ export interface JoinedTransaction {
   /** Runs `call` after the commit. */
   stage(call: DeferredCall): Promise<void>;
   /**
-   * Runs a registered `procedure` now, outside the transaction. Atomically with that run, stores
-   * the `Settlement` to apply when the transaction ends. `settle` must be pure, and may return
-   * undefined if there is nothing to apply.
+   * Runs a registered `procedure` now, outside the user's transaction. From its result, `settle`
+   * chooses one call to run on commit and one to run on rollback. These calls are stored atomically
+   * with the procedure's writes. `settle` must be pure, and may return undefined if no calls are
+   * needed.
    *
    * Cost: one statement and one backend commit.
    */
@@ -94,9 +103,9 @@ export interface JoinedTransaction {
    * transaction that has claimed it.
    */
   claim(key: Bytes, fingerprint: string, keepMs: number, waitMs: number): Promise<OnceClaim>;
-  /** Stores the result of a claimed key. */
+  /** Stores the result for an idempotency key that this transaction has claimed. */
   finish(key: Bytes, result: unknown): Promise<void>;
-  /** Deletes the record of a claimed key. */
+  /** Deletes the record of an idempotency key that this transaction has claimed. */
   forget(key: Bytes): Promise<void>;
   /**
    * Locks a guard until the transaction ends, and stores `token` if it is higher than the stored

@@ -1,5 +1,5 @@
 /**
- * The clock port on Node. Idle timers do not keep the process alive.
+ * Implements the `Clock` interface on Node. Idle timers do not keep the process alive.
  *
  * The time and timer functions are captured at import. A test runner's fake timers therefore cannot
  * stall Quorate or move its clock backwards.

@@ -23,7 +23,10 @@ type Step =
  */
 interface Process {
   readonly step: Step | "attached" | "dead";
-  /** The N of the `serving.N` that the process is probing or claiming. */
+  /**
+   * The number in the name of the lock socket (`serving.N`) that the process is probing or
+   * claiming.
+   */
   readonly n: number;
 }
 /**
@@ -157,7 +160,7 @@ describe("directory lock model", () => {
     assert.equal(states, 142_398);
   });
 
-  test("[EXC-6] skipping the recheck, or removing the highest serving.N, allows two holders", () => {
+  test("[EXC-6] two processes can hold the lock if they skip the recheck or remove the newest lock socket", () => {
     assert.equal(search(3, { rechecks: false, keepsHighest: true }).hasTwoHolders, true);
     assert.equal(search(3, { rechecks: true, keepsHighest: false }).hasTwoHolders, true);
   });

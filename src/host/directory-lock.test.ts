@@ -71,7 +71,7 @@ describe("directory lock", () => {
     await lock.release();
   });
 
-  test("[EXC-1] one of 24 concurrent attempts gets the lock, and a later attempt gets the holder's pid", async () => {
+  test("[EXC-1] exactly one of 24 concurrent attempts gets the lock, and a later attempt learns the holder's pid", async () => {
     const outcomes = await Promise.all(Array.from({ length: 24 }, () => lockDirectory(at("data"))));
     const locks = outcomes.filter((each) => "release" in each);
     assert.equal(locks.length, 1);
@@ -166,7 +166,8 @@ describe("directory lock", () => {
       assert.match(await readOutput(child), new RegExp(`"pid":${process.pid}`));
       child.kill("SIGKILL");
       await lock.release();
-      // After the release, the plain file shows any user that the directory is free.
+      // Releasing the lock replaces the socket with a plain file, so any user can see that the
+      // directory is free.
       const next = spawnContender("data", 65_534);
       assert.equal(await readOutput(next), "taken");
       next.kill("SIGKILL");
@@ -174,11 +175,11 @@ describe("directory lock", () => {
     },
   );
 
-  test("[EXC-6] a contender that resumes after a pause withdraws if a higher serving.N exists", async () => {
+  test("[EXC-6] a process that was paused while locking gives up if a newer lock socket exists", async () => {
     await (await mustLock(at("data"))).release();
     const holder = await mustLock(at("data"));
-    // Simulate a contender that saw an empty directory long ago. It claims `serving.1`, which is
-    // unused again.
+    // Simulate a process that listed the directory while it was still empty. It now claims the
+    // first socket name, `serving.1`, which has been removed in the meantime.
     assert.equal(await claim(at("data"), 1), undefined);
     assert.deepEqual(sockets("data"), ["serving.3"]);
     assert.ok(!("release" in (await lockDirectory(at("data")))));

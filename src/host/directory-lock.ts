@@ -85,7 +85,10 @@ export async function connectToHolder(
   }
 }
 
-/** Returns the highest N of any `serving.N`, or 0 if there is none or the directory is missing. */
+/**
+ * Returns the highest N among the lock files named `serving.N`. Returns 0 if there are none or the
+ * directory is missing.
+ */
 async function highestNumber(root: string): Promise<number> {
   const names = await readdir(root).catch((error: NodeJS.ErrnoException) => {
     if (error.code === "ENOENT") return [];
@@ -170,8 +173,8 @@ export async function claim(root: string, n: number): Promise<Listener | undefin
     await listen(made.server, place.path);
     await chmod(join(root, own), 0o600);
     await link(join(root, own), join(root, `serving.${n}`));
-    // List twice, because a listing that races with a handover can miss both the old and the new
-    // name.
+    // List the directory twice. While the lock changes hands, a single listing can miss both the
+    // old holder's socket and the new holder's.
     if ((await highestNumber(root)) === n && (await highestNumber(root)) === n) {
       await removeStale(root, n - 1);
       return made;

@@ -1,6 +1,6 @@
 /**
- * The randomness port on Node. Numbers are fetched in blocks, because a system call per number
- * would dominate the cost of an id.
+ * Provides random numbers on Node. They are fetched in blocks, because one system call per number
+ * would dominate the cost of generating an id.
  */
 import { randomFillSync } from "node:crypto";
 import type { Entropy } from "../base/ports/entropy.ts";

@@ -1,4 +1,4 @@
-/** The network port on Node, for TCP and local sockets. */
+/** Implements the `Network` interface on Node, for TCP and local sockets. */
 import type { Socket } from "node:net";
 import { connect } from "node:net";
 import { fail } from "../base/errors.ts";

@@ -91,7 +91,7 @@ async function openSocket(address: Address, options: TlsConnectOptions): Promise
 async function loadPem(given: string | undefined): Promise<string | undefined> {
   if (given === undefined || given.startsWith(PEM)) return given;
   const text = await readFile(given, "utf8");
-  // Node silently accepts any text as a list of authorities.
+  // Check the format here, because Node silently accepts any text as a list of CA certificates.
   if (!text.includes(PEM)) throw new Error(`${given} is not PEM`);
   return text;
 }

@@ -7,8 +7,8 @@ export interface Algorithm<S = unknown, M extends Message = Message> extends Pro
   readonly source: string;
   readonly safeguard: NonNullable<Protocol["safeguard"]>;
   /**
-   * A seed that demonstrates the safeguard, with descriptions of its run with and without the
-   * safeguard.
+   * An example that shows why the algorithm needs its safeguard (the rule that the `unsafe` option
+   * turns off). `safe` and `unsafe` describe the run of `seed` with and without that rule.
    */
   readonly scenario: { readonly seed: number; readonly safe: string; readonly unsafe: string };
 }
@@ -29,7 +29,10 @@ export function formatNames(nodes: readonly { readonly id: number }[]): string {
   return nodes.map(({ id }) => `n${id}`).join(" and ");
 }
 
-/** Describes a position at which two logs differ. A log may be short or have gaps. */
+/**
+ * Describes a position at which two nodes' logs have different values, if there is one. Missing
+ * entries are ignored.
+ */
 export function findDivergence(
   nodes: readonly { readonly id: number; readonly log: readonly (string | undefined)[] }[],
 ): string | undefined {

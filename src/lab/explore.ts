@@ -35,7 +35,7 @@ export interface Explored {
   readonly bounds: NonNullable<Protocol["bounds"]>;
   /** The number of different states that were checked. */
   readonly states: number;
-  /** The invariant holds for every sequence of up to this many actions. */
+  /** The search verified the invariant for every run of up to this many steps. */
   readonly depth: number;
   /** False if a violation or `statesMax` ended the search. */
   readonly complete: boolean;
@@ -139,8 +139,8 @@ function actions({ system, timersLeft, faultsLeft }: Branch): readonly Action[] 
     if (may("loss", "partition", "omission")) found.push({ kind: "lose", at, variant: 0 });
   }
   for (const node of system.crashed) {
-    // A crash may lose the node's latest message on each link. This does not count as another
-    // fault.
+    // A crash may lose the node's latest message on each link. These losses do not count towards
+    // `faultsMax`.
     const latest = new Map(system.sentBy(node).map((each) => [queueOf(each, setup) || each, each]));
     for (const each of latest.values())
       found.push({ kind: "unsent", at: pending.indexOf(each), variant: 0 });
@@ -199,13 +199,13 @@ function perform(branch: Branch, action: Action): void {
     if (isTimed(system.setup)) system.nowMs = Math.max(system.nowMs, pending.dueMs);
   }
   system.states[pending.node - 1] = copy(system.states[pending.node - 1]);
-  // Delivering a copy leaves the original pending.
+  // To duplicate a message, deliver a copy and leave the original pending.
   system.deliver(action.kind === "duplicate" ? { ...pending } : pending, action.variant);
 }
 
 /**
- * Returns a function that maps equal branches to equal keys. Parts of the state are interned as
- * numbers to keep the keys short.
+ * Returns a function that computes a key for a search state, to detect states that were already
+ * visited. Parts of the state are interned as numbers to keep the keys short.
  */
 function keys(setup: Setup): (branch: Branch) => string {
   const byText = new Map<string, number>();

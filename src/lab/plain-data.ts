@@ -25,8 +25,8 @@ export function copy<T>(value: T): T {
 }
 
 /**
- * Returns a string that identifies the value. The order within a set or map matters, because a step
- * can observe it.
+ * Returns a string that identifies the value. The order within a set or map affects the string,
+ * because a protocol can depend on iteration order.
  */
 export function fingerprint(value: unknown): string {
   if (typeof value === "string") return JSON.stringify(value);

@@ -21,7 +21,10 @@ export type Fault = keyof typeof FAULTS;
 /** `synchronous`: every message arrives within 10 ms. `asynchronous`: some take much longer. */
 export type Timing = "synchronous" | "asynchronous";
 
-/** Plain data. The kinds `command`, `timer`, `choice` and `restart` are reserved for inputs. */
+/**
+ * A message between nodes. It must be plain data. The kinds `command`, `timer`, `choice` and
+ * `restart` are reserved for the lab's own inputs.
+ */
 export interface Message {
   readonly kind: string;
 }
@@ -51,7 +54,7 @@ export type Effects<M extends Message> = Iterable<Effect<M>>;
 export interface Self {
   /** Ids start at 1. */
   readonly id: number;
-  /** The ids of all nodes, without those of `Protocol.outsiders`. */
+  /** The ids of all nodes, except extra nodes such as clients (`Protocol.outsiders`). */
   readonly all: readonly number[];
   /** `all` without this node. */
   readonly others: readonly number[];
@@ -72,7 +75,10 @@ export interface Command {
   readonly jitterMs?: number;
 }
 
-/** The global state that an invariant checks. `states` and `alive` exclude a lying node. */
+/**
+ * The global state that an invariant checks. `states` and `alive` exclude the Byzantine node, if
+ * there is one.
+ */
 export interface View<S> {
   /** The state of each node, including crashed nodes. */
   readonly states: readonly S[];
@@ -84,7 +90,10 @@ export interface View<S> {
     readonly event: string;
     readonly value: number;
   }[];
-  /** No message, timer, command or restart is pending. A node that still waits is deadlocked. */
+  /**
+   * True if no message, timer, command or restart is pending. Any node that is still waiting is
+   * then deadlocked.
+   */
   readonly isIdle: boolean;
 }
 
@@ -107,7 +116,7 @@ export interface Protocol<S = unknown, M extends Message = Message> {
   readonly outsiders?: readonly string[];
   /** The faults that the protocol tolerates. Default: none. */
   readonly faults?: readonly Fault[];
-  /** Default: `asynchronous`. */
+  /** The protocol's assumption about message delays. Default: `asynchronous`. */
   readonly timing?: Timing;
   /**
    * Faults and long delays occur only during this initial period. Set it to a few times your
@@ -115,8 +124,8 @@ export interface Protocol<S = unknown, M extends Message = Message> {
    */
   readonly faultsMs?: number;
   /**
-   * The safeguard that `unsafe` turns off. If it is an assumption about the network, set the
-   * `timing` or `fault` that breaks it.
+   * The safety rule that the `unsafe` option turns off. If the rule is an assumption about the
+   * network, set `timing` or `fault` to a value that breaks the assumption.
    */
   readonly safeguard?: { readonly text: string; readonly timing?: Timing; readonly fault?: Fault };
   /** The default bounds of `explore`. */
@@ -139,7 +148,10 @@ export interface Protocol<S = unknown, M extends Message = Message> {
    * check.
    */
   goal?(view: View<S>): boolean;
-  /** Returns the messages that node 1 may send instead of `message` under the fault `byzantine`. */
+  /**
+   * Returns the forged messages that node 1 may send instead of `message` when the `byzantine`
+   * fault is enabled.
+   */
   lies?(message: M, state: S): readonly M[];
   /** Returns the label of a message in the diagram. Default: the kind and all fields. */
   label?(message: M): string;

@@ -13,11 +13,14 @@ import { type Envelope, LIAR, type Pending, System } from "./system.ts";
 import type { Run } from "./trace.ts";
 
 const STEPS_MAX = 100_000;
-/** A run ends at most (this factor + the number of nodes) × `faultsMs` after its last command. */
+/**
+ * Sets the time limit of a run. After its last command, a run may continue for
+ * `(TIME_LIMIT_FACTOR + nodes) × faultsMs`.
+ */
 const TIME_LIMIT_FACTOR = 25;
 
 export interface RunOptions extends Options {
-  /** Default: 1. */
+  /** The seed for all delays, faults and random choices. Default: 1. */
   readonly seed?: number | undefined;
 }
 
@@ -30,7 +33,7 @@ export interface Checked {
   readonly runs: number;
   /** The number of runs that violated the invariant. */
   readonly violations: number;
-  /** The seeds that kept the invariant but did not reach the goal. */
+  /** The seeds whose runs had no violation but did not reach the protocol's goal. */
   readonly unfinished: readonly number[];
   /**
    * The violating run with the fewest steps. To replay it, pass its seed and the same options to
@@ -93,8 +96,8 @@ class Scheduler {
   readonly #backlogs = new Map<number, Pending[]>();
   readonly #clockRates: readonly number[];
   /**
-   * For each receiver, selects the message variant that the liar sends. Consistent lies do more
-   * harm than random ones.
+   * For each receiver, selects which version of a message the Byzantine node sends. The choice is
+   * fixed for the run, because consistent lies do more harm than random ones.
    */
   readonly #lieChoices: readonly number[];
   /** The node that the faults `crash`, `omission` and `byzantine` affect. */
@@ -187,8 +190,8 @@ class Scheduler {
   }
 
   /**
-   * Decides whether to delay a message. Each run picks some message kinds that are usually slow,
-   * which stalls a whole protocol phase.
+   * Decides whether to delay a message. Each run picks some message kinds and delays most messages
+   * of those kinds, in order to stall a whole protocol phase.
    */
   #isSlow({ variants: [message] }: Envelope): boolean {
     const isSlowKind = this.#slowKinds.get(message?.kind) ?? this.#random.chance(1, 4);
@@ -252,7 +255,10 @@ class Scheduler {
     return !this.#backlogs.has(node) && !this.#system.crashed.includes(node);
   }
 
-  /** An outage begins in the first third of `faultsMs` and lasts for up to two thirds. */
+  /**
+   * If `fault` is enabled, schedules it to begin in the first third of `faultsMs`. An outage lasts
+   * for up to two thirds of `faultsMs`.
+   */
   #plan(fault: Fault, begin: () => void): void {
     if (this.#has(fault)) this.#after(this.#random.below(this.#faultsMs / 3), begin);
   }

@@ -31,7 +31,7 @@ const FIELDS = Object.keys({
 
 /** The options that `run`, `check` and `explore` share. Their defaults come from the protocol. */
 export interface Options {
-  /** From 2 to 100. */
+  /** The number of nodes, from 2 to 100. */
   readonly nodes?: number | undefined;
   /**
    * The faults to inject. By default, each seed picks a subset of the faults that the protocol
@@ -39,14 +39,17 @@ export interface Options {
    */
   readonly faults?: readonly Fault[] | undefined;
   readonly timing?: Timing | undefined;
-  /** Turns the protocol's safeguard off. */
+  /**
+   * Turns off the safety rule described in `Protocol.safeguard`, to show what goes wrong without
+   * it.
+   */
   readonly unsafe?: boolean | undefined;
 }
 
 export interface Setup {
   readonly protocol: Protocol;
   readonly all: readonly number[];
-  /** One entry per node, including outsiders, at index `id - 1`. */
+  /** The identity of each node, at index `id - 1`. Includes extra nodes such as clients. */
   readonly selves: readonly Self[];
   readonly names: readonly string[];
   readonly commands: readonly Command[];
@@ -69,7 +72,8 @@ export function setUp(
     if (typeof protocol?.[name] !== "function") throw invalid(`protocol.${name}`, "a function");
   for (const name of ["name", "invariant"] as const)
     if (typeof protocol[name] !== "string") throw invalid(`protocol.${name}`, "a string");
-  // A misspelled `faults` or `goal` would let a broken protocol pass.
+  // Reject unknown fields. A misspelled `faults` or `goal` would otherwise let a broken protocol
+  // pass.
   for (const name of Object.keys(protocol)) requireOneOf("protocol field", name, FIELDS);
   if (typeof options !== "object" || options === null) throw invalid("options", "an object");
   for (const name of Object.keys(options))

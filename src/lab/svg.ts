@@ -161,7 +161,8 @@ function arrows(events: readonly RunEvent[], x: Columns): readonly string[] {
 }
 
 /**
- * Curves an arrow that would pass through an event of a third node, where it would appear to end.
+ * Curves a message's arrow if a straight line would cross an event of a third node. Otherwise the
+ * arrow would appear to end at that event.
  */
 function bend(events: readonly RunEvent[], first: number, last: number, x: Columns): string {
   const [from = 0, to = 0] = [events[first]?.node, events[last]?.node];

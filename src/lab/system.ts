@@ -16,14 +16,16 @@ import { defaultLabel, type Run, type RunEvent } from "./trace.ts";
 
 export const LIAR = 1;
 const RESERVED = ["command", "timer", "choice", "restart"];
-/** Stops a node that yields forever, or sends to itself forever. */
+/** This limit stops a node that yields effects or sends messages to itself in an endless loop. */
 const EFFECTS_PER_STEP_MAX = 100_000;
 
 export interface Envelope {
   readonly kind: "message";
   readonly node: number;
   readonly from: number;
-  /** The true message, then the lies that may replace it. */
+  /**
+   * The original message, followed by the forgeries that a Byzantine sender may substitute for it.
+   */
   readonly variants: readonly Message[];
   readonly cause: number;
 }
@@ -46,7 +48,7 @@ export type Pending =
 export class System {
   readonly setup: Setup;
   readonly states: unknown[];
-  /** In the order of creation. */
+  /** The inputs that have not been delivered yet, oldest first. */
   readonly pending: Set<Pending>;
   crashed: readonly number[];
   history: View<unknown>["history"];
@@ -60,8 +62,8 @@ export class System {
   readonly #messages: Record<string, number> = {};
 
   /**
-   * If `parent` is given, creates a branch that shares its node states. Copy a node's state before
-   * that node takes a step.
+   * If `parent` is given, the new system is a fork that shares the parent's node states. The caller
+   * must copy a node's state before that node takes a step.
    */
   constructor(setup: Setup, parent?: System) {
     this.setup = setup;
@@ -241,7 +243,8 @@ export class System {
   #send(from: number, to: readonly number[], message: Message): void {
     if (typeof message?.kind !== "string" || RESERVED.includes(message.kind))
       throw invalid("message", `an object with a kind other than ${RESERVED.join(", ")}`);
-    // A forwarded input still has the id of its previous sender.
+    // The `from` field is reserved. Allow it only if it holds a node id, as it does when a node
+    // forwards a message that it received.
     if ("from" in message && !this.setup.selves.some(({ id }) => id === message.from))
       throw invalid(
         `message ${message.kind}`,

@@ -27,14 +27,14 @@ export interface RunEvent {
   readonly text: string;
   /** For a message, the index of the event at which it was sent. */
   readonly cause?: number | undefined;
-  /** The result of `Protocol.holds` for the node at this event. */
+  /** Whether the node was a leader or held a lock at this event, according to `Protocol.holds`. */
   readonly holds: boolean;
 }
 
 export interface Run {
   readonly protocol: string;
   readonly invariant: string;
-  /** Undefined in a run that `explore` found. */
+  /** The run's seed. Undefined if the run comes from `explore`, which uses no seed. */
   readonly seed: number | undefined;
   readonly unsafe: boolean;
   readonly timing: Timing;
@@ -48,7 +48,7 @@ export interface Run {
   readonly messages: Readonly<Record<string, number>>;
   /** How the invariant was violated. A run ends at its first violation. */
   readonly violation: string | undefined;
-  /** Whether all commands were handled and the goal, if there is one, held at the end. */
+  /** Whether the run handled all commands and ended with the protocol's goal, if any, satisfied. */
   readonly finished: boolean;
 }
 
@@ -74,7 +74,7 @@ export function conditionsOf({ seed, timing, faults }: Run): string {
   return `${seed === undefined ? "shortest order" : `seed ${seed}`}; ${timing}; faults: ${faults.join(", ") || "none"}`;
 }
 
-/** Returns the last two lines of a diagram. */
+/** Returns the two summary lines that are printed below a diagram. */
 export function verdictOf({
   violation,
   invariant,

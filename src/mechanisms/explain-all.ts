@@ -35,8 +35,8 @@ const CONCURRENCY = 64;
 const LEASE_SUFFIX = /(^|\/)[0-9a-f]{1,16}(-\d+)?$/;
 
 /**
- * Explains every object, oldest first. An object that needs a session is included only if it has a
- * holder or a waiter.
+ * Explains every object, oldest first. A session-based object, such as a lock, is included only if
+ * it has a holder or a waiter.
  */
 export async function explainAll(
   on: OnCommitment,
@@ -88,8 +88,8 @@ async function findObjects(
 }
 
 /**
- * Returns the key at which the scan continues. Skips the remaining keys of an object that needs no
- * session, because a `limit` or `once` may have millions.
+ * Returns the key at which the scan continues. Skips the rest of the current object's keys, because
+ * a `limit` or `once` may have millions. Session-based objects, such as locks, are scanned in full.
  */
 function nextScanKey(prefix: Bytes, key: Bytes): Bytes {
   const part = parseKey(prefix, key);
@@ -124,8 +124,8 @@ export function locateKey(prefix: Bytes, key: Bytes): ObjectLocation | undefined
   const part = parseKey(prefix, key);
   if (part === undefined) return undefined;
   const { descriptor, namespaceSegments, name, rest } = part;
-  // Other programs may use the same short key prefix. Quorate's objects are recognised by a key
-  // that ends with the slash after the name.
+  // Other programs may use the same short key prefix. So count only keys of the exact form
+  // `<prefix>/<name>/`.
   const isOurs = descriptor.keyPrefix === undefined || rest === "";
   if (descriptor.session === true ? !LEASE_SUFFIX.test(rest) : !isOurs) return undefined;
   const namespace = namespaceSegments.filter((_, index) => index % 2 === 1).map(nameOf);

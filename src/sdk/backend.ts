@@ -6,8 +6,8 @@ export interface Backend {
   /** The backend's URL, for use in messages. */
   readonly label: string;
   /**
-   * True if the backend does not run Quorate's code, as with etcd and PostgreSQL. Clients then
-   * evaluate procedures and fire deadlines themselves.
+   * True if the backend does not run Quorate's code, as with etcd and PostgreSQL. Clients then run
+   * procedures and process expired deadlines themselves.
    */
   readonly foreign: boolean;
   /**

@@ -1,7 +1,8 @@
 /**
- * `connect()` opens a `Quorate` connection from a URL. Backends are loaded on demand. An
- * unreachable or too weak backend fails here, rather than on first use. `connect.lazy` connects on
- * the first call instead, which suits module scope.
+ * `connect()` opens a `Quorate` connection from a URL. Backends are loaded on demand. If the
+ * backend is unreachable or lacks a required guarantee, `connect()` fails, rather than the first
+ * operation. `connect.lazy` connects on the first operation instead, so it can be called at module
+ * scope.
  */
 import { hostname } from "node:os";
 import { resolve } from "node:path";
@@ -39,8 +40,9 @@ export interface ConnectOptions {
   /** The minimum guarantee levels. Connecting to a weaker backend throws GUARANTEE. */
   readonly atLeast?: Requirement | undefined;
   /**
-   * How long holds last after this process stops responding, in ms. Default: 10,000. A shorter TTL
-   * frees locks sooner after a crash. A longer TTL tolerates longer pauses.
+   * How long this process keeps its locks, permits and leadership after it stops responding, in ms.
+   * Default: 10,000. A shorter TTL frees locks sooner after a crash. A longer TTL tolerates longer
+   * pauses.
    */
   readonly sessionTtlMs?: number | undefined;
   /**
@@ -101,8 +103,8 @@ export class LazyQuorate extends Quorate {
 }
 
 /**
- * The global key of the cache of lazy connections, one per URL and user. The cache survives module
- * reloads.
+ * The `globalThis` key under which lazy connections are cached, so that they survive module
+ * reloads. There is one connection per URL and user.
  */
 const LAZY = Symbol.for("quorate.lazy");
 
@@ -158,8 +160,8 @@ function connectLazily(...args: ConnectArgs): LazyQuorate {
     consistency: options.accept,
     ...options.atLeast,
   };
-  // Handles may be created before the backend opens, based on the assumed guarantee. The real
-  // backend must therefore meet it.
+  // Primitives created before the backend opens are checked against `ASSUMED_GUARANTEE`. The real
+  // backend must therefore be at least as strong.
   const atLeast = { ...options.atLeast, consistency, fencing };
   const keyspace = lazyKeyspace(backend.label, ASSUMED_GUARANTEE, () =>
     openChecked(backend, { ...options, atLeast }),

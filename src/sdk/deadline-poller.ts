@@ -28,12 +28,12 @@ const FIRST_POLL_MS = 1_000;
 const TAKEOVER_MS = 300;
 const POLL_MS = 600;
 /**
- * The poll interval of a client that has fired within the last `BUSY_MS`. One deadline is often
- * followed by more.
+ * The shorter poll interval, used if this client has processed an expired deadline within the last
+ * `BUSY_MS`. One deadline is often followed by more.
  */
 const BUSY_POLL_MS = 100;
 const BUSY_MS = 5_000;
-/** The maximum number of records that are fired concurrently. */
+/** The maximum number of expired deadlines that are processed concurrently. */
 const PAGE = 32;
 
 const procedures = procedureSet(allProcedures);
@@ -42,7 +42,7 @@ interface Due {
   readonly key: Bytes;
   readonly modRevision: number;
   readonly inMs: number;
-  /** Copied from the record's target procedure. */
+  /** Copied from the procedure that runs when the deadline expires. */
   readonly ignoresRevisions: true | undefined;
 }
 
@@ -59,15 +59,15 @@ const readEarliest = procedure(
 );
 
 /**
- * Records of the same object would conflict with each other. A common contention key lets them
- * share commits instead.
+ * Deadlines of the same object would conflict if they were committed separately. Giving them the
+ * same `contention` key batches them into shared commits.
  */
 const fire = { ...fireDue(procedures, withKeyPrefix), contention: () => "due" };
 
 /**
- * Fires due records in the background until `keyspace` is closed. Resolves after the first poll, or
- * after one second at most. This keeps a program's first call from seeing a lock that expired while
- * no client was connected.
+ * Processes expired deadlines in the background until `keyspace` is closed. Resolves after the
+ * first poll, or after one second at most. This keeps a program's first call from seeing a lock
+ * that expired while no client was connected.
  */
 export async function pollDeadlines(keyspace: Keyspace): Promise<void> {
   const polled = new AbortController();
@@ -83,7 +83,7 @@ async function pollLoop(keyspace: Keyspace, onPolled: () => void): Promise<void>
   let firedAt = -Infinity;
   let firstKey: Bytes | undefined;
 
-  /** Polls once. Returns the time until the next record should be fired, in ms. */
+  /** Polls once. Returns the time until this client should process the next deadline, in ms. */
   const poll = async (): Promise<number> => {
     const [first] = (await keyspace.run(readEarliest, { from: DUE_PREFIX, limit: 1 }, { signal }))
       .result;
@@ -96,7 +96,8 @@ async function pollLoop(keyspace: Keyspace, onPolled: () => void): Promise<void>
     if (lead !== 0) isInCharge = lead > 0;
     if (lead <= 0) return nextInMs;
     firedAt = idleClock.monotonicMs();
-    // A fired procedure may have set a deadline that is already due.
+    // Poll again immediately, because a procedure that just ran may have set a deadline that has
+    // already passed.
     return 0;
   };
 
@@ -110,8 +111,8 @@ async function pollLoop(keyspace: Keyspace, onPolled: () => void): Promise<void>
 }
 
 /**
- * Fires all due records, but stops early if another client is faster. `lead` is the number of
- * records that this client fired, minus the number that other clients fired first.
+ * Processes all expired deadlines, but stops early if another client is faster. The returned `lead`
+ * is the number that this client processed, minus the number that other clients processed first.
  */
 async function fireDueRecords(
   keyspace: Keyspace,
@@ -143,7 +144,8 @@ function ignoresRevisions({ key, value }: KeyValue): true | undefined {
   try {
     return procedures.get(parseDue(key, value).procedure)?.ignoresRevisions;
   } catch {
-    // An unreadable record fails when it is fired, without affecting other records.
+    // Ignore a deadline record that cannot be decoded. It fails later, when it is processed,
+    // without affecting other deadlines.
     return undefined;
   }
 }

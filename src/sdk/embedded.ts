@@ -24,9 +24,9 @@ import type { Disk } from "../base/ports/disk.ts";
 import type { Entropy } from "../base/ports/entropy.ts";
 
 /**
- * The log size that triggers a snapshot. During a takeover, sessions wait while the log since the
- * last snapshot is replayed. This size replays in 1 to 2 s, well within the default lease TTL of 10
- * s.
+ * The log size that triggers a snapshot. A process that takes over the data directory must replay
+ * the log since the last snapshot, and sessions cannot be renewed meanwhile. This size replays in 1
+ * to 2 s, well within the default lease TTL of 10 s.
  */
 const SNAPSHOT_LOG_BYTES = 64 << 20;
 
@@ -36,7 +36,10 @@ const SNAPSHOT_LOG_BYTES = 64 << 20;
  */
 const HISTORY_HEAP_SHARE = 1 / 8;
 
-/** The number of overdue records that are fired per flush when a directory is opened. */
+/**
+ * The number of expired deadlines that are processed per disk flush when a data directory is
+ * opened.
+ */
 const OVERDUE_PAGE = 256;
 
 /** Options for opening a replica in this process. */
@@ -82,8 +85,8 @@ export async function openReplica(
 }
 
 /**
- * Fires the records that were due before `time`. Otherwise the first call could see a hold that
- * expired while the store was closed.
+ * Processes the deadlines that expired before `time`. Otherwise the first call could see a lock or
+ * reservation that expired while the store was closed.
  */
 async function fireOverdue(keyspace: Keyspace, time: number): Promise<void> {
   const fire = fireDue(procedureSet(allProcedures), withKeyPrefix);
@@ -92,7 +95,7 @@ async function fireOverdue(keyspace: Keyspace, time: number): Promise<void> {
     const { kvs } = await keyspace.call({ ...overdue, key: from });
     const last = kvs.at(-1);
     if (last === undefined) return;
-    // Errors are ignored, because the leader retries failed records.
+    // Errors are ignored, because the leader retries any deadline that could not be processed.
     await Promise.allSettled(
       kvs.map(({ key, modRevision }) => keyspace.run(fire, { key, modRevision })),
     );

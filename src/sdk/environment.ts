@@ -1,6 +1,7 @@
 /**
- * Selects the source of time and randomness for clocks, id generators and policies. The source is
- * virtual, simulated or real.
+ * Selects the source of time and randomness for clocks, id generators and policies. It is the
+ * virtual clock in the options, if given. Otherwise it is the running simulation, if any, or the
+ * host.
  */
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";

@@ -1,6 +1,6 @@
 /**
- * Implements a connection's commitment layer. It manages the session, and keeps the process alive
- * while work is in progress.
+ * Implements a connection's `CommitmentLayer`, through which primitives reach the backend. It
+ * manages the session, and keeps the process alive while work is in progress.
  */
 import { setMaxListeners } from "node:events";
 import { fail, QuorateError } from "../base/errors.ts";
@@ -51,7 +51,7 @@ export interface OwnedLayer extends CommitmentLayer {
 
 /**
  * How long closing waits for running callbacks. Kubernetes and ECS kill a process 30 s after
- * SIGTERM, which leaves 5 s to release the holds.
+ * SIGTERM, which leaves 5 s to release locks and permits.
  */
 const CALLBACKS_END_MS = 25_000;
 
@@ -115,7 +115,7 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
     anySignal,
     close: async (because) => {
       closing.abort(closedError(keyspace.label, because));
-      // Running callbacks keep their holds until they release them or the session ends.
+      // Running callbacks keep their locks and permits until they release them or the session ends.
       await callbacks.ended();
       // A session that is still opening holds nothing, so wait for it only briefly.
       if (opening !== undefined) await waitBounded(clock, opening);
@@ -196,9 +196,9 @@ function createKeepAlive(clock: Clock): {
 }
 
 /**
- * Waits for an attempt that several calls share. An abort or timeout ends only this wait, and the
- * attempt continues. Resolves with undefined if `timeoutMs` elapses or the attempt itself times
- * out, which may happen sooner.
+ * Waits for an operation that several calls share. An abort or timeout ends only this caller's
+ * wait, and the operation continues. Resolves with undefined when `timeoutMs` elapses, or earlier
+ * if the operation itself times out.
  */
 function waitForShared<T>(
   attempt: Promise<T>,
@@ -243,7 +243,8 @@ function anySignal(signals: readonly (AbortSignal | undefined)[]): {
   };
   for (const signal of signals) {
     if (signal === undefined) continue;
-    // Every hold listens to its session's signal, so disable Node's listener leak warning.
+    // Every held lock or permit adds a listener to the session's signal, so disable Node's warning
+    // about too many listeners.
     setMaxListeners(0, signal as unknown as EventTarget);
     const onAbort = (): void => {
       controller.abort(signal.reason);

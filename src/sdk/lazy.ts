@@ -7,7 +7,10 @@ import { fail } from "../base/errors.ts";
 import type { Guarantee } from "../contract/guarantee.ts";
 import type { Keyspace, Watch, WatchBatch, WireState } from "../contract/keyspace.ts";
 
-/** A keyspace that opens on demand. Until it is open, it reports an assumed guarantee. */
+/**
+ * A keyspace that opens its backend on demand. Until then, its `guarantee` is an assumption rather
+ * than the backend's actual guarantee.
+ */
 export interface LazyKeyspace extends Keyspace {
   /** Opens the backend now. */
   ready(): Promise<void>;

@@ -36,8 +36,8 @@ export function hybridClock(options: HybridClockOptions = {}): LogicalClock<stri
 }
 
 /**
- * Creates a clock that returns an interval containing the true time. With commit wait, it can order
- * events across processes that exchange no messages.
+ * Creates a clock that returns an interval containing the true time. By waiting until a timestamp
+ * has certainly passed (commit wait), processes can order events without exchanging messages.
  */
 export function intervalClock(options: IntervalClockOptions): IntervalClock {
   return createIntervalClock(options, environmentOf("intervalClock", options));

@@ -250,8 +250,8 @@ export class Quorate extends Primitives implements AsyncDisposable {
   }
 
   /**
-   * Calls `listener` when the session and its holds are lost, but not on a normal close. Returns a
-   * function that removes the listener.
+   * Calls `listener` when the session is lost, along with everything that it held. A normal close
+   * does not call it. Returns a function that removes the listener.
    */
   onLost(listener: (reason: unknown) => void): () => void {
     return this.#layer.onLost(listener);

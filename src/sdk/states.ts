@@ -4,7 +4,7 @@ import { onAbort } from "../base/ports/on-abort.ts";
 
 /**
  * The state of a connection. `resumed` follows `suspended` if the session survived. `lost` means
- * that the session and its holds are gone, and the next call opens a new session.
+ * that the session and everything that it held are gone. The next call then opens a new session.
  */
 export type ConnectionState = "connected" | "suspended" | "resumed" | "lost";
 

@@ -108,7 +108,8 @@ function wrapRemote(remote: Keyspace, takeover: Takeover): Keyspace {
 function attachError(inUse: QuorateError, error: unknown, passedMs: number): unknown {
   if (!QuorateError.is(error)) return error;
   const { code, what } = error.failure;
-  // Other codes come from this process's own attempt to take over. Report them unchanged.
+  // Any other error code comes from this process's own attempt to open the directory. Report such
+  // errors unchanged.
   if (code !== "UNAVAILABLE" && code !== "PROTOCOL" && code !== "SHUTDOWN")
     return QuorateError.is(error.cause) ? error.cause : error;
   if (code === "UNAVAILABLE") {
@@ -145,7 +146,10 @@ class Takeover implements Network {
   #opening: Promise<void> | undefined;
   #served: Keyspace | undefined;
   readonly #identity: StoreIdentity;
-  /** The error of the last failed takeover. It is cleared when a connection succeeds. */
+  /**
+   * The error of this process's last failed attempt to take over the directory. It is cleared when
+   * a connection succeeds.
+   */
   #openError: QuorateError | undefined;
   #closed = false;
 
@@ -164,7 +168,8 @@ class Takeover implements Network {
       }
       if (this.#closed || this.#served !== undefined || signal?.aborted === true)
         throw closingError(this.#options.label);
-      // Aborting this dial does not cancel the takeover. The next dial reuses it.
+      // If this dial is aborted, opening the directory continues, and the next dial waits for the
+      // same attempt.
       this.#opening ??= this.#open().finally(() => {
         this.#opening = undefined;
       });

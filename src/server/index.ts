@@ -70,7 +70,7 @@ export interface RunningServer {
    * the other members.
    */
   onStopped(listener: (failure: Failure) => void): void;
-  /** Drains, then closes. Idempotent. */
+  /** Finishes the requests in flight, then closes the server. Idempotent. */
   close(): Promise<void>;
 }
 
@@ -108,7 +108,8 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
     await member?.close();
     throw error;
   }
-  // Only simple tokens need replication. Every member can verify a JWT by itself.
+  // Only `simple` (random) auth tokens must be replicated to other members. Every member can verify
+  // a JWT by itself.
   const needsReplication = tokens.renewed && member.links !== undefined;
   const provider = needsReplication
     ? replicateTokens(driver, tokens, options, () => running)
@@ -130,7 +131,7 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
   return running;
 }
 
-/** Wraps `own` so that its tokens are valid on all members. */
+/** Wraps this member's token provider, `own`, so that its auth tokens are valid on all members. */
 function replicateTokens(
   driver: Driver,
   own: Tokens,
@@ -144,8 +145,8 @@ function replicateTokens(
 }
 
 /**
- * Wraps `driver` so that authentication stays enabled. If it is not enabled, closes the driver and
- * throws CONFIG (definite).
+ * Wraps `driver` so that authentication cannot be disabled. If authentication is currently
+ * disabled, closes the driver and throws CONFIG (definite).
  */
 async function enforceAuth(driver: Driver, exposed: Address): Promise<Driver> {
   if (driver.users.state.enabled) return requireAuth(driver);
@@ -334,7 +335,10 @@ class Running implements RunningServer {
     });
   }
 
-  /** Serves an HTTP/2 connection, after a delay if its address has exceeded the reset limit. */
+  /**
+   * Serves an HTTP/2 connection. Waits first if the client's address has recently reset too many
+   * streams.
+   */
   #http2(socket: Socket, first: Buffer): void {
     const penaltyMs = this.#resetLimiter.penaltyMs(
       socket.remoteAddress ?? "",

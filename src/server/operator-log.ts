@@ -38,7 +38,10 @@ export interface ServerEvent {
 /** The driver methods that the log uses. */
 type ObservedDriver = Pick<Driver, "members" | "memberState" | "status" | "submit">;
 
-/** A slower flush delays every write, and may cause a leader election. */
+/**
+ * The threshold for logging a disk flush as slow. A slow flush delays every write, and may cause a
+ * leader election.
+ */
 const SLOW_FLUSH_MS = 500;
 const SLOW_EVERY_MS = 10_000;
 /** Time without a leader before a warning is logged. A normal election is faster. */

@@ -6,10 +6,13 @@ import type { QuorateError } from "../base/errors.ts";
 import { fail } from "../base/errors.ts";
 import { formatValue } from "../contract/call-options.ts";
 
-/** The maximum size of one table: 256 MiB. */
+/** The maximum size of the array that backs a data structure: 256 MiB. */
 export const TABLE_BYTES_MAX: number = 2 ** 28;
 
-/** Returns the error for the invalid argument `name`. `accepted` completes the remedy "Give …". */
+/**
+ * Returns the error for the invalid argument `name`. `accepted` describes the valid values, and is
+ * inserted into the hint "Give …".
+ */
 export function invalid(
   object: string,
   name: string,
@@ -54,7 +57,7 @@ export function requireText(object: string, name: string, given: unknown): strin
   throw invalid(object, name, given, "a string that is not empty");
 }
 
-/** Returns `bytes` if it is within the size limit of a table. */
+/** Returns `bytes` if it is at most `TABLE_BYTES_MAX`. Otherwise throws INVALID. */
 export function requireTableSize(object: string, bytes: number): number {
   if (bytes <= TABLE_BYTES_MAX) return bytes;
   const what = `would need ${Math.ceil(bytes / 2 ** 20)} MiB, and the limit is 256 MiB`;
@@ -75,7 +78,10 @@ export function requireMergeable(object: string, isAlike: boolean): void {
   });
 }
 
-/** Unlike `instanceof`, this recognises arrays of another realm, as under jest. */
+/**
+ * Reports whether `value` is a Uint8Array. Unlike `instanceof`, this also works for arrays from
+ * another VM context, such as Jest's sandbox.
+ */
 export function isByteArray(value: unknown): value is Uint8Array {
   return ArrayBuffer.isView(value) && (value as Uint8Array)[Symbol.toStringTag] === "Uint8Array";
 }

@@ -15,7 +15,10 @@ import { invalid, isByteArray } from "./arguments.ts";
  */
 export type Key = string | number | bigint | Uint8Array;
 
-/** Four signed 32-bit words. The next hash overwrites them, which avoids an allocation. */
+/**
+ * A 128-bit hash as four signed 32-bit words. To avoid allocation, the next call to the hash
+ * function overwrites them.
+ */
 export type Hash = Readonly<Record<0 | 1 | 2 | 3, number>>;
 
 const SEED = 0x51756f72;

@@ -1,14 +1,14 @@
 /**
- * Per-process state. Simulated processes share their modules, so they also share any module-level
- * clock or policy. Each process still needs its own state, as in production. Otherwise a seed would
- * not reproduce its run.
+ * Keeps separate state for each simulated process. In a simulation, all processes share the same
+ * loaded modules, including any clock or policy declared at module level. Each process still needs
+ * its own state, as in production. Otherwise the same seed would not give the same run.
  */
 import type { Environment } from "../base/ports/environment.ts";
 
 export interface ClockOptions {
   /**
-   * For tests: the `clock` of `virtual()`. Default: real time, or inside `simulate()` the time of
-   * the simulated process.
+   * In tests, pass the `clock` returned by `virtual()`. The default is real time. Inside
+   * `simulate()`, the default is the simulated process's clock.
    */
   readonly clock?: { advance(ms: number): Promise<void> } | undefined;
 }

@@ -11,7 +11,10 @@ import { crc32cOf } from "../base/crc32c.ts";
 import { fail } from "../base/errors.ts";
 import { invalid, isByteArray } from "./arguments.ts";
 
-/** Only append to this list, because the stored bytes contain an index into it. */
+/**
+ * The kinds of structure. Add new kinds only at the end, because serialised data refers to a kind
+ * by its index.
+ */
 const KINDS = [
   "bloomFilter",
   "blockedBloomFilter",
@@ -30,7 +33,9 @@ const VERSION = 1;
 const HEADER_BYTES = 3;
 const CHECKSUM_BYTES = 4;
 
-/** A function that creates a structure, and can also restore one. */
+/**
+ * A function that creates a data structure. Its `fromBytes` method restores a serialised structure.
+ */
 export interface Restorable<Arguments extends unknown[], Structure> {
   (...given: Arguments): Structure;
   /**
@@ -78,7 +83,8 @@ function inRange(value: number, min: number, max: number): number {
 function restore<S>(object: Kind, given: Uint8Array, read: (body: ByteReader) => S): S {
   if (!isByteArray(given))
     throw invalid(object, "bytes", given, "the Uint8Array that toBytes() returned");
-  // A plain view, because `slice` of a Buffer does not copy.
+  // Convert to a plain Uint8Array, whose `slice` copies. The `slice` of a Buffer would share memory
+  // with the input.
   const bytes = new Uint8Array(given.buffer, given.byteOffset, given.length);
   const end = bytes.length - CHECKSUM_BYTES;
   try {

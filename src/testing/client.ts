@@ -46,8 +46,8 @@ export async function connectTo(parts: ClientParts, signal?: AbortSignal): Promi
 }
 
 /**
- * Returns an evaluator that runs procedures on the client's machine if the backend does not know
- * them.
+ * Returns an evaluator that runs a procedure on the client's machine. It is used for procedures
+ * that the backend does not have.
  */
 export function localEvaluator({ clock, random }: Machine): NonNullable<RemoteOptions["evaluate"]> {
   return (keyspace, procedure, args, options) => {

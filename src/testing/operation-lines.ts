@@ -5,7 +5,7 @@ import type { Request } from "../contract/requests.ts";
 import type { Ending, Recorder, Invocation } from "./simulator/recorder.ts";
 import type { Timeline } from "./simulator/timeline.ts";
 
-/** Frequent requests that are shown only if they fail. */
+/** These requests are frequent, so the timeline shows them only if they fail. */
 const QUIET: ReadonlySet<Request["kind"]> = new Set(["leaseKeepAlive", "range", "status"]);
 const SHOWN_MAX = 70;
 
@@ -69,7 +69,8 @@ function procedureText(name: string, args: string): string {
 }
 
 /**
- * Summarises a procedure's result. Prefers the caller's state or the current holder, if present.
+ * Summarises a procedure's result. Shows only its `state` field or the holder's key, if it has
+ * either.
  */
 function resultText(result: unknown): string {
   if (typeof result !== "object" || result === null)

@@ -1,11 +1,12 @@
 /**
- * Records lock and election holds in the history of a run.
+ * Records in the run's history when locks and leaderships are acquired and released.
  *
- * A release is recorded as `held` only if the hold is still valid by the holder's own clock.
+ * A release is recorded as `held` only if the caller is still the holder according to its own
+ * clock.
  *
- * A failed or refused acquisition is recorded as indefinite, because other clients may have seen
- * its contender in the queue. So refusals are not checked. A lock that appears free may rightly be
- * refused if its release has not reached the backend yet.
+ * A failed or refused acquisition is recorded as indefinite (outcome unknown), because other
+ * clients may have seen the caller in the queue. The checker therefore does not verify refusals. A
+ * lock that appears free may rightly be refused if its release has not reached the backend yet.
  */
 import type { World } from "./world.ts";
 

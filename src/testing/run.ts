@@ -29,7 +29,7 @@ export interface RunOptions {
   readonly scenario: Scenario;
   /** Time allowed for all processes to finish after the faults end, in ms. */
   readonly calmMs: number;
-  /** With `lies`, server disks acknowledge writes that are not durable. */
+  /** If set to `"lies"`, server disks acknowledge writes that are not durable. */
   readonly disk: "honest" | "lies";
   /** Creates a recorder for the calls of the run. */
   readonly history?: (() => Recorder) | undefined;
@@ -49,7 +49,7 @@ export interface Outcome {
   readonly faults: number;
   /** The number of planned faults that took effect, by kind. */
   readonly hits: ReadonlyMap<FaultKind, number>;
-  /** The number of terms that had a leader, not counting the first. */
+  /** The number of times that a leader was elected, not counting the first election. */
   readonly leaderChanges: number;
   readonly virtualMs: number;
   /** Whether the scenario read `world.clients`. */

@@ -1,6 +1,7 @@
 /**
- * Schedules simulation events in the current process. Each event gets its own macrotask. Its
- * promises and callbacks inherit its machine, so the replaced globals know which clock to use.
+ * Schedules simulation events in the current process. Each event gets its own macrotask. Promises
+ * and callbacks created by an event inherit the event's simulated machine. Globals such as
+ * `setTimeout` then use that machine's clock.
  *
  * Source: decision 0015 (AsyncLocalStorage rather than a worker or a `node:vm` context).
  */
@@ -11,7 +12,10 @@ import type { Scheduler } from "./simulator/runner.ts";
 
 const incarnations = new AsyncLocalStorage<MachineIncarnation | undefined>();
 
-/** Returns the incarnation that the calling code runs in, or undefined outside a simulation. */
+/**
+ * Returns the incarnation (run between restarts) of the simulated machine that is executing the
+ * calling code, or undefined outside a simulation.
+ */
 export function currentIncarnation(): MachineIncarnation | undefined {
   return incarnations.getStore();
 }
@@ -24,7 +28,7 @@ export function outsideSimulation<T>(act: () => T): T {
 // Captured at load time, so fake timers installed later do not affect it.
 const immediate = hostImmediate;
 
-/** The scheduler for `simulate()`, which also simulates user code. */
+/** The scheduler for `simulate()`, where both Quorate and user code run under virtual time. */
 export const simulationScheduler: Scheduler = {
   turn: (next) => void immediate(next),
   rest: (next) => void immediate(next),

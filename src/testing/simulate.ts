@@ -50,8 +50,8 @@ export interface SimulateOptions {
    */
   readonly clients?: number | undefined;
   /**
-   * With `lies`, server disks acknowledge writes that are not durable. Use it to test that your
-   * checks detect data loss. Default `honest`.
+   * If set to `"lies"`, server disks acknowledge writes that are not durable. Use this to test that
+   * your checks detect data loss. Default `"honest"`.
    */
   readonly disk?: "honest" | "lies" | undefined;
   /** Creates a recorder for the client calls. Called once per run. */
@@ -65,7 +65,7 @@ export interface SimulateOptions {
   readonly replay?: string | undefined;
 }
 
-/** The server counts that a seed picks from. */
+/** Each run picks its number of servers at random from this list. */
 const SERVERS: readonly number[] = [1, 3, 3, 3, 5];
 
 /** Statistics of a simulation that found no violation. */
@@ -75,7 +75,7 @@ export interface Simulated {
   readonly operations: number;
   /** The number of faults that took effect. */
   readonly faults: number;
-  /** The number of terms that had a leader, not counting the first of each run. */
+  /** The number of times that a leader was elected, not counting the first election of each run. */
   readonly leaderChanges: number;
   readonly events: number;
   readonly virtualMs: number;
@@ -117,7 +117,10 @@ export async function simulate(options: SimulateOptions, scenario: Scenario): Pr
   return { ...sum, trace: trace.hash };
 }
 
-/** Validates the options and returns the bounds for random plans. */
+/**
+ * Validates the options and returns the limits within which each run picks its servers, clients and
+ * faults.
+ */
 export function spaceOf(options: SimulateOptions): PlanSpace {
   const { backend = "server", faults = FAULT_KINDS, faultsMs = 60_000, clients = 4 } = options;
   const { servers } = options;
@@ -159,7 +162,10 @@ function plansOf(options: SimulateOptions, space: PlanSpace): readonly Plan[] {
   return Array.from({ length: runs }, (_, at) => parsePlan(String(given + at), space));
 }
 
-/** Minimises a failed run. Returns the error to report and the run that it describes. */
+/**
+ * Shrinks a failed run to a smaller run that fails in the same way. Returns that run and the error
+ * to report.
+ */
 export async function minimiseFailure(
   outcome: Outcome,
   space: PlanSpace,
@@ -191,8 +197,9 @@ export async function minimiseFailure(
 }
 
 /**
- * Returns a key that is equal for violations of the same bug. The key is normally the rule. Errors
- * and expectations have many possible causes, so their key also includes the message.
+ * Returns a key for deciding whether two violations are the same bug. The key is normally the name
+ * of the violated rule. For thrown errors and failed expectations, which have many possible causes,
+ * it also includes the message.
  */
 function failureKey(violation: Violation | undefined): string | undefined {
   if (violation === undefined) return undefined;

@@ -1,6 +1,6 @@
 /**
- * Runs the seeds of a swarm test in worker threads. An idle thread takes the next batch. A result
- * depends only on its seed.
+ * Runs many simulations in worker threads, one simulation per seed. An idle thread takes the next
+ * batch of seeds. A result depends only on its seed.
  */
 import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
 import type { SeedResult, SwarmOptions } from "./swarm.ts";

@@ -1,8 +1,9 @@
 /**
  * The swarm test: runs the built-in workload with many seeds and collects statistics.
  *
- * Rule SIM-SWARM-1: each seed must reach 500 operations, ten effective faults and, with several
- * servers, one leader change. A seed that tests less counts as a violation.
+ * Rule SIM-SWARM-1: each run must include at least 500 operations and ten faults that took effect.
+ * With several servers, it must also include a leader change. A run that falls short counts as a
+ * violation.
  */
 import type { FaultKind, Plan, PlanSpace } from "./simulator/plan.ts";
 import { parsePlan } from "./simulator/plan.ts";
@@ -16,7 +17,8 @@ import { HISTORY_HEADER, OPERATIONS_MIN, workload } from "./workload.ts";
 
 const OPTIONS = { clients: 6, faultsMs: 40_000, replay: "quorate sim --seed SEED" } as const;
 /**
- * The server counts that a seed picks from. A single server is excluded because it has no failover.
+ * Each run picks its number of servers at random from this list. A single server is excluded
+ * because it has no failover.
  */
 const SERVERS: readonly number[] = [3, 3, 3, 5];
 const FAULTS_MIN = 10;
@@ -50,18 +52,18 @@ export interface SeedResult {
   readonly violation: string | undefined;
 }
 
-/** The statistics of a swarm test. */
+/** Statistics over the simulation runs of all seeds. */
 export interface SwarmStats {
   readonly seeds: number;
   /** The number of client calls to the backend. */
   readonly operations: number;
   /** The number of faults that took effect. */
   readonly faults: number;
-  /** The number of terms that had a leader, not counting the first of each run. */
+  /** The number of times that a leader was elected, not counting the first election of each run. */
   readonly leaderChanges: number;
   /** The total virtual time of all runs, in hours. */
   readonly clusterHours: number;
-  /** Measured per core. */
+  /** Simulation events per second of real time, per core. */
   readonly eventsPerSecond: number;
   /** Virtual time divided by real time, per core. */
   readonly timesRealTime: number;
@@ -70,7 +72,7 @@ export interface SwarmStats {
   readonly hits: Readonly<Partial<Record<FaultKind, number>>>;
   /**
    * A hash of all runs. The same seeds give the same hash on any machine and with any number of
-   * jobs.
+   * worker threads.
    */
   readonly trace: string;
 }
@@ -136,7 +138,7 @@ function checkCoverage({ plan, operations, faults, leaderChanges }: Outcome): st
   return `seed ${plan.seed}: SIM-SWARM-1: ${operations} operations, ${faults} faults and ${leaderChanges} leader changes are too few for a meaningful test`;
 }
 
-/** Aggregates the results. Traces are hashed in seed order. */
+/** Aggregates the results of all seeds. Their hashes are combined in seed order. */
 export function aggregateStats(results: readonly SeedResult[]): SwarmStats {
   const sum = (of: (result: SeedResult) => number): number =>
     results.reduce((total, each) => total + of(each), 0);

@@ -18,7 +18,7 @@ import { virtualScheduler } from "./scheduler.ts";
 /** The default time limit of `runUntil`: one hour. */
 const WITHIN_MS = 3_600_000;
 
-/** The clock of a virtual Quorate. */
+/** The clock of a Quorate instance started by `virtual()`. It advances only when the test asks. */
 export class VirtualClock {
   readonly #queue: EventQueue;
   readonly #runner: Runner;

@@ -25,11 +25,14 @@ import { VirtualClock } from "./virtual-time.ts";
 export interface VirtualOptions {
   /** The service name of `q`. Default `test`. */
   readonly service?: string | undefined;
-  /** How long a session and its holds last after the last renewal, in ms. Default 10,000. */
+  /**
+   * How long a session, and the locks that it holds, survive without a renewal, in ms. Default
+   * 10,000.
+   */
   readonly sessionTtlMs?: number | undefined;
   /** The seed for ids and jitter. Default 1. */
   readonly seed?: number | undefined;
-  /** Re-executes procedures at random, to find those that break the rules. */
+  /** Runs randomly chosen procedures again to detect nondeterminism. */
   readonly strict?: boolean | undefined;
 }
 
@@ -45,7 +48,7 @@ export interface VirtualProcess {
   kill(): void;
 }
 
-/** A Quorate under virtual time. */
+/** A Quorate instance that runs under virtual time. */
 export interface Virtual extends AsyncDisposable {
   readonly q: Quorate;
   readonly clock: VirtualClock;
@@ -92,7 +95,8 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
   const others: { readonly machine: Machine; readonly q: Quorate }[] = [];
   let started = 0;
   const close = async (): Promise<void> => {
-    // `close` waits for running callbacks with a timeout, so virtual time must advance.
+    // `close` may wait until a timeout if callbacks are still running, so advance virtual time
+    // while closing.
     for (const other of others) if (other.machine.isOn) await clock.runUntil(other.q.close());
     acceptor.end();
     await clock.runUntil(q.close());

@@ -8,7 +8,7 @@ import type { Resource, Writer } from "./simulator/resource.ts";
 import { pause } from "./sleep.ts";
 import type { World } from "./world.ts";
 
-/** One resource per lock. */
+/** The resource that each lock protects. */
 export interface Resources {
   readonly ranked: Resource;
   readonly left: Resource;
@@ -39,7 +39,9 @@ export const CONTENTION: readonly Action[] = [
   arriveAtBarrier,
 ];
 
-/** Writes up to three rows. Stops early if the hold is lost or the fault phase ends. */
+/**
+ * Writes up to three rows to the resource. Stops early if the lock is lost or fault injection ends.
+ */
 export async function writeRows(
   resource: Resource,
   held: Writer,

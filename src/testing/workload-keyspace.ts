@@ -24,7 +24,10 @@ const KEYS = 5;
 const COUNTER = "kept/counter/";
 /** The watcher stops when it sees this key. */
 const END = utf8("kept/zz-end");
-/** The recorded key range. It contains exactly the keys that this module writes. */
+/**
+ * The key range whose operations are recorded in the history. It contains exactly the keys that
+ * this module writes.
+ */
 export const RECORDED_SCOPE: Scope = { key: utf8("kept/"), end: utf8("kept0") };
 
 /** The increments of one counter, as counted by the clients. */
@@ -129,7 +132,10 @@ async function editOnce(keyspace: Keyspace): Promise<number> {
   }
 }
 
-/** Writes a presence key with a lease and renews the lease up to twice. */
+/**
+ * Writes a key that marks this client as present. Attaches the key to a lease and renews the lease
+ * up to twice.
+ */
 export async function announcePresence({ q, name }: Incarnation): Promise<undefined> {
   const { keyspace } = q.commitment;
   const { id } = await keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 1_500 });
@@ -145,8 +151,8 @@ export async function announcePresence({ q, name }: Incarnation): Promise<undefi
 }
 
 /**
- * Starts a process that watches the recorded range until it sees `END`. Its position survives
- * restarts.
+ * Starts a process that watches the workload's keys until it sees the key `END`. After a restart,
+ * the process resumes where it stopped.
  */
 export function startWatcher(world: World): Process {
   const watcher = new Watcher(world);

@@ -31,8 +31,8 @@ export const OPERATIONS_MIN = 500;
 const IDLE_MS = 300;
 
 /**
- * The header of a run's history. The margin covers 2 % clock drift per machine over a ten-second
- * lease.
+ * The header of a run's history. `marginMs` allows each machine's clock to drift by 2 % during a
+ * ten-second lease.
  */
 export const HISTORY_HEADER: Header = { unitMs: 1, marginMs: 500, scope: [RECORDED_SCOPE] };
 
@@ -143,7 +143,7 @@ async function asLeader(
   );
 }
 
-/** Holds a semaphore and a lock briefly, to produce many grants, releases and waiters. */
+/** Holds a semaphore and a lock briefly, to produce many acquisitions, releases and waiters. */
 async function holdBriefly({ world }: Context, { q, name }: Incarnation): Promise<undefined> {
   await using permit = await q.semaphore("permits", { permits: 2 }).tryAcquire({ waitMs: 1_000 });
   if (!permit.ok) return;

@@ -26,9 +26,12 @@ const RECONNECT_MS = 250;
 /** One run of a process between restarts. */
 export interface Incarnation {
   readonly name: string;
-  /** This incarnation's connection. It is closed when the program returns. */
+  /**
+   * The process's connection, which is new after each restart. It is closed when the program
+   * returns.
+   */
   readonly q: Quorate;
-  /** The incarnation number. It starts at 1 and increases with each restart. */
+  /** The number of times that the process has been started, including this time. */
   readonly life: number;
   /** Aborts when the faults end. The program should then leave its loops and return. */
   readonly calm: AbortSignal;
@@ -37,14 +40,17 @@ export interface Incarnation {
 }
 
 export interface ProcessOptions {
-  /** How long the session and its holds last after the last renewal, in ms. Default 10,000. */
+  /**
+   * How long the session, and the locks that it holds, survive without a renewal, in ms. Default
+   * 10,000.
+   */
   readonly sessionTtlMs?: number | undefined;
 }
 
 /** A simulated process. */
 export interface Process {
   readonly name: string;
-  /** Resolves when an incarnation of the program returns. */
+  /** Resolves when the program returns, possibly after several restarts. */
   readonly done: Promise<void>;
 }
 
@@ -146,8 +152,9 @@ export class World {
   }
 
   /**
-   * Creates a resource that holders write to. With `guard`, it refuses writes from replaced
-   * holders. Without `guard`, such a write takes effect and fails the run.
+   * Creates a simulated resource, such as a database, that lock holders write to. With `guard`, it
+   * checks fencing tokens and refuses writes from a holder that has been replaced. Without `guard`,
+   * such a write takes effect and fails the run.
    */
   resource(name: string, options: { readonly guard: boolean }): Resource {
     return this.#world.resource(
@@ -235,8 +242,8 @@ export class World {
   }
 
   /**
-   * Returns a signal that aborts when the faults end. The abort runs as an event of the current
-   * incarnation of `machine`.
+   * Returns a signal that aborts when the faults end. Its listeners run on `machine`, unless that
+   * machine has been turned off in the meantime.
    */
   #calmOf(machine: Machine): AbortSignal {
     const own = new AbortController();
@@ -287,8 +294,8 @@ function faultsOf(world: SimWorld): Faults {
   const machine = (name: string): Machine => (server(name) ?? process(name)).machine;
   const within = (forMs: number): number => Math.min(forMs, world.faultsLeftMs);
   /**
-   * Returns the other side of a partition. For a process, that is all servers. For a server, it is
-   * all other servers and processes.
+   * Returns the machines that a partition cuts `name` off from. A process is cut off from all
+   * servers. A server is cut off from all other servers and all processes.
    */
   const others = (name: string): readonly Machine[] => {
     const all = server(name) === undefined ? world.servers : [...world.servers, ...world.processes];

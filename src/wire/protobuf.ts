@@ -438,8 +438,8 @@ export function nested<T extends object>(
 }
 
 /**
- * Wraps `field` with a cache. Once the same value has been written twice in a row, further writes
- * copy its bytes.
+ * Caches the encoding of `field`. Once the same value has been written twice in a row, further
+ * writes of that value copy the cached bytes.
  */
 export function memoized<T>(field: Field<T>): Field<T> {
   let last: T | undefined;

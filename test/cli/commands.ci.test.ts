@@ -151,7 +151,7 @@ describe("commands against a server", () => {
     );
   });
 
-  test("[CLI-10] quorate --help loads the catalogue but no command, backend or server code", async () => {
+  test("[CLI-10] `quorate --help` loads the list of commands, but no command, backend or server implementation", async () => {
     const coverage = join(shell.directory, "coverage");
     // Run the unbundled program, because the bundle hides module names.
     const main = join(import.meta.dirname, "../../src/cli/main.js");
@@ -164,7 +164,7 @@ describe("commands against a server", () => {
       return result.map(({ url }) => url).filter((url) => url.startsWith("file:"));
     });
     assert.ok(loaded.some((url) => url.endsWith("/cli/catalogue/catalogue.js")));
-    const heavy = /\/(cli\/commands|sdk(?!\/address)|server|driver|backends|wire|keyspace)\//;
+    const heavy = /\/(cli\/commands|sdk(?!\/address)|server|store|backends|wire)\//;
     assert.deepEqual(
       loaded.filter((url) => heavy.test(url)),
       [],

@@ -26,7 +26,7 @@ test("[LAB-12] lab lists the algorithms, and draws a run in the terminal and as 
   assert.equal(read("a.svg"), toSvg(expected));
 });
 
-test("[LAB-13] --all finds a reproducible violation in every algorithm whose safeguard is off", async () => {
+test("[LAB-13] `lab --all` finds a reproducible invariant violation in every algorithm whose safeguard is turned off", async () => {
   assert.equal((await shell.run("quorate lab --all --json all.json")).code, 0);
   const found = (JSON.parse(read("all.json")) as { algorithms: { seed: number }[] }).algorithms;
   for (const [at, each] of algorithms.entries()) {
@@ -42,7 +42,7 @@ test("[LAB-13] --all finds a reproducible violation in every algorithm whose saf
   assert.match(stdout, /"broken":false,"seed":null/);
 });
 
-test("[LAB-7] --check prints a command that draws the same violation", async () => {
+test("[LAB-7] `lab --check` prints a command line that draws the violation that it found", async () => {
   const found = await shell.run(
     "quorate lab bully --nodes 4 --timing asynchronous --check --seeds 20",
   );

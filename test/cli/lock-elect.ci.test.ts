@@ -9,7 +9,7 @@ describe("locks, semaphores and elections from a shell", () => {
   before(async () => void (await shell.serve("--data-dir ./data")));
   after(() => shell.close());
 
-  test("[CLI-13] lock passes the token and name to the command, returns its exit code and releases", async () => {
+  test("[CLI-13] `quorate lock` runs the command with the lock's token and name, and returns the command's exit code", async () => {
     const script = `'echo "$QUORATE_LOCK $QUORATE_TOKEN"; exit 7'`;
     const first = await shell.run(`quorate lock job --wait-ms 0 -- sh -c ${script}`);
     const second = await shell.run(`quorate lock job --wait-ms 0 -- sh -c ${script}`);
@@ -21,7 +21,7 @@ describe("locks, semaphores and elections from a shell", () => {
     assert.ok(token(second.stdout) > token(first.stdout));
   });
 
-  test("[CLI-33] lock NAME explain acquires nothing, but lock NAME -- explain runs a program", async () => {
+  test("[CLI-33] `lock NAME explain` describes the lock, but `lock NAME -- explain` runs a program named explain", async () => {
     await shell.run("quorate lock shown --hold 1h");
     assert.match((await shell.run("quorate lock shown explain")).stdout, /lock shown is held/);
     assert.equal((await shell.run("quorate semaphore shown explain")).code, 1);
@@ -64,7 +64,7 @@ describe("locks, semaphores and elections from a shell", () => {
     await Promise.all([first.ended, second.ended]);
   });
 
-  test("[CLI-13] lock releases and exits with 2 if the program does not exist", async () => {
+  test("[CLI-13] `quorate lock` releases the lock and exits with 2 if the program does not exist", async () => {
     const { code, stderr } = await shell.run("quorate lock ghost --wait-ms 0 -- no-such-program");
     assert.equal(code, 2);
     assert.match(stderr, /command no-such-program: cannot be started/);
@@ -83,7 +83,7 @@ describe("locks, semaphores and elections from a shell", () => {
     assert.equal((await shell.run("quorate lock failing --hold 1h")).code, 1);
   });
 
-  test("[CLI-30] --hold releases the lock if the command cannot start, and stops a command that overruns", async () => {
+  test("[CLI-30] --hold releases the lock if the command cannot start, and stops a command that outlasts the duration", async () => {
     assert.equal((await shell.run("quorate lock typo --hold 1h -- no-such-program")).code, 2);
     assert.match((await shell.run("quorate lock typo --hold 1h")).stdout, /^typo is locked until /);
     const { code, stderr } = await shell.run("quorate lock long --hold 1s -- sleep 60");

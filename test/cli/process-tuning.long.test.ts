@@ -58,8 +58,8 @@ test("[CLI-27] the young generation stays small while 3,000,000 live objects are
     return young();
   });
   assert.equal(kept.length, 3_000_000);
-  // Use the minimum, because objects being promoted briefly inflate the size. With V8's defaults,
-  // the size stays at 32 MiB or more.
+  // Check the smallest sample, because the young generation grows briefly while objects are
+  // promoted. With V8's defaults, it stays at 32 MiB or more.
   assert.ok(Math.min(...sizes.slice(5)) < 20 << 20, `${sizes.join(" ")} bytes`);
 });
 

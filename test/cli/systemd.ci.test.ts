@@ -63,7 +63,8 @@ describe("under systemd", () => {
       const server = shell.start(line);
       const [ready, ...more] = await manager.waitFor("READY=1");
       assert.deepEqual([ready?.message, more], ["READY=1", []]);
-      // As root, the notification carries the server's pid, so NotifyAccess=main accepts it.
+      // When the server runs as root, its notification carries its own pid, which systemd's
+      // NotifyAccess=main requires.
       if (process.getuid?.() === 0) assert.equal(ready?.pid, server.pid);
       const printed = await server.until(/serves quorate:\/\/\S+|"address":"[^"]+"/);
       const address = /(?:quorate:\/\/|"address":")([\d.:]+)/.exec(printed)?.[1];

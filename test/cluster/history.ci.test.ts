@@ -48,7 +48,8 @@ describe("recorded histories", { timeout: 720_000 }, () => {
           q.commitment.keyspace,
           randomCall(own, KEY_RANGE, KEYS, `${name}-${count}`),
         );
-        // Keep the history short, so that the checker can place indefinite operations quickly.
+        // Slow down to keep the history short. Operations with an unknown outcome make a long
+        // history slow to check.
         await pause(2);
       }
     };

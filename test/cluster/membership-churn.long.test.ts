@@ -95,7 +95,7 @@ describe("membership churn", { skip: etcdctlMissing, timeout: 1_200_000 }, () =>
       await restart(await cluster.leader(currentMembers()));
       const fifth = await addMember("m5");
       assert.equal((await listMembers(third)).size, 5);
-      // Remove two members, and restart another member or the leader around each removal.
+      // Remove two members. Around each removal, restart the leader or another member.
       await restart(await cluster.leader(currentMembers()));
       await removeMember(first);
       await restart(fifth);

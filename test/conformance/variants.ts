@@ -116,8 +116,8 @@ function etcdClients(endpoint: string, stop: () => Promise<void>): OpenVariant {
   return {
     client: async (service, sessionTtlMs = 10_000) => {
       const q = await connect(`etcd://${endpoint}`, { service, sessionTtlMs });
-      // The first client writes the token base during its first call. Trigger that write now, so
-      // that it cannot change the revision during a test.
+      // During its first call, the first client stores the offset that is added to fencing tokens.
+      // Trigger that write now, so that it cannot change the revision during a test.
       await q.counter("arm").reset();
       clients.push(q);
       return q;
@@ -160,7 +160,8 @@ const builtIn = [strictVariant, fileVariant, serverVariant];
 const all = [...builtIn, optimisticVariant, etcdVariant, etcdApiVariant, postgresVariant];
 const services = [etcdVariant, postgresVariant];
 const byTier: Readonly<Record<string, readonly Variant[]>> = {
-  // This tier starts no external service. The optimistic variant replaces etcd and PostgreSQL.
+  // The short test tier starts no external service. `optimisticVariant` stands in for etcd and
+  // PostgreSQL.
   short: [...builtIn, optimisticVariant],
   ci: services,
   long: all,
@@ -171,9 +172,9 @@ const tierVariants = byTier[TIER ?? ""] ?? [...builtIn, ...services];
 const only = process.env["QUORATE_BACKEND"];
 const named = only === undefined ? undefined : all.filter(({ name }) => name === only);
 
-/** The variants for the primitives' tests. */
+/** The backends on which the primitives' tests run. */
 export const variants: readonly Variant[] = named ?? tierVariants;
-/** The variants for the keyspace tests. Every tier includes the server's etcd API. */
+/** The backends on which the keyspace tests run. Every test tier includes the server's etcd API. */
 export const keyspaceVariants: readonly Variant[] = named ?? [
   ...new Set([...tierVariants, etcdApiVariant]),
 ];

@@ -9,7 +9,7 @@ import type { Algorithm, Run } from "../../src/lab/index.ts";
 import { algorithm, algorithms, check, explore, run } from "../../src/lab/index.ts";
 import { countMessages } from "./message-counts.ts";
 
-/** The events that each scenario must show with the safeguard on. */
+/** The events that each algorithm's example scenario must produce when its safeguard is enabled. */
 const EXPECTED_EVENTS: Readonly<Record<string, RegExp>> = {
   bully: /n3 leads.*n1 follows n3/,
   ring: /n4 drops id 3.*n4 leads/,
@@ -58,7 +58,7 @@ function assertCorrect(each: Algorithm, nodes: number | undefined, seeds: number
 for (const each of algorithms) {
   const { name, scenario } = each;
 
-  test(`[LAB-9] ${name} keeps its invariant and finishes under its faults`, () => {
+  test(`[LAB-9] ${name} keeps its invariant and finishes despite the faults that it is meant to tolerate`, () => {
     assertCorrect(each, undefined, 100);
     for (const nodes of isLong ? [4, 5, 7] : [5]) assertCorrect(withMoreLoad(each), nodes, 20);
   });
@@ -91,7 +91,7 @@ for (const each of algorithms) {
     });
 }
 
-test("[LAB-11] contention adds no messages to Lamport and Ricart-Agrawala", () => {
+test("[LAB-11] the Lamport and Ricart-Agrawala algorithms send no extra messages under contention", () => {
   for (const nodes of isLong ? [9, 25, 49, 100] : [9, 25]) {
     const links = nodes * (nodes - 1);
     assert.deepEqual(run(algorithm("lamport"), { nodes }).messages, {
@@ -106,7 +106,7 @@ test("[LAB-11] contention adds no messages to Lamport and Ricart-Agrawala", () =
   }
 });
 
-test("[LAB-9] Maekawa does not deadlock when every node contends, even in an incomplete grid", () => {
+test("[LAB-9] Maekawa's algorithm does not deadlock when all nodes contend, even if they do not fill a square grid", () => {
   const crowded: Algorithm = {
     ...algorithm("maekawa"),
     commands: (all) => algorithm("lamport").commands(all),
@@ -114,7 +114,7 @@ test("[LAB-9] Maekawa does not deadlock when every node contends, even in an inc
   for (const nodes of [7, 9]) assertCorrect(withMoreLoad(crowded), nodes, 20);
 });
 
-test("[LAB-9] PBFT replaces a primary whose lies prevent a quorum, and needs four replicas", () => {
+test("[LAB-9] PBFT replaces a Byzantine primary that prevents a quorum, but is unsafe with only three replicas", () => {
   const pbft = algorithm("pbft");
   const options = { faults: ["byzantine"], timing: "synchronous" } as const;
   const runs = Array.from({ length: 20 }, (_, seed) => run(pbft, { ...options, seed }));

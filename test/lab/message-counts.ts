@@ -7,9 +7,9 @@ interface Count {
   readonly formula: string;
   readonly expected: (n: number) => number;
   readonly sizes?: readonly number[];
-  /** Default: the algorithm's first command. */
+  /** The commands to run while counting messages. Defaults to the algorithm's first command. */
   readonly commands?: readonly Command[];
-  /** Default: all kinds of message. */
+  /** Matches the kinds of message to count. By default, all messages are counted. */
   readonly kinds?: RegExp;
 }
 

@@ -67,7 +67,7 @@ function outcomes(probe: Probe, options: ExploreOptions): string {
   return [...seen].sort().join(" ");
 }
 
-test("[LAB-2] without faults a link is reliable and ordered, and slow only if it is asynchronous", () => {
+test("[LAB-2] without faults, all messages arrive in order, and are late only with asynchronous timing", () => {
   assert.deepEqual(
     overSeeds((seed) => symptoms(run(stream(100), { seed }))),
     new Set(),
@@ -78,7 +78,7 @@ test("[LAB-2] without faults a link is reliable and ordered, and slow only if it
   );
 });
 
-test("[LAB-3] each fault has its own symptoms and no others", () => {
+test("[LAB-3] each injected fault has only its expected effects, such as lost or repeated messages", () => {
   const expected: Record<Fault, string[]> = {
     loss: ["missing"],
     duplicate: ["repeated"],
@@ -177,7 +177,7 @@ test("[LAB-6] invalid protocols, options and effects are refused", () => {
   for (const draw of [toText, toSvg]) assert.throws(() => draw(undefined as never), refused);
 });
 
-test("[LAB-7] check reports the shortest violating run, and its seed and faults reproduce it", () => {
+test("[LAB-7] check() reports the shortest run that violates the invariant, with a seed and faults that reproduce it", () => {
   const paxos = algorithm("paxos");
   const runs = Array.from({ length: 40 }, (_, at) => run(paxos, { unsafe: true, seed: at + 1 }));
   const violating = runs.filter(({ violation }) => violation).sort((a, b) => a.steps - b.steps);
@@ -189,7 +189,7 @@ test("[LAB-7] check reports the shortest violating run, and its seed and faults 
   );
 });
 
-test("[LAB-8] explore reaches exactly the outcomes that the faults allow", () => {
+test("[LAB-8] explore() reaches exactly the outcomes that the enabled faults make possible", () => {
   assert.equal(outcomes(stream(3), {}), "123");
   assert.equal(outcomes(stream(3), { faults: ["reorder"] }), "123 132 213 231 312 321");
   assert.equal(outcomes(stream(3), { faults: ["loss"] }), "12 123 13 23");
@@ -199,7 +199,7 @@ test("[LAB-8] explore reaches exactly the outcomes that the faults allow", () =>
   assert.equal(outcomes(stream(3), { faults: ["crash"] }), "- 1 12 123");
 });
 
-test("[LAB-8] explore tries each choice, and lets a timer win a race only if timing is asynchronous", () => {
+test("[LAB-8] explore() tries every value of choose(), and lets a timer overtake a message only with asynchronous timing", () => {
   const race: Probe = {
     ...stream(1),
     *step({ got }, input) {
@@ -214,7 +214,7 @@ test("[LAB-8] explore tries each choice, and lets a timer win a race only if tim
   assert.equal(outcomes(race, { timing: "asynchronous" }), "059 095 159 195");
 });
 
-test("[LAB-8] explore reports a shortest violation, or an incomplete search if it reaches statesMax", () => {
+test("[LAB-8] explore() reports the shortest violating run, or an incomplete search if it reaches statesMax", () => {
   const probe: Probe = {
     ...stream(5),
     faults: ["reorder"],
@@ -225,7 +225,7 @@ test("[LAB-8] explore reports a shortest violation, or an incomplete search if i
   assert.deepEqual([complete, shortest], [false, undefined]);
 });
 
-test("[LAB-12] a violation is red, and the text of a protocol is escaped", () => {
+test("[LAB-12] diagrams show an invariant violation in red, and the SVG escapes text from the protocol", () => {
   const result = run({
     ...stream(1),
     name: "<script>",

@@ -100,7 +100,8 @@ async function run(seed: number): Promise<Outcome> {
 }
 
 /**
- * Writes two keys per revision, so that a fragmented watch can be cut in the middle of a revision.
+ * Writes two keys per revision, so that the connection can be cut between two watch events of the
+ * same revision.
  */
 async function write(keyspace: Keyspace, name: string): Promise<void> {
   for (let at = 0; at < PUTS; at++) {

@@ -371,7 +371,7 @@ test("[REM-13] the client abandons its handshake with a paused leader when a new
   );
 });
 
-test("[REM-13] after an abandoned redirect, the client still switches servers if its server goes silent", async () => {
+test("[REM-13] a client that has given up on a redirect still switches servers if its server stops responding", async () => {
   const [time, clock] = steppedClock();
   await withPair(
     [2, 1],
@@ -410,7 +410,7 @@ test("[REM-11] a command whose reply is lost in a leader change is applied exact
   });
 });
 
-test("[REM-11] SHUTDOWN is indefinite only if an earlier attempt may have been applied", async () => {
+test("[REM-11] a SHUTDOWN error is indefinite only if an earlier attempt of the request may have been applied", async () => {
   const [time, clock] = steppedClock();
   await withPair(
     [1, 2],

@@ -1,6 +1,6 @@
 /**
- * Tests member commands against a server that is shutting down. Each command uses its own
- * connection.
+ * Tests cluster membership commands against a server that is shutting down. Each command uses its
+ * own connection.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -19,8 +19,8 @@ const REPLY: ClusterResponse = { members: [], leader: 1, term: 1, added: 0 };
 const SHUTDOWN = failure("SHUTDOWN", { object: "server", what: "is shutting down", remedy: "" });
 
 /**
- * Sends a member command and returns its result. The server starts draining while it handles the
- * command, and then calls `next`.
+ * Sends a cluster membership command and returns its result. The server starts draining while it
+ * handles the command, and then calls `next`.
  */
 async function sendDuringDrain(
   next: (connection: ServiceConnection, answer: () => void) => void,
@@ -67,12 +67,12 @@ async function sendDuringDrain(
   }
 }
 
-test("[REM-14] a member command in progress still gets its reply when the server drains", async () => {
+test("[REM-14] a cluster membership command in progress still gets its reply when the server drains", async () => {
   const { answer } = await sendDuringDrain((_connection, reply) => reply());
   assert.deepEqual(answer, REPLY);
 });
 
-test("[REM-14] a member command is indefinite if a draining server closes without replying", async () => {
+test("[REM-14] a cluster membership command fails with an indefinite error if a draining server closes without replying", async () => {
   await assert.rejects(
     sendDuringDrain((connection) => connection.end()),
     (error) => QuorateError.is(error, "SHUTDOWN") && error.outcome === "indefinite",

@@ -57,8 +57,8 @@ for (const [name, create] of Object.entries({ bloomFilter, blockedBloomFilter })
     );
   });
 
-// Bits per key and measured rates from Bloom's formula (first row) and from the FastFilter
-// benchmark of Graf and Lemire.
+// The expected bits per key and false positive rates. The first row comes from Bloom's formula, and
+// the others from the FastFilter benchmark of Graf and Lemire.
 for (const [name, create, falsePositiveRate, bitsPerKey, measured] of [
   ["bloomFilter", bloomFilter, 0.01, 9.6, 0.01],
   ["bloomFilter", bloomFilter, 0.00315, 12, 0.00315],

@@ -89,7 +89,7 @@ test("[ORDER-1] [ORDER-3] Lamport, vector and hybrid clocks agree with the causa
   );
 });
 
-test("[ORDER-2] dotted versions keep exactly the writes not yet overwritten, with one context entry per replica", async () => {
+test("[ORDER-2] dotted version vectors keep exactly the writes not yet overwritten, using one vector entry per replica", async () => {
   await check(
     fc.property(
       fc.array(fc.tuple(fc.boolean(), fc.nat(2), fc.nat()), { minLength: 40 }),
@@ -131,7 +131,7 @@ test("[ORDER-3] a hybrid clock rejects a timestamp too far ahead, and advances 1
   assert.equal(hybrid.receive("2026-01-01T00:00:00.500Z-ffff"), "2026-01-01T00:00:00.501Z-0000");
 });
 
-test("[ORDER-4] commit wait orders commits on skewed machines, unless the uncertainty is too small", async () => {
+test("[ORDER-4] commit wait orders commits despite clock skew, unless the configured clock uncertainty is too small", async () => {
   const commitInTurn = async (uncertaintyMs: number, skews: number[]): Promise<void> => {
     let trueMs = START_MS;
     const after = (delayMs: number, fire: () => void) => {

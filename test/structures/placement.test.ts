@@ -59,7 +59,7 @@ for (const [name, create] of Object.entries({ hashRing, rendezvousHash })) {
   });
 }
 
-test("[PLACE-1] a ring chooses the point at the shortest clockwise distance", async () => {
+test("[PLACE-1] a hash ring assigns a key to the nearest virtual node clockwise", async () => {
   await check(
     fc.property(nodeNames, fc.string(), (nodes, key) => {
       const position = hashKey("test", key)[0];
@@ -77,7 +77,8 @@ test("[PLACE-1] a ring chooses the point at the shortest clockwise distance", as
   );
 });
 
-// Lamping and Veach (2014), §3.1. One ring is a small sample, so this takes the mean of several.
+// The expected deviations come from Lamping and Veach (2014), §3.1. One ring is a small sample, so
+// the test averages several rings.
 for (const [virtualNodes, nodes, published] of [
   [100, 500, 0.1],
   [1_000, 100, 0.032],
@@ -90,7 +91,7 @@ for (const [virtualNodes, nodes, published] of [
     assertNear(measured, published, 0.004);
   });
 
-test("[PLACE-2] rendezvous, jump, anchor and Maglev spread keys evenly", () => {
+test("[PLACE-2] rendezvous, jump, anchor and Maglev hashing all spread keys evenly", () => {
   const nodes = names("node", 10);
   const anchor = anchorHash([...names("gone", 30), ...nodes]);
   for (const node of names("gone", 30)) anchor.remove(node);
@@ -133,7 +134,7 @@ test("[PLACE-3] with bounded load, a hot key goes to the first node on the ring 
   );
 });
 
-test("[PLACE-1] jump matches a bigint version of the paper's function, and moves keys only to a new bucket", async () => {
+test("[PLACE-1] jump hashing matches a bigint version of the published algorithm, and moves keys only to a new bucket", async () => {
   assert.deepEqual(
     [jump(0, 42, 57), jump(0, 0xdead10cc, 666), jump(0, 256, 1_024)],
     [43, 361, 520],
@@ -156,7 +157,7 @@ test("[PLACE-1] jump matches a bigint version of the paper's function, and moves
   );
 });
 
-test("[PLACE-1] anchor matches a reference model, and moves keys only to or from the changed node", async () => {
+test("[PLACE-1] anchor hashing matches a reference model, and moves keys only to or from the changed node", async () => {
   await check(
     fc.property(fc.array(fc.nat(11), { minLength: 20 }), (steps) => {
       const nameOf = names("node", 8);

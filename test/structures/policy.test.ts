@@ -136,7 +136,7 @@ test("[POLICY-1] [POLICY-2] [POLICY-6] the invariants hold for random options, e
   );
 });
 
-test("[POLICY-2] a call fails as definite if it never started, and as indefinite if it hangs", async () => {
+test("[POLICY-2] a call's error is definite if the call never started, and indefinite if it hangs", async () => {
   const guarded = policy({ bulkhead: { concurrency: 1 }, clock });
   assert.equal(
     await codeOf(guarded.run(hang, { signal: AbortSignal.abort() })),
@@ -173,7 +173,7 @@ test("[POLICY-3] a retry waits for retryAfterMs, and is skipped if that is past 
   assert.equal(await busy(30_000), 0);
 });
 
-test("[POLICY-3] full jitter more than halves the calls of 100 clients that contend for a row", async (t) => {
+test("[POLICY-3] 100 clients that contend for a row need fewer than half as many calls if their backoff has full jitter", async (t) => {
   // The experiment of Brooker (2015): read a version, then write if it is unchanged. A message
   // takes 10 ± 2 ms.
   const contend = async (retrying: (update: () => Promise<void>) => Promise<void>) => {
@@ -210,7 +210,7 @@ test("[POLICY-3] full jitter more than halves the calls of 100 clients that cont
   assertNear(ours.calls, 794, 40);
 });
 
-test("[POLICY-4] the retry budget cuts the load amplification of three layers from 27 to under 1.5", async (t) => {
+test("[POLICY-4] with three nested layers of retries, the retry budget cuts attempts per call from 27 to under 1.5", async (t) => {
   const amplification = async (calls: number, budget: PolicyOptions["budget"]): Promise<number> => {
     const layer = (): Policy => policy({ idempotent: true, retry: {}, budget, clock });
     const [web, api, store] = [layer(), layer(), layer()];
@@ -305,7 +305,7 @@ test("[POLICY-6] a bulkhead keeps a slow dependency from exhausting a shared poo
   assertNear(await slowestHealthyMs({ concurrency: 5 }), 10, 0.01);
 });
 
-test("[POLICY-7] hedging cuts the 99.9th percentile 24-fold for at most 5 % more requests", async (t) => {
+test("[POLICY-7] hedged requests cut the 99.9th percentile latency 24-fold, at the cost of at most 5 % more requests", async (t) => {
   const measure = async (hedge: PolicyOptions["hedge"]) => {
     const { normal } = distributions(1);
     const guarded = policy({ idempotent: true, hedge, clock });

@@ -5,20 +5,23 @@
  * `QUORATE_SEED=7` runs only that seed, to reproduce a failure.
  */
 
-/** The tier that is running. Undefined when files were chosen by `--match` alone. */
+/**
+ * The test tier that is running: `short`, `ci` or `long`. Undefined when files were chosen by
+ * `--match` alone.
+ */
 export const TIER: string | undefined = process.env["QUORATE_TESTS"];
 export const isLong: boolean = TIER === "long";
-/** Multiplies every budget. The test runner sets it from `--effort`. */
+/** Multiplies the time budget of every randomized test. The test runner sets it from `--effort`. */
 export const EFFORT_FACTOR: number = Number(process.env["QUORATE_EFFORT"] ?? 1);
 
 const given = process.env["QUORATE_SEED"];
-/** The seed of a test that uses only one. */
+/** The random seed for tests that run with a single seed. */
 export const SEED: number = Number(given ?? 1);
 
 export interface Effort {
   /** The maximum number of rounds. */
   readonly count: number;
-  /** The time budget at effort 1. At least one round always runs. */
+  /** The time budget, before it is multiplied by `--effort`. At least one round always runs. */
   readonly ms: number;
 }
 

@@ -10,7 +10,9 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 
 const HOST = "127.0.0.1";
-/** Above 10,080, the highest port that `fetch` blocks (Fetch, §2.9). */
+/**
+ * The lowest port to use. It is above 10,080, the highest port that `fetch` blocks (Fetch, §2.9).
+ */
 const FIRST = 10_100;
 /** Keeps the ports below 32,768, where Linux's ephemeral range starts. */
 const COUNT = 22_000;

@@ -67,7 +67,7 @@ export class ReferenceModel {
     return this.#newest().revision;
   }
 
-  /** Returns an independent copy. */
+  /** Returns an independent copy of the model. */
   clone(): ReferenceModel {
     const copy = new ReferenceModel(this.#minTtlMs);
     copy.states = this.states;

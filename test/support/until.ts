@@ -4,8 +4,8 @@
 import assert from "node:assert/strict";
 
 /**
- * Generous, but shorter than the test timeout, so that the failure can say what the test was
- * waiting for.
+ * The default time limit for polling. It is shorter than the test timeout, so that the failure can
+ * say what the test was waiting for.
  */
 const TIMEOUT_MS = 120_000;
 const POLL_MS = 5;

@@ -138,8 +138,8 @@ export function watchCreate(
       startRevision,
       filters: request.without === undefined ? [] : filters[request.without],
       prevKv: request.prevKv,
-      // Progress notifications advance the resume revision, so an idle watch can resume even after
-      // a compaction.
+      // Progress notifications advance the revision from which the watch resumes after a
+      // disconnect. Without them, an idle watch could fall behind a compaction.
       progressNotify: true,
       fragment: request.fragment,
     },

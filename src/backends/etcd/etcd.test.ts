@@ -82,7 +82,7 @@ test("[ETCD-8] a malformed reply fails only its own call or watch, with PROTOCOL
   await keyspace.close();
 });
 
-test("[ETCD-3] an idle watch resumes after the last progress notification, which the caller does not see", async () => {
+test("[ETCD-3] an idle watch resumes from its last progress notification, and hides such notifications from the caller", async () => {
   // Keep the process alive, because the backoff timer of the watch does not.
   const cancelAwake = hostClock.after(10_000, () => {});
   const { request, response } = METHODS.watch;
@@ -165,7 +165,7 @@ test("[ETCD-5] connecting to an unresponsive etcd can be aborted", async () => {
   assert.ok(isClosed);
 });
 
-test("[SEL-6] a user without permission to write the token base can connect and run procedures", async () => {
+test("[SEL-6] a user who may not write the key that holds the fencing token offset can still connect and run procedures", async () => {
   const { range } = METHODS;
   const keyspace = await openFakeEtcd({
     unary: (path) =>

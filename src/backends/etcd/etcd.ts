@@ -90,8 +90,8 @@ export async function openEtcd(options: EtcdOptions, signal?: AbortSignal): Prom
     stopWaiting();
   }
   const opened = new Etcd(options);
-  // Load in the background. The first procedure call waits for the load, or repeats it if it
-  // failed.
+  // Load the fencing token offset in the background. The first procedure call waits for it, and
+  // retries if loading failed.
   opened.loadTokenBase().catch(() => {});
   return opened;
 }
@@ -107,7 +107,7 @@ class Etcd implements Keyspace {
   #state: WireState = "connected";
   /** Set if the last attempt could not reach etcd. */
   #connectionError: QuorateError | undefined;
-  /** 0 while the token base is unknown. */
+  /** The offset that is added to a revision to form a fencing token. 0 until it has been loaded. */
   #tokenBase = 0;
   #loadingTokenBase: Promise<void> | undefined;
 
@@ -127,8 +127,8 @@ class Etcd implements Keyspace {
   }
 
   /**
-   * Reads the token base from etcd, and creates it if it is missing. Concurrent calls share one
-   * attempt.
+   * Reads the token base (the offset of all fencing tokens) from etcd, and creates it if it is
+   * missing. Concurrent calls share one attempt.
    */
   loadTokenBase(): Promise<void> {
     this.#loadingTokenBase ??= readTokenBase(this, this.#options.clock.wallMs())

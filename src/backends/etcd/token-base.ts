@@ -1,5 +1,5 @@
 /**
- * Stores the token base in an etcd key, because etcd has no such number of its own.
+ * Stores the token base, the offset of all fencing tokens, in an etcd key.
  *
  * A fencing token is the base plus a revision. The base is a timestamp, so a new store issues
  * higher tokens than an older store did.
@@ -13,8 +13,9 @@ import type { KeyValue } from "../../contract/requests.ts";
 const KEY: Bytes = utf8("quorate/token-base");
 
 /**
- * Returns the token base. The first client of an etcd cluster sets the base to `wallMs`, converted
- * to microseconds. Returns 0 if the user lacks permission to read or create the key.
+ * Returns the token base, the offset that is added to a revision to form a fencing token. The first
+ * client of an etcd cluster sets it to `wallMs`, converted to microseconds. Returns 0 if the user
+ * lacks permission to read or create its key.
  *
  * Cost: 1 round trip, or 2 for the first client.
  */
@@ -33,8 +34,8 @@ export async function readTokenBase(keyspace: Keyspace, wallMs: number): Promise
     const [other] = made.responses;
     return other?.kind === "range" ? parseBase(other.kvs[0]) : base;
   } catch (error) {
-    // CONFIG means that permission was denied. After any other error, falling back to 0 could
-    // produce tokens that are too low.
+    // CONFIG means that permission was denied. Other errors are rethrown, because an offset of 0
+    // could produce fencing tokens that are too low.
     if (QuorateError.is(error, "CONFIG")) return 0;
     throw error;
   }

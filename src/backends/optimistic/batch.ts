@@ -34,8 +34,8 @@ import {
 } from "./reads.ts";
 
 /**
- * If a cached range has too few keys, it is fetched again with the required limit times this
- * factor.
+ * When a cached range has fewer keys than a procedure needs, the next fetch requests this multiple
+ * of the needed number.
  */
 const GROWTH = 2;
 
@@ -67,7 +67,7 @@ export interface Evaluation {
   readonly missing: readonly Read[];
   /** All reads, both cache hits and misses. */
   readonly allReads: readonly Read[];
-  /** The outcomes of the leading calls that fit into one transaction. */
+  /** The outcomes of the first calls in the batch, as many as fit into one transaction. */
   readonly outcomes: readonly Outcome[];
   readonly writes: ReadonlyMap<Bytes, Write>;
   readonly used: ReadonlyMap<string, ReadResult>;
@@ -95,7 +95,8 @@ export function evaluate(
     const attempt = new Attempt(batch, cache, context.tokenBase);
     const outcome = attempt.run(call, context.now);
     for (const { read } of attempt.used.values()) addRead(allReads, read);
-    // This call needs a separate commit, so its missing reads must not delay the current batch.
+    // This call needs a separate commit. End the batch here, so that it does not wait for this
+    // call's uncached reads.
     if (outcome === undefined) break;
     for (const read of attempt.missing) {
       addRead(missing, read);
@@ -153,7 +154,10 @@ class Batch {
   commitRevisionUsed = false;
   readonly #revision: number;
   readonly #operationsMax: number;
-  /** An upper bound on each of three counts: conditions, reads and writes. */
+  /**
+   * An upper bound on the number of conditions in the batch. It also bounds the number of reads and
+   * the number of writes.
+   */
   #operations = 0;
 
   constructor(cache: ReadCache, operationsMax: number) {

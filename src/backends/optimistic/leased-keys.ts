@@ -1,8 +1,8 @@
 /**
  * Caches the last seen state of keys that have a lease.
  *
- * Usually only the lease owner changes such a key. A lock release can therefore guess the state of
- * its key and save a round trip. A guess takes effect only if a commit validates it.
+ * Usually only the lease owner changes such a key. A lock release can therefore assume that its key
+ * is unchanged, instead of spending a round trip to read it. The commit checks this assumption.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { KeyValue } from "../../contract/requests.ts";
@@ -22,8 +22,8 @@ export class LeasedKeys {
   }
 
   /**
-   * Adds a guessed result to the cache for each single-key read of a known key. Returns false if it
-   * added none.
+   * Fills the cache with the last seen state of each leased key that `reads` requests individually.
+   * That state may be stale. Returns false if nothing was added.
    */
   guess({ results }: ReadCache, reads: readonly Read[]): boolean {
     const before = results.size;

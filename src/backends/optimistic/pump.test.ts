@@ -1,6 +1,6 @@
 /**
- * Tests the commit pump on an in-memory keyspace, with conflicting writes injected between its
- * requests.
+ * Tests the commit pump, which runs procedures in the client and commits them optimistically. The
+ * tests use an in-memory keyspace and inject conflicting writes between the pump's requests.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -94,7 +94,7 @@ describe("commit pump", () => {
     assert.equal(await read(key), "11");
   });
 
-  test("[OPT-17] a read-only call neither takes the commit lock nor ends exclusive mode for writers", async () => {
+  test("[OPT-17] a read-only call does not take the commit lock, and contending writers continue to take it", async () => {
     const key = resetPump();
     let exclusiveRounds = 0;
     run = optimistic(spy, {
@@ -106,7 +106,7 @@ describe("commit pump", () => {
         return work((request) => keyspace.call(request));
       },
     });
-    // Make every commit outside an exclusive round conflict.
+    // Cause a conflict for every commit that is made without holding the commit lock.
     spy.before = async () => void (await put(key, "5"));
     const readKey = procedure(
       "test/look@1",
@@ -191,7 +191,7 @@ describe("commit pump", () => {
       },
       ({ key: at }) => at,
     );
-    // The pump caches "1" from its own commit. The put then makes the cache stale.
+    // This call leaves "1" in the client's read cache. The put that follows makes the cache stale.
     await run(increment, { key });
     await put(key, "2");
     assert.equal((await run(refusing, { key })).result, "fine");
@@ -222,7 +222,7 @@ describe("commit pump", () => {
     assert.ok(commits() <= 3, `${commits()} commits for 64 calls`);
   });
 
-  test("[OPT-7] calls that ignore revisions share a commit and see the keys created earlier in it", async () => {
+  test("[OPT-7] calls with ignoresRevisions share a commit, and each sees the keys that earlier calls created", async () => {
     const key = resetPump();
     const append = procedure(
       "test/append@1",
@@ -344,7 +344,7 @@ describe("commit pump", () => {
     assert.equal(await read(key), "1", "the increment was applied once");
   });
 
-  test("[SEL-32] the pump sends its requests with the timeout of the call", async () => {
+  test("[SEL-32] the backend requests made for a procedure call use that call's timeout", async () => {
     const key = resetPump();
     const given: (number | undefined)[] = [];
     const patient: Keyspace = {
@@ -450,7 +450,7 @@ describe("commit pump", () => {
     assert.deepEqual(seen, ["", "z", "zy", "zyx", "zyx", "zyx", "yxw"]);
   });
 
-  test("[OPT-15] a watch that starts after a call's revision sees later writes of the same commit", async () => {
+  test("[OPT-15] when calls share a commit, a watch started from one call's result sees the later calls' writes", async () => {
     const key = resetPump();
     await put(key, "1");
     const sees = procedure(

@@ -55,8 +55,8 @@ const CONFLICTS_MAX = 64;
 const IMMEDIATE_RETRIES = 2;
 const BACKOFF_MAX_MS = 64;
 /**
- * The number of rounds that use `exclusively` after repeated conflicts. The pump then returns to
- * optimistic commits.
+ * After repeated conflicts, this many batches run under the backend's commit lock (see
+ * `exclusively`). Commits then become optimistic again.
  */
 const EXCLUSIVE_ROUNDS = 16;
 /** The maximum number of calls in one batch. */
@@ -66,7 +66,10 @@ const CALLS_MAX = 128;
  * reads the next ones.
  */
 const READ_AHEAD = 4;
-/** The maximum number of rounds of dependent reads per batch. */
+/**
+ * The maximum number of successive fetches per batch. A batch needs several if one read depends on
+ * the result of another.
+ */
 const READ_ROUNDS_MAX = 128;
 /** Above this number of queues, idle queues and their caches are evicted. */
 const QUEUES_MAX = 256;
@@ -77,19 +80,19 @@ export interface PumpOptions {
   /** Returns keyspace time, in ms since 1970. */
   readonly now: () => number | Promise<number>;
   /**
-   * Returns the token base of the store. Called only after `now` has resolved. The default base is
-   * 0.
+   * Returns the offset that is added to a revision to form a fencing token. Called only after `now`
+   * has resolved. The default offset is 0.
    */
   readonly tokenBase?: (() => number) | undefined;
   /**
    * The maximum number of conditions, reads or writes per transaction. Default: 128, as in etcd.
    */
   readonly operationsMax?: number | undefined;
-  /** Default: `keyspace.call`. */
+  /** Sends a transaction to the backend. Default: `keyspace.call`. */
   readonly transact?: Transact | undefined;
   /**
-   * Blocks commits of other processes from the first read of `work` to its commit. If omitted, the
-   * pump backs off after conflicts.
+   * Runs `work` under a lock that blocks the commits of other processes, from its first read to its
+   * commit. Without this option, conflicts are retried with backoff.
    */
   readonly exclusively?:
     | ((work: (transact: Transact) => Promise<void>) => Promise<void>)
@@ -97,8 +100,8 @@ export interface PumpOptions {
 }
 
 /**
- * Sends a transaction for the pump. The pump ignores the individual responses, except for the `kvs`
- * of ranges.
+ * Sends a transaction to the backend. Of the responses to its operations, only the `kvs` of range
+ * reads are used.
  */
 export type Transact = (request: TxnRequest, options: CallOptions) => Promise<TxnResponse>;
 
@@ -116,7 +119,7 @@ interface Job extends Call {
   readonly state: CallState;
   readonly done: (reply: Reply) => void;
   readonly timeoutMs: number;
-  /** The sequence number of the call within this pump. */
+  /** The call's sequence number, assigned in order of arrival. */
   readonly number: number;
   conflicts: number;
   /** True if the call timed out or was aborted. */
@@ -125,7 +128,8 @@ interface Job extends Call {
 
 interface Cache extends ReadCache {
   /**
-   * The cache is fresh for calls up to this sequence number, because they began before it was read.
+   * The sequence number of the last call that began before the cached data was fetched. The data is
+   * fresh enough for that call and all earlier ones.
    */
   readonly freshFor: number;
 }
@@ -141,21 +145,21 @@ interface Round {
 interface Queue {
   jobs: Job[];
   pumping: boolean;
-  /** The reads cached by the last round, if any. */
+  /** The read results cached by this queue's previous batch, if any. */
   cache?: Cache | undefined;
   /**
-   * The number of exclusive rounds left. They are used only while a procedure in `conflicting` is
-   * queued.
+   * How many more batches should run under the commit lock. The lock is taken only while a
+   * procedure listed in `conflicting` is queued.
    */
   exclusive: number;
   /**
-   * Names of the procedures whose writes have conflicted. Other procedures may be read-only, so
-   * they never cause an exclusive round.
+   * Names of the procedures whose writes have conflicted. The commit lock is taken only for these,
+   * because other procedures may be read-only.
    */
   conflicting?: Set<string>;
   /**
-   * True if the next round runs a single call. Set after a rejected commit, to find the call that
-   * caused the rejection.
+   * True if the next batch is limited to a single call. Set after the backend rejects a commit, to
+   * find the call that caused the rejection.
    */
   runsSingleCall: boolean;
 }
@@ -259,8 +263,8 @@ class Pump {
   }
 
   async #attempt(queue: Queue, transact: Transact, isExclusive: boolean): Promise<void> {
-    // An exclusive round conflicts only if it was so slow that it lost the lock. Shrink the batch
-    // to make the round faster.
+    // A batch that runs under the commit lock conflicts only if it was so slow that it lost the
+    // lock. Shrink the batch to make the retry faster.
     const overruns = isExclusive ? (queue.jobs[0]?.conflicts ?? 0) - IMMEDIATE_RETRIES : 0;
     const most = Math.ceil(CALLS_MAX / 4 ** Math.max(0, overruns));
     const jobs = queue.jobs.slice(0, queue.runsSingleCall ? 1 : most);
@@ -286,13 +290,13 @@ class Pump {
       if (isExclusive) queue.exclusive = 0;
       return this.#complete(queue, batch, outcomes, cache.revision);
     }
-    // An abandoned call has already failed as definite, so it must not commit. The next round
-    // evaluates the batch without it.
+    // A call that timed out or was aborted has already reported that it had no effect, so it must
+    // not commit. The batch will be evaluated again without it.
     if (batch.some((job) => job.abandoned)) return;
     const readers = jobs.slice(0, outcomes.findIndex(wrote));
     if (!isExclusive && (readers.at(-1)?.number ?? Infinity) <= cache.freshFor) {
-      // Complete the leading read-only calls now. Their reads would only make the commit more
-      // likely to conflict.
+      // Complete the read-only calls at the front of the batch now. Including their reads would
+      // only make the commit more likely to conflict.
       const seen = outcomes.map((outcome) => ({ ...outcome, overtaken: false }));
       return this.#complete(queue, readers, seen, cache.revision);
     }
@@ -321,14 +325,14 @@ class Pump {
         isPinned || allReads.length === 0 || (!isExclusive && (isFresh || writes.size > 0));
       if (missing.length === 0 && isUsable) return { cache, evaluation };
       if (cache.freshFor === 0 && this.#leased.guess(cache, missing)) continue;
-      // A stale cache only shows which reads are needed. Discard it and fetch them all in one round
-      // trip.
+      // The cached values may be stale, but evaluating against them showed which reads are needed.
+      // Discard the cache and fetch all those reads in one round trip.
       if (!isPinned) cache = { revision: 0, results: new Map(), freshFor: this.#calls };
       try {
         await this.#fetch(round, cache, isPinned ? missing : allReads);
         isPinned = true;
       } catch (error) {
-        // If the pinned revision was compacted, start again at the current revision.
+        // If the revision being read has been compacted, start again at the current revision.
         if (!QuorateError.is(error, "COMPACTED")) throw error;
         isPinned = false;
       }
@@ -394,8 +398,8 @@ class Pump {
       return;
     }
     const lost = jobs.filter((_job, at) => reason.outcome === "definite" || wrote(outcomes[at]));
-    // After an indefinite error, read-only calls stay queued for the next round. If no call wrote,
-    // fail them all to avoid a loop.
+    // If the commit's outcome is unknown, only the calls that wrote fail, and read-only calls are
+    // retried. If no call wrote, fail all calls to avoid retrying forever.
     this.#fail(queue, lost.length > 0 ? lost : jobs, reason);
   }
 
@@ -503,8 +507,8 @@ function reply(job: Job, outcome: Outcome, revision: number): Reply {
   if (outcome.kind === "thrown") return { ok: false, failure: outcome.failure };
   try {
     const result = encodeResult(outcome.result, revision, job.procedure.name);
-    // An overtaken call reports the previous revision, so a watch that starts after that revision
-    // sees this commit.
+    // If a later call in the same commit changed this call's keys, report the previous revision. A
+    // watch that starts after the reported revision then sees that change.
     const seen = outcome.overtaken ? revision - 1 : revision;
     return { ok: true, response: { revision: seen, result } };
   } catch (error) {

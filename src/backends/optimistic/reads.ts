@@ -72,7 +72,8 @@ export function readConditions({ read, kvs }: ReadResult, revision: number): rea
   const { key, end, limit, order } = read;
   if (end === undefined) return [unchangedCondition(key, kvs[0]?.modRevision ?? 0)];
   const full = isTruncated({ read, kvs });
-  // New keys sort last by age, so they cannot displace the keys that were read.
+  // The range is sorted oldest first, so new keys come last and cannot displace the keys that were
+  // read.
   if (full && order === "age") return kvs.map((kv) => unchangedCondition(kv.key, kv.modRevision));
   const last = kvs.at(-1)?.key ?? key;
   const from = full && order === "reverse" ? last : key;
@@ -113,8 +114,8 @@ export function applyWrites(
   if (hit.length === 0) return result;
   const byKey = new Map(kvs.map((kv) => [kv.key, kv]));
   const cut = isTruncated(result);
-  // In age order, new keys fall beyond the limit. In any other order, a write may change which keys
-  // are within the limit.
+  // The limit truncated this result. If it is sorted oldest first, new keys fall beyond the limit.
+  // In any other order, a write may change which keys are returned.
   if (cut && read.order !== "age") return undefined;
   for (const write of hit) {
     if (cut && !byKey.has(write.key)) continue;

@@ -10,8 +10,8 @@ import type { PumpOptions } from "./pump.ts";
 const REFRESH_MS = 10_000;
 
 /**
- * Returns functions that read the time and the token base from the backend's status. Cost: 1 round
- * trip every 10 s.
+ * Returns functions that read the current time and the fencing token offset from the backend's
+ * status. Cost: 1 round trip every 10 s.
  */
 export function keyspaceTime(
   keyspace: Keyspace,

@@ -111,9 +111,9 @@ const SIGNS = { equal: [0], notEqual: [-1, 1], less: [-1], greater: [1] } as con
 /**
  * Adds `txn` to `command`. Throws TOO_LARGE for a key that PostgreSQL cannot index.
  *
- * `isFromPump` marks a transaction of the commit pump. Its ranges and deletions skip counting keys,
- * because the pump ignores the counts. Only such a transaction can delete a row through
- * `stagedKey`.
+ * `isFromPump` is true if the transaction reads or commits on behalf of procedures (see
+ * `optimistic/pump.ts`). Its ranges and deletions then skip counting keys, because the counts are
+ * not used. Only such a transaction can delete a row through `stagedKey`.
  */
 export function addTxn(
   command: Command,
@@ -161,7 +161,7 @@ export function int64(value: number | bigint): string {
 
 type Operation = Reader<contract.TxnOperationResponse>;
 
-/** A step shared by consecutive single-key operations. */
+/** One SQL statement that executes several consecutive single-key operations. */
 interface SharedStep {
   readonly name: string;
   readonly index: number;
@@ -175,7 +175,10 @@ class Branch {
   readonly #command: Command;
   readonly #when: When;
   readonly #isFromPump: boolean;
-  /** Lease ids and revisions that need no further precondition. */
+  /**
+   * Lease ids and revisions that a precondition already checks. Lease id 0 means no lease and needs
+   * no check.
+   */
   readonly #needed = new Set<bigint | number>([0n]);
   readonly #staged: string[] = [];
   #shared: SharedStep | undefined;
@@ -282,8 +285,9 @@ class Branch {
   }
 
   /**
-   * Appends `item` to the current shared step if it is compatible, or starts a new step. Returns a
-   * reader for the row of `key`.
+   * Adds the single-key operation `item` to the previous operation's SQL statement if they are
+   * compatible, or starts a new statement. Returns a function that extracts the row of `key` from
+   * the result.
    */
   #addToSharedStep(
     verb: "get" | "write",

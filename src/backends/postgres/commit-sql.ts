@@ -12,7 +12,7 @@
  */
 import { settingsSql } from "./read-sql.ts";
 
-/** How long history and replies are kept. */
+/** How long PostgreSQL keeps key history, and the stored replies that deduplicate retries. */
 export const RETENTION_MS = 300_000;
 /**
  * The maximum number of old rows that one commit deletes from `history`, and likewise from
@@ -23,7 +23,8 @@ const CLEANUP_ROWS_MAX = 5_000;
 const NOTICE_BYTES_MAX = 7_900;
 const NOTICE_KEYS_MAX = 100;
 /**
- * Size limits for rewriting the table `keys`. A rewrite blocks all clients, so it must be short.
+ * Size limits for rewriting the table `keys` to remove dead rows. A rewrite blocks all clients, so
+ * it must be short.
  */
 const REWRITTEN_ROWS_MAX = 20_000;
 const REWRITTEN_BYTES_MAX = 8 << 20;

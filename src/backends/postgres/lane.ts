@@ -17,7 +17,7 @@ import type { Connection } from "./connection.ts";
 import { failureOf, isTransient } from "./errors.ts";
 
 const COMMANDS_MAX = 256;
-/** A message is full once its keys and values reach this size. */
+/** No more commands are added to a batch once its keys and values reach this size. */
 const BYTES_MAX = 2 << 20;
 const RETRY_MS = 10;
 const RETRY_MAX_MS = 250;
@@ -31,7 +31,7 @@ export interface Entry {
   readonly onError: (failure: Failure) => void;
 }
 
-/** Makes one attempt to send a message. */
+/** Makes one attempt to send a batch of commands. */
 export type Send = (isRepeated: boolean) => Promise<readonly Result[]>;
 
 export interface LaneOptions {
@@ -61,8 +61,8 @@ export class Lane {
   }
 
   /**
-   * Pauses the lane between two messages, until the returned function is called. The next message
-   * ends any transaction left open.
+   * Gives the caller sole use of the connection between two batches, until it calls the returned
+   * function. The next batch ends any transaction that the caller left open.
    */
   borrow(): Promise<() => void> {
     return new Promise((resolve) => {

@@ -26,7 +26,7 @@ export interface ListenerOptions {
   readonly channel: string;
   /** A channel that only this client uses. */
   readonly probeChannel: string;
-  /** Another connection, which sends the probe. */
+  /** A second connection, which sends the test notification that shows whether LISTEN works. */
   readonly sender: Connection;
   readonly notified: (payload: string) => void;
   /** Called when LISTEN starts or stops working. Notifications may have been missed. */

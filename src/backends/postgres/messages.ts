@@ -12,13 +12,16 @@ import type { Send } from "./lane.ts";
 import { jsonLiteral } from "./rows.ts";
 import type { Notice } from "./watches.ts";
 
-/** The minimum interval between commits of this client that also delete old history. */
+/**
+ * Some commits also delete old history. Each client requests this cleanup at most once per
+ * interval.
+ */
 const TIDY_MS = 100;
 /** PostgreSQL disconnects a client that is idle for this long while it holds the commit lock. */
 const LOCK_IDLE_TIMEOUT_MS = 500;
 /**
- * Overrides the database's default. A statement must see the changes committed while its
- * transaction waited for a lock.
+ * Overrides the database's default isolation level. A statement must see the changes that were
+ * committed while its transaction waited for a lock.
  */
 const ISOLATION = "transaction isolation level read committed";
 
@@ -92,8 +95,9 @@ export class Messages {
     const sentAt = this.#clock.monotonicMs();
     const [row] = await connection.query(text);
     const reply = JSON.parse(row?.["reply"] as string) as Reply;
-    // The server read its clock between send and receive, and rounded down. Clamp the offset to
-    // that interval, so that a slow reply does not replace a better estimate.
+    // The server read its clock, rounded down, at some point during the round trip. That gives a
+    // range of possible clock offsets. Adjust the estimate only if it is outside this range, so
+    // that a slow reply does not make it worse.
     const least = reply.time - this.#clock.monotonicMs();
     this.#offsetMs = Math.min(Math.max(this.#offsetMs, least), reply.time + 1 - sentAt);
     this.#onReply(reply);

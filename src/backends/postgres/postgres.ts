@@ -59,7 +59,9 @@ const GUARANTEE: Guarantee = {
   watch: "resumable",
 };
 
-/** The maximum number of conditions, reads or writes in one commit of the pump. */
+/**
+ * The maximum number of conditions, reads or writes when a batch of procedure calls is committed.
+ */
 const OPERATIONS_MAX = 16_384;
 /** The maximum size of the keys and values in one commit. A Quorate server has the same limit. */
 const COMMIT_BYTES_MAX = 4 << 20;
@@ -79,7 +81,10 @@ export interface PostgresOptions {
   readonly label: string;
   readonly clock: Clock;
   readonly entropy: Entropy;
-  /** The procedures that an application may stage in its own SQL transactions. */
+  /**
+   * The procedures that an application may call from its own SQL transaction. They run after that
+   * transaction commits.
+   */
   readonly procedures: ProcedureSet;
   readonly logger?: CommitmentLayer["logger"];
 }
@@ -329,8 +334,8 @@ class Postgres implements PostgresKeyspace {
   }
 
   /**
-   * Holds the commit lock from the first read of `work` to its commit. The commit keeps its
-   * conditions, so losing the lock is safe.
+   * Holds the commit lock from the first read of `work` to its commit. Losing the lock is safe,
+   * because the commit still checks that the data it read is unchanged.
    */
   async #exclusively(work: (transact: Transact) => Promise<void>): Promise<void> {
     const resume = await this.#commits.borrow();

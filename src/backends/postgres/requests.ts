@@ -110,7 +110,8 @@ function addTimeToLive(
 function addCompact(command: Command, at: number): Reader<contract.CompactResponse> {
   command.step("compact", { at: int64(at) });
   command.needRevision(EVERY_KEY, at);
-  // A second compaction at the same revision is refused.
+  // Require that the previous revision still exists, so that a second compaction at the same
+  // revision is refused.
   if (at > 1) command.needRevision(EVERY_KEY, at - 1);
   return ({ revision }) => ({ revision });
 }

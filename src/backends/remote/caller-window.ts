@@ -21,7 +21,8 @@ export class Caller {
   /** True once the `callerOpen` request has been queued. */
   opened = false;
   /**
-   * Set if the server refused to open this caller. Requests with its stamps were then not executed.
+   * Set if the server refused to register this deduplication identity. In that case, none of its
+   * requests were executed.
    */
   refused: Failure | undefined;
   #oldest = 1;
@@ -54,8 +55,8 @@ export interface Stamp {
 }
 
 /**
- * Returns the wire form of a stamp. `firstUnacked` is computed on each send, so that the server can
- * drop older cached replies.
+ * Returns the wire form of a request's deduplication stamp. `firstUnacked` is recomputed on each
+ * send, so that the server can drop the cached replies that the client has received.
  */
 export function toWireStamp({ caller, sequence }: Stamp): CallerStamp {
   return { id: caller.id, sequence, firstUnacked: Math.min(caller.oldestUnanswered, sequence) };
@@ -70,12 +71,14 @@ export class CallerWindow {
     this.#current = new Caller(id63(entropy));
   }
 
-  /** The caller that stamps new requests. */
+  /** The deduplication identity for new requests. */
   get current(): Caller {
     return this.#current;
   }
 
-  /** Replaces `caller` with a new caller, unless it was already replaced. */
+  /**
+   * Replaces the deduplication identity `caller` with a new one, unless it was already replaced.
+   */
   retire(caller: Caller): void {
     if (this.#current === caller) this.#current = new Caller(id63(this.#entropy));
   }

@@ -30,7 +30,7 @@ test("[REM-10] configured and advertised endpoints are all tried in turn, and co
   );
 });
 
-test("[REM-11] the leader is tried next, once, unless the client is already connected to it", () => {
+test("[REM-11] a reported leader gets the next connection attempt, unless the client is already connected to it", () => {
   fc.assert(
     fc.property(addresses, fc.integer({ min: 1, max: 9 }), (configured, leader) => {
       const endpoints = new Endpoints(configured.map(addressOf));

@@ -45,9 +45,10 @@ export class Endpoints {
   }
 
   /**
-   * Makes the leader at `urls` the next endpoint, preferring a configured address, and returns
-   * `elsewhere`. Returns `here` if `current` is the leader, or `unreachable` if the leader has no
-   * address that this client can dial.
+   * Makes the leader at `urls` the next endpoint to try, preferring a configured address. Returns:
+   * - `elsewhere` if the leader is now the next endpoint.
+   * - `here` if `current` is already the leader.
+   * - `unreachable` if the leader has no address that this client can dial.
    */
   prefer(
     urls: readonly string[],

@@ -60,8 +60,8 @@ const BACKLOG_BYTES_MAX: number = 64 << 20;
 export const PING_AFTER_MS = 2_000;
 export const SILENCE_MAX_MS = 8_000;
 /**
- * Shorter limits for a client with several endpoints. Within this time, a cluster has usually
- * replaced a failed leader.
+ * Shorter ping and disconnect timeouts, for a client with several endpoints. Within this time, a
+ * cluster has usually replaced a failed leader.
  */
 const FAILOVER_TIMEOUTS = { pingAfterMs: 400, silenceMaxMs: 1_000 };
 
@@ -386,8 +386,8 @@ export class Link {
     const where = this.#endpoints.prefer(isKnownUnreached ? [] : leaderUrls, this.#current);
     if (leader === "") this.#lastError ??= noLeaderError(this.#current);
     else if (where === "unreachable") this.#unreachableLeader = leader;
-    // Keep the backoff short, because elections end quickly. If the leader itself rejected the
-    // request, it was only just elected.
+    // Keep the backoff short, because elections end quickly. A leader may also reject requests, but
+    // only briefly after its election.
     const attempts = Math.min(REDIRECT_EXPONENT_MAX, this.#redirects);
     const isAtOnce = this.#redirects === 0 && leader !== "" && where !== "here";
     const delayMs = isAtOnce ? 0 : this.#backoffMs(attempts);
@@ -405,7 +405,10 @@ export class Link {
     if (this.#stream !== undefined) this.#events.readyToRetry();
   }
 
-  /** Switches to the next endpoint, which is the leader's unless `leader` is empty. */
+  /**
+   * Connects to the next endpoint. `leader` holds the leader's URLs if that endpoint is the leader,
+   * and is empty otherwise.
+   */
   #switchEndpoint(leader: string): void {
     if (this.#stream === undefined || this.#state === "closed") return this.#retryHere();
     const address = this.#endpoints.next();

@@ -57,7 +57,9 @@ interface PendingRequest {
   stamp: Stamp | undefined;
   readonly state: CallState;
   done: (reply: Reply) => void;
-  /** The number of sent copies that may have been executed. */
+  /**
+   * How many times the request was sent, not counting attempts that were certainly not executed.
+   */
   sends: number;
   /** True while the application waits for the reply. */
   wanted: boolean;
@@ -105,7 +107,7 @@ const STAMPED: ReadonlySet<Request["kind"]> = new Set([
   "auth",
 ]);
 
-/** Requests that are safe to resend without a stamp. */
+/** Requests that are safe to resend without deduplication. */
 const IDEMPOTENT: ReadonlySet<Request["kind"]> = new Set([
   "range",
   "hash",
@@ -239,8 +241,8 @@ class Remote implements Keyspace {
     this.#watches.endAll(reason);
     this.#failAll(reason);
     const { current } = this.#callers;
-    // If a delayed duplicate may still arrive, leave the caller open so that the server can
-    // deduplicate it. Idle callers expire.
+    // If a delayed duplicate may still reach the server, keep this client's deduplication state
+    // there. The server expires that state once it is idle.
     if (current.opened && !this.#hasResent) {
       const request = { kind: "callerClose" as const, id: current.id };
       this.#link.send({ kind: "request", id: 0, request });
@@ -265,8 +267,9 @@ class Remote implements Keyspace {
   }
 
   /**
-   * Returns the next stamp. For a new caller, first queues `callerOpen`, which also keeps its place
-   * when requests are resent.
+   * Returns the next deduplication stamp (a caller id and a sequence number). If the caller id is
+   * new, first queues a `callerOpen` request to register it. That request also goes first when
+   * requests are resent.
    */
   #stamp(): Stamp {
     const { current } = this.#callers;
@@ -327,12 +330,15 @@ class Remote implements Keyspace {
 
   #onDisconnect(): void {
     this.#watches.onDisconnect();
-    // Drop abandoned requests. This acknowledges their stamps, so the server rejects any delayed
-    // copy.
+    // Drop requests that timed out or were aborted. Their sequence numbers then count as
+    // acknowledged, so the server rejects any delayed copy.
     for (const waiting of this.#waiting.all()) if (!isNeeded(waiting)) this.#remove(waiting);
   }
 
-  /** Resends all pending requests after a reconnect, in order and with the same stamps. */
+  /**
+   * Resends all pending requests after a reconnect, in order. They keep their sequence numbers, so
+   * the server can detect duplicates.
+   */
   #resend(): void {
     this.#transmitAll(this.#waiting.all());
     this.#watches.resume();
@@ -341,7 +347,7 @@ class Remote implements Keyspace {
   #sendParked(): void {
     const parked = this.#waiting.all().filter(({ isParked }) => isParked);
     this.#transmitAll(parked.filter(isNeeded));
-    // Drop abandoned requests instead of resending them.
+    // Drop requests that timed out or were aborted, instead of resending them.
     for (const each of parked) if (!isNeeded(each)) this.#remove(each);
   }
 
@@ -392,12 +398,14 @@ class Remote implements Keyspace {
     }
     if (reason.code !== "CALLER_UNKNOWN" || stamp === undefined) return false;
     this.#callers.retire(stamp.caller);
-    // If the server refused to open the caller, fail the request instead of trying another caller.
+    // If the server refused to register the deduplication identity (`stamp.caller`), fail the
+    // request instead of retrying with a new identity.
     if (waiting.sends !== 1 || !waiting.wanted || stamp.caller.refused !== undefined) return false;
     stamp.caller.acknowledge(stamp.sequence);
     waiting.sends = 0;
     waiting.stamp = this.#stamp();
-    // Order the request after the `callerOpen` of its new caller.
+    // Move the request to the end of the resend order, behind the `callerOpen` that registers its
+    // new deduplication identity.
     waiting.place = ++this.#places;
     this.#transmit(waiting);
     return true;
@@ -415,8 +423,8 @@ class Remote implements Keyspace {
   }
 
   /**
-   * Abandons a request after a timeout or abort. A sent request keeps its stamp until the reply
-   * arrives, and the reply is discarded.
+   * Abandons a request after a timeout or abort. If it was already sent, its sequence number stays
+   * unacknowledged until the reply arrives. The reply is discarded.
    */
   #abandon(waiting: PendingRequest): void {
     if (!waiting.wanted) return;
@@ -434,15 +442,18 @@ function isNeeded({ wanted, request }: PendingRequest): boolean {
   return wanted || request.kind === "callerOpen";
 }
 
-/** Returns true if the request is safe to resend, because it is stamped or idempotent. */
+/**
+ * Returns true if the request is safe to resend, because it is idempotent or the server
+ * deduplicates it.
+ */
 function isRepeatable({ request, stamp }: PendingRequest): boolean {
   return stamp !== undefined || IDEMPOTENT.has(request.kind);
 }
 
 /**
  * Makes the error indefinite if an earlier copy of a resent write may have been executed. A
- * SHUTDOWN error applies only to the last copy. An unstamped write may have been rejected precisely
- * because its first copy succeeded.
+ * SHUTDOWN error says nothing about earlier copies. A write without deduplication may have been
+ * rejected precisely because its first copy succeeded.
  */
 function accountForResends(waiting: PendingRequest, reason: Failure): Failure {
   const { request, sends } = waiting;
@@ -452,8 +463,8 @@ function accountForResends(waiting: PendingRequest, reason: Failure): Failure {
 }
 
 /**
- * If the command failed because the server refused to open its caller, returns that refusal as a
- * definite error.
+ * If the command failed because the server rejected the preceding `callerOpen` request, returns
+ * that rejection as a definite error.
  */
 function callerOpenError({ sends, stamp }: PendingRequest, reason: Failure): Failure | undefined {
   if (reason.code !== "CALLER_UNKNOWN" || sends !== 1) return undefined;

@@ -9,7 +9,7 @@ import type { ClientMessage } from "../../wire/native/messages.ts";
 import type { WatchMessage } from "./link.ts";
 
 interface RemoteWatch {
-  /** Changes on every reconnect. */
+  /** The watch's id on the current connection. It changes on every reconnect. */
   id: number;
   readonly request: WatchRequest;
   readonly sink: WatchSink;
@@ -22,7 +22,10 @@ interface RemoteWatch {
   delivered: number;
   skip: number;
   started: boolean;
-  /** The number of unacknowledged batches. They are acknowledged when the sink can accept more. */
+  /**
+   * The number of event batches not yet acknowledged to the server. The client acknowledges them
+   * when the watch's consumer can accept more.
+   */
   unacknowledged: number;
   held: boolean;
 }
@@ -106,8 +109,8 @@ export class RemoteWatches {
   }
 
   /**
-   * Sends `watchOpen`. Always requests progress notifications, which advance `next`, so an idle
-   * watch can resume after a compaction.
+   * Sends `watchOpen`. Always requests progress notifications, because they advance the revision
+   * from which the watch resumes. Without them, an idle watch could fall behind a compaction.
    */
   #sendOpen(watch: RemoteWatch, startRevision: number | undefined): void {
     const request = { ...watch.request, startRevision, progress: true };

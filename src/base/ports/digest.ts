@@ -1,4 +1,4 @@
-/** The port that gives the pure modules access to cryptographic hashing. */
+/** The interface through which modules without platform imports compute cryptographic hashes. */
 
 /** An incremental SHA-256 computation. */
 export interface Digest {

@@ -15,8 +15,8 @@ export interface Environment {
 }
 
 /**
- * The property key of a function that returns a simulated environment. A virtual clock has this
- * property, and so does `globalThis` during a simulation. The symbol is registered, so all builds
- * of the package in a process share it.
+ * The property key under which a simulation exposes a function that returns its `Environment`. A
+ * virtual clock has this property, and so does `globalThis` during a simulation. `Symbol.for` gives
+ * all copies of the package in a process the same key.
  */
 export const SIMULATED: symbol = Symbol.for("quorate.environment");

@@ -1,6 +1,9 @@
 /** The port for auth tokens, which a client sends in place of its password. */
 
-/** An authenticated user, and the auth revision at the time of authentication. */
+/**
+ * An authenticated user, and the auth revision (the version number of all users and roles) at the
+ * time of authentication.
+ */
 export interface Claim {
   readonly name: string;
   readonly revision: number;
@@ -20,8 +23,8 @@ export interface Tokens {
   /** Returns the token's claim, or undefined if the token is invalid or expired. */
   claim(token: string): Claim | undefined;
   /**
-   * If true, a token grants the user's current permissions. If false, it is tied to the auth
-   * revision at which it was issued.
+   * If true, a token grants the user's current permissions. If false, it is tied to the version of
+   * the users and roles (the auth revision) at which it was issued.
    */
   readonly renewed: boolean;
 }

@@ -1,6 +1,7 @@
 /**
- * Generates a command from each primitive's descriptor, such as `quorate counter NAME add 5`.
- * Methods that need a session, such as acquiring a lock, have hand-written commands.
+ * Generates CLI commands such as `quorate counter NAME add 5` from each primitive's descriptor (the
+ * table of its methods). Methods that need a session, such as acquiring a lock, have hand-written
+ * commands.
  */
 import { descriptors } from "../../mechanisms/descriptors.ts";
 import { type Descriptor, type Method, readMethod } from "../../mechanisms/kit/descriptor.ts";
@@ -24,7 +25,10 @@ export function flagOf(name: string): string {
   return name === "key" ? "idempotency-key" : kebabCase(name);
 }
 
-/** Returns a method's flags: its own options, the handle's options, and `--wait-ms`. */
+/**
+ * Returns a method's flags: its own options, the options of the primitive itself, and `--wait-ms`
+ * if the method can wait.
+ */
 export function flagsOf(
   { options }: Descriptor,
   { input, positional = [], waits }: Method,
@@ -38,7 +42,7 @@ export function flagsOf(
 function usageOf(descriptor: Descriptor): readonly FlagSpec[] {
   const methods = Object.values(descriptor.methods);
   const all = new Map<string, Schema<unknown>>();
-  // If several methods share a flag, the help describes it for the first one.
+  // If several methods share a flag, the help uses the first method's description of it.
   for (const [name, schema] of methods.flatMap((method) => [...flagsOf(descriptor, method)]))
     if (!all.has(name)) all.set(name, schema);
   const flags = [...all].map(([name, { accepts, help }]) => {
@@ -78,8 +82,8 @@ function methodLines({ methods }: Descriptor): string {
 }
 
 /**
- * Removes all methods except `explain`. Used for primitives without examples, whose other methods
- * do not work from a shell.
+ * Removes all methods except `explain`. Used for primitives whose other methods do not work from a
+ * shell, and which therefore have no CLI examples.
  */
 function onlyExplain(descriptor: Descriptor): Descriptor {
   const examples = ["jobs explain", "jobs explain --output json"];

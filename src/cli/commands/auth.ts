@@ -1,6 +1,7 @@
 /**
  * `quorate auth …` manages users, roles and permissions. New passwords are read from standard
- * input, because other users of the machine can see the command line. Only their hash is sent.
+ * input, because other users of the machine can see the command line. Only a hash of the new
+ * password is sent to the server.
  */
 import { text } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";

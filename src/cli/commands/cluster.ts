@@ -92,7 +92,7 @@ export async function status(context: Context): Promise<ExitCode> {
 }
 
 interface Row {
-  /** Empty if unknown. */
+  /** The member's name, or an empty string if it is unknown. */
   readonly name: string;
   readonly id: string;
   readonly role: "leader" | "follower" | "learner" | "unreachable" | "unstarted";
@@ -124,8 +124,8 @@ async function fetchRows(
 }
 
 /**
- * Fetches the status of all members without a leader. Names are omitted, because only a leader
- * knows them reliably. An unreachable member is identified only by its URL.
+ * Fetches the status of all members when the cluster has no leader. Names are omitted, because only
+ * a leader knows them reliably. An unreachable member is identified only by its URL.
  */
 async function fetchRowsWithoutLeader(context: Context): Promise<readonly Row[]> {
   const { url, tls, interrupt } = context;

@@ -1,4 +1,4 @@
-/** `quorate completion bash|zsh`: prints the script for a shell. */
+/** `quorate completion bash|zsh` prints the tab-completion script for that shell. */
 import { fail } from "../../base/errors.ts";
 import { COMMANDS } from "../catalogue/catalogue.ts";
 import { completionScript } from "../completion.ts";

@@ -50,7 +50,8 @@ export async function run(
   const stopped = new Promise<ExitCode>((resolve) => {
     server.onStopped((failure) => {
       logger("fatal", "the server has stopped", { error: new QuorateError(failure).message });
-      // As in etcd: a supervisor that restarts after failures must not restart a removed member.
+      // As in etcd, a member that was removed from the cluster exits with 0, so that its supervisor
+      // does not restart it.
       resolve(failure.details?.["reason"] === "removed" ? EXIT.ok : exitCodeOf(failure));
     });
   });

@@ -38,7 +38,8 @@ export async function run(
   [name]: readonly string[],
   flags: Flags,
 ): Promise<ExitCode> {
-  // A search never yields to the event loop, so a listener would keep Ctrl-C from ending it.
+  // Restore the default signal handling. The lab's searches block the event loop, so a signal
+  // listener would not run and Ctrl-C would have no effect.
   process.removeAllListeners("SIGINT").removeAllListeners("SIGTERM");
   const { document, diagram, lines, code } = await reportOf(name, flags);
   if (terminal.format === "json") terminal.json(document);
@@ -213,7 +214,7 @@ function isGiven(flags: Flags, name: string): boolean {
   return flags.on(name) || flags.text(name) !== undefined;
 }
 
-/** Rejects any flag that this form of the command would ignore. */
+/** Rejects flags that have no effect in the selected mode, such as `--seeds` without `--check`. */
 function rejectUnusedFlags(form: keyof typeof FLAGS_BY_FORM, flags: Flags): void {
   const taken: readonly string[] = FLAGS_BY_FORM[form];
   for (const [other, names] of Object.entries(FLAGS_BY_FORM)) {

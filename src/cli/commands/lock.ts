@@ -145,7 +145,8 @@ async function holdFor(
       return EXIT.ok;
     }
     const expiry = new AbortController();
-    // Measured from before the request was sent, so the timer is never due after the lease expires.
+    // Count from just before the lock was requested, so that the timer is due no later than the
+    // lease's expiry.
     const leftMs = sentAt + holdMs - performance.now();
     const timer = setTimeout(() => expiry.abort(holdExpiredError(name)), leftMs);
     try {

@@ -1,4 +1,7 @@
-/** Tests the commands generated from descriptors. They run in this process, on a data directory. */
+/**
+ * Tests the generated CLI commands of the primitives. The commands run in this process, directly on
+ * a data directory.
+ */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -63,7 +66,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     assert.deepEqual(await run("schedule list"), [0, "there are none"]);
   });
 
-  test("[CLI-32] a command passes its values and flags to the method", async () => {
+  test("[CLI-32] a CLI command passes its arguments and flags to the primitive's method", async () => {
     assert.deepEqual(await run("counter seats add 5", { max: "6" }), [0, "5"]);
     const [code, why] = await run("counter seats add 5", { max: "6" });
     assert.equal(code, 1);
@@ -77,7 +80,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     assert.equal((await run("once pay resolve key rerun"))[0], 1);
   });
 
-  test("[CLI-33] KIND NAME explain works for every kind", async () => {
+  test("[CLI-33] `quorate KIND NAME explain` works for every kind of primitive", async () => {
     await using q = await connect(`file:${directory}`);
     const create: Readonly<Record<string, (name: string) => Promise<unknown>>> = {
       lock: (name) => q.lock(name).acquire(),
@@ -109,7 +112,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     }
   });
 
-  test("[API-20] a full page prints the --after cursor for the next page", async () => {
+  test("[API-20] a listing that fills a page prints the --after cursor for the next page", async () => {
     await run("inventory hall stock A1,A2");
     const [, page] = await run("inventory hall units", { state: "free", limit: "1" });
     const [, cursor] = /--after (\S+)/.exec(page) ?? [];

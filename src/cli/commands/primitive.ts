@@ -67,8 +67,8 @@ export function createHandler(descriptor: Descriptor): CommandHandler {
         const { terminal } = context;
         const args = [...(preview === undefined ? [] : first), callOptions(context)];
         const affected = await handle[preview ?? "explain"]?.(...args);
-        // The preview before a prompt goes to standard error. Standard output is reserved for the
-        // result.
+        // Print the preview for the confirmation prompt on standard error. Standard output is
+        // reserved for the result.
         const stderrTerminal = {
           ...terminal,
           format: "table",
@@ -116,8 +116,8 @@ function parseFlags(object: string, descriptor: Descriptor, method: Method, flag
 }
 
 /**
- * Parses an argument as text, or as JSON if the schema rejects the text. A schema that accepts any
- * JSON tries JSON first.
+ * Parses an argument as text, or as JSON if the schema rejects the text. If the schema accepts any
+ * JSON value, tries JSON first.
  */
 function parseValue(object: string, schema: Schema<unknown>, given: string): unknown {
   const asJson = tryParseJson(given);
@@ -213,8 +213,8 @@ function isRefused(result: unknown): result is { readonly ok: false; readonly wh
 }
 
 /**
- * Formats a result, such as `remaining 4`. Includes the fields that the descriptor lists, or all
- * fields if it lists none.
+ * Formats a result, such as `remaining 4`. Includes the fields that `method` lists, or all fields
+ * if it lists none.
  */
 function formatResult(method: ResultSpec, result: unknown): string {
   if (typeof result !== "object" || result === null) return formatValue(result);

@@ -21,7 +21,7 @@ export async function save(
   flags: Flags,
 ): Promise<ExitCode> {
   const file = operand(operands, 0, "file");
-  // Ignore QUORATE_DATA_DIR. Without the flag, the snapshot comes from the server.
+  // Ignore QUORATE_DATA_DIR. Without `--data-dir`, the snapshot is downloaded from the server.
   const directory = flags.text("data-dir");
   const { url, interrupt: signal, timeoutMs, tls, credentials } = context;
   const info =

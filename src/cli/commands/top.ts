@@ -31,7 +31,7 @@ interface Sample {
   readonly metrics: ReadonlyMap<string, number>;
 }
 
-/** The values in one update. Also the shape of the JSON output. */
+/** The values shown in one refresh of `quorate top`. Also the shape of the JSON output. */
 interface Stats {
   readonly revision: number;
   readonly writesPerS: number;

@@ -110,7 +110,7 @@ async function show(
         process.stdout.write(`\x1b[H\x1b[2J${formatScreen(found, keyboard.selected)}`);
       else {
         const now = formatLine(found);
-        // Without --updates, print only changes.
+        // Without --updates, print the status line only when it has changed.
         if (now !== last || updates !== Infinity) terminal.line(now);
         last = now;
       }
@@ -151,8 +151,8 @@ function pause(ms: number, stop: AbortSignal, keyboard: Keyboard): Promise<void>
 }
 
 /**
- * Fetches the metrics of all live members. Keeps no state between polls, so a member that has
- * exited is never confused with another.
+ * Fetches the metrics of all running members. Nothing is cached between polls, so a member that has
+ * exited has no entry.
  */
 async function pollMembers(
   members: readonly MemberProcess[],

@@ -40,7 +40,8 @@ export async function run(
       }
       return EXIT.ok;
     } finally {
-      // The interval kept the process alive, which an idle connection does not do.
+      // Let the process exit. The timer was needed because an idle connection does not keep Node
+      // running.
       clearInterval(alive);
     }
   });

@@ -11,7 +11,7 @@ export interface Check {
   readonly verdict: Verdict;
   readonly found: string;
   readonly remedy: string;
-  /** The raw values that `found` describes. */
+  /** The raw measurements behind the text in `found`. */
   readonly figures?: Readonly<Record<string, number | string>> | undefined;
 }
 

@@ -43,7 +43,7 @@ test("[CLI-7] the flush check fails with a remedy if the directory is not writab
   assert.match(check.remedy, /--data-dir/);
 });
 
-test("[CLI-7] the port check warns if the port is in use, and leaves a free port free", async () => {
+test("[CLI-7] the port check warns if the port is in use, and releases a free port after testing it", async () => {
   const server = createServer((socket) => socket.destroy());
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const address = server.address();

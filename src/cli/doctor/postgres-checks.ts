@@ -12,8 +12,8 @@ import type { Check, Verdict } from "./check.ts";
 import { pass } from "./check.ts";
 
 /**
- * Older staged rows cause a warning. A connected client normally moves a staged row within a
- * second, except during an upgrade.
+ * The check warns if a row has waited longer than this in the `staged` table. A connected client
+ * normally processes each row within a second, except during an upgrade.
  */
 const STAGED_SECONDS_MAX = 60;
 

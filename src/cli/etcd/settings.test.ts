@@ -35,7 +35,7 @@ test("[ETCD-F1] the defaults match those of a single-member etcd", () => {
   assert.deepEqual(retentionOf(settings), { historyKeep: 0, historyRevisions: undefined });
 });
 
-test("[ETCD-F2] a flag overrides its variable, and a variable overrides the default", () => {
+test("[ETCD-F2] a flag overrides its environment variable, which overrides the default", () => {
   const environment = {
     ETCD_NAME: "variable",
     ETCD_QUOTA_BACKEND_BYTES: "4096",
@@ -114,7 +114,7 @@ test("[ETCD-F4] rarely used flags of etcd 3.5 are recognized", () => {
     assert.ok(known.includes(name), name);
 });
 
-test("[ETCD-F4] flags for unsupported behaviour are rejected by name, and tuning flags are accepted", () => {
+test("[ETCD-F4] an unsupported flag is rejected with an error that names it, but tuning flags are accepted", () => {
   for (const { name, operand, rule } of ETCD_FLAGS) {
     const other = operand === undefined ? "true" : "something-else";
     if (rule.kind === "ignored") resolve({ [name]: other });

@@ -50,9 +50,9 @@ export interface EtcdSettings {
   readonly clientCertAuth: boolean;
 }
 
-/** How much history is kept. */
+/** How many past revisions are kept, by age or by count. */
 export interface Retention {
-  /** In seconds. 0 means no time limit. */
+  /** How long past revisions are kept, in seconds. 0 means no time limit. */
   readonly historyKeep: number;
   readonly historyRevisions: number | undefined;
 }

@@ -11,7 +11,7 @@ import { fileURLToPath } from "node:url";
 import type { MemberPlan } from "./plan.ts";
 import { argumentsOf } from "./plan.ts";
 
-/** How long a member may take to drain. */
+/** How long a member may take to shut down gracefully before it is killed. */
 const DRAIN_MS = 8_000;
 /** How much of a member's stderr is kept to explain why it exited. */
 const STDERR_BYTES_MAX = 4_096;

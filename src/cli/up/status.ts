@@ -11,7 +11,7 @@ export interface MemberStatus {
   readonly role?: "leader" | "follower" | undefined;
   readonly term?: number | undefined;
   readonly applied?: number | undefined;
-  /** The number of entries by which this member trails the most advanced member. */
+  /** The number of log entries by which this member trails the most up-to-date member. */
   readonly behind?: number | undefined;
   readonly requestsPerS?: number | undefined;
   readonly said?: string | undefined;

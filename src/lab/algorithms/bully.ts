@@ -11,7 +11,10 @@ import { type Algorithm, formatNames } from "../algorithm.ts";
 import type { Effects, Self } from "../protocol.ts";
 import { clearTimer, note, send, setTimer } from "../protocol.ts";
 
-/** Longer than a synchronous round trip, even on a fast clock. */
+/**
+ * How long a node waits for an answer. It exceeds the longest round trip under synchronous timing,
+ * even if the node's clock runs fast.
+ */
 const ANSWER_MS = 30;
 
 interface State {
@@ -73,7 +76,8 @@ export const bully: Algorithm<State, Message> = {
     const leaders = alive.filter(leads);
     return leaders.length > 1 ? `${formatNames(leaders)} both lead.` : undefined;
   },
-  // The winner may have crashed after its announcement.
+  // The leader's id may exceed all live ids, because the winner may have crashed after announcing
+  // itself.
   goal: ({ alive }) => alive.every(({ leader }) => alive.every(({ id }) => leader >= id)),
   holds: leads,
 };

@@ -7,7 +7,10 @@ const WORK_MS = 15;
 
 export interface Contender {
   readonly id: number;
-  /** The number of unfinished commands. The node handles one at a time. */
+  /**
+   * How many more times this node must pass through the critical section. It makes one request at a
+   * time.
+   */
   wanted: number;
   isInside: boolean;
 }

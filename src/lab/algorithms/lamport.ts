@@ -12,7 +12,7 @@ import { type Contender, enter, leave, mutualExclusion } from "./critical-sectio
 interface State extends Contender {
   clock: number;
   queue: Stamp[];
-  /** The time of the latest message from each node. */
+  /** The logical time of the latest message from each node. */
   heard: Record<number, number>;
 }
 
@@ -42,17 +42,17 @@ export const lamport: Algorithm<State, Message> = {
       case "command":
         if (++state.wanted === 1) yield* request(state, self);
         break;
-      case "request": // Rule 2.
+      case "request": // Lamport's rule 2: queue the request and acknowledge it.
         state.queue = [...state.queue, { time: input.time, id: input.from }].sort(byStamp);
         yield send(input.from, { kind: "ack", time: state.clock });
         break;
-      case "timer": // Rule 3.
+      case "timer": // Lamport's rule 3: on leaving, dequeue the request and notify the others.
         leave(state);
         state.queue = state.queue.filter(({ id }) => id !== self.id);
         yield send(self.others, { kind: "release", time: ++state.clock });
         if (state.wanted > 0) yield* request(state, self);
         break;
-      case "release": // Rule 4.
+      case "release": // Lamport's rule 4: on a release, dequeue the sender's request.
         state.queue = state.queue.filter(({ id }) => id !== input.from);
         break;
       default:
@@ -61,14 +61,19 @@ export const lamport: Algorithm<State, Message> = {
   },
 };
 
-/** Rule 1. The clock is ahead of every request in the queue, so the new one is last. */
+/**
+ * Requests the critical section (Lamport's rule 1). The request goes last in this node's queue,
+ * because the node's clock is ahead of every queued request.
+ */
 function* request(state: State, { id, others }: Self): Effects<Message> {
   state.queue.push({ time: ++state.clock, id });
   yield send(others, { kind: "request", time: state.clock });
 }
 
 /**
- * Rule 5. On an ordered link, a later message proves that no earlier request is still in flight.
+ * Reports whether this node may enter (Lamport's rule 5). Its request must be first in the queue,
+ * and every other node must have sent a message with a later timestamp. Links are ordered, so no
+ * earlier request can still be in flight.
  */
 function isGranted({ queue: [first], heard }: State, self: Self): boolean {
   return first?.id === self.id && self.others.every((id) => (heard[id] ?? 0) > first.time);

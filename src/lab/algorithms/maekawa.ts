@@ -120,7 +120,8 @@ function* enqueue(state: State, arrived: Stamp, { safe }: Self): Effects<Message
   if (lockedFor === undefined) yield* lockForFirst(state);
   else if (first !== arrived || byStamp(lockedFor, arrived) < 0)
     yield send(arrived.id, { kind: "failed" });
-  // The new request displaced `second` from the front of the queue, so an inquiry was already sent.
+  // The new request displaced `second` from the front of the queue. This node has already asked for
+  // its vote back, so it only sends `failed` to `second`.
   else if (second !== undefined && byStamp(second, lockedFor) < 0)
     yield send(second.id, { kind: "failed" });
   else if (safe) yield send(lockedFor.id, { kind: "inquire" });

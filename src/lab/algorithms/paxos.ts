@@ -88,7 +88,7 @@ export const paxos: Algorithm<State, Message> = {
       case "choice":
         if (state.learned.size === 0) yield setTimer("retry", RETRY_MS * (1 + input.value));
         break;
-      case "prepare": // Phase 1b.
+      case "prepare": // Paxos phase 1b: promise to reject proposals with lower numbers.
         if (input.number <= state.promised) break;
         state.promised = input.number;
         yield send(input.from, { kind: "promise", number: input.number, accepted: state.accepted });
@@ -98,7 +98,7 @@ export const paxos: Algorithm<State, Message> = {
         if (state.promises.set(input.from, input.accepted).size === self.majority)
           yield* propose(state, self);
         break;
-      case "accept": // Phase 2b.
+      case "accept": // Paxos phase 2b: accept the proposal, unless this node has promised a higher number.
         if (input.number < state.promised) {
           yield note(`ignores it: promised #${state.promised}`);
           break;
@@ -149,7 +149,7 @@ export function highest(proposals: Iterable<Proposal | undefined>): Proposal | u
   return [...proposals].filter((each) => each !== undefined).sort((a, b) => b.number - a.number)[0];
 }
 
-/** Phase 1a. */
+/** Paxos phase 1a: asks the acceptors for a promise, using a new proposal number. */
 function* prepare(state: State, self: Self): Effects<Message> {
   if (state.wanted === undefined || state.learned.size > 0) return;
   state.number = numberAbove(state.promised, self);
@@ -160,7 +160,7 @@ function* prepare(state: State, self: Self): Effects<Message> {
   yield choose(2);
 }
 
-/** Phase 2a. */
+/** Paxos phase 2a: asks the acceptors to accept a value. */
 function* propose(state: State, self: Self): Effects<Message> {
   const reported = highest(state.promises.values());
   const value =

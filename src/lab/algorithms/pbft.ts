@@ -14,7 +14,7 @@ import type { Effect, Effects, Input, Self } from "../protocol.ts";
 import { clearTimer, note, send, setTimer } from "../protocol.ts";
 
 const TIMEOUT_MS = 80;
-/** The request that does nothing. */
+/** The no-op request. */
 const NULL = "null";
 
 /** Assigns the sequence number `n` to `request` in `view`. Sequence numbers start at 1. */
@@ -33,7 +33,10 @@ interface State {
   prePrepares: Assignment[];
   /** The senders of each prepare, commit and reply. */
   senders: Record<string, Set<number>>;
-  /** The assignments that this replica has prepared. Each stands in for a signed certificate. */
+  /**
+   * The sequence number assignments that have passed the prepare phase at this replica. Each stands
+   * in for the paper's signed certificate.
+   */
   prepared: Assignment[];
   viewChanges: { readonly from: number; readonly view: number; readonly prepared: Assignment[] }[];
   /** The executed requests. */
@@ -101,7 +104,7 @@ function* client(state: State, input: Input<Message>, self: Self): Effects<Messa
   } else if (input.kind === "timer") {
     for (const request of state.waiting) yield send(self.all, { kind: "request", request });
   } else if (input.kind === "reply" && state.waiting.includes(input.order.request)) {
-    // Replies of different views count together.
+    // Count matching replies together even if their view numbers differ.
     if (
       senders(state, "reply", { ...input.order, view: 0 }).add(input.from).size <= maxFaulty(self)
     )
@@ -156,7 +159,10 @@ function* replica(state: State, input: Input<Message>, self: Self): Effects<Mess
   if (!state.isChangingView) yield* advance(state, self);
 }
 
-/** Moves each request of the view through as many phases as the received messages allow (§4.2). */
+/**
+ * Advances each request in the current view through prepare, commit and execution, as far as the
+ * received messages allow (§4.2).
+ */
 function* advance(state: State, self: Self): Effects<Message> {
   const { view } = state;
   const isPrimary = primary(view, self) === self.id;
@@ -187,7 +193,7 @@ function* advance(state: State, self: Self): Effects<Message> {
 }
 
 function* execute(state: State, order: Assignment, self: Self): Effects<Message> {
-  // A lying primary can order one request twice.
+  // A lying primary can give one request two sequence numbers. Execute the duplicate as a no-op.
   const request = state.log.includes(order.request) ? NULL : order.request;
   state.log.push(request);
   state.waiting = state.waiting.filter((each) => each !== request);
@@ -221,8 +227,8 @@ function* countViewChanges(state: State, view: number, self: Self): Effects<Mess
 }
 
 /**
- * Enters a view. Each replica derives the initial assignments from the certificates, so the primary
- * cannot alter them.
+ * Enters a new view. Each replica computes the view's initial request order from the prepared
+ * certificates, so the new primary cannot alter that order.
  */
 function* enterView(state: State, view: number, prepared: readonly Assignment[]): Effects<Message> {
   state.view = view;

@@ -121,7 +121,8 @@ function start({ id, all, safe }: Self, disk: Omit<Durable, "snapshot">): Raft {
     source: 0,
     config: { voters: all, outgoing: [], learners: [] },
   };
-  // The ticks have random lengths, which spreads the election timeouts.
+  // `random` can be constant here. The lab's ticks have random lengths, so election timeouts
+  // already differ between nodes.
   const options = { id, electionTicks: 4, random: () => 0 };
   return startRaft(
     options,

@@ -16,7 +16,7 @@ interface State {
   /** The highest priority that this node has proposed or seen. */
   clock: number;
   queue: { readonly value: string; readonly priority: Stamp; readonly isFinal: boolean }[];
-  /** The proposals for each of this node's own messages. */
+  /** The priorities that the nodes have proposed for each message sent by this node. */
   proposals: Map<string, Stamp[]>;
   /** The delivered messages. */
   log: string[];

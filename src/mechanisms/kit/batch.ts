@@ -17,7 +17,7 @@ import type { CommitmentLayer } from "../../contract/layer.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import type { Procedure, Tx } from "../../contract/procedure.ts";
 
-/** The maximum number of steps in one batch. */
+/** The maximum number of calls that are combined into one request. */
 const STEPS_MAX = 128;
 const TIMEOUT_MS = 10_000;
 
@@ -26,8 +26,8 @@ type StepResult<R> = { readonly result: R } | { readonly failure: Failure };
 export type BatchProcedure<S, R> = Procedure<readonly S[], readonly StepResult<R>[]>;
 
 /**
- * Declares a procedure that takes a list of steps. `run` executes one step, and must not throw
- * after it has written.
+ * Declares a procedure that takes a list of operations, called steps. `run` executes one step, and
+ * must not throw after it has written.
  */
 export function batchProcedure<S, R>(
   name: string,
@@ -77,7 +77,10 @@ class Batcher<S, R> {
   readonly #procedure: BatchProcedure<S, R>;
   #waiting: PendingStep<S, R>[] = [];
   #sent: readonly PendingStep<S, R>[] = [];
-  /** All steps share one timer, which fires at the earliest timeout. */
+  /**
+   * When the timeout timer fires. All pending calls share one timer, set to the earliest of their
+   * timeouts.
+   */
   #timerAt = Infinity;
   #cancelTimer = (): void => {};
   #isBusy = false;
@@ -89,8 +92,8 @@ class Batcher<S, R> {
   }
 
   /**
-   * Runs `step` in the next batch. Throws the step's error, ABORTED or TIMEOUT. The last two are
-   * definite unless the step has been sent.
+   * Runs `step` in the next batch. Throws the step's error, ABORTED or TIMEOUT. After ABORTED or
+   * TIMEOUT, the step may have run only if its batch was already sent.
    */
   async call(step: S, options: CallOptions): Promise<R> {
     const { keyspace, prefix } = this.#layer;

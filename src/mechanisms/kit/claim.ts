@@ -15,8 +15,8 @@ import { liveSignal } from "./live-signal.ts";
 import type { PrimitiveObject } from "./object.ts";
 
 /**
- * Fractions of `claimMs`: the interval between extensions, and how long the work may rely on the
- * claim.
+ * A claim is renewed every `EXTEND_SHARE * claimMs`. The work may rely on each renewal for
+ * `SAFE_SHARE * claimMs`.
  */
 const EXTEND_SHARE = 1 / 3;
 const SAFE_SHARE = 0.9;
@@ -75,8 +75,8 @@ export async function whileClaimed<T>(
       if (!(await extend())) lose("its claim was taken over");
       else if (safeUntil !== -Infinity) safeUntil = sentAt + claimMs * SAFE_SHARE;
     } catch (error) {
-      // After a retryable error, the timer tries again until the deadline. Any other error loses
-      // the claim.
+      // After a retryable error, the timer tries again until the deadline. After any other error,
+      // the claim counts as lost.
       if (!QuorateError.is(error) || error.retry === "never") lose("its claim cannot be extended");
     } finally {
       isExtending = false;

@@ -34,7 +34,10 @@ export interface Method {
   readonly result: Schema<unknown>;
   /** True if the method waits for other processes. It then has `waitMs` and no default timeout. */
   readonly waits?: true | undefined;
-  /** True if the method returns a hold that is tied to this process's session. */
+  /**
+   * True if the method acquires something, such as a lock, that is released when this process's
+   * session ends.
+   */
   readonly holds?: true | undefined;
   /**
    * True if the method deletes data irreversibly. The CLI then asks for confirmation, and accepts
@@ -121,8 +124,8 @@ export interface Descriptor extends Kind {
   /** Creates a handle that implements `methods`. */
   readonly handle: (on: OnCommitment, name: never, options: never) => object;
   /**
-   * Placeholder options for a handle that only inspects an object. If omitted, `explain` skips this
-   * primitive, because another primitive covers the same keys.
+   * Placeholder options with which `explain` creates a handle to inspect an object. A primitive
+   * omits them if another primitive covers the same keys, and `explain` then skips it.
    */
   readonly inspectOptions?: object | undefined;
   /**

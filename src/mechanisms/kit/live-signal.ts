@@ -2,9 +2,9 @@
  * An abort signal that is up to date whenever it is read, even immediately after the process was
  * paused.
  *
- * It is a real `AbortSignal`, so it can be passed to `fetch` or `AbortSignal.any`. Derived signals
- * bypass its getters and only change on the abort event. See `Clock.eachTurn` for how that event
- * fires in time.
+ * It is a real `AbortSignal`, so it can be passed to `fetch` or `AbortSignal.any`. A signal derived
+ * from it changes only when the abort event fires. `Clock.eachTurn` explains how that event fires
+ * promptly after a pause.
  */
 
 /**

@@ -41,7 +41,7 @@ export interface Refused<R extends string> {
 
 /**
  * Creates a `PrimitiveObject` without any I/O. Throws INVALID for an invalid name, and GUARANTEE if
- * the backend is too weak.
+ * the backend lacks a required guarantee.
  */
 export function objectOf(on: OnCommitment, kind: Kind, name: Name): PrimitiveObject {
   return new PrimitiveObject(on, kind, name);
@@ -72,7 +72,10 @@ export class PrimitiveObject {
     return (await runProcedure(this, procedure, args, options)).result;
   }
 
-  /** Runs one step of a batch procedure. Concurrent steps on this connection share one request. */
+  /**
+   * Runs one operation of a batch procedure. Concurrent operations on this connection share one
+   * request.
+   */
   async step<S, R>(
     procedure: BatchProcedure<S, R>,
     step: S,
@@ -164,7 +167,8 @@ export function attachObjectName({ object }: Named, error: unknown): unknown {
 
 /**
  * Returns `layer` if its backend meets `requires`, and throws GUARANTEE (definite) otherwise. The
- * `accept` option of `connect` can allow weaker consistency, but never missing fencing.
+ * `accept` option of `connect` can relax the consistency requirement, but not the fencing
+ * requirement.
  */
 export function requireGuarantee(
   layer: CommitmentLayer,

@@ -57,7 +57,7 @@ export function waitBounded(clock: Clock, promise: Promise<unknown>): Promise<vo
 }
 
 /**
- * Undoes a request to join a wait queue when its outcome is unknown. Runs in the background. See
+ * Leaves a wait queue after a join request whose outcome is unknown. Runs in the background. See
  * `undoLateRequest`.
  */
 export function undoLateJoin(

@@ -32,9 +32,11 @@ export interface HoldInit {
 export class Held implements AsyncDisposable {
   readonly ok = true;
   readonly token: FencingToken;
-  /** The holder's key. Guards use it to identify the holder. */
+  /** The holder's key. Fencing checks use it to identify the holder. */
   readonly key: string;
-  /** All held keys, if the hold covers several names. The first is `key`. */
+  /**
+   * All held keys. There are several if several locks were acquired together. The first is `key`.
+   */
   readonly keys: readonly string[];
   readonly created: number;
   readonly #init: HoldInit;
@@ -42,9 +44,9 @@ export class Held implements AsyncDisposable {
   #linked: LinkedSignal | undefined;
   /** Set once the hold has been released or handed over. */
   #endReason: string | undefined;
-  /** True while a request that may have ended the hold has an unknown outcome. */
+  /** True while it is unknown whether a request, such as a hand-over, has given the lock away. */
   #inDoubt = false;
-  /** Set when the work was asked to stop. The hold is still valid. */
+  /** Set when the holder was asked to stop its work. The lock is still held. */
   #stopReason: QuorateError | undefined;
   #ending: AbortController | undefined;
   #releasing: Promise<void> | undefined;
@@ -83,7 +85,8 @@ export class Held implements AsyncDisposable {
     const { signal } = this;
     if (!signal.aborted) return;
     if (signal.reason !== this.#stopReason) throw signal.reason;
-    // A stop request does not end the hold, but a later release or session loss does.
+    // The lock stays held after a request to stop. Check whether it was released since, or the
+    // session was lost.
     const session = this.#init.session.signal;
     if (this.#endReason !== undefined) throw this.#endedError(this.#endReason);
     if (session.aborted) throw this.#lostError(session.reason);
@@ -147,7 +150,10 @@ export class Held implements AsyncDisposable {
     return this.release();
   }
 
-  /** Creates `signal`. This happens on first use, because many short holds never read it. */
+  /**
+   * Creates `signal`. This happens on first use, because callers that hold a lock briefly often
+   * never read it.
+   */
   #linkSignal(session: AbortSignal): LinkedSignal {
     const own = new AbortController();
     const abort = (reason: unknown): void => own.abort(reason);

@@ -29,8 +29,8 @@ export interface QueueingOptions {
 }
 
 /**
- * Reports whether a failed call has lost its session and may still wait, so that it should join
- * again.
+ * Reports whether a failed call should join the wait queue again. It should if it lost its session
+ * and has wait time left.
  */
 export function shouldRejoin(
   layer: CommitmentLayer,

@@ -43,8 +43,8 @@ export async function joinTransaction(
 }
 
 /**
- * Waits for the calls that committed transactions have staged. Returns `call` with its timeout
- * reduced by the time spent.
+ * Waits until the calls deferred by committed SQL transactions have run. Returns the options
+ * `call`, with the timeout reduced by the time spent.
  */
 export async function waitForStaged(on: PrimitiveObject, call: CallOptions): Promise<CallOptions> {
   const { keyspace, clock } = on.layer;
@@ -56,8 +56,8 @@ export async function waitForStaged(on: PrimitiveObject, call: CallOptions): Pro
 }
 
 /**
- * Calls `attempt`. If it finds nothing, waits for staged calls and tries once more, because a
- * committed transaction may have staged the missing item.
+ * Calls `attempt`, and tries once more if it finds nothing. Before the retry, waits for the calls
+ * deferred by committed SQL transactions, because one of them may create the missing item.
  */
 export async function retryAfterStaged<A extends { readonly is: string }>(
   on: PrimitiveObject,

@@ -27,7 +27,8 @@ interface SweepState {
 const PAGE = 64;
 const PAUSE_MS_MIN = 1_000;
 /**
- * The delay before the next sweep if entries were inserted behind the cursor of the current sweep.
+ * The delay before the next sweep, if new entries appeared in the key range that the current sweep
+ * had already passed.
  */
 const PAUSE_MS = 60_000;
 

@@ -1,8 +1,10 @@
 /**
- * Fencing tokens. A token is the store's token base plus the revision at which a hold began.
+ * Fencing tokens. A token is the revision at which a lock was acquired, plus a fixed offset called
+ * the token base.
  *
- * The base is the store's creation time in microseconds, so tokens keep growing after a move to a
+ * The offset is the store's creation time in microseconds, so tokens keep growing after a move to a
  * new store (SEL-6).
+ *
  * Source: Burrows, Chubby (OSDI 2006) §2.4.
  */
 import type { Tx } from "../../contract/procedure.ts";
@@ -15,14 +17,14 @@ declare const tokenBrand: unique symbol;
 export type FencingToken = number & { readonly [tokenBrand]: "token" };
 
 /**
- * Returns the token base. It is 0 for keys shared with etcd programs, which use the plain revision
- * as the token.
+ * Returns the offset that is added to a revision to form a fencing token. It is 0 for keys shared
+ * with etcd programs, which use the plain revision as the token.
  */
 export function tokenBase(tx: Tx, sharedWithEtcd = false): number {
   return sharedWithEtcd ? 0 : tx.tokenBase;
 }
 
-/** Returns the token of a hold that began at `revision`. */
+/** Returns the fencing token for a lock or claim that was acquired at `revision`. */
 export function fencingToken(base: number, revision: number): FencingToken {
   return (base + revision) as FencingToken;
 }

@@ -42,7 +42,8 @@ export function idempotent<R = ExpressRequest>(
   { scope }: IdempotentOptions<R>,
 ): Middleware {
   return (req, res, next) => {
-    // `req.once` is already an EventEmitter method, so the attempt goes into `res.locals`.
+    // Expose the idempotency context as `res.locals.once`, because `req.once` is already an
+    // EventEmitter method.
     const begin = (work: OnceAttempt): void => {
       addLocals(res, { once: work });
       next();

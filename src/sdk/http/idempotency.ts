@@ -74,7 +74,10 @@ export function isSafe(method: string): boolean {
   return ["GET", "HEAD", "OPTIONS"].includes(method.toUpperCase());
 }
 
-/** Returns a placeholder attempt for a request that needs no idempotency key. */
+/**
+ * Returns a placeholder for the handler's `once` value, for a request that needs no idempotency
+ * key.
+ */
 export function attemptWithoutKey(): OnceAttempt {
   return {
     ...{ effectKey: crypto.randomUUID(), attempt: 1, forget: () => {} },
@@ -104,8 +107,8 @@ export async function handleIdempotent(
   try {
     const attempt = async (given: OnceAttempt): Promise<StoredResponse | null> => {
       own.hasBegun = true;
-      // If the claim was lost and acquired again, reuse the response instead of running the handler
-      // twice.
+      // This callback runs again if the claim on the idempotency key was lost and reacquired. Reuse
+      // the first response instead of running the handler twice.
       const response = (own.response ??= await work(given));
       const { status } = response;
       if (status >= 500 && status !== 503) throw new Error(`the handler ended with ${status}`);
@@ -121,8 +124,8 @@ export async function handleIdempotent(
     if (!result.ok) return refusalResponse(result.reason, result.retryAfterMs);
     if (!result.duplicate) return undefined;
     const response = replayResponse(result.value);
-    // If the handler has run, this response replaces all headers. So restore the headers of earlier
-    // middleware.
+    // If the handler has already run, sending the stored response discards all headers set so far.
+    // Add back the headers that earlier middleware set.
     return own.hasBegun
       ? { ...response, headers: mergeHeaders(request.presetHeaders, response.headers) }
       : response;
@@ -197,7 +200,10 @@ export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
   return result;
 }
 
-/** Headers that apply only to one connection or one point in time. */
+/**
+ * Headers that are not stored for replay, because they apply only to one connection or one point in
+ * time.
+ */
 const NOT_STORED = new Set([
   ...["connection", "date", "keep-alive", "transfer-encoding"],
   ...["ratelimit", "ratelimit-policy"],

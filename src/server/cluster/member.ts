@@ -25,7 +25,7 @@ import type { MemberOptions, Membership } from "./membership.ts";
 import { isMember, resolveMembership } from "./membership.ts";
 import { peerDialler, PeerListener } from "./peer-sockets.ts";
 
-/** Interval between attempts to update this member's record. */
+/** Interval between attempts to update this member's entry in the cluster's member list. */
 const RECONCILE_MS = 500;
 
 export interface MemberContext {
@@ -54,7 +54,8 @@ export class Member {
   #reconcileTimer: ReturnType<typeof setInterval> | undefined;
 
   /**
-   * Throws CONFIG or ADDRESS_IN_USE (definite), or the error of a failed attempt to join a cluster.
+   * Determines the server's cluster membership and opens its peer listener, if any. Throws CONFIG
+   * or ADDRESS_IN_USE (definite), or the error of a failed attempt to join a cluster.
    */
   static async prepare(options: MemberOptions, context: MemberContext): Promise<Member> {
     const { insecureBind, scheduler, warn, dataDir } = context;
@@ -97,7 +98,8 @@ export class Member {
       clock: hostClock,
       entropy: hostEntropy,
       meter,
-      // Deferred, because the driver applies the change later in this event-loop turn.
+      // Notify the cluster asynchronously, because the driver applies the membership change later
+      // in this event-loop turn.
       onMembers: () => hostClock.soon(() => this.#cluster?.changed()),
       onRefused: (member, refusal, by) => this.#handleRefusal(member, refusal, by, warn),
     });
@@ -157,7 +159,10 @@ export class Member {
     return { cluster, forwarder };
   }
 
-  /** Logs a warning if this member is being repaired, and another when the repair ends. */
+  /**
+   * Logs a warning if this member is restoring corrupt data from other members, and a second
+   * warning when it has finished.
+   */
   #reportRepair(driver: Driver): void {
     const { warn, name, dataDir } = this.#context;
     let isRepairing = driver.memberState().isRepairing;
@@ -193,9 +198,10 @@ export class Member {
   }
 
   /**
-   * Asks the leader to update this member's record until it is correct. The record must list the
-   * current peer URLs, which may change across restarts. If the member joined as a voter, it must
-   * also be promoted. The leader that should have promoted it may have failed.
+   * Asks the leader to update this member's entry in the member list, and retries until the entry
+   * is correct. The entry must list the current peer URLs, which may change across restarts. If the
+   * member joined as a voter but is still a learner, it also requests promotion, because the leader
+   * that should have promoted it may have failed.
    */
   #reconcileRecord(cluster: Cluster, id: number, peerUrls: readonly string[]): void {
     const wantsVote = this.#options.join !== undefined && this.#options.learner !== true;

@@ -40,7 +40,10 @@ export interface InitialMember {
 export interface MemberOptions extends PeerTlsOptions {
   /** The `HOST:PORT` addresses on which to listen for peers. Default: the client addresses. */
   readonly peerListen?: string | readonly string[] | undefined;
-  /** If true, the server stays standalone when only `peerListen` is set. Default false. */
+  /**
+   * If true, setting `peerListen` without any other cluster option leaves the server standalone.
+   * Default false.
+   */
   readonly aloneUnlessNamed?: boolean | undefined;
   /** The URLs to advertise to peers. Default: the peer listen addresses. */
   readonly peerAdvertise?: readonly string[] | undefined;
@@ -49,8 +52,8 @@ export interface MemberOptions extends PeerTlsOptions {
   /** Distinguishes clusters that have the same initial members. */
   readonly initialClusterToken?: string | undefined;
   /**
-   * Use `existing` if this member was added to a running cluster, listed in `initialCluster`.
-   * Default `new`.
+   * Use `existing` if this member was added to a running cluster. `initialCluster` then lists that
+   * cluster's members. Default `new`.
    */
   readonly initialClusterState?: "new" | "existing" | undefined;
   /**
@@ -233,7 +236,8 @@ async function joinCluster(
   const listed = await sendMemberCommand(at, { kind: "list" });
   const isHere = (each: ClusterMember): boolean =>
     each.peerUrls.some((own) => peerUrls.includes(own));
-  // An interrupted start or an operator may have added this member already.
+  // The cluster may already list this member, if an operator added it or an earlier start was
+  // interrupted after joining.
   const before = listed.answer.members.find((each) => each.name === "" && isHere(each));
   const { cluster, answer } =
     before === undefined

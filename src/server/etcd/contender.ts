@@ -26,7 +26,7 @@ export interface Contender {
   readonly prefix: Bytes;
   readonly key: Bytes;
   readonly lease: bigint;
-  /** The revision that created its key. */
+  /** The revision at which the contender's key was created. */
   readonly created: number;
 }
 
@@ -40,8 +40,8 @@ function prefixRange(prefix: Bytes): { readonly key: Bytes; readonly end: Bytes 
 }
 
 /**
- * Returns a comparison that `key` was created at revision `created`. With 0, the key must not
- * exist.
+ * Returns a transaction condition that holds if `key` was created at revision `created`. If
+ * `created` is 0, the key must not exist.
  */
 export function createdAt(key: Bytes, created: number): Compare {
   return { key, result: "equal", target: { kind: "create", value: created } };
@@ -51,7 +51,7 @@ interface Joined {
   readonly contender: Contender;
   /** The store's revision when the contender joined. */
   readonly revision: number;
-  /** The existing key, if the lease was already in the queue. */
+  /** The contender's existing key, if a contender with the same lease was already queued. */
   readonly before: KeyValue | undefined;
 }
 
@@ -83,8 +83,8 @@ async function grant(context: EtcdContext): Promise<bigint> {
 }
 
 /**
- * Waits until the contender is the oldest, and returns the revision at that point. Returns
- * undefined if its key was deleted.
+ * Waits until the contender is first in the queue, and returns the store's revision at that point.
+ * Returns undefined if the contender's key was deleted.
  */
 export async function waitForTurn(
   context: EtcdContext,

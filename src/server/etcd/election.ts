@@ -124,7 +124,7 @@ async function observe(
       await send({ header: context.header(revision), kv });
       await follow(context, kv, revision + 1, send, signal);
     } catch (error) {
-      // After missed events, start again from the current state.
+      // If the watch missed events, read the current leader again and continue from there.
       if (!QuorateError.is(error) || !hasMissedEvents(error.failure)) throw error;
     }
   }

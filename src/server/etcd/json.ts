@@ -78,8 +78,8 @@ export function toJson(message: Message<object>, value: object): object {
 }
 
 /**
- * Yields the JSON text of `value` in chunks. The long list comes last, since field order does not
- * matter in JSON.
+ * Yields the JSON text of `value` in chunks. The repeated field that is split into chunks is
+ * written last, since field order does not matter in JSON.
  */
 export function* jsonChunks(
   message: Message<object>,

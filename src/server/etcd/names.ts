@@ -16,8 +16,8 @@ export interface FieldName {
   /** The oneof that contains the field. */
   readonly oneof?: string | undefined;
   /**
-   * The field's enum type. A name with a dot is declared in the package, any other name in the
-   * message.
+   * The name of the field's enum type. If the name contains a dot, the enum is declared at package
+   * level. Otherwise it is nested in the message.
    */
   readonly enumeration?: string | undefined;
   /** The names of the enum's values, indexed by number. */

@@ -10,7 +10,10 @@ import type * as etcd from "../../wire/etcd/messages.ts";
 import { etcdError } from "../grpc/etcd-statuses.ts";
 import { GRPC, RpcStatus } from "../grpc/status.ts";
 
-/** Maximum operations per branch, including nested operations. This is etcd's default. */
+/**
+ * Maximum number of operations in one branch of a transaction, including nested operations. This is
+ * etcd's default.
+ */
 const OPERATIONS_MAX = 128;
 
 const SORT_ORDERS = ["none", "ascend", "descend"] as const;

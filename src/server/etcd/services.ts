@@ -19,7 +19,9 @@ import { maintenanceMethods } from "./maintenance.ts";
 import { snapshotMethods } from "./snapshot.ts";
 import { watchMethods } from "./watch.ts";
 
-/** The methods that a learner serves, in addition to serializable ranges. */
+/**
+ * The methods that a learner (non-voting member) serves. It also serves serializable range reads.
+ */
 const LEARNER_METHODS: ReadonlySet<string> = new Set([
   METHODS.status.path,
   MAINTENANCE.snapshot.path,

@@ -10,7 +10,10 @@
 
 /** The part of a watch that progress tracking needs. */
 export interface TrackedWatch {
-  /** Requests an empty batch after all pending events have been delivered. */
+  /**
+   * Asks the watch to report its progress. It delivers all pending events, followed by an empty
+   * batch.
+   */
   requestProgress(): void;
   /** Whether the client wants progress notifications for this watch. */
   readonly notify: boolean;
@@ -29,7 +32,10 @@ export class Progress<W extends TrackedWatch> {
   readonly #busy = new WeakSet<W>();
   #pendingRequests = 0;
   #revision = 0;
-  /** True during the first phase, which probes a single watch. */
+  /**
+   * True during the first phase of a progress request, in which only one watch is asked for its
+   * progress (see `#probe`).
+   */
   #probing = false;
 
   /**
@@ -64,8 +70,8 @@ export class Progress<W extends TrackedWatch> {
   }
 
   /**
-   * Records that `watch` has all events up to `revision`. Returns true if it is due a progress
-   * notification.
+   * Records that `watch` has received all events up to `revision`. Returns true if the caller
+   * should now send a progress notification for it.
    */
   confirmed(watch: W, revision: number): boolean {
     if (this.#awaited.delete(watch)) {
@@ -83,9 +89,9 @@ export class Progress<W extends TrackedWatch> {
   }
 
   /**
-   * Requests progress from a single watch. Its confirmation proves that all events were dispatched,
-   * so only incomplete watches need a request afterwards. A request for every watch would be
-   * expensive on a large stream.
+   * Asks a single watch for its progress. Its reply proves that the store has dispatched all
+   * events. After that, only watches with undelivered events need to be asked. Asking every watch
+   * would be expensive on a stream with many watches.
    */
   #probe(): void {
     this.#probing = true;

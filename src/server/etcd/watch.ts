@@ -37,7 +37,8 @@ import type { TrackedWatch } from "./watch-progress.ts";
 import { Progress } from "./watch-progress.ts";
 
 /**
- * Number of paused watches to resume when the stream drains. Each of them then resumes one more.
+ * Number of paused watches to resume when the send buffer drains. Each resumed watch resumes
+ * another while the buffer has space.
  */
 const RESUME_BATCH = 64;
 /** The watch id in a response to a rejected create request or to a progress request. */
@@ -70,7 +71,7 @@ class Watch implements TrackedWatch, WatchSink {
   readonly id: number;
   readonly notify: boolean;
   readonly from: number;
-  /** Both kinds of event are filtered out. */
+  /** True if the client filtered out both puts and deletes, so the watch sends no events. */
   readonly filtersAll: boolean;
   handle: HubHandle | undefined;
 
@@ -258,7 +259,8 @@ class WatchStream implements Incoming<WatchRequest> {
 
   #remove(watch: Watch): void {
     this.#watches.delete(watch.id);
-    // An active watch may have been due to resume the next paused watch, so do that for it.
+    // Paused watches resume one another in a chain. Removing an active watch could break the chain,
+    // so resume the next watch here.
     if (!this.#paused.delete(watch) && !this.#full) this.#resumeNext();
     this.#progress.remove(watch);
   }

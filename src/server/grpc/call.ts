@@ -28,13 +28,14 @@ export const DELAY_MAX_MS: number = 0x7fff_ffff;
 /** Bytes buffered in one event-loop turn before `send` returns false. */
 const BUFFERED_BYTES: number = 256 << 10;
 
-/** Bytes of input to process between checks for the end of the turn. */
+/** Bytes of input to process before checking whether the connection has used up its time slice. */
 const SLICE_BYTES: number = 2 << 10;
 
 /** Resets the stream if the client is still sending after the response has ended. */
 export function stopReceiving(stream: Http2Stream): void {
   if (stream.remoteEnded || stream.closed) return;
-  // Wait first, because input that has already arrived may contain END_STREAM.
+  // Delay the reset, because input that has arrived but is not processed yet may contain
+  // END_STREAM.
   setImmediate(() => {
     if (!stream.remoteEnded) stream.reset(CODE.noError);
   });
@@ -45,13 +46,18 @@ export type LargeResponse = Promise<readonly Uint8Array[] | undefined>;
 
 /** The connection operations that a call uses. */
 export interface CallOwner {
-  /** Returns whether the connection must wait for its next turn. */
+  /**
+   * Returns whether the connection has used up its time slice and must yield to other connections.
+   */
   isTurnOver(): boolean;
-  /** Charges the connection for `ms` of deferred work, such as garbage collection. */
+  /**
+   * Counts `ms` against the connection's share of CPU time, for costs that arise later, such as
+   * garbage collection.
+   */
   charge(ms: number): void;
-  /** Schedules `call.resume()` for a later turn of the connection. */
+  /** Schedules `call.resume()` for a later time slice of the connection. */
   defer(call: GrpcCall): void;
-  /** Encodes a large response, after the connection's earlier large responses. */
+  /** Encodes a large response. A connection encodes its large responses one at a time, in order. */
   encodeLarge(pieces: Iterable<Uint8Array>, isCancelled: () => boolean): LargeResponse;
   /**
    * Adds `bytes` to the total buffered for incomplete messages. Returns false if the total exceeds
@@ -68,20 +74,26 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
   readonly #owner: CallOwner;
   readonly #reader = new MessageReader(REQUEST_BYTES_MAX);
   #incoming: Incoming<object> | undefined;
-  /** Buffered bytes of an incomplete message, as last reported to the owner. */
+  /**
+   * Buffered bytes of an incomplete message, as last reported to the connection through
+   * `trackBuffered`.
+   */
   #reportedBytes = 0;
   #started = false;
   #sendBuffer: ProtoWriter | undefined;
   /** True while the send buffer is full. */
   #full = false;
   #running = false;
-  /** Input that is waiting for the next turn, or for the client to read its responses. */
+  /**
+   * Unprocessed input. It waits for the connection's next time slice, or for the client to read its
+   * responses.
+   */
   #pendingInput: Uint8Array | undefined;
   #ended = false;
   #deadline: ReturnType<typeof setTimeout> | undefined;
   #aborting: AbortController | undefined;
   requestBytes = 0;
-  /** The call's index in its owner's table. */
+  /** The call's index in its connection's table of open calls. */
   slot = 0;
 
   constructor(stream: Http2Stream, route: Route, owner: CallOwner) {
@@ -110,7 +122,10 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
     }
   }
 
-  /** Prepares for shutdown. Ends a streaming call, and aborts the signal of a waiting call. */
+  /**
+   * Prepares for shutdown. Ends the call if it is streaming, and aborts its signal so that a
+   * blocked handler stops waiting.
+   */
   drain(reason: RpcStatus): void {
     if (this.#incoming !== undefined) this.end(reason);
     this.#aborting?.abort(reason);
@@ -210,7 +225,8 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
   }
 
   /**
-   * Processes pending input, then resumes reading if possible. Runs during the connection's turn.
+   * Processes pending input, then resumes reading if possible. Runs within the connection's time
+   * slice.
    */
   resume(): void {
     if (this.#ended || this.#full) return;

@@ -10,7 +10,7 @@ import type { Field, Message } from "../../wire/protobuf.ts";
 const CHUNK_BYTES: number = 256 << 10;
 /** Estimated size of an element, excluding its strings. */
 const ELEMENT_BYTES = 64;
-/** A list with more elements than this counts as long, regardless of its size in bytes. */
+/** A list with more elements than this is encoded in chunks, regardless of its size in bytes. */
 const LONG_LIST_LENGTH = 256;
 
 type Fields = Readonly<Record<string, unknown>>;

@@ -61,7 +61,7 @@ describe("gRPC framing", () => {
     assert.equal(encodeStatusMessage("etcdserver: key not found"), "etcdserver: key not found");
   });
 
-  test("[GRPC-6] deadlines have six units and at most eight digits", () => {
+  test("[GRPC-6] a grpc-timeout header accepts six time units and at most eight digits", () => {
     const given = ["1H", "2M", "3S", "4m", "5000u", "6000000n"];
     assert.deepEqual(given.map(parseTimeoutMs), [3_600_000, 120_000, 3_000, 4, 5, 6]);
     for (const malformed of ["", "S", "1", "1s", "123456789S", "-1S", "1.5S"])

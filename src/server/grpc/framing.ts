@@ -52,7 +52,8 @@ export class MessageReader {
   #compressed = 0;
   #messageLength = 0;
   /**
-   * The incomplete message. A single array avoids per-chunk overhead if it arrives byte by byte.
+   * The bytes received so far of an incomplete message. One array is used instead of a list of
+   * chunks, which would be costly if the message arrived byte by byte.
    */
   #partial: Uint8Array = NOTHING;
   #filled = 0;

@@ -23,8 +23,8 @@ export interface Outgoing<S extends object> {
   /** Ends the call. The default status is OK. */
   end(status?: RpcStatus): void;
   /**
-   * Charges the connection for `ms` of deferred work. Absent if the transport does not track such
-   * costs.
+   * Counts `ms` against the connection's share of CPU time, for costs that arise later. Undefined
+   * if the transport does not track CPU time.
    */
   charge?(ms: number): void;
 }

@@ -53,7 +53,10 @@ export interface Reflection {
   readonly parts: Readonly<Record<string, Message<object>>>;
 }
 
-/** Creates separate message objects for each version, because each object maps to one full name. */
+/**
+ * Defines one version of the reflection service. Each version needs its own message codecs, because
+ * a codec can have only one fully qualified type name.
+ */
 function reflection(version: string): Reflection {
   const extension = pb.message<ExtensionRequest>({
     containingType: pb.string(1),

@@ -36,14 +36,14 @@ export interface FieldDeclaration {
   readonly unsigned: boolean;
   readonly oneof: string | undefined;
   /**
-   * The field's enum type. A name with a dot is declared in the package, any other name in the
-   * message.
+   * The name of the field's enum type. If the name contains a dot, the enum is declared at package
+   * level. Otherwise it is nested in the message.
    */
   readonly enumeration: string | undefined;
   readonly enumValues: readonly string[];
 }
 
-/** Supplies the names that the field tables lack. */
+/** Supplies the proto names of files, messages and fields, which the codecs do not record. */
 export interface Naming {
   /** The file of each package. */
   readonly files: Readonly<Record<string, string>>;

@@ -29,8 +29,8 @@ export type ServeHttp = (request: HttpRequest, response: HttpResponse) => void;
 const NO_TRAILERS = new Uint8Array(0);
 
 /**
- * Serves the request on `stream`. `trackBuffered` receives each change in buffered bytes, and
- * returns false above the limit.
+ * Serves the request on `stream`. Calls `trackBuffered` whenever the number of buffered body bytes
+ * changes. That callback returns false if the connection is over its buffer limit.
  */
 export function serveStream(
   stream: Http2Stream,

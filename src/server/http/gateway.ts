@@ -27,7 +27,10 @@ const JSON_TYPE = "application/json";
 
 /** The router's handle on a call. */
 export interface JsonCall {
-  /** Prepares for shutdown. Ends a streaming call, and aborts the signal of a waiting call. */
+  /**
+   * Prepares for shutdown. Ends the call if it is streaming, and aborts its signal so that a
+   * blocked handler stops waiting.
+   */
   drain(reason: RpcStatus): void;
 }
 
@@ -125,8 +128,8 @@ class UnaryCall implements JsonCall, Call {
   }
 
   /**
-   * Returns the request size to check against limits. JSON is never shorter than protobuf, so only
-   * a large request needs encoding.
+   * Returns the request size to check against the limits, which apply to the protobuf encoding.
+   * Protobuf is never longer than JSON, so the request is encoded only if its JSON is too large.
    */
   #measure(message: object, bytes: number): number {
     if (bytes <= REQUEST_BYTES_MAX) return bytes;

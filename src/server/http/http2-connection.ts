@@ -39,7 +39,8 @@ const PING_STRIKES_MAX = 2;
 /** Maximum bytes buffered for incomplete messages, across all calls. */
 const BUFFERED_BYTES_MAX: number = 64 << 20;
 /**
- * Covers a ping acknowledgement and a window update. Only output beyond this size counts as data.
+ * Enough bytes for a ping acknowledgement and a window update. If the server wrote more than this
+ * between two pings, it was sending data.
  */
 const ACKNOWLEDGING_BYTES = 40;
 
@@ -56,10 +57,13 @@ export interface GrpcParts {
 export class GrpcConnection implements CallOwner {
   readonly #scheduler: FairScheduler;
   readonly #largeResponses = new SerialQueue();
-  /** Calls that are waiting for a turn to process their input. */
+  /** Calls whose input will be processed in a later time slice of this connection. */
   readonly #deferred = new Set<GrpcCall>();
   readonly #methodsFor: (token: string | undefined) => Methods;
-  /** The method table of the last call, cached because most clients use a single token. */
+  /**
+   * The methods bound to the auth token of the last call. Cached because most clients use a single
+   * token.
+   */
   #methods: { readonly token: string | undefined; readonly of: Methods } | undefined;
   #route: { readonly head: RequestHead; readonly of: Route } | undefined;
   readonly #metrics: RpcMetrics;
@@ -74,8 +78,8 @@ export class GrpcConnection implements CallOwner {
   #bufferedBytes = 0;
 
   /**
-   * Takes over `socket`. `first` holds the bytes already read. `methodsFor` returns the methods
-   * bound to a token's user.
+   * Takes over `socket`. `first` holds the bytes already read from it. `methodsFor` takes an auth
+   * token and returns methods that run as that token's user.
    */
   constructor(
     socket: Socket,
@@ -176,7 +180,8 @@ export class GrpcConnection implements CallOwner {
   #ping(): void {
     const now = performance.now();
     const least = this.#calls.size > 0 ? PING_MIN_MS : PING_IDLE_MIN_MS;
-    // A large message spans many frames, and a client may send a ping after each one.
+    // Count bytes rather than messages, because a client may send a ping after every frame of a
+    // large message.
     const sent = this.#socket.bytesWritten - this.#sentAtPing;
     if (sent > ACKNOWLEDGING_BYTES) this.#strikes = 0;
     else if (now - this.#lastPing < least) this.#strikes++;

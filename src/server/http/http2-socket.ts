@@ -23,7 +23,10 @@ const KEEPALIVE_MS = 30_000;
 export class Http2Socket {
   readonly #socket: Socket;
   readonly #connection: Http2Connection;
-  /** The connection's scheduler handle, which also covers the work of its streams. */
+  /**
+   * The connection's handle in the scheduler that shares CPU time between connections. Work on its
+   * streams counts towards the same share.
+   */
   readonly turn: Turn;
   #scheduled = false;
   #paused = false;
@@ -33,8 +36,8 @@ export class Http2Socket {
   readonly #settingsTimer: ReturnType<typeof setTimeout>;
 
   /**
-   * Takes over `socket`. Pass any bytes already read to `received`. `events.resume` runs at the
-   * start of each deferred turn.
+   * Takes over `socket`. Pass any bytes already read to `received`. `events.resume` is called
+   * whenever the scheduler lets the connection continue after it had to yield.
    */
   constructor(
     socket: Socket,
@@ -65,7 +68,7 @@ export class Http2Socket {
   received(chunk: Uint8Array): void {
     // `subarray` is faster on a Uint8Array than on a Buffer.
     const bytes = new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length);
-    // If the connection must wait for its turn, it buffers the bytes.
+    // If the connection has used up its time slice, it buffers the bytes and processes them later.
     this.#inTurn(() => this.#connection.received(bytes, performance.now()));
     if (this.#connection.hasSettings) clearTimeout(this.#settingsTimer);
   }

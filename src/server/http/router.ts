@@ -37,7 +37,7 @@ interface Pending {
 export class HttpRouter {
   readonly #server: Server;
   readonly #methodsFor: (token: string | undefined) => Methods;
-  /** The routes for the most recently used token. */
+  /** The cached routes for the most recently used auth token. */
   #routes: { readonly token: string | undefined; readonly of: Routes } | undefined;
   readonly #source: PageSource;
   readonly #scheduler: FairScheduler;
@@ -46,7 +46,7 @@ export class HttpRouter {
   #draining = false;
   #onIdle: () => void = () => {};
 
-  /** `methodsFor` returns the methods bound to a token's user. */
+  /** `methodsFor` takes an auth token and returns methods that run as that token's user. */
   constructor(
     methodsFor: (token: string | undefined) => Methods,
     source: PageSource,

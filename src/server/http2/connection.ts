@@ -28,7 +28,7 @@ export interface ConnectionEvents {
   opened(stream: Http2Stream, head: RequestHead): StreamEvents;
   /** Called when the peer sends a PING. The connection acknowledges it automatically. */
   pinged(): void;
-  /** Called when `take` may have output. */
+  /** Called when the connection may have output to send. The owner fetches it with `take`. */
   pending(): void;
   /** Called between frames. If it returns true, processing stops until the owner calls `resume`. */
   shouldYield?(): boolean;

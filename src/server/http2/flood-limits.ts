@@ -13,7 +13,10 @@ import { LeakyBucket } from "../../base/leaky-bucket.ts";
 import { CODE, ensure } from "./errors.ts";
 import { STREAMS_MAX } from "./settings.ts";
 
-/** A legitimate client may cancel all its calls at once. */
+/**
+ * The number of stream resets allowed in a burst. A legitimate client may cancel all its calls at
+ * once.
+ */
 const RESET_BURST: number = STREAMS_MAX;
 const RESETS_PER_SECOND = 1_000;
 /** Limits for no-op frames: repeated SETTINGS, PRIORITY, empty DATA and unknown types. */
@@ -22,8 +25,8 @@ const NOOPS_PER_SECOND = 100;
 /** Maximum size of the encoded frames that the peer has not read. */
 const OUTPUT_BYTES_MAX: number = 4 << 20;
 /**
- * Limits for queued response data. Above the first, new calls are refused. Above the second, the
- * connection ends.
+ * Limits for queued response data. Above this limit, new calls are refused. Above the next, higher
+ * limit, the connection is closed.
  */
 const QUEUED_BYTES_FULL: number = 64 << 20;
 const QUEUED_BYTES_MAX: number = 256 << 20;
@@ -64,7 +67,10 @@ export class Guard {
     return queuedBytes > QUEUED_BYTES_FULL;
   }
 
-  /** Returns whether the other streams have queued so much data that the connection must end. */
+  /**
+   * Returns whether so much response data is queued that the connection must close. `queuedBytes`
+   * excludes the stream that is currently writing.
+   */
   overfull(queuedBytes: number): boolean {
     return queuedBytes > QUEUED_BYTES_MAX;
   }

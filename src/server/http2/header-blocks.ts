@@ -12,7 +12,10 @@ import { ByteWriter } from "../../base/codec.ts";
 import { CODE, ensure } from "./errors.ts";
 import { LIST_BYTES_MAX } from "./settings.ts";
 
-/** Huffman coding can expand a header list, but only a malicious client would exceed this size. */
+/**
+ * Maximum size of an encoded header block. Huffman coding can make headers larger, but only a
+ * malicious client would exceed this size.
+ */
 const BLOCK_BYTES_MAX: number = 4 * LIST_BYTES_MAX;
 const FRAMES_MAX = 16;
 

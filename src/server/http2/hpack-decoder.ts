@@ -150,7 +150,10 @@ class DynamicTable {
     return at >= this.#first ? this.#entries[at] : undefined;
   }
 
-  /** An entry that is larger than the table empties it. */
+  /**
+   * Adds `field` to the table. If the field is larger than the whole table, the table is emptied
+   * instead.
+   */
   insert(field: HeaderField): void {
     this.version++;
     this.#entries.push(field);

@@ -195,7 +195,7 @@ describe("HPACK", () => {
     assert.throws(() => decode(decoder, hex("3f 02 be")), ConnectionError);
   });
 
-  test("[H2-2] a repeated block inserts its entry into the table each time", () => {
+  test("[H2-2] decoding the same header block again adds its entry to the dynamic table again", () => {
     const reader = new HeadReader();
     const request = encodeBlock([
       [":method", "POST"],

@@ -24,8 +24,8 @@ export class Output {
   #length = 0;
   #bytesMin = BYTES_MIN;
   /**
-   * Set when the peer lowers its table size limit. The next block must then start with a size
-   * update.
+   * Set when the peer lowers its limit for the HPACK dynamic table. The next header block must then
+   * start with a table size update.
    */
   needsTableSizeUpdate = false;
 
@@ -143,7 +143,7 @@ export class Output {
   }
 }
 
-/** Up to this length, a loop is faster than `set`. */
+/** Up to this length, copying bytes in a loop is faster than `Uint8Array.set`. */
 const LOOP_MAX = 64;
 
 function copy(from: Uint8Array, start: number, end: number, to: Uint8Array, at: number): number {

@@ -16,7 +16,8 @@ import { CONNECTION_WINDOW } from "./settings.ts";
 import type { Http2Stream } from "./stream.ts";
 
 /**
- * Once paused streams have buffered this much in total, the connection's window stops reopening.
+ * Once paused streams have buffered this many bytes in total, the server stops sending
+ * WINDOW_UPDATE for the connection.
  */
 const HELD_BYTES_MAX: number = 16 << 20;
 
@@ -24,7 +25,10 @@ export class Receiver {
   readonly #output: Output;
   readonly #window = new ReceiveWindow(CONNECTION_WINDOW);
   #heldBytes = 0;
-  /** Received bytes that have not been credited to the window, because too much is buffered. */
+  /**
+   * Received bytes for which the connection's WINDOW_UPDATE is withheld, because paused streams
+   * have buffered too much.
+   */
   #uncreditedBytes = 0;
 
   constructor(output: Output) {

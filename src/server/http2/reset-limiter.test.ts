@@ -15,7 +15,7 @@ function allowed(
   return count;
 }
 
-test("[H2-11] an address that exceeds the reset limit gets a one-second penalty", () => {
+test("[H2-11] after an address exceeds the stream reset limit, its new connections are delayed for one second", () => {
   const resetLimiter = new ResetLimiter();
   assert.equal(resetLimiter.penaltyMs("10.0.0.1", 0), 0);
   assert.equal(allowed(resetLimiter, "10.0.0.1", 0, 12_000), 12_000);
@@ -25,7 +25,8 @@ test("[H2-11] an address that exceeds the reset limit gets a one-second penalty"
   assert.equal(resetLimiter.penaltyMs("10.0.0.2", 0), 0, "another address is not affected");
   assert.equal(allowed(resetLimiter, "10.0.0.2", 0, 20_000), 20_000);
   assert.equal(resetLimiter.penaltyMs("10.0.0.1", 1_000), 0);
-  // Resets over the limit count too. The allowance refills at 2,000/s.
+  // Resets over the limit also use up the address's allowance, which refills at 2,000 resets per
+  // second.
   assert.equal(allowed(resetLimiter, "10.0.0.1", 1_000, 1), 0);
   assert.equal(allowed(resetLimiter, "10.0.0.1", 12_000, 30_000), 19_999);
 });
@@ -34,7 +35,7 @@ test("[H2-11] at most 4,096 addresses are tracked, and further addresses share o
   const resetLimiter = new ResetLimiter();
   const address = (at: number): string => `10.1.${at >> 8}.${at & 255}`;
   for (let at = 0; at < 4_096; at++) assert.equal(allowed(resetLimiter, address(at), 0, 5), 5);
-  // All further addresses share one allowance.
+  // Once the table is full, all new addresses share one reset limit.
   let shared = 0;
   for (let at = 4_096; at < 10_000; at++) shared += allowed(resetLimiter, address(at), 0, 5);
   assert.equal(shared, 20_000);

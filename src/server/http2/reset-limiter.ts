@@ -10,7 +10,10 @@
  */
 import { LeakyBucket } from "../../base/leaky-bucket.ts";
 
-/** Allows two clients to cancel all their calls at once (see `guard.ts`). */
+/**
+ * The number of stream resets that one address may cause in a burst. It lets two clients cancel all
+ * their calls at once (see `flood-limits.ts`).
+ */
 const BURST = 20_000;
 const PER_SECOND = 2_000;
 const PENALTY_MS = 1_000;
@@ -50,7 +53,10 @@ export class ResetLimiter {
     return state;
   }
 
-  /** Evicts the addresses that have a full allowance and no penalty. */
+  /**
+   * Stops tracking addresses whose reset allowance has fully refilled and whose connections are not
+   * being delayed.
+   */
   #evictIdle(nowMs: number): void {
     for (const [network, { allowance, penaltyUntilMs }] of this.#byNetwork)
       if (penaltyUntilMs <= nowMs && allowance.isEmpty(nowMs)) this.#byNetwork.delete(network);

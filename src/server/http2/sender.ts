@@ -22,7 +22,10 @@ import { NONE } from "./stream.ts";
 const BUFFERED_BYTES: number = 128 << 10;
 /** The queue size at which a stream's `write` returns false. */
 const STREAM_BYTES: number = 64 << 10;
-/** Minimum number of consumed entries before the ready queue is compacted. */
+/**
+ * Processed entries are removed from the front of the `#ready` queue only once there are at least
+ * this many.
+ */
 const COMPACT_AFTER = 64;
 
 /** Notified when a stream's last frame has been written. */

@@ -43,8 +43,8 @@ export const INITIAL_SETTINGS: PeerSettings = {
 };
 
 /**
- * Applies the SETTINGS payload in `array[start, end)` to `before`. Also returns the smallest table
- * size seen. Throws `ConnectionError`.
+ * Returns the settings `before`, updated with the SETTINGS payload in `array[start, end)`. Also
+ * returns the smallest HPACK table size seen. Throws `ConnectionError`.
  */
 export function readSettings(
   before: PeerSettings,

@@ -17,7 +17,7 @@ test("[H2-8] the table finds exactly the open streams after random opens and clo
       let id = -1;
       for (let step = 0; step < 300; step++) {
         if (random.chance(3, 5) || model.size === 0) {
-          // These steps make many ids collide in one bucket.
+          // These increments make many stream ids collide in one hash bucket.
           id += random.pick([2, 128, 256]);
           const stream = new Http2Stream(id, {} as StreamHost, 0, new ReceiveWindow(1));
           table.add(stream);

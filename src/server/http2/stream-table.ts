@@ -16,8 +16,9 @@ const RESET_REMEMBERED = 1_024;
 const ENDED_REMEMBERED = 64;
 
 /**
- * How a stream closed. After `ended`, the client must not send. After `reset` by the server, it may
- * still be sending.
+ * How a stream closed:
+ * - `ended`: the client must not send on it any more.
+ * - `reset`: the server reset it, and the client may still be sending.
  */
 export type Closing = "ended" | "reset";
 

@@ -198,7 +198,10 @@ export class Streams implements StreamHost {
     this.#onRemoteEnd(stream);
   }
 
-  /** Handles HEADERS for a closed stream or a skipped id. */
+  /**
+   * Handles a HEADERS frame for a closed stream, or for a stream id that the client skipped
+   * earlier.
+   */
   #lateHeaders(id: number, array: Uint8Array, start: number, end: number): void {
     const closing = this.#table.closing(id);
     ensure(closing !== "ended", CODE.streamClosed, "HEADERS on a closed stream");

@@ -37,8 +37,9 @@ export interface TlsPolicy {
 }
 
 /**
- * Returns the first non-loopback address, unless client certificates protect it or the network is
- * `trusted`. That address needs user authentication. Throws CONFIG (definite) if it has no TLS.
+ * Returns the first non-loopback address, which must be protected by user authentication. Returns
+ * undefined if there is none, if client certificates are required, or if the network is `trusted`.
+ * Throws CONFIG (definite) if the address needs protection but has no TLS.
  */
 export function addressNeedingAuth(
   addresses: readonly Address[],

@@ -28,8 +28,8 @@ export function waitForClientHello(socket: Socket, onComplete: () => void): void
 }
 
 /**
- * Returns whether the first record has arrived. Invalid input also counts, so that the TLS library
- * can reject it.
+ * Returns whether the first TLS record has fully arrived. Also returns true for invalid input, so
+ * that the TLS library can reject it.
  */
 function isComplete(read: Buffer): boolean {
   if (read[0] !== HANDSHAKE) return true;

@@ -12,7 +12,7 @@ import type { PeerCertificate, TLSSocket } from "node:tls";
 export interface Revocations {
   /** Serial numbers in hexadecimal digits, without leading zeros. */
   readonly serials: ReadonlySet<string>;
-  /** When the next list is due, in ms since the Unix epoch. */
+  /** When the CA is due to publish the next revocation list, in ms since the Unix epoch. */
   readonly nextUpdateMs: number;
 }
 

@@ -37,7 +37,10 @@ export interface TlsOptions {
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** Maximum concurrent handshakes. */
 const HANDSHAKES_MAX = 1_024;
-/** The ALPN protocols on offer. The first bytes still determine which protocol is served. */
+/**
+ * The protocols offered through ALPN. Whichever is negotiated, the server detects the protocol from
+ * the connection's first bytes.
+ */
 const PROTOCOLS = ["h2", "http/1.1", "quorate"];
 
 /**
@@ -75,17 +78,20 @@ export class TlsGate {
   /** Connections that have not completed their handshake, oldest first. */
   readonly #unfinished = new Set<Socket>();
   /**
-   * Raw sockets with a handshake in progress, keyed by address pair. Node does not expose the raw
-   * socket of a completed handshake.
+   * TCP sockets with a handshake in progress, keyed by local and remote address. The map is needed
+   * because Node does not expose the TCP socket behind a TLS socket.
    */
   readonly #begun = new Map<string, Socket>();
   /** Connections whose ClientHello has arrived, waiting for their handshake to start. */
   readonly #ready = new Set<Socket>();
   readonly #turn: Turn;
-  /** The fingerprint of the files at the last check, even if they were invalid. */
+  /**
+   * The fingerprint of the TLS files at the last check for changes. It is recorded even if the
+   * files were invalid.
+   */
   #fingerprint: string;
   #revocations: Revocations | undefined;
-  /** The expired list for which a warning has already been logged. */
+  /** The expired certificate revocation list for which a warning has already been logged. */
   #warnedOf: Revocations | undefined;
   onSecure: (socket: TLSSocket) => void = (socket) => socket.destroy();
 

@@ -35,9 +35,9 @@ export interface MemberState {
 export interface Driver {
   readonly label: string;
   /**
-   * Evaluates `request` and calls `done` once, when the reply rule (REP-1) allows the reply. With
-   * `caller`, a repeated sequence number gets the stored reply. A write costs one flush, which
-   * concurrent writes share.
+   * Evaluates `request` and calls `done` once, when no later leader can contradict the reply
+   * (REP-1). If `caller` is given, a retry with the same sequence number gets the original reply. A
+   * write costs one flush, which concurrent writes share.
    */
   submit(
     request: Request,
@@ -52,8 +52,8 @@ export interface Driver {
   /** Opens a watch. It ends with PERMISSION_DENIED once `identity` may no longer read the range. */
   watch(request: WatchRequest, sink: WatchSink, identity?: Identity): HubHandle;
   /**
-   * Returns an error if `identity` may not perform a server-only operation. `submit` authorizes
-   * requests itself.
+   * Returns an error if `identity` may not perform `operation`. Use it for operations that do not
+   * go through `submit`, which checks permissions itself.
    */
   authorize(operation: Operation, identity?: Identity): Failure | undefined;
   /** The committed users, roles and issued tokens. */

@@ -2,8 +2,8 @@
  * Removes compacted versions from memory in time slices, and replies to requests that wait for the
  * removal.
  *
- * Invariant: only one removal runs at a time. A removal that a pin blocked is retried when any pin
- * is released.
+ * Invariant: only one removal runs at a time. A reader can pin a revision to keep its versions in
+ * memory. The removal is retried when any pin is released.
  */
 import type { Failure } from "../../base/errors.ts";
 import type { Reply } from "../../contract/requests.ts";
@@ -43,14 +43,17 @@ export class Compaction {
   }
 
   /**
-   * Resumes removal when a pin is released. The work is deferred, because the code that releases
-   * the pin may still be using the base.
+   * Resumes removing old versions when a reader releases the revision that it pinned. The work is
+   * deferred, because that reader may still be using `base`.
    */
   #watchPins(base: Base): void {
     base.onReleased = (): void => this.#clock.soon(() => this.#work());
   }
 
-  /** Call after entries were applied. */
+  /**
+   * Starts removing old versions if the compacted revision has advanced. Call after log entries
+   * were applied.
+   */
   applied(): void {
     if (this.#base.compactRevision > this.#compactedTo) this.#work();
   }
@@ -79,7 +82,7 @@ export class Compaction {
     this.#onReplied();
   }
 
-  /** Removes the compacted versions that are not pinned. */
+  /** Removes the compacted versions that no reader still needs. */
   #work(): void {
     const base = this.#base;
     if (this.#running || base.isCompactionDone) return;

@@ -179,7 +179,10 @@ async function load(
   };
 }
 
-/** Adds the repair mark's term, vote and former log end to the recovered Raft state. */
+/**
+ * Adds the term, vote and last log position that were saved from a corrupt log to the recovered
+ * Raft state.
+ */
 function withRepairMark(durable: Durable, { hardState, end }: RepairMark): Durable {
   return { ...durable, hardState: laterOf(durable.hardState, hardState), lost: end };
 }

@@ -14,7 +14,10 @@ import type { Clock } from "../../base/ports/clock.ts";
 
 /** Interval between progress notifications while the store is changing. */
 const PROGRESS_MS = 60_000;
-/** The shorter interval that applies once the last reported revision has been compacted. */
+/**
+ * Interval between progress notifications when the revision in the last notification has been
+ * compacted.
+ */
 const PROGRESS_AFTER_COMPACTION_MS = 1_000;
 
 export class Deliveries {
@@ -51,7 +54,10 @@ export class Deliveries {
     });
   }
 
-  /** Sends progress when it is due, so that a watch on a quiet range stays resumable. */
+  /**
+   * Periodically reports the current revision to watches. A watch that gets no events can then
+   * still resume from a revision that is not compacted.
+   */
   tick(nowMs: number): void {
     const { revision, compactRevision } = this.#hub.base;
     if (revision === this.#progressRevision) return;

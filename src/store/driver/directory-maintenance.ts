@@ -1,7 +1,7 @@
 /**
- * Updates the metadata files of an open data directory. It raises the format to match the cluster,
- * and removes the repair mark after a repair. Updates run one at a time, and a failed update stops
- * the driver.
+ * Updates the metadata files of an open data directory. It records when the cluster moves to a
+ * newer data format, and removes the marker file of a finished repair. Updates run one at a time,
+ * and a failed update stops the driver.
  */
 import type { Disk } from "../../base/ports/disk.ts";
 import type { OpenedDirectory } from "./data-directory.ts";
@@ -32,8 +32,8 @@ export class DirectoryMaintenance {
   }
 
   /**
-   * Removes the repair mark, and returns true if there was one. Call once the log is complete and a
-   * record holds the term and vote.
+   * Removes the file that marks a repair as unfinished, and returns true if there was one. Call
+   * once the log is complete again and holds the term and vote.
    */
   finishRepair(): boolean {
     if (!this.#isMarked) return false;

@@ -1,5 +1,6 @@
 /**
- * Opens a replica, with its data directory (if any), its Raft state machine and its pump.
+ * Opens a replica, with its data directory (if any), its Raft state machine and the `Pump` that
+ * performs its I/O.
  *
  * Without the `cluster` option, the replica is the only voter. It needs no Raft ticks and becomes
  * leader at once.
@@ -50,7 +51,7 @@ export interface DriverOptions {
   readonly quotaBytes?: number | undefined;
   /** Minimum lease TTL. Default 1,000. */
   readonly minLeaseTtlMs?: number | undefined;
-  /** How long history stays readable and watchable, in keyspace time. Default ten minutes. */
+  /** How long history stays readable and watchable, by the store's clock. Default ten minutes. */
   readonly historyMs?: number | undefined;
   /**
    * Bytes that history may occupy; default a quarter of the quota. Unbounded if `historyMs` is
@@ -62,7 +63,10 @@ export interface DriverOptions {
    * apply.
    */
   readonly historyRevisions?: number | undefined;
-  /** How long an idle caller is kept. Default five minutes. */
+  /**
+   * How long the store keeps the state that deduplicates an idle client's retries. Default five
+   * minutes.
+   */
   readonly callerIdleMs?: number | undefined;
   /**
    * Size of a log segment, a multiple of 512. It is fixed when the directory is created. Default 16
@@ -78,8 +82,9 @@ export interface DriverOptions {
    * Delays a snapshot until the log also exceeds this fraction of the last snapshot's size. Default
    * 0.
    *
-   * With 1/2, snapshots write at most three bytes per log byte, or two once the state stops
-   * growing. With 0, that ratio grows with the state.
+   * This limits write amplification. With 0.5, snapshots write at most three bytes per byte of log,
+   * or two once the state stops growing. With 0, the amplification grows with the size of the
+   * state.
    */
   readonly snapshotLogShare?: number | undefined;
   /**
@@ -201,7 +206,8 @@ function boundsOf(options: DriverOptions, quotaBytes: number): Bounds {
 
 function startTime({ clock, cluster }: DriverOptions, { time }: Base): KeyspaceTime {
   const [monotonicMs, wallMs] = [clock.monotonicMs(), clock.wallMs()];
-  // A cluster member resumes from the committed time, because its wall clock alone is not trusted.
+  // A cluster member continues from the last committed time, because a single member's wall clock
+  // may be wrong.
   if (cluster !== undefined) return KeyspaceTime.resume(time, monotonicMs, wallMs);
   return KeyspaceTime.start(time, monotonicMs, wallMs);
 }
@@ -213,8 +219,8 @@ interface Timing {
 }
 
 /**
- * Uses two ticks per heartbeat. Shorter ticks would spread election timeouts better, but wake the
- * process more often.
+ * Returns the Raft timing, with two ticks per heartbeat. Shorter ticks would spread election
+ * timeouts better, but wake the process more often.
  */
 function timingOf(cluster: ClusterOptions | undefined): Timing {
   if (cluster === undefined) return { tickMs: undefined };

@@ -1,10 +1,11 @@
 /**
- * Wakes the leader when a record in the due index is due, and fires records in time slices.
+ * Wakes the leader when a scheduled procedure call (a due record) must run, and runs such calls in
+ * time slices.
  *
  * Invariants:
  * - I1 A slice lasts at most a few milliseconds. Requests and ticks are served between slices.
- * - I2 The timer is set only for records that are due before the next maintenance. It does not keep
- *   the process alive.
+ * - I2 The timer is set only for calls that are due before the leader's next periodic maintenance.
+ *   It does not keep the process alive.
  */
 import type { Cancel, Clock } from "../../base/ports/clock.ts";
 import type { Replica } from "../replica/replica.ts";
@@ -12,8 +13,8 @@ import { SLICE_MS } from "./slices.ts";
 import { MAINTAIN_MS } from "./ticker.ts";
 
 /**
- * Maximum records per slice. A virtual clock needs this limit, because it does not advance during
- * work.
+ * Maximum number of scheduled procedure calls to run before yielding. A time limit is not enough,
+ * because a simulated clock does not advance during work.
  */
 const SLICE_RECORDS_MAX = 256;
 
@@ -26,7 +27,7 @@ export class Deadlines {
   #cancel: Cancel = () => {};
   #isStopped = false;
 
-  /** `fireNext` sends the `fire` input to the replica. */
+  /** `fireNext` makes the replica run the next scheduled procedure call that is due. */
   constructor(clock: Clock, replica: Replica, fireNext: () => void) {
     this.#clock = clock;
     this.#replica = replica;
@@ -34,8 +35,8 @@ export class Deadlines {
   }
 
   /**
-   * Sets the timer for the earliest due record. Called at each maintenance and after entries were
-   * applied.
+   * Sets the timer for the earliest scheduled procedure call. Called periodically and after log
+   * entries were applied.
    */
   schedule(): void {
     const delayMs = Math.max(1, Math.ceil(this.#replica.dueInMs()));

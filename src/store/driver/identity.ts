@@ -25,7 +25,8 @@ const IDENTITY = "identity.json";
 /** The contents of the identity file. */
 export interface DirectoryIdentity {
   /**
-   * The format that a version must support to open the directory. It follows the cluster's format.
+   * The data format that a release of Quorate must support to open the directory. It is raised when
+   * the cluster's format is raised.
    */
   readonly format: number;
   /** The log's initial format, if it differs from `format`. */

@@ -29,8 +29,8 @@ const ZEROES_BYTES: number = 512 << 10;
 /** The first segment is small, so that a new directory is ready quickly. */
 const FIRST_SEGMENT_BYTES: number = 1 << 20;
 /**
- * The next segment is created when this fraction of the current one is full. Short programs never
- * need it.
+ * The next segment is created when this fraction of the current one is full. A short-lived program
+ * therefore never creates a second segment.
  */
 const PREPARED_AT = 1 / 8;
 
@@ -155,8 +155,8 @@ export class Log {
         if (found.kind === "torn") {
           cutSectors = found.to - found.from;
           const zeros = new Uint8Array(cutSectors * SECTOR_BYTES);
-          // Truncate only after the remaining segments are checked. A corrupt log must stay
-          // unchanged.
+          // Erase the partially written batch only after the remaining segments are checked. If the
+          // log turns out to be corrupt, it must stay unchanged.
           cut = () => file.write(found.from * SECTOR_BYTES, zeros);
           ended = true;
           break;

@@ -30,7 +30,7 @@ export interface PeerHandler {
   lost(member: MemberId): void;
   /**
    * Called with the details from a member's handshake. The leader records them, but never
-   * overwrites a known identity.
+   * overwrites the recorded identity of a member's data directory.
    */
   identified(member: MemberId, info: PeerInfo): void;
 }

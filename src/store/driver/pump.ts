@@ -1,13 +1,13 @@
 /**
  * The pump drives a replica. It feeds in requests, messages, ticks and write completions, and
- * executes the replica's outputs. The same code runs on Node and in the simulator. Its timers are
- * the tick and the due record timer.
+ * executes the replica's outputs. The same code runs on Node and in the simulator. It has one timer
+ * for ticks and one for scheduled procedure calls.
  *
  * Invariants:
  * - I1 At most one write is in flight. Commands that arrive meanwhile share the next write.
  * - I2 After a failed write, all pending and new requests fail with SHUTDOWN.
  * - I3 A slice of long-running work lasts at most a few milliseconds.
- * - I4 Due ticks are processed before any other input.
+ * - I4 Elapsed ticks are processed before any other input.
  */
 import type { Failure } from "../../base/errors.ts";
 import { QuorateError } from "../../base/errors.ts";
@@ -147,7 +147,10 @@ export class Pump implements Driver {
     });
   }
 
-  /** Resolves when the pump accepts requests. A sole voter is the leader by then. */
+  /**
+   * Starts the replica and resolves when it accepts requests. If it is the only voter, it is the
+   * leader by then.
+   */
   start(isAlone: boolean): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#onReady = resolve;
@@ -359,7 +362,8 @@ export class Pump implements Driver {
     const count = this.#ticker.due(now.monotonicMs);
     if (count > 0) this.#run({ kind: "tick", count }, now);
     if (this.#stopped !== undefined || this.#left) return;
-    // Read the clock again, because callbacks from the ticks may have run steps at a later time.
+    // Read the clock again. A callback that ran during the ticks may have given the replica a later
+    // time, and its time must never decrease.
     this.#run(input, count > 0 ? this.#now() : now);
     while (this.#replica.hasUnapplied && this.#stopped === undefined)
       this.#run({ kind: "apply" }, this.#now());
@@ -459,8 +463,8 @@ export class Pump implements Driver {
 
   #written(ticket: number): void {
     this.#writing = false;
-    // This step starts the next write before it builds the replies, which can take as long as a
-    // flush.
+    // The replica starts the next disk write before it builds the replies, because building them
+    // can take as long as a flush.
     this.#step({ kind: "written", ticket });
     this.#checkRepairDone();
     this.#onIdle?.();

@@ -38,7 +38,10 @@ export interface RepairMark {
   readonly aside: readonly string[];
 }
 
-/** Returns the directory's repair mark, if any, after quarantining the files that it lists. */
+/**
+ * Returns the saved state of an unfinished repair, if any. First quarantines the corrupt files that
+ * this state lists.
+ */
 export async function resumeRepair(disk: Disk): Promise<RepairMark | undefined> {
   const names = await disk.list();
   if (!names.includes(MARK)) return undefined;
@@ -53,7 +56,8 @@ export async function resumeRepair(disk: Disk): Promise<RepairMark | undefined> 
 }
 
 /**
- * Writes a repair mark for the error `damage`. Returns false if the directory cannot be repaired.
+ * Starts repairing the corruption that `damage` reports, by saving the Raft state in a marker file.
+ * Returns false if the directory cannot be repaired.
  */
 export async function beginRepair(
   disk: Disk,
@@ -70,7 +74,7 @@ export async function beginRepair(
   const config = salvaged.config ?? (await membershipIn(disk, snapshots));
   if (config === undefined || !hasOthers(config, Number(identity.memberId))) return false;
   const kept = snapshots.filter((name) => name !== snapshot);
-  // A log is unusable without its snapshot, so in that case quarantine all segments.
+  // If the snapshot is lost, quarantine all log segments, because the log is unusable without it.
   const from = kept.length === 0 || snapshot !== undefined ? 0 : Number(segment);
   const segments = segmentNumbers(await disk.list()).filter((number) => number >= from);
   const aside = [
@@ -81,15 +85,15 @@ export async function beginRepair(
   return true;
 }
 
-/** Removes the repair mark. */
+/** Removes the file that marks a repair as unfinished. */
 export async function endRepair(disk: Disk): Promise<void> {
   await disk.remove(MARK);
   await disk.syncDirectory();
 }
 
 /**
- * Merges the salvaged state with the mark of an unfinished earlier repair, keeping the later
- * values.
+ * Merges the Raft state read from the corrupt log with the state that an unfinished repair saved.
+ * The more recent values win.
  */
 function mergeMarks(
   before: RepairMark | undefined,

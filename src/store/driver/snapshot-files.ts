@@ -25,7 +25,9 @@ const NAME = /^snapshot-(\d{16})\.snap$/;
 const FRAME_BYTES = 8;
 /** A longer record is treated as corrupt. */
 const RECORD_BYTES_MAX: number = 64 << 20;
-/** Reads are small, so that loading a snapshot often yields to the event loop. */
+/**
+ * Size of one read. It is small, so that loading a snapshot yields to the event loop frequently.
+ */
 const READ_BYTES: number = 256 << 10;
 
 const PAGE_BYTES = 512;
@@ -105,7 +107,8 @@ export async function writeSnapshot(
 ): Promise<WrittenSnapshot> {
   const index = base.appliedIndex;
   const frames = snapshotFrames(base);
-  // The first step pins the state. Run it before any await, so that no entry is applied in between.
+  // The first `next()` fixes the revision that the snapshot contains. Call it before any await, so
+  // that no entry is applied in between.
   const first = frames.next();
   try {
     return { index, bytes: await writeFrames(disk, clock, snapshotName(index), first, frames) };
@@ -143,7 +146,10 @@ async function writeFrames(
   return at;
 }
 
-/** Loads a snapshot file into a new base. Throws DAMAGED with `remedy` if the file is corrupt. */
+/**
+ * Loads a snapshot file and returns the state that it contains. Throws DAMAGED with `remedy` if the
+ * file is corrupt.
+ */
 export async function readSnapshot(
   disk: Disk,
   name: string,

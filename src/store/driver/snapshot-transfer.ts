@@ -62,7 +62,10 @@ export class SnapshotTransfer {
     }
   }
 
-  /** Opens and pins the snapshot at `index`. Returns undefined if it does not exist. */
+  /**
+   * Opens the snapshot at `index` and protects it from cleanup. Returns undefined if it does not
+   * exist.
+   */
   async #openPinned(index: number): Promise<DiskFile | undefined> {
     const { disk, storage } = this.#options;
     const name = snapshotName(index);
@@ -71,7 +74,7 @@ export class SnapshotTransfer {
     try {
       return await disk.open(name, { mode: "read" });
     } catch (error) {
-      // A cleanup that began before the pin may have removed the file.
+      // A cleanup that was already running may have removed the file.
       if ((await disk.list()).includes(name)) throw error;
       return undefined;
     }

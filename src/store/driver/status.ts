@@ -4,7 +4,7 @@ import type { Replica } from "../replica/replica.ts";
 import type { MemberState } from "./api.ts";
 import { VERSION } from "./version.ts";
 
-/** Returns the status response. `nowMs` is this member's keyspace time. */
+/** Returns the status response. `nowMs` is this member's reading of the store's clock. */
 export function statusOf(
   replica: Replica,
   of: {

@@ -86,7 +86,7 @@ export class Storage {
     if (record.install !== undefined) await this.#trimTo(record.install.index);
   }
 
-  /** Returns the exclusive end of the entries from `from` that fit in one batch. */
+  /** Returns the largest `end` such that `entries[from, end)` fits in one batch. */
   #batchEnd(entries: readonly Entry[], from: number): number {
     let bytes = RECORD_BYTES;
     for (let at = from; at < entries.length; at++) {

@@ -2,8 +2,8 @@
 import type { Driver } from "./api.ts";
 
 /**
- * Returns a driver that delegates to `driver`, except for the members in `overrides`. The `users`
- * getter stays live.
+ * Returns a driver that delegates to `driver`, except for the properties in `overrides`. `users` is
+ * read from `driver` on every access.
  */
 export function wrapDriver(driver: Driver, overrides: Partial<Driver>): Driver {
   return {

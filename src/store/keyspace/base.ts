@@ -39,7 +39,7 @@ import { Timeline } from "./timeline.ts";
 import type { Version } from "./versions.ts";
 import { Versions, visibleAt, visibleWork } from "./versions.ts";
 
-/** Bytes that each lease and each caller count against the quota. */
+/** Bytes of storage quota charged for each lease and for each registered caller id. */
 const LEASE_BYTES = 128;
 const CALLER_BYTES = 256;
 /** Hashing 256 bytes counts as the same work as visiting one key. */
@@ -59,15 +59,18 @@ export class Base {
   readonly alarms: Set<AlarmKind> = new Set();
   readonly timeline: Timeline = new Timeline();
   readonly #pins = new Map<number, number>();
-  /** Called when the last pin on a revision is released, so that compaction can continue. */
+  /**
+   * Called when the last reader releases a revision that it kept with `pin`, so that compaction can
+   * continue.
+   */
   onReleased: () => void = () => {};
   appliedIndex = 0;
   term = 0;
-  /** Keyspace time of the last applied entry, ms since 1970. */
+  /** The timestamp of the last applied entry, in ms since 1970. */
   time = 0;
   /**
-   * A fencing token is its revision plus this offset. It is 0 for a store that was created without
-   * an offset.
+   * The offset that is added to a revision to get a fencing token. It is 0 if the store was created
+   * without one.
    */
   tokenBase = 0;
 
@@ -193,8 +196,8 @@ export class Base {
   }
 
   /**
-   * Returns a generator that reads the range in steps at a pinned revision, or an error if the
-   * revision is unreadable.
+   * Returns a generator that reads the range in steps, all at the same revision. Returns an error
+   * if that revision is unreadable.
    */
   range(request: RangeRequest): Generator<undefined, RangeResponse> | Failure {
     const refused = checkRevision(request.key, request.revision, this);
@@ -244,7 +247,10 @@ export class Base {
     };
   }
 
-  /** Whether all compacted versions have been physically removed. A pin can delay the removal. */
+  /**
+   * Whether all compacted versions have been removed from memory. A reader of an old revision can
+   * delay the removal.
+   */
   get isCompactionDone(): boolean {
     return this.versions.watchableFrom >= this.compactRevision;
   }
@@ -306,7 +312,7 @@ export class Base {
   }
 
   /**
-   * Returns the revision to compact to, or undefined if there is nothing to trim. The target
+   * Returns the revision to compact to, or undefined if there is nothing to trim. That compaction
    * removes history older than `keepMs`. If the history exceeds `keepBytes`, it removes at least
    * half of the changes.
    */

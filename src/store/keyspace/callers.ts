@@ -22,15 +22,15 @@ export interface StoredReply {
 export interface Caller {
   readonly id: bigint;
   /**
-   * The user that opened the caller, or empty if there was none. While authentication is enabled,
-   * no other user may use the caller.
+   * The user that registered this caller id, or empty if there was none. While authentication is
+   * enabled, no other user may use the id.
    */
   readonly owner: string;
   firstUnacked: number;
   /** The highest recorded sequence number. */
   newest: number;
   readonly replies: SlidingWindow<StoredReply>;
-  /** Keyspace time of the caller's last recorded command. */
+  /** The timestamp of the caller's last logged command. */
   lastTime: number;
 }
 
@@ -78,7 +78,8 @@ export class Callers {
   }
 
   /**
-   * Returns the callers last active before `since`. Uses keyspace time, so that all replicas agree.
+   * Returns the callers last active before `since`. Uses timestamps from the log, so that all
+   * replicas agree.
    */
   idle(since: number): readonly bigint[] {
     const found: bigint[] = [];

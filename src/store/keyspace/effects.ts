@@ -1,11 +1,12 @@
 /**
  * The effects of a transaction, as plain data. The leader computes them once and writes them to the
- * log. Every replica applies them to its base with the same code. Followers never run procedures.
+ * log. Every replica applies them to its committed state with the same code. Followers never run
+ * procedures.
  *
  * Invariants:
  * - I1 Each transaction with changes gets the next revision. A transaction without changes has
  *   revision 0.
- * - I2 A caller's reply is logged in the same entry as the writes of its command.
+ * - I2 A reply that is stored for retries is logged in the same entry as the writes of its command.
  * - I3 An entry is applied atomically.
  */
 import type { Bytes } from "../../base/bytes.ts";
@@ -21,8 +22,8 @@ export type MetaChange =
   | { readonly kind: "leaseGranted"; readonly id: bigint; readonly ttlMs: number }
   | { readonly kind: "leaseRevoked"; readonly id: bigint }
   /**
-   * The lease has too many keys to delete in one transaction. It accepts no new keys while they are
-   * deleted in pages.
+   * Starts revoking a lease that has too many keys to delete in one transaction. The keys are
+   * deleted in batches, and no new key may be attached meanwhile.
    */
   | { readonly kind: "leaseFenced"; readonly id: bigint }
   | { readonly kind: "callerOpened"; readonly id: bigint }
@@ -37,12 +38,14 @@ export type MetaChange =
     }
   | { readonly kind: "compacted"; readonly revision: number }
   /**
-   * The store was restored. Revisions and fencing tokens jump far above any that were issued after
-   * the snapshot.
+   * The store was restored from a snapshot. Revisions and fencing tokens jump far ahead, past any
+   * that the original store issued after taking that snapshot.
    */
   | { readonly kind: "restored"; readonly revision: number }
   | { readonly kind: "alarmed"; readonly alarm: AlarmKind; readonly on: boolean }
-  /** Opens a caller that only `owner` may use. */
+  /**
+   * Registers a caller id, which deduplicates a client's retries. Only the user `owner` may use it.
+   */
   | { readonly kind: "callerOwned"; readonly id: bigint; readonly owner: string }
   | { readonly kind: "authSet"; readonly enabled: boolean; readonly revision: number }
   | { readonly kind: "userSet"; readonly user: User }
@@ -72,7 +75,7 @@ export interface Effects {
   readonly meta: readonly MetaChange[];
 }
 
-/** The response and metadata changes of a command, before they are added to the open entry. */
+/** The response and metadata changes of a command, before they are added to the next log entry. */
 export interface Outcome {
   readonly response: Response;
   readonly meta?: readonly MetaChange[];
@@ -80,7 +83,7 @@ export interface Outcome {
 
 /** The payload of a log entry. The log stores the index and term separately. */
 export interface EntryPayload {
-  /** Keyspace time at the end of the entry, ms since 1970. */
+  /** The store's clock reading when the entry was completed, in ms since 1970. */
   readonly time: number;
   readonly transactions: readonly Effects[];
 }

@@ -50,7 +50,7 @@ export function encodeEntry(writer: ByteWriter, entry: EntryPayload): void {
 }
 
 /**
- * Rounds keyspace time down to the log's precision, so that a decoded entry produces the same state
+ * Rounds a timestamp down to the log's precision, so that a decoded entry produces the same state
  * as the original.
  */
 export function loggedTime(time: number): number {

@@ -1,11 +1,12 @@
 /**
- * Deduplicates stamped commands at the head. A repeated command gets its earlier reply.
+ * Deduplicates commands on the leader by their stamp, which holds a caller id and a sequence
+ * number. A retried command gets its original reply.
  *
  * Invariants:
  * - I1 A sequence number is evaluated at most once. A retry gets the first reply, or an error if
  *   that reply is gone.
- * - I2 An unknown caller is refused. Using an id never creates a caller.
- * - I3 Only the user that opened a caller can get its replies.
+ * - I2 An unknown caller id is refused. Using an id never registers it.
+ * - I3 Only the user that registered a caller id can get its replies.
  *
  * Source: Lee et al., RIFL (SOSP 2015) §3–4.
  */
@@ -23,8 +24,8 @@ import type { Overlay } from "./overlay.ts";
 /** Maximum number of unacknowledged commands per caller. */
 const CALLER_WINDOW_MAX = 4_096;
 /**
- * Once a caller's last log record is this old in keyspace time, its next reply is logged even if
- * nothing changed.
+ * If nothing was logged for a caller for this long, its next command is logged even if it changes
+ * nothing. This keeps the caller from being closed as idle.
  */
 const ACTIVITY_RECORD_MS = 30_000;
 
@@ -41,8 +42,8 @@ export class HeadCallers {
   }
 
   /**
-   * Returns the stored reply or an error for this stamp. Returns undefined if the command is new
-   * and must be evaluated.
+   * Looks up a command by its caller id and sequence number. Returns the stored reply for a retry,
+   * an error if the command is refused, or undefined if it must be evaluated.
    */
   recall(stamp: CallerStamp, identity: Identity): Reply | undefined {
     if (!this.#isOwner(stamp.id, identity)) return { ok: false, failure: callerUnknown(stamp) };
@@ -60,15 +61,18 @@ export class HeadCallers {
   }
 
   /**
-   * Reports whether the caller needs a log record. Without one, a caller that never writes would
-   * appear idle.
+   * Reports whether the caller's activity must be logged now. Otherwise a caller whose commands
+   * change nothing would appear idle.
    */
   needsActivityRecord(stamp: CallerStamp, time: number): boolean {
     const known = this.#base.callers.get(stamp.id);
     return known !== undefined && time - known.lastTime > ACTIVITY_RECORD_MS;
   }
 
-  /** Opens a caller. Reopening keeps its replies, because the open request can be retried too. */
+  /**
+   * Registers a caller id. If the id already exists, its stored replies are kept, because this
+   * request may itself be a retry.
+   */
   open(id: bigint, identity: Identity): readonly MetaChange[] {
     if (this.#overlay.caller(id) === undefined) {
       const owner = ownerOf(identity);

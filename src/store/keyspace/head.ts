@@ -1,15 +1,16 @@
 /**
  * The head is the committed state (the base) plus the leader's uncommitted changes (the overlay).
- * It evaluates commands and adds their effects to the open log entry.
+ * It evaluates commands and collects their effects for the next log entry (the open entry).
  *
  * Invariants:
  * - I1 A command's effects are added atomically. A command that throws loses only its own effects.
- * - I2 A stamped command that changes something logs its reply with its effects. A retry gets that
- *   reply.
+ * - I2 If a command has a caller id and changes something, its reply is logged with its effects. A
+ *   retry gets that reply.
  * - I3 The base, the overlay and the request together stay within the quota.
  * - I4 A command is authorized against the same state that it is evaluated on.
  *
- * The replica decides when to seal, commit and reply. Deduplication is in `head-callers.ts`.
+ * The replica decides when to finish (seal) an entry, commit it and reply. Deduplication is in
+ * `head-callers.ts`.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -44,7 +45,10 @@ import type { TransactionScope } from "./transaction.ts";
 import { evaluateDelete, evaluatePut, evaluateTxn } from "./transaction.ts";
 import { leaseNotFound, validateRequest } from "../../contract/validate.ts";
 
-/** Maximum part of the quota that is reserved for new callers. It fits about 250. */
+/**
+ * Maximum bytes of quota reserved so that clients can still register with a full store. Enough for
+ * about 250 caller ids.
+ */
 const CALLER_RESERVE_BYTES: number = 64 << 10;
 /** Limit on uncommitted bytes. Further commands wait, or are refused if too many are waiting. */
 const OVERLAY_BYTES_MAX: number = 6 << 20;
@@ -60,7 +64,7 @@ export interface HeadOptions extends GrantOptions {
 
 export interface Evaluation {
   readonly reply: Reply;
-  /** Whether effects were added to the open entry. */
+  /** Whether the command added anything to the next log entry. */
   readonly wrote: boolean;
   /** Set if the reply came from deduplication and the command was not evaluated. */
   readonly recalled?: boolean | undefined;
@@ -79,7 +83,7 @@ export class Head {
   readonly #options: HeadOptions;
   readonly #procedures: ProcedureSet;
   #overlay: Overlay;
-  /** Checks permissions against the head. */
+  /** Checks permissions against the latest users and roles, including uncommitted changes. */
   #authority: Authority;
   #callers: HeadCallers;
   readonly procedureNames: readonly string[];
@@ -108,11 +112,11 @@ export class Head {
     return this.#overlay.layer.scan(from, end, visit);
   }
 
-  /** Closes the open entry and returns its transactions, to be logged at `index`. */
+  /** Finishes the log entry being built and returns its transactions, to be logged at `index`. */
   seal(index: number): readonly Effects[] {
     return this.#overlay.seal(index);
   }
-  /** Call after the entries up to `index` have been applied to the base. */
+  /** Call after the entries up to `index` have been applied to the committed state. */
   committed(index: number): void {
     this.#overlay.committed(index);
   }
@@ -121,7 +125,7 @@ export class Head {
     [this.#overlay, this.#authority, this.#callers] = createHeadState(this.#base);
   }
 
-  /** Authorizes `command` for `identity` and evaluates it at keyspace time `time`. */
+  /** Authorizes `command` for `identity` and evaluates it, with `time` as the current time. */
   evaluate(
     command: Command,
     caller: CallerStamp | undefined,
@@ -245,7 +249,8 @@ export class Head {
     const { quotaBytes } = this.#options;
     const alarmed = this.#overlay.alarm("NOSPACE");
     const total = this.#base.bytes + this.#overlay.bytes + bytes;
-    // A client needs a caller to free space in a full store, so new callers may use the reserve.
+    // A client must register a caller id before it can free space in a full store, so registration
+    // may use the reserved part of the quota.
     if (command.kind === "callerOpen" && total <= quotaBytes) return undefined;
     if (!alarmed && total <= quotaBytes - callerReserve(quotaBytes)) return undefined;
     if (!alarmed) this.propose([{ kind: "alarmed", alarm: "NOSPACE", on: true }]);
@@ -362,14 +367,17 @@ export class Head {
   }
 }
 
-/** Creates the state of a head with no uncommitted changes. */
+/**
+ * Creates an empty layer for uncommitted changes on top of `base`, with the permission checker and
+ * the command deduplicator that read it.
+ */
 function createHeadState(base: Base): [Overlay, Authority, HeadCallers] {
   const overlay = new Overlay(base);
   const authority = new Authority(overlay.users, (id) => overlay.leaseKeys(id));
   return [overlay, authority, new HeadCallers(base, overlay, authority)];
 }
 
-/** Returns the bytes of the quota that only new callers may use. */
+/** Returns the bytes of quota that are reserved for registering new caller ids. */
 function callerReserve(quotaBytes: number): number {
   return Math.min(CALLER_RESERVE_BYTES, quotaBytes / 16);
 }

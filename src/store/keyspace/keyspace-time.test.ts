@@ -14,7 +14,7 @@ for (const [name, jump] of [
   ["ahead", DAY],
   ["back", -DAY],
 ] as const) {
-  test(`[TIME-SLEW] when the wall clock jumps a day ${name}, the speed of keyspace time changes by at most 10%`, () => {
+  test(`[TIME-SLEW] when the wall clock jumps a day ${name}, the store's clock changes speed by at most 10%`, () => {
     const time = startClock(START, START);
     for (let at = 100; at <= 60_000; at += 100) {
       const now = time.advance(at, START + jump + at);
@@ -24,7 +24,7 @@ for (const [name, jump] of [
   });
 }
 
-test("[TIME-SLEW] keyspace time catches up with the wall clock, and the alarm clears", () => {
+test("[TIME-SLEW] the store's clock catches up with the wall clock, and the CLOCK alarm clears", () => {
   const time = startClock(START, START);
   time.advance(1_000, START + 6_000);
   assert.equal(time.needsAlarm, true);
@@ -34,7 +34,7 @@ test("[TIME-SLEW] keyspace time catches up with the wall clock, and the alarm cl
   assert.equal(time.advance(at + 60_000, START + 65_000 + at), START + 65_000 + at);
 });
 
-test("[TIME-FORWARD] keyspace time never decreases or stops when both clocks jump at random", () => {
+test("[TIME-FORWARD] the store's clock keeps advancing when the wall and monotonic clocks jump at random", () => {
   for (let seed = 1; seed <= 200; seed++) {
     const random = prng(seed);
     const time = startClock(START, START);
@@ -52,14 +52,14 @@ test("[TIME-FORWARD] keyspace time never decreases or stops when both clocks jum
   }
 });
 
-test("[TIME-STEP] at startup, time steps forward to the wall clock after any length of downtime", () => {
+test("[TIME-STEP] at startup, the store's clock jumps forward to the wall clock after any length of downtime", () => {
   for (const downtime of [1, DAY, 400 * DAY]) {
     const time = startClock(START, START + downtime);
     assert.equal(time.advance(0, START + downtime), START + downtime);
   }
 });
 
-test("[TIME-STEP] only a step of more than a day raises the alarm, which lasts an hour", () => {
+test("[TIME-STEP] a jump of the store's clock raises a one-hour alarm only if the jump exceeds a day", () => {
   const usual = startClock(START, START + DAY);
   assert.equal(usual.needsAlarm, false);
   const later = START + DAY + 1;
@@ -74,7 +74,7 @@ test("[TIME-STEP] only a step of more than a day raises the alarm, which lasts a
   }
 });
 
-test("[TIME-STEP] time runs at 90% speed after a wall clock that was far ahead is corrected", () => {
+test("[TIME-STEP] the store's clock runs at 90% speed after the wall clock is set back from the far future", () => {
   const wrong = startClock(START, START + 1_000 * DAY).advance(0, START + 1_000 * DAY);
   const time = startClock(wrong, START);
   assert.equal(time.advance(10_000, START + 10_000), wrong + 9_000);

@@ -1,33 +1,35 @@
 /**
- * Keyspace time is the clock that `tx.now` reads.
+ * Keyspace time is the store's own clock, which procedures read as `tx.now`.
  *
  * Invariants:
  * - I1 Time never decreases and never stops.
- * - I2 Time follows the monotonic clock and slews by at most 10% toward the wall clock, so a wall
- *   clock jump expires nothing. A cluster uses the median of the voters' wall clocks.
- * - I3 Time steps only when a single replica starts, when a cluster is new, or after all members
- *   were down. It steps only forward, to the time that a majority of the wall clocks agree on.
+ * - I2 Time follows the monotonic clock, and runs up to 10% faster or slower to approach the wall
+ *   clock. A wall clock jump therefore expires nothing. A cluster uses the median of the voters'
+ *   wall clocks.
+ * - I3 Time jumps (steps) only when a standalone replica starts, when a cluster is new, or after
+ *   all members were down. It jumps only forward, to the time that a majority of the wall clocks
+ *   agree on.
  * - I4 A member continues from the last committed time using its monotonic clock, so a new leader's
  *   wall clock expires nothing.
- * - I5 A step of more than a day raises an alarm for an hour. Either the store was down that long
+ * - I5 A jump of more than a day raises an alarm for an hour. Either the store was down that long
  *   or the clock is wrong.
  */
 
-/** A larger difference from the wall clock raises the CLOCK alarm. */
+/** The CLOCK alarm is raised if the store's clock and the wall clock differ by more than this. */
 export const DISAGREEMENT_MS = 1_000;
 const SLEW = 0.1;
-/** A step longer than this raises the CLOCK alarm. */
+/** The CLOCK alarm is raised if the store's clock jumps forward by more than this. */
 const LONG_STEP_MS = 24 * 3_600_000;
-/** How long the alarm stays raised after a long step. */
+/** How long the CLOCK alarm stays raised after the store's clock makes a large jump. */
 const LONG_STEP_ALARM_MS = 3_600_000;
 
 export class KeyspaceTime {
   #time: number;
   #monotonicMs: number;
   #wallMs: number;
-  /** How far the target wall clock is ahead of this member's wall clock. */
+  /** How far the median of the voters' wall clocks is ahead of this member's wall clock. */
   #aheadMs = 0;
-  /** Monotonic time of the last long step. */
+  /** The monotonic clock reading when the store's clock last jumped by more than `LONG_STEP_MS`. */
   #longStepMs = -Infinity;
 
   private constructor(time: number, monotonicMs: number, wallMs: number) {
@@ -46,12 +48,15 @@ export class KeyspaceTime {
     return time;
   }
 
-  /** Starts a cluster member's clock from the last committed time, without stepping. */
+  /**
+   * Starts a cluster member's clock from the last committed time, without jumping to the wall
+   * clock.
+   */
   static resume(lastMs: number, monotonicMs: number, wallMs: number): KeyspaceTime {
     return new KeyspaceTime(lastMs, monotonicMs, wallMs);
   }
 
-  /** Continues from a time that another member committed. */
+  /** Sets this clock to `time`, a timestamp that another member committed. */
   follow(time: number, monotonicMs: number): void {
     this.#time = time;
     this.#monotonicMs = Math.max(this.#monotonicMs, monotonicMs);
@@ -62,7 +67,10 @@ export class KeyspaceTime {
     this.#time = Math.max(this.#time, wallMs);
   }
 
-  /** Steps forward after downtime to `wallMs`, the time that a majority agrees on. */
+  /**
+   * Moves this clock forward to `wallMs` after downtime. In a cluster, a majority of the voters
+   * must agree on `wallMs`.
+   */
   step(wallMs: number): void {
     const by = wallMs - this.#time;
     if (by <= 0) return;
@@ -70,7 +78,7 @@ export class KeyspaceTime {
     this.#time = wallMs;
   }
 
-  /** Sets how far the target wall clock is ahead of this member's wall clock. */
+  /** Sets how far the median of the voters' wall clocks is ahead of this member's wall clock. */
   setWallOffset(aheadMs: number): void {
     this.#aheadMs = aheadMs;
   }
@@ -88,8 +96,8 @@ export class KeyspaceTime {
   }
 
   /**
-   * Whether to raise the CLOCK alarm, because time differs from the wall clock or recently made a
-   * long step.
+   * Whether to raise the CLOCK alarm, because this clock differs from the wall clock or recently
+   * made a large jump.
    */
   get needsAlarm(): boolean {
     const steppedLately = this.#monotonicMs - this.#longStepMs < LONG_STEP_ALARM_MS;

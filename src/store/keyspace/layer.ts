@@ -1,6 +1,6 @@
 /**
- * A layer of uncommitted versions on top of another source. The overlay is a layer over the base,
- * and a transaction is a layer over the overlay.
+ * A layer of uncommitted key versions on top of another source. The leader's uncommitted changes
+ * are one layer over the committed state. A running transaction is a second layer on top.
  *
  * Invariant: a read sees each key once and prefers this layer's version. A tombstone (version 0)
  * hides the key.

@@ -1,4 +1,4 @@
-/** Tests lease attachment, lease expiry and the stored replies of callers. */
+/** Tests lease attachment, lease expiry and the replies that are stored for retries. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setFlagsFromString } from "node:v8";
@@ -98,7 +98,7 @@ test("[LEASE-2] expired() lists each expired lease once, across renewals, revoca
   );
 });
 
-test("[LEASE-3] a fenced or expired lease cannot be renewed", () => {
+test("[LEASE-3] a lease that has expired or is being revoked cannot be renewed", () => {
   const leases = new Leases();
   leases.grant(1n, 10, 0);
   leases.grant(2n, 10, 0);
@@ -121,7 +121,7 @@ test("[LEASE-4] a TTL is rounded down to whole milliseconds", () => {
   assert.equal(leases.get(1n)?.ttlMs, 1_500);
 });
 
-test("[CALLER-1] an open caller keeps replies until they are acknowledged, and becomes idle by keyspace time", () => {
+test("[CALLER-1] a caller's replies are kept until acknowledged, and its idle time is measured by the store's clock", () => {
   const callers = new Callers();
   const kept = (revision: number): Parameters<Callers["record"]>[3] => ({
     request: "put",

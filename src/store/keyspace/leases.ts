@@ -15,7 +15,10 @@ export interface Lease {
   readonly id: bigint;
   readonly ttlMs: number;
   readonly keys: Set<Bytes>;
-  /** Set while the lease's keys are being deleted in pages. No key may be attached. */
+  /**
+   * Set while the lease is being revoked and its keys are deleted in batches. No new key may be
+   * attached.
+   */
   fenced: boolean;
   /** Expiry time on the monotonic clock, in ms. */
   endsAt: number;
@@ -48,7 +51,10 @@ export class Leases {
   all(): Iterable<Lease> {
     return this.#byId.values();
   }
-  /** Returns the few leases whose keys are being deleted in pages. */
+  /**
+   * Returns the leases that are being revoked and whose keys are deleted in batches. There are few
+   * of them.
+   */
   fenced(): Iterable<bigint> {
     return this.#fenced;
   }
@@ -74,8 +80,8 @@ export class Leases {
   revoke(id: bigint): void {
     this.#byId.delete(id);
     this.#fenced.delete(id);
-    // Revoked leases stay in the heap until their expiry time. Rebuild it when they are the
-    // majority.
+    // Revoked leases stay in the heap until their expiry time. Rebuild the heap when such stale
+    // entries are the majority.
     if (this.#heap.length > 2 * this.#byId.size + STALE_MAX) this.#rebuild();
   }
   fence(id: bigint): void {
@@ -83,7 +89,7 @@ export class Leases {
     if (lease === undefined || lease.fenced) return;
     lease.fenced = true;
     this.#fenced.add(id);
-    // Expire the lease now, so that the next expiry passes delete its remaining keys.
+    // Mark the lease as expired, so that the periodic expiry check deletes its remaining keys.
     lease.endsAt = 0;
     this.#push({ at: 0, lease });
   }
@@ -94,7 +100,7 @@ export class Leases {
     this.#byId.get(id)?.keys.delete(key);
   }
 
-  /** Resets the lease to its full TTL. Returns false if it is missing, fenced or expired. */
+  /** Resets the lease to its full TTL. Returns false if it is missing, expired or being revoked. */
   renew(id: bigint, nowMs: number): boolean {
     const lease = this.#byId.get(id);
     if (lease === undefined || lease.fenced || lease.endsAt <= nowMs) return false;
@@ -107,7 +113,10 @@ export class Leases {
     return lease === undefined ? -1 : Math.max(0, Math.round(lease.endsAt - nowMs));
   }
 
-  /** Resets every unfenced lease to its full TTL. Called after recovery or a leader change. */
+  /**
+   * Resets every lease to its full TTL, unless it is being revoked. Called after recovery or a
+   * leader change.
+   */
   extendAll(nowMs: number): void {
     this.#heap = [];
     for (const lease of this.#byId.values()) {
@@ -124,9 +133,10 @@ export class Leases {
       if (found.length === limit) break;
       this.#pop();
       const lease = top.lease;
-      // Skip stale entries. A lease that was granted again or fenced has a newer entry.
+      // Skip stale heap entries. A lease that was granted again or is being revoked has a newer
+      // entry.
       if (this.#byId.get(lease.id) !== lease || top.at > lease.endsAt) continue;
-      // Fencing made the lease expire earlier and pushed a new entry.
+      // Starting to revoke the lease gave it an earlier expiry time and a new heap entry.
       if (lease.endsAt < top.at) continue;
       if (lease.endsAt > nowMs) {
         this.#push({ at: lease.endsAt, lease });

@@ -41,8 +41,8 @@ function put(base: Base): void {
 }
 
 /**
- * Puts and deletes every key, recreates one, and compacts. An earlier pin keeps the old versions in
- * memory.
+ * Puts and deletes every key, recreates one, and compacts. The deleted versions stay in memory
+ * until `release` is called.
  */
 function deletedAndPinned(): { readonly base: Base; readonly release: () => void } {
   const base = new Base();
@@ -64,7 +64,7 @@ function baseWithDeletedKeys(): Base {
   return base;
 }
 
-/** Returns a base with many versions of one key. */
+/** Returns a store that holds many versions of one key. */
 function hotKey(): Base {
   const base = new Base();
   for (let at = 0; at < KEYS; at++)
@@ -92,7 +92,7 @@ test("[STEP-1] a compaction step removes at most 256 changes", () => {
   assert.equal(base.versions.page("" as Bytes, undefined, 1).length, 0);
 });
 
-test("[STEP-2] an export step visits at most 1,024 keys or changes, including skipped ones", () => {
+test("[STEP-2] a step of a snapshot export visits at most 1,024 keys or changes, including skipped ones", () => {
   const { base, release } = deletedAndPinned();
   assert.ok(stepsOf(exportWork(base)) >= KEYS / 1_024, "deleted keys");
   release();
@@ -102,7 +102,7 @@ test("[STEP-2] an export step visits at most 1,024 keys or changes, including sk
   assert.ok(stepsOf(exportWork(hotKey())) >= (2 * KEYS) / 1_024, "versions of one key");
 });
 
-test("[STEP-3] an import loads keys as each record arrives", () => {
+test("[STEP-3] a snapshot import loads keys as each record arrives", () => {
   const base = new Base();
   put(base);
   const importer = new Importer();
@@ -126,7 +126,7 @@ function startRange(
   return work;
 }
 
-test("[STEP-4] a range step visits at most 512 keys or versions, including deleted keys and keys past the limit", () => {
+test("[STEP-4] a step of a range query visits at most 512 keys or versions, including those it does not return", () => {
   const base = baseWithDeletedKeys();
   const revision = base.revision - 1;
   assert.ok(stepsOf(startRange(base, { revision })) >= KEYS / 512, "deleted keys");
@@ -142,11 +142,11 @@ test("[STEP-4] a range step visits at most 512 keys or versions, including delet
   }
 });
 
-test("[STEP-5] a range's results are sorted in steps", () => {
+test("[STEP-5] the results of a range query are sorted incrementally", () => {
   const base = new Base();
   put(base);
   const sorted = startRange(base, { sort: { target: "key", order: "descend" }, limit: 10 });
-  // The steps scan 512 keys, sort a run of 256, or merge 1,024. There are log2(KEYS / 256) merge
+  // Each step scans 512 keys, sorts 256 keys or merges 1,024 keys. There are log2(KEYS / 256) merge
   // passes.
   assert.ok(stepsOf(sorted) >= KEYS / 512 + KEYS / 256 + (6 * KEYS) / 1_024);
   const response = runToCompletion(
@@ -158,7 +158,7 @@ test("[STEP-5] a range's results are sorted in steps", () => {
   );
 });
 
-test("[STEP-6] a hash step visits at most 512 keys, or hashes 128 KiB plus one value", () => {
+test("[STEP-6] hashing the store yields after at most 512 keys, or 128 KiB plus one value", () => {
   const base = baseWithDeletedKeys();
   const work = base.hash(base.revision - 1);
   assert.ok(!("code" in work));
@@ -202,7 +202,7 @@ function watch(hub: WatchHub, request: WatchRequest): { events: number; progress
   return seen;
 }
 
-test("[STEP-8] a delivery does bounded work and shares it fairly among watches that are catching up", () => {
+test("[STEP-8] each deliver() call does bounded work and shares it fairly among watches that are catching up", () => {
   const base = new Base();
   put(base);
   const hub = new WatchHub(base, () => {});
@@ -215,7 +215,7 @@ test("[STEP-8] a delivery does bounded work and shares it fairly among watches t
     deliveries++;
     assert.ok(total() - before <= 4_096 + 2_048 + PAGE, `${total() - before} events at once`);
     const counts = seen.map(({ events }) => events);
-    // A turn that reaches its limit still finishes the current revision.
+    // A watch that has used up its share of the work still gets the rest of the current revision.
     assert.ok(Math.max(...counts) - Math.min(...counts) <= 2_048 + PAGE);
   }
   assert.equal(total(), 20 * KEYS);
@@ -242,7 +242,7 @@ test("[STEP-9] a single-key watch reads only its own changes from a large transa
   assert.ok(deliveries <= 5, `${deliveries} deliveries`);
 });
 
-test("[STEP-10] changes are matched to watches in steps, and progress is sent only afterwards", () => {
+test("[STEP-10] a watch gets a progress notification only after the hub has worked through a backlog of changes", () => {
   const base = new Base();
   const hub = new WatchHub(base, () => {});
   const seen = watch(hub, { key: "z" as Bytes, progress: true });

@@ -1,6 +1,6 @@
 /**
- * Evaluates lease, compaction and alarm commands. Each function reads the head and returns the
- * changes without applying them.
+ * Evaluates lease, compaction and alarm commands. Each function reads the leader's latest state and
+ * returns the changes without applying them.
  */
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { AlarmRequest, CompactRequest, LeaseGrantRequest } from "../../contract/requests.ts";
@@ -47,8 +47,8 @@ function freshId(overlay: Overlay, leaseId: () => bigint): bigint {
 }
 
 /**
- * Deletes the lease's keys. If they do not fit in one transaction, deletes the first page and
- * fences the lease.
+ * Deletes the lease's keys. If they do not fit in one transaction, deletes the first batch and
+ * closes the lease to new keys.
  */
 export function revokeLease(overlay: Overlay, id: bigint, scratch: Scratch): Outcome {
   if (overlay.lease(id) === undefined) throw new QuorateError(leaseNotFound(id));

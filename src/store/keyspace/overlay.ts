@@ -1,5 +1,6 @@
 /**
- * The overlay holds evaluated but uncommitted effects, in order and grouped by log entry.
+ * The overlay holds evaluated but uncommitted effects, in order and grouped by log entry. It is a
+ * layer over the committed state (the base).
  *
  * Invariants:
  * - I1 Only command evaluation reads through the overlay.
@@ -18,7 +19,7 @@ import type { RangeSource } from "../../contract/range.ts";
 import { replyBytes } from "./reply-bytes.ts";
 import { VERSION_OVERHEAD_BYTES } from "./versions.ts";
 
-/** The state of a lease at the head. */
+/** The state of a lease, including uncommitted changes. */
 export interface HeadLease {
   readonly ttlMs: number;
   readonly fenced: boolean;
@@ -59,12 +60,12 @@ export class Overlay {
   readonly #base: Base;
   readonly layer: Layer;
   readonly #leases = new Latest<bigint, HeadLease | undefined>();
-  /** The owner of each caller, or undefined if the caller was closed. */
+  /** Maps a caller id to the user that registered it, or to undefined if the caller was closed. */
   readonly #callers = new Latest<bigint, string | undefined>();
   readonly #users = new Latest<string, User | undefined>();
   readonly #roles = new Latest<string, Role | undefined>();
   readonly #auth = new Latest<"state", AuthState>();
-  /** Users and roles at the head. */
+  /** The users and roles, including uncommitted changes. */
   readonly users: AuthView;
   readonly #alarms = new Latest<AlarmKind, boolean>();
   #compact = 0;
@@ -108,7 +109,9 @@ export class Overlay {
     const own = this.#leases.get(id);
     return own === undefined ? this.#base.leases.get(id) : own.value;
   }
-  /** Returns the sorted keys that are attached to a lease at the head. */
+  /**
+   * Returns the sorted keys that are attached to a lease, taking uncommitted changes into account.
+   */
   leaseKeys(id: bigint): readonly Bytes[] {
     const keys = new Set(this.#base.leases.get(id)?.keys ?? []);
     for (const kv of this.layer.all()) {
@@ -117,7 +120,7 @@ export class Overlay {
     }
     return [...keys].sort();
   }
-  /** Returns the caller's owner, or undefined if the caller does not exist. */
+  /** Returns the user that registered the caller id, or undefined if the id is not registered. */
   caller(id: bigint): string | undefined {
     const own = this.#callers.get(id);
     return own === undefined ? this.#base.callers.get(id)?.owner : own.value;
@@ -228,7 +231,7 @@ export class Overlay {
     }
   }
 
-  /** Closes the open entry, assigns it `index` and returns its transactions. */
+  /** Finishes the log entry being built, assigns it `index` and returns its transactions. */
   seal(index: number): readonly Effects[] {
     const transactions = this.#transactions;
     this.#sealed.push({ index, mark: this.#open });
@@ -237,7 +240,7 @@ export class Overlay {
     return transactions;
   }
 
-  /** Drops the entries up to `index`, which have been applied to the base. */
+  /** Drops the entries up to `index`, which are now part of the committed state. */
   committed(index: number): void {
     while ((this.#sealed[0]?.index ?? Infinity) <= index) {
       const { mark } = this.#sealed.shift() as { mark: PendingEntry };
@@ -292,8 +295,8 @@ type AuthMeta = Extract<
 export const TRANSACTION_BYTES = 64;
 
 /**
- * Returns the size of an uncommitted metadata change. It is at least the size that the base will
- * count.
+ * Returns the bytes of quota to charge for an uncommitted metadata change. The change never takes
+ * more than this once it is committed.
  */
 export function metaBytes(meta: MetaChange): number {
   switch (meta.kind) {

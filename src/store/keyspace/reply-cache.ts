@@ -1,5 +1,5 @@
 /**
- * Caches the replies to stamped commands that were not logged, because they failed or changed
+ * Caches replies for deduplicating commands that were not logged, because they failed or changed
  * nothing.
  *
  * A client can retry over a new connection and act on such a reply. The original command, delayed
@@ -9,7 +9,7 @@
  * Invariants:
  * - I1 A sequence number with a cached reply is not evaluated again.
  * - I2 Acknowledged replies are dropped, and their sequence numbers are refused.
- * - I3 Each caller has at most one window of replies.
+ * - I3 The limit on a caller's unacknowledged commands also limits its cached replies.
  *
  * This does not cover commands that another member forwards after a leader change.
  */
@@ -28,8 +28,8 @@ export class ReplyCache {
   readonly #byCaller = new Map<bigint, CallerReplies>();
 
   /**
-   * Drops the replies that the stamp acknowledges, and returns the lowest sequence number still
-   * allowed. `base` is the caller's committed state, if any.
+   * Drops the replies that the client has acknowledged, and returns the lowest sequence number
+   * still allowed. `base` is the caller's committed state, if any.
    */
   acknowledge(stamp: CallerStamp, base: Caller | undefined): number {
     let known = this.#byCaller.get(stamp.id);

@@ -1,5 +1,5 @@
 /**
- * Runs a procedure at the head.
+ * Runs a procedure against the leader's latest state, including uncommitted changes.
  *
  * Strict mode imitates external backends, which have to re-run procedures. It first suspends one
  * attempt at a random read and discards it. Then it runs the procedure twice and requires the same
@@ -20,7 +20,7 @@ import type { ReadSource, Write } from "../../contract/procedure-tx.ts";
 import { ProcedureTx } from "../../contract/procedure-tx.ts";
 import type { RangeSource } from "../../contract/range.ts";
 
-/** Serves a procedure's reads from the head. */
+/** Serves a procedure's reads from the latest state, including uncommitted changes. */
 export class HeadReads implements ReadSource {
   readonly #source: RangeSource;
   readonly tokenBase: number;
@@ -85,8 +85,8 @@ export class GuardedReads implements ReadSource {
   /** Checks permission for the run's writes. Throws if any read or write was denied. */
   approve({ writes, deadlines }: Run): void {
     for (const { key, ...write } of writes) {
-      // Deadlines that the procedure set need no permission. Direct writes to the due index are
-      // still checked.
+      // A procedure needs no permission to set a deadline, which is stored under `due/`. Its direct
+      // writes to that prefix are still checked.
       if (deadlines.has(key)) continue;
       this.refused ??= this.#authorize(
         write.kind === "delete"

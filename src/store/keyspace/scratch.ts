@@ -1,11 +1,12 @@
 /**
- * A transaction in progress. It is a layer over the head that collects the changes in order, and
- * the resulting versions.
+ * A transaction in progress. It collects its changes in order, with the resulting key versions, in
+ * a private layer over the leader's latest state.
  *
  * Invariants:
- * - I1 The changes are invisible until the head adds them to the overlay. Dropping the scratch
+ * - I1 Other transactions see the changes only after `Head` accepts them. Dropping this object
  *   undoes them.
- * - I2 Each key gets the same create revision, mod revision and version that the base will compute.
+ * - I2 Each key gets the same create revision, mod revision and version that it will have once
+ *   committed.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { printable } from "../../base/bytes.ts";

@@ -10,7 +10,7 @@ function buildTimeline(seconds: number): Timeline {
   return timeline;
 }
 
-test("[TRIM-1] dropBefore returns a revision superseded just before the given time, and only once", () => {
+test("[TRIM-1] dropBefore returns a revision from just before the given time, and a repeated call returns undefined", () => {
   const timeline = buildTimeline(600);
   assert.equal(timeline.dropBefore(500), undefined);
   const found = timeline.dropBefore(300_000) ?? 0;

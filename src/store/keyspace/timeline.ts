@@ -38,8 +38,8 @@ export class Timeline {
   }
 
   /**
-   * Drops the samples that a later sample had superseded by `time`. Returns the newest dropped
-   * revision, if any.
+   * Drops all samples older than the last sample taken at or before `time`. Returns the newest
+   * dropped revision, if any.
    */
   dropBefore(time: number): number | undefined {
     let gone = 0;

@@ -1,5 +1,5 @@
 /**
- * Evaluates etcd transactions against the head.
+ * Evaluates etcd transactions against the leader's latest state, including uncommitted changes.
  *
  * Rules (etcd v3):
  * - All compares, including nested ones, see the state before the transaction.
@@ -37,7 +37,7 @@ import { keyNotFound, leaseNotFound } from "../../contract/validate.ts";
 import type { Scratch } from "./scratch.ts";
 import { CHANGES_MAX } from "./scratch.ts";
 
-/** The parts of the head that a transaction needs. */
+/** The parts of the leader's state that a transaction needs. */
 export interface TransactionScope {
   /** State before the transaction. */
   readonly before: RangeSource;

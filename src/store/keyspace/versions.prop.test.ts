@@ -1,6 +1,6 @@
 /**
- * Compares the base with a reference model. Covers ranges at every revision, compaction, pins and
- * hashes.
+ * Compares `Base`, the committed state, with a reference model. Covers range queries at every
+ * revision, compaction, reads during compaction, and hashes.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -151,7 +151,8 @@ test("[BASE-1] [BASE-2] ranges at every readable revision match the reference mo
           const revision =
             base.compactRevision + 1 + random.below(base.revision - base.compactRevision);
           commit(base, [], [{ kind: "compacted", revision }]);
-          // Skip physical removal half of the time, as if the versions were pinned.
+          // Half of the time, leave the compacted versions in memory, as if a reader still needed
+          // them.
           if (random.chance(1, 2)) runToCompletion(base.compactWork());
         }
         const request = someRange(random, base.compactRevision, base.revision);
@@ -220,7 +221,7 @@ test("[BASE-4] reads below the compacted revision or above the current revision 
   assert.ok("code" in hash && hash.code === "COMPACTED");
 });
 
-test("[BASE-5] a long range reads one revision despite writes and compactions between its steps", () => {
+test("[BASE-5] a long range query sees a single revision despite concurrent writes and compactions", () => {
   const base = new Base();
   const keys = Array.from({ length: 2_000 }, (_, at) => `k${String(at).padStart(5, "0")}` as Bytes);
   const put = (value: string): void =>
@@ -287,7 +288,7 @@ test("[BASE-6] the hash of a revision depends only on the state at that revision
   );
 });
 
-test("[BASE-7] history is trimmed by age, and halved when too large unless a pin retains compacted versions", () => {
+test("[BASE-7] history is trimmed by age and by size, but not by size while a reader holds up compaction", () => {
   const base = new Base();
   const put = (time: number): void =>
     base.apply(

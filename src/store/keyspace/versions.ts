@@ -69,8 +69,8 @@ export interface KeyEntry {
 /** Number of entries and versions that a walk visits between yields. */
 const WORK_PER_STEP = 512;
 /**
- * Number of changes that compaction visits between yields. Each may cost a deletion in both
- * indexes.
+ * Number of changes that compaction visits between yields. Each may delete a key from both the hash
+ * index and the sorted index.
  */
 const COMPACTED_PER_STEP = 256;
 
@@ -84,8 +84,8 @@ export function visibleAt(entry: KeyEntry, revision: number): Version | undefine
 }
 
 /**
- * Like `visibleAt`, but runs in steps, because a key may have a million versions. `revision` must
- * be pinned.
+ * Like `visibleAt`, but runs in steps, because a key may have a million versions. The caller must
+ * protect `revision` from compaction with `Base.pin`.
  */
 export function* visibleWork(
   entry: KeyEntry | undefined,
@@ -106,8 +106,8 @@ export class Versions {
   /** The log of changes. */
   readonly #history = new Sequence<Version>();
   /**
-   * History position of the first change whose previous version has not been removed. Never less
-   * than `#history.start`.
+   * The position in `#history` at which compaction continues. Changes before it have had their
+   * previous versions removed. Never less than `#history.start`.
    */
   #compactPosition = 0;
   readonly #freeSlots = new Sequence<number>();
@@ -139,7 +139,7 @@ export class Versions {
     return this.#history.end - this.#history.start;
   }
 
-  /** The length needed for an array that is indexed by slot. */
+  /** The length needed for an array that is indexed by `KeyEntry.slot`. */
   get slots(): number {
     return this.#slots;
   }
@@ -189,8 +189,8 @@ export class Versions {
   }
 
   /**
-   * Visits the versions of [from, end) that are visible at `revision`, in key order. The revision
-   * must be pinned.
+   * Visits the versions of [from, end) that are visible at `revision`, in key order. The caller
+   * must protect the revision from compaction with `Base.pin`.
    *
    * Yields after about 512 units of work. Each entry and each skipped version is one unit, and
    * `visit` returns the extra units that it used.
@@ -314,8 +314,8 @@ export class Versions {
 
   /**
    * Removes the changes before `limit` and the versions that no revision ≥ `limit` can see. Yields
-   * every 256 changes. `limit` must not exceed any pinned revision, and only one compaction may run
-   * at a time.
+   * every 256 changes. `limit` must not exceed any revision that is still being read, and only one
+   * compaction may run at a time.
    */
   *compactWork(limit: number): Generator<undefined, undefined> {
     assert(limit <= this.compactRevision, "compaction past the compacted revision");
@@ -381,8 +381,8 @@ export class Versions {
   }
 
   /**
-   * Adds a change of the compacted revision to the history, for watches. `loadKey` has already
-   * loaded its effect.
+   * Loads a change that was made exactly at the compacted revision, so that a watch can start
+   * there. Only the history is updated, because `loadKey` has already loaded the key's state.
    */
   loadEdge(kv: KeyValue): void {
     this.#history.push(new Version(kv, undefined));

@@ -1,5 +1,6 @@
 /**
- * Tests that watches miss and repeat no change, despite backpressure, compaction and late starts.
+ * Tests that a watch never misses or repeats a change, despite backpressure, compaction and late
+ * starts.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -194,7 +195,7 @@ function plainOf({ key, value, createRevision, modRevision, version, lease }: Ke
   return { key, value, createRevision, modRevision, version, lease };
 }
 
-test("[WATCH-1] [WATCH-2] [WATCH-5] [WATCH-13] a watch gets each change once and in order, or ends with a resume revision", () => {
+test("[WATCH-1] [WATCH-2] [WATCH-5] [WATCH-13] a watch gets each change once and in order, or ends and reports where to resume", () => {
   fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
@@ -336,7 +337,7 @@ test("[WATCH-4] a large revision is split across batches only if the watch allow
   );
 });
 
-test("[WATCH-5] a paused watch ends when compaction passes its position, even if it is never resumed", () => {
+test("[WATCH-5] a paused watch ends when its undelivered changes are compacted, even if it is never resumed", () => {
   const base = new Base();
   const hub = new WatchHub(base, () => {});
   const consumer = openWatch(hub, { key: "a" as Bytes });
@@ -416,7 +417,7 @@ test("[WATCH-7] a watch that is cancelled during a delivery receives nothing mor
   assert.deepEqual([second.events.length, second.failure, hub.count], [0, undefined, 0]);
 });
 
-test("[WATCH-8] an empty range is refused at delivery, not when opened", () => {
+test("[WATCH-8] a watch on an empty range fails in the next deliver() call, not in open()", () => {
   const hub = new WatchHub(new Base(), () => {});
   const consumer = openWatch(hub, { key: "b" as Bytes, end: "a" as Bytes });
   const received = (): readonly unknown[] => [consumer.startedAt, consumer.failure?.code];
@@ -455,7 +456,7 @@ test("[WATCH-10] identical watches at the same position share one batch object",
   );
 });
 
-test("[WATCH-11] starting and removing 5,000 watches is spread over several deliveries", () => {
+test("[WATCH-11] starting and removing 5,000 watches is spread over several deliver() calls", () => {
   const base = new Base();
   const hub = new WatchHub(base, () => {});
   const total = 5_000;

@@ -24,7 +24,7 @@ import { emptyRange, eventOf, compactedError, matchesWatch, Watcher } from "./wa
 /** Number of changes scanned for one watch before the next watch gets a turn. */
 const TURN_CHANGES = 2_048;
 /**
- * Work budget of one delivery, for all watches together. One unit is a scanned change or 512
+ * Work budget of one `deliver` call, for all watches together. One unit is a scanned change or 512
  * delivered bytes.
  */
 const DELIVERY_WORK = 4_096;
@@ -33,13 +33,14 @@ const START_WORK = 8;
 const END_WORK = 4;
 const WORK_BYTES_BITS = 9;
 /**
- * Number of changes that one delivery matches to watches. It then finishes the current revision.
+ * Maximum number of changes for which one `deliver` call looks up the affected watches. The call
+ * may exceed it to finish a revision.
  */
 const DELIVERY_MARKED = 4_096;
 /** A batch ends at this size. If the watch allows fragments, it may end inside a revision. */
 const BATCH_BYTES = 1.5 * (1 << 20);
 
-/** Maximum size of a batch that is cached for the other watches of a group. */
+/** Maximum size of a batch that is cached for reuse by watches with an identical request. */
 const SHARED_BYTES: number = 64 << 10;
 
 export class WatchHub {
@@ -56,13 +57,13 @@ export class WatchHub {
    */
   readonly #ended: Watcher[] = [];
   readonly #groups = new Map<string, WatchGroup>();
-  /** Changes up to this revision have been matched to watches. */
+  /** The watches affected by changes up to this revision have been queued for delivery. */
   #marked: number;
   /** `compactRevision + watchableFrom` when the paused watches were last checked. */
   #checkedCompaction = 0;
   #work = 0;
   #count = 0;
-  /** Requests a delivery when no entry was applied. */
+  /** Schedules a `deliver` call for work that no new entry triggers, such as starting a watch. */
   readonly #wake: () => void;
 
   constructor(base: Base, wake: () => void) {
@@ -146,8 +147,8 @@ export class WatchHub {
   }
 
   /**
-   * Cleans up ended watches. Uses the rest of the delivery's budget, but at least a quarter of the
-   * full budget.
+   * Cleans up ended watches with the work budget that `deliver` has left. Cleanup always gets at
+   * least a quarter of the full budget.
    */
   #cleanUp(): void {
     const until = Math.max(DELIVERY_WORK, this.#work + DELIVERY_WORK / 4);
@@ -155,7 +156,10 @@ export class WatchHub {
       this.#unregister(this.#ended.pop() as Watcher);
   }
 
-  /** Ends paused watches whose next changes were compacted, because they might never be resumed. */
+  /**
+   * Ends paused watches whose undelivered changes were compacted. This cannot wait until they
+   * resume, which may never happen.
+   */
   #endCompacted(): void {
     const { compactRevision, watchableFrom } = this.#base.versions;
     // Both values only increase, so an equal sum means no change. A watch that pauses later is
@@ -237,7 +241,7 @@ export class WatchHub {
     watcher.sink.ended(reason);
   }
 
-  /** Marks the watches that the next changes affect. Other watches do no work. */
+  /** Queues the watches that newly applied changes affect. Unaffected watches cost nothing. */
   #markTouched(): void {
     const { versions } = this.#base;
     if (versions.watchableFrom > this.#marked + 1) {
@@ -259,7 +263,8 @@ export class WatchHub {
   }
 
   /**
-   * Marks all watches. Used when compaction removed changes before they were matched to watches.
+   * Queues all watches for delivery. Used when changes were compacted before the hub could tell
+   * which watches they affect.
    */
   #touchAll(revision: number): void {
     for (const watcher of this.#all()) {
@@ -286,7 +291,8 @@ export class WatchHub {
     if (watcher.behind && !this.#catchUp(watcher)) return;
     if (watcher.wantsProgress && !watcher.behind && !watcher.ended) {
       if (this.#marked < this.#base.revision) {
-        // Some changes are not matched yet, so the watch may still be behind.
+        // The hub has not examined all changes yet, and some may affect this watch. Report progress
+        // later.
         this.#pending.add(watcher);
         return;
       }
@@ -395,7 +401,9 @@ export class WatchHub {
     return own.reverse();
   }
 
-  /** Ends a turn at a revision boundary and queues the watch for another turn. */
+  /**
+   * Sends the events up to the end of `revision`, and queues the watch to receive the rest later.
+   */
   #flush(watcher: Watcher, events: readonly WatchEvent[], revision: number): false {
     watcher.next = revision + 1;
     watcher.sentOfNext = 0;

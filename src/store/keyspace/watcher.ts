@@ -15,7 +15,7 @@ import type { Version } from "./versions.ts";
 export interface HubHandle extends WatchHandle {
   /** Requests an empty batch, sent once all current changes have been delivered. */
   progress(): void;
-  /** Reports whether the watch has received every change that the hub has matched so far. */
+  /** Reports whether the watch has received every change that the hub has found for it so far. */
   complete(): boolean;
 }
 
@@ -53,11 +53,17 @@ export class Watcher implements HubHandle {
   /** The exclusive end of the range, for `RangeWatchers`. */
   readonly until: Bytes | undefined;
   readonly sink: WatchSink;
-  /** Undefined if this is the only watch of its key. */
+  /**
+   * The group of identical watches with which this watch shares batches. Undefined if this is the
+   * only watch of its key.
+   */
   group: WatchGroup | undefined;
   /** The next revision to scan. */
   next: number;
-  /** If revision `next` was split, the number of its changes that were already handled. */
+  /**
+   * If revision `next` was split across batches, the number of its changes that were already
+   * handled.
+   */
   sentOfNext = 0;
   started = false;
   paused = false;
@@ -134,8 +140,8 @@ export function eventOf(request: WatchRequest, change: Version, compacted: numbe
 }
 
 /**
- * Returns the error for a watch whose changes were compacted: COMPACTED at its start, or
- * SLOW_CONSUMER later.
+ * Returns the error for a watch whose changes were compacted. The code is COMPACTED if its start
+ * revision was already gone, and SLOW_CONSUMER if it fell behind later.
  */
 export function compactedError(watcher: Watcher, compactRevision: number): Failure {
   const object = `watch ${printable(watcher.request.key)}`;

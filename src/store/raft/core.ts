@@ -69,7 +69,7 @@ export class Core {
    */
   durable: HardState;
   writingState: HardState | undefined;
-  /** The ticket of the write in progress, or 0 if there is none. */
+  /** The id of the disk write in progress, or 0 if there is none. */
   writing = 0;
   /** Ticks since the write in progress began. */
   sinceWrite = 0;
@@ -88,8 +88,8 @@ export class Core {
    */
   firstSplitTerm = 0;
   /**
-   * Ticks since startup. `sinceContact` counts from the last message from the leader or, on the
-   * leader, from the last quorum check.
+   * `ticks` counts the ticks since startup. On a follower, `sinceContact` counts those since the
+   * leader's last message. On the leader, it counts those since the last quorum check.
    */
   ticks = 0;
   sinceContact = 0;
@@ -107,9 +107,9 @@ export class Core {
   leaseBroken = false;
 
   /**
-   * The former end of the log, if part of the log was lost. The member's earlier acknowledgements
-   * still count, and other members have those entries. Until the log is repaired, the member votes
-   * as if it still had them, and does not campaign.
+   * If corruption destroyed part of the log, the position at which the log used to end. The member
+   * may have acknowledged the lost entries, which other members still have. Until the log is
+   * repaired, it votes as if it still had them, and does not campaign.
    */
   lost: LogEnd | undefined;
 
@@ -158,15 +158,16 @@ export class Core {
     return this.log.config.learners.includes(this.id);
   }
   /**
-   * The log position that a candidate must reach to get this member's vote. It includes lost
-   * entries.
+   * The position that a candidate's log must reach to get this member's vote. Entries that this
+   * member lost to corruption still count.
    */
   get votingEnd(): LogEnd {
     const { end } = this.log;
     return this.lost === undefined || this.rules.upToDate(end, this.lost) ? end : this.lost;
   }
   /**
-   * Clears `lost` once the durable, verified part of the log is as up to date as the lost log was.
+   * Ends the repair of a corrupt log once the log is as up to date as it was before. Only entries
+   * that are durable and known to match the leader's log count.
    */
   finishRepair(): void {
     if (this.lost === undefined) return;

@@ -148,8 +148,8 @@ export function onVoteReply(core: Core, reply: MessageOf<"voteReply">): void {
 }
 
 /**
- * Schedules an early retry after a rejected vote. The rival candidate either does the same, or wins
- * and sends a heartbeat first.
+ * Schedules an early election after this candidate's vote request is rejected. The rival candidate
+ * either does the same, or wins and sends a heartbeat first.
  *
  * Only the first split vote gets an early retry. Members with different configurations may compute
  * the same delay, so later splits use random timeouts.

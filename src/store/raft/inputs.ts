@@ -26,7 +26,7 @@ export type RaftInput =
     }
   /** Requests a read index that covers every write acknowledged so far. Ids must increase. */
   | { readonly kind: "read"; readonly id: number }
-  /** Reports that the write with this ticket is durable. */
+  /** Reports that the disk write identified by `ticket` is durable. */
   | { readonly kind: "written"; readonly ticket: number }
   /** Reports that the entries up to `index` have been applied. */
   | { readonly kind: "applied"; readonly index: number }

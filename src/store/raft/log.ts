@@ -54,7 +54,7 @@ export class RaftLog {
   #waitingBytes = 0;
   #writingBytes = 0;
 
-  /** See `rules.ts` for `truncatesConfiguration`. */
+  /** `truncatesConfiguration` is false only when a test injects a bug. See `rules.ts`. */
   constructor(snapshot: SnapshotMeta, entries: readonly Entry[], truncatesConfiguration: boolean) {
     this.#truncatesConfiguration = truncatesConfiguration;
     this.#snapshot = snapshot;

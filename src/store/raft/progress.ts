@@ -42,7 +42,7 @@ export class Progress {
   commitSent = 0;
   /** Whether the follower has replied since the last quorum check. */
   active = false;
-  /** Whether a probe is in flight. */
+  /** Whether a probe (an append that tests where the logs match) is in flight. */
   waiting = false;
   /** Whether to send an append even if there are no new entries. */
   forceSend = true;
@@ -52,8 +52,8 @@ export class Progress {
   #sent: Sent[] = [];
   #sentBytes = 0;
   /**
-   * The tick at which the current catch-up round began. `#roundEnd` is its target index
-   * (dissertation §4.2.1).
+   * The tick at which the current catch-up round began. The round ends when the follower's log
+   * reaches index `#roundEnd` (Ongaro's dissertation §4.2.1).
    */
   #roundStart: number;
   #roundEnd: number;
@@ -111,13 +111,19 @@ export class Progress {
     if (count > 0) this.#sent.splice(0, count);
   }
 
-  /** Frees one slot in the window, in case the messages in flight or their replies were lost. */
+  /**
+   * Stops counting one message as in flight, so that sending continues even if messages or their
+   * replies were lost.
+   */
   freeOne(): void {
     const first = this.#sent.shift();
     if (first !== undefined) this.#sentBytes -= first.bytes;
   }
 
-  /** Restarts probing at `next`, because messages may have been lost. */
+  /**
+   * Restarts the search for the index where the logs match, beginning at `next`. Used when messages
+   * may have been lost.
+   */
   probe(next: number): void {
     this.#enter("probe");
     this.next = Math.max(next, this.match + 1);
@@ -154,8 +160,8 @@ export class Progress {
   }
 
   /**
-   * Starts a new catch-up round if the follower has finished the current round. `last` is the
-   * leader's last index.
+   * Starts a new catch-up round if the follower has finished the current one. In each round, the
+   * follower must reach the index that was the leader's `last` when the round began.
    */
   updateCatchUp(last: number, ticks: number, roundTicksMax: number): void {
     if (this.match < this.#roundEnd) return;
@@ -165,8 +171,8 @@ export class Progress {
   }
 
   /**
-   * Reports whether the previous and the current catch-up round have each taken at most
-   * `roundTicksMax` ticks.
+   * Reports whether the follower keeps up with the leader. Its previous and current rounds of
+   * replication must each have taken at most `roundTicksMax` ticks.
    */
   isCaughtUp(ticks: number, roundTicksMax: number): boolean {
     return this.#caughtUp && ticks - this.#roundStart <= roundTicksMax;

@@ -93,7 +93,7 @@ describe("§4 Cluster membership changes", () => {
     assert.deepEqual(cluster.member(1).raft.config.voters, [1, 2, 3]);
   });
 
-  test("[RAFT-MEMBER-2] a change is rejected until the previous change and the term's first entry are committed", () => {
+  test("[RAFT-MEMBER-2] a membership change is rejected until the previous one and the term's first entry are committed", () => {
     const cluster = electedCluster(THREE);
     assert.equal(change(cluster, { kind: "addLearner", member: 4 }), "ok");
     assert.equal(change(cluster, { kind: "addLearner", member: 5 }), "CONTENTION");
@@ -141,7 +141,7 @@ describe("§4 Cluster membership changes", () => {
     assert.equal(change(cluster, { kind: "promote", member: 4 }), "CONTENTION");
   });
 
-  test("[RAFT-MEMBER-5] only a change of several voters uses a joint configuration, which ends automatically", () => {
+  test("[RAFT-MEMBER-5] joint consensus is used only when several voters change, and it ends automatically", () => {
     const cluster = electedCluster(THREE);
     add(cluster, 4);
     add(cluster, 5);
@@ -461,8 +461,9 @@ describe("§9.6 Preventing disruptions", () => {
     cluster.step(1, { kind: "propose", data: new Uint8Array(1) });
     cluster.settle();
     cluster.heal();
-    // Member 2 lacks an entry and cannot win. Member 1 uses the campaign order 2, 3, 1, and member
-    // 3 uses 1, 2, 3. Both therefore take the third turn.
+    // Member 2 lacks an entry and cannot win. Member 1 expects the members to campaign in the order
+    // 2, 3, 1, and member 3 expects 1, 2, 3. Each puts itself third, so both campaign at the same
+    // time.
     cluster.step(1, { kind: "change", changes: [{ kind: "remove", member: 1 }] });
     cluster.flushAll();
     cluster.take();

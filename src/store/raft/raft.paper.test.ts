@@ -329,7 +329,7 @@ describe("§5.3 Log replication", () => {
     assert.equal(commits(buggy), 3, "the test must detect the injected bug");
   });
 
-  test("[RAFT-5.3-9] an entry replaced during its write counts as written only once the replacement is flushed", () => {
+  test("[RAFT-5.3-9] if an entry is replaced while being written, its index is durable only once the new entry is flushed", () => {
     const member = startAlone(emptyDisk([1, 2, 3]));
     const [old] = entries(1) as readonly [Entry];
     const [, ...replaced] = entries(1, 2, 2);

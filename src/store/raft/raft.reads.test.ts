@@ -31,7 +31,7 @@ describe("§6.4 Read-only queries", () => {
     ]);
   });
 
-  test("[RAFT-READ-2] the next heartbeat retries a read round whose messages were lost", () => {
+  test("[RAFT-READ-2] if the messages that confirm a read are lost, the next heartbeat retries the confirmation", () => {
     const cluster = electedCluster(THREE);
     cluster.step(1, { kind: "read", id: 1 });
     cluster.take();
@@ -114,7 +114,7 @@ describe("§6.4.1 Leases", () => {
     }
   });
 
-  test("[RAFT-LEASE-4] a transfer attempt disables the lease for the rest of the term", () => {
+  test("[RAFT-LEASE-4] an attempt to transfer leadership disables the read lease for the rest of the term", () => {
     const run = (rules?: Rules): void => {
       const cluster = leasedCluster(rules);
       cluster.step(1, { kind: "transfer", to: 2 });

@@ -44,7 +44,7 @@ test("[RAFT-LOST-1] a member with lost entries never campaigns, even for a leade
   );
 });
 
-test("[RAFT-LOST-1] a member reports lost entries to the leader, and is repaired once it has flushed them again", () => {
+test("[RAFT-LOST-1] a member reports lost entries to the leader, and its repair ends when the resent entries are flushed", () => {
   const member = startAlone(LOST);
   deliverTo(member, 2, 3, { kind: "heartbeat", commit: 4, round: 1 });
   const refused = takeSent(member).find(({ kind }) => kind === "appendRefused");

@@ -45,8 +45,8 @@ export function startRaft(options: RaftOptions, durable: Durable, rules: Rules =
 const NONE: readonly never[] = [];
 
 /**
- * Returns a list that the host may keep. The core reuses its empty lists, so those are replaced
- * with `NONE`.
+ * Returns `list` in a form that is safe to keep. An empty list is replaced with the constant
+ * `NONE`, because the core will append to it later.
  */
 function detach<T>(list: readonly T[]): readonly T[] {
   return list.length === 0 ? NONE : list;
@@ -102,7 +102,7 @@ export class Raft {
   get isRepairing(): boolean {
     return this.#core.lost !== undefined;
   }
-  /** The ticket of the write in progress, or 0 if there is none. */
+  /** The id of the disk write in progress, or 0 if there is none. */
   get writing(): number {
     return this.#core.writing;
   }

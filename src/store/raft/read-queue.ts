@@ -16,16 +16,16 @@ interface Waiting {
 }
 
 export class ReadQueue {
-  /** Reads that wait for the next round. */
+  /** Reads that wait for the next round of heartbeats. */
   #waiting: Waiting[] = [];
-  /** Reads that the current round will confirm. */
+  /** Reads that the current round of heartbeats will confirm. */
   #inRound: Waiting[] = [];
   #round = 0;
   #began = 0;
   #isOpen = false;
-  /** The highest round that each member has replied to. */
+  /** The highest heartbeat round that each member has replied to. */
   #replied = new Map<MemberId, number>();
-  /** The tick at which the last confirmed round began. */
+  /** The tick at which the leader began the last heartbeat round that a quorum acknowledged. */
   confirmedAt: number = -Infinity;
 
   get size(): number {
@@ -35,7 +35,7 @@ export class ReadQueue {
   get round(): number {
     return this.#round;
   }
-  /** Whether reads are waiting and no round is in progress. */
+  /** Whether reads are waiting and no heartbeat round is in progress. */
   get isDue(): boolean {
     return !this.#isOpen && this.#waiting.length > 0;
   }
@@ -69,7 +69,7 @@ export class ReadQueue {
     return this.#replied.get(member) === this.#round;
   }
 
-  /** Completes the current round and returns its reads. */
+  /** Completes the current heartbeat round and returns the reads that it confirms. */
   confirm(): readonly Waiting[] {
     assert(this.#isOpen, "a round must be in progress");
     this.#isOpen = false;
@@ -79,7 +79,7 @@ export class ReadQueue {
     return confirmed;
   }
 
-  /** Removes and returns the waiting reads without starting a round. */
+  /** Removes and returns the waiting reads without starting a heartbeat round. */
   takeWaiting(): readonly Waiting[] {
     const waiting = this.#waiting;
     this.#waiting = [];

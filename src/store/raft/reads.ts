@@ -28,7 +28,10 @@ export function onRoundReply(core: Core, reply: MessageOf<"heartbeatReply">): vo
     core.reads.recordReply(reply.from, reply.round);
 }
 
-/** Releases the confirmed reads, and starts a round if more reads are waiting. */
+/**
+ * Releases the reads for which leadership is confirmed, and starts a heartbeat round if more reads
+ * are waiting.
+ */
 export function advanceReads(core: Core): void {
   const { reads, log } = core;
   if (core.rules.readNeedsOwnTerm && log.commit < core.termStart) return;
@@ -41,7 +44,8 @@ export function advanceReads(core: Core): void {
 }
 
 /**
- * Renews the lease by starting a new round with the next heartbeat, unless a round is in progress.
+ * Renews the read lease by asking a quorum to confirm leadership with the next heartbeat. Does
+ * nothing if a confirmation is in progress.
  */
 export function renewLease(core: Core): void {
   if (core.options.leaseTicks > 0 && !core.reads.isOpen) core.reads.begin(core.ticks);

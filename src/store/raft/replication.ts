@@ -154,7 +154,10 @@ export function onAppend(core: Core, append: MessageOf<"append">): void {
   core.ackDue = true;
 }
 
-/** Appends the entries of a matching message, and truncates the log at the first conflict. */
+/**
+ * Appends the entries of a message that passed the log consistency check. Truncates the log at the
+ * first conflicting entry.
+ */
 function appendEntries(core: Core, { entries, prevIndex }: MessageOf<"append">): void {
   const { log } = core;
   for (const entry of entries) {
@@ -169,8 +172,8 @@ function appendEntries(core: Core, { entries, prevIndex }: MessageOf<"append">):
 }
 
 /**
- * Asks the leader to resend lost entries. A `prevIndex` of 0 signals this, because all logs match
- * at index 0.
+ * Asks the leader to resend lost entries, by sending a rejection with `prevIndex` 0. A normal
+ * rejection never has that value, because all logs match at index 0.
  */
 function reportLoss(core: Core): void {
   const { index: hintIndex, term: hintTerm } = core.log.end;
@@ -178,8 +181,8 @@ function reportLoss(core: Core): void {
 }
 
 /**
- * Handles a heartbeat. The leader caps its commit index at the index that this follower has
- * acknowledged in this term.
+ * Handles a heartbeat. The commit index in a heartbeat never exceeds the index that this follower
+ * has acknowledged in this term.
  */
 export function onHeartbeat(core: Core, beat: MessageOf<"heartbeat">): void {
   const { log } = core;

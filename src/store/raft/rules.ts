@@ -47,7 +47,9 @@ export interface Rules {
   readonly readNeedsQuorum: boolean;
   /** Dissertation §6.4: a read waits until an entry of the current term is committed. */
   readonly readNeedsOwnTerm: boolean;
-  /** The 2015 note: a membership change requires a committed entry of the current term. */
+  /**
+   * A membership change requires a committed entry of the current term (Ongaro, raft-dev, 2015).
+   */
   readonly changeNeedsOwnTerm: boolean;
   /** Dissertation §4.1: a membership change requires the previous change to be committed. */
   readonly oneChangeAtATime: boolean;

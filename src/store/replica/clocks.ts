@@ -28,8 +28,8 @@ export class Clocks {
   }
 
   /**
-   * Returns the earliest clock in a majority of voters that agree, or undefined if no majority
-   * agrees.
+   * Looks for a majority of voters whose wall clocks agree, and returns the earliest of their
+   * readings. Returns undefined if there is no such majority.
    */
   majorityTime({ voters }: Membership, self: MemberId, now: Now): number | undefined {
     const walls = this.#walls(voters, self, now);
@@ -37,7 +37,7 @@ export class Clocks {
     return walls.find((wall, at) => (walls[at + needed - 1] ?? Infinity) - wall <= AGREE_MS);
   }
 
-  /** Reports whether there is a recent sample from every voter. */
+  /** Reports whether every voter has recently reported its wall clock. */
   hasAllSamples({ voters }: Membership, self: MemberId, now: Now): boolean {
     return this.#walls(voters, self, now).length === voters.length;
   }

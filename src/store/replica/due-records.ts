@@ -1,15 +1,16 @@
 /**
- * The leader's pass over the due index. Each record is evaluated at the head like a command, so
- * many records share one flush.
+ * Runs scheduled procedure calls on the leader. Each call is stored as a due record, under a key
+ * that sorts by time. A pass scans those keys and runs (fires) each record whose time has come.
+ * Records are evaluated like commands, so many share one flush.
  *
  * Invariants:
  * - I1 Each record fires in its own transaction, which also deletes it. A new leader therefore
- *   fires exactly the records whose firing was not committed.
- * - I2 A record that fails stays in the index. Later passes skip it until it is retried after a
- *   second.
- * - I3 A pass reads the head, so it also fires records that became due during the pass. Paged work
- *   does not wait for a flush per page.
- * - I4 Uncommitted firings are limited in size, so they leave room for commands.
+ *   fires exactly the records whose transaction was not committed.
+ * - I2 A record that fails is kept. Later passes skip it until it is retried after a second.
+ * - I3 A pass sees uncommitted changes, so it also fires records that became due during the pass.
+ *   Work that is split into a chain of calls does not wait for a flush after each call.
+ * - I4 The uncommitted writes of these calls are limited in size, so they leave room for client
+ *   commands.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { after } from "../../base/bytes.ts";
@@ -21,45 +22,58 @@ import type { Base } from "../keyspace/base.ts";
 import type { Head } from "../keyspace/head.ts";
 
 const RETRY_MS = 1_000;
-/** Sorts after every index key that starts with a digit. */
+/**
+ * The upper bound for scanning scheduled calls. Their keys have a decimal time after the prefix,
+ * and ":" sorts after every digit.
+ */
 const TIMES_END = `${DUE_PREFIX}:` as Bytes;
 
 export class DueRecords {
-  /** Where the next pass begins. */
+  /**
+   * The key at which the next scan for scheduled calls begins. It is moved past calls that failed.
+   */
   #start = DUE_PREFIX;
-  /** Where the current pass continues. Undefined between passes. */
+  /** The key at which the current scan continues. Undefined between scans. */
   #cursor: Bytes | undefined;
-  /** Keyspace time at which the current pass began. */
+  /** The store's clock reading when the current scan began. */
   #beganAt = 0;
-  /** Keyspace time at which the records before `#start` are tried again. */
+  /**
+   * When to retry the scheduled calls that failed, by the store's clock. Their keys are before
+   * `#start`.
+   */
   #retryAt = Infinity;
-  /** The revision of the last firing. */
+  /** The revision written by the last scheduled call that ran. */
   #firedRevision = 0;
-  /** Bytes written by firings since the last time that all firings were committed. */
+  /**
+   * Bytes written by scheduled calls. The count restarts once all of those writes are committed.
+   */
   #firedBytes = 0;
 
   get isFiring(): boolean {
     return this.#cursor !== undefined;
   }
 
-  /** Returns an upper bound on the size of uncommitted firings. */
+  /** Returns an upper bound on the uncommitted bytes that scheduled calls have written. */
   uncommittedBytes(base: Base): number {
     return base.revision < this.#firedRevision ? this.#firedBytes : 0;
   }
 
   /**
-   * Returns the keyspace time at which the next record is due, or Infinity if the index is empty.
+   * Returns when the next scheduled call is due, by the store's clock, or Infinity if there is
+   * none.
    */
   nextAt(base: Base, head: Head): number {
     if (this.isFiring) return 0;
-    // The base is cheaper to scan, but it still has the records whose firing is not committed.
+    // The committed state (`base`) is cheaper to scan, but it still lists a call that has run until
+    // that run is committed.
     const first = firstRecord(this.uncommittedBytes(base) > 0 ? head : base, this.#start);
     return Math.min(this.#retryAt, first === undefined ? Infinity : dueTime(first.key));
   }
 
-  /** Fires the next record that is due at `time`. Ends the pass if there is none. */
+  /** Runs the next scheduled call that is due at `time`. Ends the current scan if there is none. */
   fireNext(base: Base, head: Head, time: number): void {
-    // Restart a pass that has caught up, to find records that were added before the cursor.
+    // Restart the scan once it has passed all calls that were due when it began. New calls may have
+    // been inserted before the cursor.
     const caughtUp = this.#cursor !== undefined && dueTime(this.#cursor) > this.#beganAt;
     if (caughtUp) this.#endPass(time);
     if (!this.isFiring) this.#beginPass(time);
@@ -92,8 +106,8 @@ export class DueRecords {
 }
 
 /**
- * Returns the first record at or after `from`. Skips keys without a valid time, which another
- * program must have written.
+ * Returns the first scheduled call at or after the key `from`. Skips keys without a valid time,
+ * which another program must have written.
  */
 function firstRecord(source: Base | Head, from: Bytes): KeyValue | undefined {
   let first: KeyValue | undefined;

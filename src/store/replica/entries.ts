@@ -2,8 +2,8 @@
  * Converts between keyspace entries and Raft log entries.
  *
  * A data entry holds the output of `encodeEntry`. The no-op entry that starts a term changes
- * nothing, not even keyspace time. A configuration entry has a context, which is either empty or a
- * keyspace entry with member addresses.
+ * nothing, not even the store's clock. A configuration entry has an extra payload (its context),
+ * which is either empty or a keyspace entry with member addresses.
  */
 import { ByteWriter } from "../../base/codec.ts";
 import type { Base } from "../keyspace/base.ts";
@@ -31,8 +31,8 @@ export function keyspaceEntry({ index, term, kind, data }: RaftEntry, base: Base
 const NOTHING: EntryPayload = { time: 0, transactions: [] };
 
 /**
- * Encodes the context of the configuration entry that adds `member`. `toVote` also marks it for
- * promotion.
+ * Encodes the record of a new member, to be stored in the configuration entry that adds it. With
+ * `toVote`, the member is also marked for promotion to voter.
  */
 export function memberContext(member: MemberRecord, toVote: boolean): Uint8Array {
   const writer = new ByteWriter(256);

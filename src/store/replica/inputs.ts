@@ -38,13 +38,16 @@ export type ReplicaInput =
     }
   /** A membership command. It gets a reply like a request. */
   | { readonly kind: "order"; readonly id: number; readonly order: MemberCommand }
-  /** Seals the open entry unless it is empty. Sent when no write is in flight. */
+  /**
+   * Proposes the transactions collected so far, if any, as one log entry. Sent when no disk write
+   * is in flight.
+   */
   | { readonly kind: "seal" }
   /** Applies the committed entries. */
   | { readonly kind: "apply" }
   /** Runs the leader's periodic maintenance. */
   | { readonly kind: "maintain" }
-  /** Fires the next due record on the leader. */
+  /** Makes the leader run the next scheduled procedure call that is due. */
   | { readonly kind: "fire" }
   /** Inputs that are passed to Raft unchanged. */
   | Extract<
@@ -57,7 +60,7 @@ export type ReplicaInput =
       readonly index: number;
       readonly next: number;
       readonly valid: boolean;
-      /** The loaded state, present after the last chunk. */
+      /** The state loaded from the received snapshot. Present only after the last chunk. */
       readonly base?: Base | undefined;
     }
   /** A snapshot of the state at `index` can be read in chunks. */
@@ -68,7 +71,7 @@ export type ReplicaOutput =
   | { readonly kind: "write"; readonly ticket: number; readonly record: LogRecord }
   | { readonly kind: "send"; readonly messages: readonly Message[] }
   | { readonly kind: "reply"; readonly id: number; readonly reply: Reply }
-  /** The driver must run this query against the base, in time slices. */
+  /** The driver must run this query against the committed state, in time slices. */
   | {
       readonly kind: "query";
       readonly id: number;
@@ -77,7 +80,7 @@ export type ReplicaOutput =
     }
   /** Entries were applied, so watches may have new events. */
   | { readonly kind: "applied"; readonly index: number }
-  /** A snapshot replaced the state. The old base is obsolete. */
+  /** A snapshot replaced the committed state. The driver must use `base` from now on. */
   | { readonly kind: "replaced"; readonly base: Base }
   /** This replica is the leader and is ready to serve. */
   | { readonly kind: "ready" }
@@ -89,7 +92,7 @@ export type ReplicaOutput =
   | ({ readonly kind: "chunkRead" } & ChunkRead)
   | ({ readonly kind: "chunkWrite" } & ChunkWrite);
 
-/** How long the replica keeps history and idle callers. */
+/** How long the replica keeps history, and the deduplication state of idle clients. */
 export interface Retention {
   readonly historyMs: number;
   readonly historyBytes: number;
@@ -112,10 +115,13 @@ export interface ReplicaParts {
   /** Bytes of applied entries kept in memory for lagging members. */
   readonly tailBytes: number;
   /**
-   * Firing due records pauses at this many uncommitted bytes. If absent, only the head's limit
-   * applies.
+   * The leader stops running scheduled procedure calls while this many bytes of their writes are
+   * uncommitted. If this is unset, only the overall limit on uncommitted bytes applies.
    */
   readonly dueBytesMax?: number | undefined;
-  /** The newest format that this member can read. If absent, it never raises the format. */
+  /**
+   * The newest data format that this member can read. If this is unset, the member never upgrades
+   * the cluster's format.
+   */
   readonly newest?: number | undefined;
 }

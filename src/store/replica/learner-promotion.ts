@@ -1,8 +1,9 @@
 /**
  * Tracks the learners that the leader promotes automatically once they have caught up.
  *
- * Invariant: a pending promotion is replicated, so any leader completes it. If the cluster's format
- * cannot store it, only the current leader remembers it, until it steps down.
+ * Invariant: a pending promotion is replicated, so any leader completes it. Older data formats
+ * cannot store pending promotions. With those formats, the promotion is forgotten when the leader
+ * steps down.
  */
 import type { Members } from "../keyspace/members.ts";
 import type { MemberId } from "../raft/messages.ts";
@@ -14,7 +15,10 @@ export class LearnerPromotion {
   add(id: MemberId): void {
     this.#pending.add(id);
   }
-  /** Forgets the local promotions. Called when leadership is lost. */
+  /**
+   * Forgets the pending promotions that only this member knows about. Called when leadership is
+   * lost.
+   */
   clear(): void {
     this.#pending.clear();
   }

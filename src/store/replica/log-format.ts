@@ -197,8 +197,8 @@ function extentOf(
 }
 
 /**
- * Looks past a zero sector, which is either the end of the log or the missing start of a torn
- * batch.
+ * Examines the sectors after an all-zero sector, to tell the end of the log from a partially
+ * written batch whose start is missing.
  */
 function hiddenExtent(
   segment: Uint8Array,

@@ -11,8 +11,8 @@ const PLACE = { logId: 7, segment: 1 };
 const SECTORS = 16;
 
 /**
- * Builds a segment with one single-entry record per length. Returns the segment and the first
- * sector of each record.
+ * Builds a log segment with one record for each item of `lengths`. Each record holds one entry of
+ * that length. Returns the segment and the first sector of each record.
  */
 function segmentOf(lengths: readonly number[]): readonly [Uint8Array, readonly number[]] {
   const bytes = new Uint8Array(SECTORS * SECTOR_BYTES);

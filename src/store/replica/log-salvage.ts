@@ -48,8 +48,8 @@ export class LogSalvage {
   addSegment(bytes: Uint8Array, place: SegmentId, hasFullLength: boolean): void {
     const sectors = bytes.length / SECTOR_BYTES;
     for (let sector = 0; sector < sectors;) {
-      // Skip zeros only after corruption. After an intact batch, they may be the start of a torn
-      // batch.
+      // Skip all-zero sectors only after corruption. After an intact batch, they may be the missing
+      // start of a partially written batch.
       if (!this.#isIntact && readSector(bytes, sector, place).kind === "zero") {
         sector++;
         continue;

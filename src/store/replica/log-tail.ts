@@ -68,7 +68,8 @@ export class LogTail {
   }
 
   /**
-   * Returns the `dropTo` index for a snapshot at `index`, chosen so that the retained entries stay.
+   * Returns the index up to which Raft may drop entries after a snapshot at `index`. The entries
+   * kept for lagging members are not dropped.
    */
   dropLimit(index: number): number {
     return Math.min(index, this.#raft.log.first - 1);

@@ -1,7 +1,7 @@
 /**
- * The leader's periodic maintenance. It revokes expired leases, closes idle callers, compacts old
- * history and updates the CLOCK alarm. These changes are evaluated at the head and logged like
- * commands.
+ * The leader's periodic maintenance. It revokes expired leases, drops the deduplication state of
+ * idle clients, compacts old history and updates the CLOCK alarm. These changes are evaluated and
+ * logged like client commands.
  */
 import type { KeyValue } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
@@ -32,13 +32,13 @@ export function maintain(
 ): void {
   const { base, head, retention } = parts;
   for (const id of base.leases.expired(monotonicMs, EXPIRIES_PER_TICK)) {
-    // The next tick handles the leases that do not fit in the open entry.
+    // The limit on uncommitted bytes is reached. The next tick revokes the remaining leases.
     if (head.full) break;
     if (head.isLive(id)) outputs.push(...reportExpiry(base, id));
     head.expire(id);
   }
   if (head.full) return;
-  // These proposals may repeat uncommitted ones, which is harmless.
+  // The changes proposed below may duplicate changes that are not committed yet, which is harmless.
   const idle = base.callers.idle(time - retention.callerIdleMs).slice(0, CLOSINGS_PER_TICK);
   if (idle.length > 0) head.propose(idle.map((id) => ({ kind: "callerClosed", id })));
   const trim =
@@ -64,8 +64,8 @@ function reportExpiry(base: Base, id: bigint): readonly ReplicaOutput[] {
 }
 
 /**
- * Returns the revision to compact to so that `keep` revisions remain, or undefined until the excess
- * is above 10%.
+ * Returns the revision to compact to so that `keep` revisions remain. Returns undefined unless the
+ * history exceeds `keep` by more than 10%.
  */
 function trimTargetByCount(revision: number, compacted: number, keep: number): number | undefined {
   return revision - compacted > keep * 1.1 ? revision - keep : undefined;

@@ -85,7 +85,7 @@ export interface MemberCommandScope {
   readonly base: Base;
   readonly pending: MemberCommands;
   readonly replier: Replier;
-  /** Adds `meta` to the open entry, and sends `reply` once that entry is committed. */
+  /** Adds `meta` to the next log entry, and sends `reply` once that entry is committed. */
   propose(meta: readonly MetaChange[], reply: Reply): void;
 }
 
@@ -127,8 +127,8 @@ export function executeMemberCommand(
 }
 
 /**
- * Returns the context for adding a member. It includes the pending promotion only if the cluster's
- * format supports that.
+ * Returns the extra payload of the configuration entry that adds a member. It marks the member for
+ * promotion only if the cluster's data format supports that.
  */
 function contextOf(
   { member, toVote = false }: Extract<MemberCommand, { readonly kind: "add" }>,

@@ -36,7 +36,8 @@ export interface MemberInfo {
   readonly name: string;
   readonly clientUrls: readonly string[];
   /**
-   * Needed for a member that started standalone, because no `add` command recorded its addresses.
+   * The member's addresses for peers. If the member started standalone, no `add` command has
+   * recorded them.
    */
   readonly peerUrls?: readonly string[] | undefined;
   /** The newest format that the member can read. */

@@ -1,10 +1,11 @@
 /**
- * Holds back replies and queries until the reply rule (REP-1) releases them.
+ * Holds back replies and queries until no later leader can contradict them (REP-1).
  *
  * Invariants:
  * - I1 A reply is released once its entry is applied. If the command wrote nothing, leadership must
  *   also be confirmed after the evaluation.
- * - I2 A reply that depends on the open entry gets its index when that entry is sealed.
+ * - I2 A reply may depend on the log entry that is still being built. It learns that entry's index
+ *   when the entry is proposed to Raft.
  * - I3 Replies that are ready are released in evaluation order.
  * - I4 Losing leadership fails all pending requests. The outcome is indefinite for writes and
  *   definite for the rest.
@@ -14,7 +15,9 @@ import type { Identity } from "../../contract/auth.ts";
 import type { Query, Reply } from "../../contract/requests.ts";
 import type { ReadConfirmed } from "../raft/inputs.ts";
 
-/** Placeholder for the index of the open entry, which is not known yet. */
+/**
+ * Placeholder index for the log entry that is still being built, whose real index is not known yet.
+ */
 const OPEN = Infinity;
 
 interface Waiting {
@@ -23,8 +26,8 @@ interface Waiting {
   /** The reply waits until the entry at this index is applied. */
   index: number;
   /**
-   * The leadership check that the reply also waits for. It is 0 for a write, whose commit proves
-   * leadership.
+   * The id of the leadership check that must also succeed before the reply is sent. It is 0 for a
+   * write, because committing the write proves leadership.
    */
   readonly read: number;
   /** Set for a write or a retry of one. Its outcome is indefinite if leadership is lost. */
@@ -45,14 +48,17 @@ export interface ReplySink {
 
 export class PendingReplies {
   #waiting: Waiting[] = [];
-  /** The replies in `#waiting` that depend on the open entry. */
+  /** The replies in `#waiting` that depend on the log entry that is still being built. */
   #open: Waiting[] = [];
   readonly #queries: WaitingQuery[] = [];
   /** Confirmed reads whose index is not applied yet. */
   readonly #confirmations: ReadConfirmed[] = [];
   #confirmed = 0;
 
-  /** Queues a reply. An undefined `index` means the open entry. */
+  /**
+   * Queues a reply until the entry at `index` is applied. An undefined `index` means the entry that
+   * is still being built.
+   */
   add(id: number, reply: Reply, index: number | undefined, read: number, mayHappen: boolean): void {
     const waiting = { id, reply, index: index ?? OPEN, read, mayHappen };
     this.#waiting.push(waiting);
@@ -63,7 +69,7 @@ export class PendingReplies {
     this.#queries.push({ id, request, identity, read });
   }
 
-  /** Call after the open entry was sealed at `index`. */
+  /** Records that the log entry that was being built has been proposed at `index`. */
   sealed(index: number): void {
     for (const waiting of this.#open) waiting.index = index;
     this.#open = [];

@@ -24,8 +24,8 @@ export function isQuery(request: Request): request is Query {
 }
 
 /**
- * Reports whether the query may use this member's possibly stale state. That holds for serializable
- * ranges, and for hash and status on a non-leader.
+ * Reports whether the query may use this member's possibly stale state. Serializable range queries
+ * always may. Hash and status queries may if this member is not the leader.
  */
 export function isLocal(query: Query, leads: boolean): boolean {
   if (query.kind === "range") return query.consistency === "serializable";

@@ -34,7 +34,7 @@ function record(
   const term = entries.at(-1)?.term ?? 9;
   return { hardState: { term, vote: 2 }, commit, install: undefined, entries, ...extra };
 }
-/** Returns a base as if it was loaded from a snapshot at `index`. */
+/** Returns a committed state that looks as if it was loaded from a snapshot at `index`. */
 function state(index: number, term: number, membership = THREE): Base {
   const base = new Base();
   base.members.configure(membership);
@@ -69,7 +69,7 @@ test("[REC-1] committed entries are applied, and a later record can replace unco
   assert.deepEqual(durable.hardState, { term: 9, vote: 2 });
 });
 
-test("[REC-2] a sole voter applies every written entry and retains none", () => {
+test("[REC-2] a sole voter applies every logged entry during recovery and keeps none in memory", () => {
   const { base, durable, last } = recover(state(2, 1, ALONE), [record(entriesFrom(3, 1, 1, 2), 2)]);
   assert.deepEqual([base.appliedIndex, last, durable.entries.length], [5, 5, 0]);
   assert.deepEqual(durable.snapshot, { index: 5, term: 2, source: 1, config: ALONE });
@@ -90,7 +90,7 @@ test("[REC-3] the newest configuration in the log applies until its entry is rep
   );
 });
 
-test("[REC-4] a log that lacks the snapshot's last entry is discarded, and an install record is requested", () => {
+test("[REC-4] a log that lacks the snapshot's last entry is discarded and must restart from the snapshot", () => {
   const other = recover(state(3, 5), [
     record(entriesFrom(1, 1, 1, 1, 1, 1), 1, { hardState: { term: 1, vote: 3 } }),
   ]);
@@ -103,7 +103,7 @@ test("[REC-4] a log that lacks the snapshot's last entry is discarded, and an in
   assert.deepEqual([same.last, same.install], [4, undefined]);
 });
 
-test("[REC-4] entries after an install record are recovered, also with a later snapshot", () => {
+test("[REC-4] entries logged after a snapshot was installed are recovered, starting from that snapshot or a newer one", () => {
   const records = [
     record(entriesFrom(1, 1, 1, 1, 1, 1), 1),
     record(entriesFrom(4, 5), 3, { install: { index: 3, term: 5 } }),
@@ -126,7 +126,7 @@ test("[REC-5] recovery rejects gaps, decreasing terms, replaced committed entrie
   for (const records of wrong) assert.throws(() => recover(new Base(), records), Contradiction);
 });
 
-test("[REC-6] recovery keeps a bounded tail of applied entries and the configuration that precedes it", () => {
+test("[REC-6] recovery keeps a limited number of recent applied entries, with the configuration in force before them", () => {
   const entries = [
     ...entriesFrom(2, 1, 1, 1),
     config(5, 1, { ...THREE, learners: [4] }),

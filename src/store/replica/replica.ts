@@ -3,18 +3,17 @@
  * `step(input, now) → outputs`. A standalone replica is a cluster with one member. The driver
  * provides I/O and time, and Raft handles elections.
  *
- * Invariants (I1 to I4 are the reply rule):
- * - I1 A reply is released only after the newest entry that its evaluation could have read is
- *   committed.
+ * Invariants (I1 to I4 are the reply rule, which ensures that no later leader contradicts a reply):
+ * - I1 A reply is released only after every entry that the command could have read is committed.
  * - I2 If the command wrote nothing, a leadership check that started after the evaluation must also
  *   succeed.
  * - I3 A leader evaluates nothing until the first entry of its own term is applied.
  * - I4 Losing leadership rolls back uncommitted effects. Pending commands fail with LEADER_CHANGED
  *   if they may still commit, and otherwise with NOT_LEADER.
- * - I5 Raft never refuses an evaluated entry. The entry is sealed before any membership change or
+ * - I5 Raft never refuses an evaluated entry. The entry is proposed before any membership change or
  *   leadership transfer, and nothing is evaluated during a transfer.
- * - I6 Every member applies committed entries with the same code. The leader only skips decoding
- *   its own entries.
+ * - I6 Every member applies committed entries with the same code. The only difference is that the
+ *   leader need not decode its own entries.
  *
  * Source: Ongaro's dissertation §3, §6.3–6.4.
  */
@@ -52,8 +51,8 @@ import { WaitingCommands } from "./waiting-commands.ts";
 
 const NO_DATA = new Uint8Array(0);
 /**
- * Maximum number of due records fired before the waiting commands, each time the head has room
- * again.
+ * Maximum number of scheduled procedure calls that run ahead of queued client commands, each time
+ * there is room for more uncommitted changes.
  */
 const FIRED_AHEAD_MAX = 64;
 
@@ -67,7 +66,7 @@ export class Replica {
   #now: Now = { monotonicMs: 0, wallMs: 0 };
   #outputs: ReplicaOutput[] = [];
   readonly #replies = new PendingReplies();
-  /** Commands that wait because the head is full. */
+  /** Commands that wait because the limit on uncommitted bytes is reached. */
   readonly #waiting = new WaitingCommands();
   readonly #memberCommands = new MemberCommands();
   readonly #promotions = new LearnerPromotion();
@@ -75,13 +74,13 @@ export class Replica {
   #due = new DueRecords();
   /**
    * Set while no other leader has been seen since startup. The whole cluster may have been down, so
-   * time may need a step.
+   * the store's clock may need to jump forward.
    */
   #isColdStart = true;
   readonly #writer = new ByteWriter(64 << 10);
-  /** Entries that this leader sealed and has not applied yet, oldest first. */
+  /** Entries that this leader has proposed and not yet applied, oldest first. */
   #sealed: Entry[] = [];
-  /** Index of the newest entry that was sealed here or applied. */
+  /** Index of the newest entry that this member has proposed or applied. */
   #newest: number;
   /** Committed entries from Raft that are not applied yet. */
   #committed: readonly RaftEntry[] = [];
@@ -118,7 +117,10 @@ export class Replica {
     if (this.#roleState.role !== "leader") return false;
     return this.#base.appliedIndex >= this.#raft.termStart || !this.#rules.waitsForOwnTerm;
   }
-  /** Whether the leader has an open entry with transactions to seal. */
+  /**
+   * Whether this member is the leader and has evaluated transactions that it has not yet proposed
+   * to Raft.
+   */
   get open(): boolean {
     return this.#head.openCount > 0 && this.#roleState.role === "leader";
   }
@@ -149,13 +151,17 @@ export class Replica {
     return { id, term, record: this.#base.members.record(id) };
   }
 
-  /** Whether a pass over the due index is in progress and the `fire` input can continue it. */
+  /**
+   * Whether the leader is working through scheduled procedure calls, and a `fire` input can
+   * continue that work.
+   */
   get isFiring(): boolean {
     return this.#due.isFiring && this.#mayFire();
   }
 
   /**
-   * Returns the time from the last step until the next record can fire, or Infinity if none can.
+   * Returns the delay until the next scheduled procedure call can run, or Infinity if none can. The
+   * delay counts from the last `step` call.
    */
   dueInMs(): number {
     const at = this.#mayFire() ? this.#due.nextAt(this.#base, this.#head) : Infinity;
@@ -194,7 +200,7 @@ export class Replica {
       case "apply":
         return this.#apply();
       case "written":
-        // Seal the open entry, so that the next write includes it.
+        // Propose the transactions collected so far, so that the next disk write includes them.
         this.#seal(false);
         return this.#drive(input);
       case "maintain":
@@ -267,8 +273,8 @@ export class Replica {
     if (ready.reads.length > 0) this.#replies.confirmed(ready.reads);
     if (ready.apply.length > 0) this.#committed = ready.apply;
     if (ready.roleState !== undefined) {
-      // Reply to entries committed in this term before changing role. After a term change, they may
-      // be another leader's entries.
+      // Before changing role, apply the committed entries and send their replies. Skip this if the
+      // term has changed, because the entries may then be another leader's.
       const isOwn = ready.roleState.term === this.#roleState.term || !this.#rules.answersOwnTerm;
       if (this.hasUnapplied && isOwn) this.#apply();
       this.#changeRole(ready.roleState);
@@ -348,7 +354,8 @@ export class Replica {
 
   #evaluateWaiting(): void {
     if (this.#waiting.size === 0) return;
-    // Fire due records first. Otherwise the waiting commands would refill the head and starve them.
+    // Run scheduled procedure calls first. Otherwise the queued commands would use up the limit on
+    // uncommitted bytes again and starve those calls.
     for (let left = FIRED_AHEAD_MAX; left > 0 && this.dueInMs() <= 0; left--) this.#fire();
     while (this.#waiting.size > 0 && !this.#head.full) {
       const { id, command, caller, identity } = must(this.#waiting.take(), "a command is waiting");
@@ -366,7 +373,8 @@ export class Replica {
     const evaluation = head.evaluate(command, caller, this.#advance(), identity);
     const { reply, wrote, recalled } = evaluation;
     if (!this.#rules.waitsForCommit) return this.#sink.reply(id, reply);
-    // Even a command that wrote nothing may have read changes in the open entry.
+    // Even a command that wrote nothing may have read uncommitted changes, so its reply must wait
+    // for them.
     const index = head.openCount > 0 ? this.#openIndex() : this.#newest;
     if (wrote) return this.#replies.add(id, reply, index, 0, true);
     const read = this.#rules.confirmsLeadership ? this.#confirm() : 0;
@@ -380,8 +388,8 @@ export class Replica {
   }
 
   /**
-   * Returns undefined, because Raft may append a configuration before the open entry is sealed.
-   * Only an injected bug predicts the index.
+   * Returns undefined, meaning that the log entry being built has no index yet. Raft may still
+   * append a configuration entry ahead of it. Only an injected bug predicts the index.
    */
   #openIndex(): number | undefined {
     return this.#rules.indexWhenSealed ? undefined : this.#raft.log.last + 1;
@@ -405,7 +413,8 @@ export class Replica {
       this.#sink.reply(input.id, { ok: false, failure: notLeader(this.leader) });
       return;
     }
-    // Seal the open entry, so that it precedes the membership change in the log.
+    // Propose the transactions collected so far, so that they precede the membership change in the
+    // log.
     if (this.#rules.sealsFirst) this.#seal(false);
     const { order } = input;
     if (order.kind === "add" && order.toVote === true) this.#promotions.add(order.member.id);
@@ -430,8 +439,8 @@ export class Replica {
   }
 
   /**
-   * Seals the open entry and proposes it, unless it is empty. With `flush`, a write may start
-   * immediately.
+   * Proposes the transactions collected so far, if any, as one log entry. With `flush`, a disk
+   * write may start immediately.
    */
   #seal(flush = true): void {
     if (!this.open) return;
@@ -471,8 +480,8 @@ export class Replica {
     this.#tail.applied(entries);
     this.#drive({ kind: "applied", index });
     const drop = this.#tail.trim(index);
-    // Report a snapshot so that Raft drops the entries. The file is written only when a member
-    // needs it.
+    // Tell Raft that a snapshot exists, so that it drops the entries from memory. The snapshot file
+    // is written only when a member needs it.
     if (drop !== undefined) this.#raft.step({ kind: "snapshotTaken", index: drop, dropTo: drop });
   }
 
@@ -490,22 +499,23 @@ export class Replica {
     this.#head.committed(entry.index);
     if (!isOwn && raw.kind === "data") this.#parts.time.follow(time, monotonicMs);
     if (this.#roleState.role !== "leader" || raw.index !== this.#raft.termStart) return;
-    // The term's first entry is applied. Reset the head, so that evaluation sees the writes of
-    // earlier leaders.
+    // The term's first entry is applied. Restart from the committed state, so that new commands see
+    // the writes of earlier leaders.
     if (this.#rules.startsFromBase) this.#head.rollback();
     if (this.#rules.extendsLeases) this.#base.leases.extendAll(monotonicMs);
     const isNew = this.#base.time === 0;
     if (isNew) this.#parts.time.begin(wallMs);
     this.#stepTime();
-    // Set the token base before any command is evaluated, so that it is in the store's first entry.
+    // In a new store, choose the offset that turns revisions into fencing tokens. Do so before any
+    // command is evaluated, so that the offset is in the store's first entry.
     if (isNew && this.#base.members.format >= FORMAT_WITH_TOKEN_BASE)
       this.#head.propose([{ kind: "tokensBegun", base: Math.floor(this.#advance() * 1_000) }]);
     this.#outputs.push({ kind: "ready" });
   }
 
   /**
-   * After the whole cluster was down, steps time forward to the clock that a majority agrees on.
-   * Steps at most once.
+   * After the whole cluster was down, moves the store's clock forward to the wall-clock time that a
+   * majority agrees on. This happens at most once after startup.
    */
   #stepTime(): void {
     if (!this.#isColdStart) return;
@@ -530,7 +540,8 @@ export class Replica {
     this.#base = base;
     this.#head = new Head(base, this.#parts.head);
     this.#newest = index;
-    // The new base has its own version counter, so force a notification.
+    // The snapshot's state counts membership versions separately, so the old number is meaningless.
+    // Force a membership notification.
     this.#notifiedMembersVersion = -1;
     this.#tail.installed();
     this.#parts.time.follow(base.time, this.#now.monotonicMs);

@@ -1,6 +1,6 @@
 /**
- * Model-checks the reply rule over every schedule of small clusters, using the real Raft
- * implementation.
+ * Model-checks the replica's replies over every order of events in small clusters, using the real
+ * Raft implementation.
  *
  * - REP-1 A released reply is never contradicted later.
  * - REP-2 The same check finds injected bugs.
@@ -15,7 +15,7 @@ import { ReplicaModel } from "../../../test/support/replica/model.ts";
 import type { ReplicaRules } from "./rules.ts";
 
 const STATES_MAX = 20_000;
-/** Larger models are searched in long runs only. */
+/** Models with more states than this are searched only in long test runs. */
 const SHORT_STATES_MAX = 2_000;
 /**
  * Members 1 and 2 are partitioned from each other. Member 3 reaches both, so its vote decides
@@ -62,7 +62,7 @@ const REPLACED: Bounds = {
   slow: [],
   links: ["2>3", "3>2", "2>1"],
 };
-/** The membership changes while an entry is open. */
+/** The membership changes while the leader has transactions that it has not yet proposed. */
 const CHANGE: Bounds = {
   voters: [1, 2],
   asks: { 1: ["put", "range"] },
@@ -96,7 +96,7 @@ const SOMETIMES_REPLACED = {
 };
 const SOMETIMES_DEPOSED = { ...SOMETIMES_AGAIN, ...SOMETIMES_STALE };
 
-describe("every schedule", () => {
+describe("every order of events", () => {
   const cases: readonly (readonly [string, Bounds, object, number])[] = [
     ["one voter with a slow disk", ONE, SOMETIMES, 50],
     ["a leader that does not know that it was deposed", DEPOSED, SOMETIMES_DEPOSED, 3_706],

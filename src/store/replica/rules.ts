@@ -1,9 +1,9 @@
 /**
- * Named switches for the safeguards behind the reply rule. A test can turn one off to prove that it
- * detects the bug. All other code uses `REPLICA_RULES`.
+ * Switches for the safeguards that keep a later leader from contradicting a reply. A test can turn
+ * one off to prove that it detects the resulting bug. All other code uses `REPLICA_RULES`.
  */
 export interface ReplicaRules {
-  /** A reply waits for the commit of the newest entry that its evaluation could have read. */
+  /** A reply waits until every entry that the command could have read is committed. */
   readonly waitsForCommit: boolean;
   /**
    * If the command wrote nothing, its reply waits for a leadership check that started after the
@@ -13,19 +13,19 @@ export interface ReplicaRules {
   /** A leader evaluates nothing until the first entry of its term is applied. */
   readonly waitsForOwnTerm: boolean;
   /**
-   * An entry gets its index only when it is sealed, because Raft may append a configuration while
-   * it is open.
+   * An entry gets its index only when it is proposed. While the entry is being built, Raft may
+   * append a configuration entry ahead of it.
    */
   readonly indexWhenSealed: boolean;
-  /** The open entry is sealed before a membership change. */
+  /** Transactions that are already evaluated are proposed before a membership change. */
   readonly sealsFirst: boolean;
-  /** A new leader resets its head to the current committed state. */
+  /** A new leader starts evaluating commands from the current committed state. */
   readonly startsFromBase: boolean;
   /** A new leader resets every lease to its full TTL, because renewals are not replicated. */
   readonly extendsLeases: boolean;
   /**
-   * An entry committed in a later term never releases this term's replies, even if it has the same
-   * index.
+   * A reply that waits for a log index is not sent if that index commits in a later term. The entry
+   * there may be another leader's.
    */
   readonly answersOwnTerm: boolean;
   /** Uncommitted effects are dropped when leadership is lost. */

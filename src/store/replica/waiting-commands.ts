@@ -1,5 +1,5 @@
 /**
- * A FIFO queue of commands that wait on the leader while the head is full.
+ * A FIFO queue of commands that wait while the leader is at its limit of uncommitted bytes.
  *
  * Invariants:
  * - I1 The queue uses a bounded amount of memory.

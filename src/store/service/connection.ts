@@ -64,7 +64,10 @@ export interface ServiceContext {
    * members.
    */
   readonly forwarding?: Driver | undefined;
-  /** If absent, clients get no member list and membership commands fail. */
+  /**
+   * Provides the member list and runs membership commands. Without it, clients get no list and
+   * those commands fail.
+   */
   readonly cluster?: (ClusterView & Pick<Cluster, "submitCommand">) | undefined;
 }
 
@@ -152,7 +155,7 @@ export class ServiceConnection implements StreamHandler {
     }
   }
 
-  /** Processes buffered messages until a limit is reached or the turn ends. */
+  /** Processes buffered messages until a limit is reached or this connection's time slice ends. */
   #processInput(): void {
     if (this.#reading || this.#full() || !this.#reader.ready) return;
     if (!this.#turn.begin()) return this.#updateBackpressure();
@@ -165,7 +168,7 @@ export class ServiceConnection implements StreamHandler {
     }
   }
 
-  /** Called by the scheduler at the start of this connection's next turn. */
+  /** Called by the scheduler at the start of this connection's next time slice. */
   #resume(): void {
     this.#catchMalformed(() => this.#processInput());
     this.#updateBackpressure();
@@ -233,7 +236,8 @@ export class ServiceConnection implements StreamHandler {
   /** Handles one message. Returns false if reading must pause. */
   #handleMessage(message: ClientMessage): boolean {
     this.#dispatch(message);
-    // Pause at the end of the turn, so that a burst does not delay other connections.
+    // Pause when this connection's time slice is used up, so that a burst does not delay other
+    // connections.
     if (this.#turn.isOver()) this.#updateBackpressure();
     return !this.#full();
   }

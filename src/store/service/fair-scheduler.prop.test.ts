@@ -11,7 +11,9 @@ import { SerialQueue, TURN_MS, FairScheduler } from "./fair-scheduler.ts";
 /** The maximum duration of a work item, and the number of items between clock checks. */
 const PIECE_MS = 0.05;
 const CLOCK_CHECK_INTERVAL = 16;
-/** The share of time that a light task may use. */
+/**
+ * The fraction of the thread's time that a task may use and still count as light (high priority).
+ */
 const LIGHT_SHARE = 0.05;
 /** The longest that a task can run without yielding. */
 const RUN_MAX_MS: number = TURN_MS + CLOCK_CHECK_INTERVAL * PIECE_MS;
@@ -50,7 +52,7 @@ class Task {
   readonly #loop: Loop;
   readonly turn: Turn;
   readonly #pieces: number[] = [];
-  /** Deferred cost in ms for each millisecond of work. */
+  /** Milliseconds of later work, such as GC, that each millisecond of this task's work causes. */
   readonly #costFactor: number;
   submitted = 0;
   done = 0;
@@ -64,7 +66,10 @@ class Task {
     this.turn = scheduler.turn(() => this.#work());
   }
 
-  /** Adds work, unless the task is waiting. A real connection is not read while it waits either. */
+  /**
+   * Adds work, unless the task is queued in the scheduler. This mimics a real connection, which
+   * reads no input while it is queued.
+   */
   submit(pieces: readonly number[]): void {
     if (this.turn.waits) return;
     this.lastAt = this.#loop.count;
@@ -94,7 +99,7 @@ function randomWork(random: Prng): readonly number[] {
 const totalWorkMs = (tasks: readonly Task[]): number =>
   tasks.reduce((sum, { workedMs }) => sum + workedMs, 0);
 
-test("[TRN-1] with any number of heavy tasks, event-loop turns stay short and no task starves", () => {
+test("[TRN-1] with any number of busy tasks, event-loop turns stay short and no task starves", () => {
   fc.assert(
     fc.property(fc.integer(), fc.integer({ min: 1, max: 40 }), (seed, count) => {
       const random = prng(seed);
@@ -106,7 +111,8 @@ test("[TRN-1] with any number of heavy tasks, event-loop turns stay short and no
         loop.turn(() => {
           for (const each of floods) if (random.chance(2, 3)) each.submit(randomWork(random));
         });
-        // Four budgets apply: light and heavy, each for new input and for queued tasks.
+        // One turn can spend four time budgets. Light and heavy tasks each have one budget for new
+        // input and one for queued work.
         assert.ok(
           totalWorkMs(floods) - before <= 4 * RUN_MAX_MS,
           `${totalWorkMs(floods) - before} ms`,
@@ -124,7 +130,7 @@ test("[TRN-1] with any number of heavy tasks, event-loop turns stay short and no
   );
 });
 
-test("[TRN-2] a light task runs within a few turns, regardless of the number of heavy tasks", () => {
+test("[TRN-2] a task with little work runs within a few event-loop turns, however many busy tasks there are", () => {
   fc.assert(
     fc.property(fc.integer(), fc.integer({ min: 1, max: 40 }), (seed, count) => {
       const random = prng(seed);
@@ -141,7 +147,8 @@ test("[TRN-2] a light task runs within a few turns, regardless of the number of 
           dueMs = loop.nowMs + 5;
           light.submit([PIECE_MS]);
         });
-        // A flooding task uses the light budget until it is classified as heavy.
+        // A flooding task competes with the light tasks until it has run long enough to be
+        // classified as heavy.
         const known = floods.every(({ workedMs }) => workedMs > 4);
         lateAt = known && light.done < light.submitted ? lateAt + 1 : 0;
         assert.ok(lateAt <= 2 + count / 8, `round ${round}`);
@@ -152,7 +159,7 @@ test("[TRN-2] a light task runs within a few turns, regardless of the number of 
   );
 });
 
-test("[TRN-3] queued heavy tasks run in every second turn", () => {
+test("[TRN-3] busy tasks that are queued run in every second event-loop turn", () => {
   const loop = new Loop();
   const scheduler = new FairScheduler(loop.clock);
   const floods = [new Task(loop, scheduler), new Task(loop, scheduler)];
@@ -174,7 +181,7 @@ test("[TRN-3] queued heavy tasks run in every second turn", () => {
   );
 });
 
-test("[TRN-5] tasks are delayed by their deferred cost, and tasks without such costs keep running", () => {
+test("[TRN-5] tasks that cause later work, such as GC, are slowed down while other tasks keep running", () => {
   fc.assert(
     fc.property(
       fc.integer(),
@@ -198,7 +205,8 @@ test("[TRN-5] tasks are delayed by their deferred cost, and tasks without such c
         while (loop.nowMs - fromMs < 2_000) loop.turn(flood);
         const alone = totalWorkMs(floods) - before;
         const passed = loop.nowMs - fromMs;
-        // Each task also gets its light allowance.
+        // Each task may also use the fraction of time that any light task is allowed
+        // (`LIGHT_SHARE`).
         const share = (passed + count * LIGHT_SHARE * passed) / (1 + costFactor);
         const trace = `${count} tasks with cost factor ${costFactor} ran for ${alone} ms of a ${share} ms share`;
         assert.ok(alone < 1.1 * share + count * RUN_MAX_MS, trace);
@@ -215,7 +223,7 @@ test("[TRN-5] tasks are delayed by their deferred cost, and tasks without such c
   );
 });
 
-test("[TRN-5] deferred costs delay a task for less than one second, even with 100 tasks", () => {
+test("[TRN-5] a task that causes later work, such as GC, is delayed by less than a second, even among 100 tasks", () => {
   const CLIENT_TIMEOUT_MS = 1_000;
   fc.assert(
     fc.property(fc.integer(), fc.integer({ min: 1, max: 100 }), (seed, count) => {
@@ -245,7 +253,7 @@ test("[TRN-5] deferred costs delay a task for less than one second, even with 10
   );
 });
 
-test("[TRN-4] a long job runs in order over many turns, and stops when cancelled", async () => {
+test("[TRN-4] a long job runs in order over many event-loop turns, and stops when cancelled", async () => {
   const loop = new Loop();
   const scheduler = new FairScheduler(loop.clock);
   const work = function* (): Generator<number> {

@@ -24,44 +24,55 @@ import { LeakyBucket } from "../../base/leaky-bucket.ts";
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 
-/** The time budget per event-loop turn, for light and for heavy tasks. */
+/**
+ * The time budget per event-loop turn. Light (mostly idle) tasks share one such budget, and heavy
+ * (busy) tasks share another.
+ */
 export const TURN_MS = 1;
 /** Number of small work items between clock checks. */
 const CLOCK_CHECK_INTERVAL = 16;
 /**
- * The burst and the sustained usage allowed for a light task. This is about 300 requests per
- * second.
+ * How much time a task may use, in a burst and on average, and still count as light (high
+ * priority). This allows about 300 requests per second.
  */
 const LIGHT_BURST_MS = 2;
 const LIGHT_MS_PER_SECOND = 50;
 /**
- * Estimates of the work that an operation causes after its turn: in Node itself, in event delivery,
- * and mostly in garbage collection. GC pauses affect all clients, and grow with the number of
- * surviving new objects.
+ * Estimates of the work that an operation causes after it returns. Most is garbage collection, and
+ * the rest is in Node itself and in event delivery. GC pauses affect all clients, and grow with the
+ * number of surviving new objects.
  */
 export const DEFERRED_COST_MS = {
-  /** Opening a watch. `watchOfMany` applies once the client has `MANY_WATCHES` watches. */
+  /**
+   * The cost of opening a watch. `watchOfMany` applies once the client has `MANY_WATCHES` watches.
+   */
   watch: 0.05,
   watchOfMany: 0.2,
-  /** Starting a TLS handshake. */
+  /** The cost of starting a TLS handshake. */
   handshake: 2,
-  /** Resetting or refusing an HTTP/2 stream. */
+  /** The cost of resetting or refusing an HTTP/2 stream. */
   reset: 0.02,
 } as const;
 /**
- * With this many watches, a connection or stream slows from 20,000 to 5,000 new watches per second.
- * Each watch retains memory, which lengthens GC pauses for all clients.
+ * Once a connection or stream has this many watches, it may open only 5,000 more per second instead
+ * of 20,000. Each watch retains memory, which lengthens GC pauses for all clients.
  */
 const MANY_WATCHES = 10_000;
 /**
- * Maximum delay for deferred costs. Clients abandon a server that is silent for one second
- * (REM-12).
+ * The longest that a task is delayed for causing later work, such as GC. Clients abandon a server
+ * that is silent for one second (REM-12).
  */
 const DEBT_MAX_MS = 250;
-/** Maximum time charged per turn. Anything longer was probably a GC pause or another process. */
+/**
+ * Maximum run time counted against a task for one turn. Anything longer was probably a GC pause or
+ * another process.
+ */
 const CHARGED_MS: number = TURN_MS;
 
-/** Returns the deferred cost of a new watch for a client that already has `open` watches. */
+/**
+ * Estimates the later work, mostly GC, that a new watch causes if the client already has `open`
+ * watches.
+ */
 export function watchCostMs(open: number): number {
   return open < MANY_WATCHES ? DEFERRED_COST_MS.watch : DEFERRED_COST_MS.watchOfMany;
 }
@@ -70,13 +81,16 @@ export class FairScheduler {
   readonly #clock: Clock;
   readonly #light = new RunQueue();
   readonly #heavy = new RunQueue();
-  /** Heavy tasks with deferred costs. They join the heavy queue once the debt is paid. */
+  /**
+   * Busy tasks that are delayed because they caused later work, such as GC. They join the heavy
+   * queue at `#paidMs`.
+   */
   readonly #debtors = new Set<Turn>();
-  /** The time at which the shared debt will be paid off. */
+  /** The monotonic time at which the tasks in `#debtors` may run again. */
   #paidMs = 0;
   #scheduled = false;
   #sleeping = false;
-  /** Whether the heavy queue was served in the last turn. */
+  /** Whether queued heavy (busy) tasks ran in the last event-loop turn. */
   #served = false;
 
   constructor(clock: Clock) {
@@ -130,12 +144,13 @@ export class FairScheduler {
   }
 
   /**
-   * Records work that ended at `nowMs`, with its duration and deferred cost. Used only by `Turn`.
+   * Records work that took `ms` and ended at `nowMs`. `deferredMs` estimates the later work, such
+   * as GC, that it causes. Used only by `Turn`.
    */
   spend(isLight: boolean, ms: number, deferredMs: number, nowMs: number): void {
     if (ms + deferredMs === 0) return;
     (isLight ? this.#light : this.#heavy).spentMs += ms + deferredMs;
-    // The time that a debtor spends running does not pay off the debt.
+    // Add `ms` too, because the task's own run time must not count as time spent waiting.
     const paidMs = Math.max(this.#paidMs, nowMs - ms) + ms + deferredMs;
     if (deferredMs > 0) this.#paidMs = Math.min(paidMs, nowMs + DEBT_MAX_MS);
     this.#schedule();
@@ -195,7 +210,7 @@ interface Priority {
   readonly hasDebt: boolean;
 }
 
-/** A FIFO queue of light or heavy tasks, with the time they have used in this turn. */
+/** A FIFO queue of tasks of one priority, with the time they have used in this event-loop turn. */
 class RunQueue {
   readonly waiting: Set<Turn> = new Set();
   spentMs = 0;
@@ -223,14 +238,14 @@ export class Turn {
   readonly resume: () => void;
   readonly #usage = new LeakyBucket(LIGHT_BURST_MS, LIGHT_MS_PER_SECOND);
   #state: "idle" | "called" | "working" = "idle";
-  /** Whether the task was light when its current work began. */
+  /** Whether the task counted as light (high priority) when its current work began. */
   #beganLight = true;
   #isLight = true;
   /** Whether the task is queued. It may still be finishing its current work item. */
   #waits = false;
   #beganMs = 0;
   #pieces = 0;
-  /** The deferred cost of the task's most recent turn. */
+  /** The estimated later work, such as GC, that the task caused when it last ran. */
   #deferredMs = 0;
 
   constructor(scheduler: FairScheduler, resume: () => void) {
@@ -271,14 +286,15 @@ export class Turn {
     if (this.#state === "working") {
       if (piece === "small" && ++this.#pieces % CLOCK_CHECK_INTERVAL !== 0) return false;
       if (this.#scheduler.nowMs() - this.#beganMs < TURN_MS) return false;
-      // A task that uses up a full turn is heavy, regardless of its recent usage.
+      // A task that uses its whole time slice becomes heavy (low priority), regardless of its
+      // recent usage.
       this.#isLight = false;
     }
     this.wait();
     return true;
   }
 
-  /** Adds `ms` of deferred cost to the current turn. */
+  /** Records that the task's current work will cause `ms` of later work, such as GC. */
   charge(ms: number): void {
     this.#deferredMs += ms;
   }

@@ -44,7 +44,10 @@ export class OpenWatch implements WatchSink {
     this.#unacknowledged = Math.max(0, this.#unacknowledged - batches);
     this.resume();
   }
-  /** Resumes a paused watch if both its window and the send buffer have space. */
+  /**
+   * Resumes a paused watch if it is below its limit of unacknowledged batches and the send buffer
+   * has space.
+   */
   resume(): void {
     if (!this.#paused || this.#unacknowledged >= WATCH_WINDOW || this.#owner.blocked) return;
     this.#paused = false;

@@ -34,8 +34,8 @@ export interface CountMinSketch {
   /** The exact sum of all counts. */
   readonly total: number;
   /**
-   * Adds the counts of `other`. Merging twice counts twice. Throws INVALID unless both have the
-   * same size.
+   * Adds the counts of `other` to this sketch. Merging the same sketch again adds its counts again.
+   * Throws INVALID unless both sketches have the same size.
    */
   merge(other: CountMinSketch): this;
   /** Serialises the sketch. Restore it with `fromBytes`. */

@@ -39,8 +39,8 @@ export interface DdSketch {
   /** The sum of the values. */
   readonly sum: number;
   /**
-   * Adds the values of `other`. Merging twice counts twice. Throws INVALID unless both have the
-   * same relative error.
+   * Adds the values of `other` to this sketch. Merging the same sketch again adds its values again.
+   * Throws INVALID unless both sketches have the same relative error.
    */
   merge(other: DdSketch): this;
   /** Serialises the sketch. Restore it with `fromBytes`. */
@@ -52,8 +52,8 @@ const ERROR_MIN = 0.0001;
 const MAGNITUDE_MIN = 1e-100;
 const MAGNITUDE_MAX = 1e100;
 /**
- * Added to a bucket index to make it positive. A bucket id can then carry the sign of its values,
- * so ids sort in value order.
+ * Added to a bucket index to make it positive. The sign of a bucket id is then free to mark
+ * negative values, so sorting the ids sorts the buckets by value.
  */
 const BIAS = 2 ** 21;
 

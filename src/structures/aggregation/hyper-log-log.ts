@@ -33,8 +33,8 @@ export interface HyperLogLog {
    */
   count(): number;
   /**
-   * Adds all keys of `other`. Merging twice does no harm. Throws INVALID unless both have the same
-   * precision.
+   * Adds all keys of `other` to this sketch. Merging the same sketch again changes nothing. Throws
+   * INVALID unless both sketches have the same precision.
    */
   merge(other: HyperLogLog): this;
   /** Serialises the sketch. Restore it with `fromBytes`. */

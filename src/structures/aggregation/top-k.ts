@@ -30,7 +30,7 @@ export interface TopKOptions {
 
 export interface TopKEntry {
   readonly key: string;
-  /** Never below the true count. */
+  /** The key's estimated count, which is never below its true count. */
   readonly count: number;
   /** The true count is at least `count − error`. */
   readonly error: number;
@@ -45,8 +45,8 @@ export interface TopK {
   /** The exact sum of all counts. */
   readonly total: number;
   /**
-   * Adds the counts of `other`. Merging twice counts twice. Throws INVALID unless both have the
-   * same number of counters.
+   * Adds the counts of `other` to this sketch. Merging the same sketch again adds its counts again.
+   * Throws INVALID unless both sketches have the same number of counters.
    */
   merge(other: TopK): this;
   /** Serialises the sketch. Restore it with `fromBytes`. */
@@ -145,7 +145,7 @@ class SpaceSaving implements TopK {
     return store(OBJECT, (body) => {
       for (const value of [this.#capacity, this.#total, this.#byKey.size]) body.uint(value);
       for (const { key, count, error } of this.top(this.#capacity)) {
-        // Unlike UTF-8, JSON preserves a lone surrogate.
+        // Encode the key as JSON, because UTF-8 cannot represent an unpaired UTF-16 surrogate.
         jsonCodec.encode(body, key);
         body.uint(count);
         body.uint(error);

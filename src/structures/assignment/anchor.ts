@@ -23,21 +23,27 @@ import type { Placement } from "./nodes.ts";
 import { NODES_MAX, parseNames } from "./nodes.ts";
 
 export interface AnchorOptions {
-  /** The maximum number of nodes, up to 65,536. Changing it moves most keys. Default 1,024. */
+  /**
+   * The maximum number of nodes, up to 65,536. Changing it reassigns most keys to other nodes.
+   * Default 1,024.
+   */
   readonly capacity?: number | undefined;
 }
 
 /**
- * A placement that depends on the order in which nodes were added and removed. To agree, processes
- * must share `toBytes()` or make the same changes in the same order.
+ * Assigns keys to nodes. The assignment depends on the order in which nodes were added and removed.
+ * To get the same assignment, processes must share `toBytes()` or make the same changes in the same
+ * order.
  */
 export interface AnchorHash extends Placement {
   /**
-   * Adds a node. Returns false if it is already there. Throws QUOTA (definite) beyond the capacity.
+   * Adds a node. Returns false if it is already there. Throws QUOTA (definite) if there are already
+   * `capacity` nodes.
    */
   add(node: string): boolean;
   /**
-   * Removes a node. Returns false if it is not there. Throws INVALID (definite) for the last node.
+   * Removes a node. Returns false if it is not there. Throws INVALID (definite) if it is the only
+   * node left.
    */
   remove(node: string): boolean;
   /** Serialises the placement. Restore it with `fromBytes`. */
@@ -47,8 +53,8 @@ export interface AnchorHash extends Placement {
 const OBJECT = "anchorHash";
 
 /**
- * Creates a placement with even load. A change takes O(1), and a lookup about 1 + ln(capacity /
- * nodes) steps.
+ * Creates a consistent hash that spreads keys evenly over the nodes. Adding or removing a node
+ * takes O(1). A lookup takes about 1 + ln(capacity / nodes) steps.
  */
 export const anchorHash: Restorable<
   [nodes: readonly string[], options?: AnchorOptions],
@@ -89,22 +95,22 @@ function read(body: ByteReader): AnchorHash {
 
 class Anchor implements AnchorHash {
   /**
-   * The paper's A: the number of working buckets right after each bucket's removal. 0 for a working
-   * bucket.
+   * For each removed bucket, the number of buckets still in use right after its removal. 0 for a
+   * bucket in use. Called A in the AnchorHash paper.
    */
   readonly #sizeAfter: Int32Array;
-  /** The paper's K: the bucket that replaced each removed bucket. */
+  /** The bucket that replaced each removed bucket. Called K in the paper. */
   readonly #successor: Int32Array;
-  /** The paper's W: the working buckets, packed at the front. */
+  /** The buckets in use, packed at the front of the array. Called W in the paper. */
   readonly #working: Int32Array;
-  /** The paper's L: the latest index of each bucket in W. */
+  /** The latest index of each bucket in `#working`. Called L in the paper. */
   readonly #place: Int32Array;
-  /** The paper's R: the stack of removed buckets. */
+  /** The stack of removed buckets. Called R in the paper. */
   readonly #removed: number[] = [];
   readonly #names: string[] = [];
   readonly #buckets = new Map<string, number>();
 
-  /** `names` lists the node of each working bucket, in bucket order. */
+  /** `names` lists the node of each bucket in use, in bucket order. */
   constructor(names: readonly string[], removed: readonly number[]) {
     this.#sizeAfter = new Int32Array(names.length + removed.length);
     this.#successor = this.#sizeAfter.map((_, bucket) => bucket);

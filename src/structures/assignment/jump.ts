@@ -18,12 +18,13 @@ export function jumpHash(key: Key, buckets: number): number {
   return jump(hash[1], hash[0], buckets);
 }
 
-/** The halves of the paper's multiplier, 2862933555777941757. */
+/** The high and low 32 bits of jump hash's multiplier, 2862933555777941757. */
 const MULTIPLIER_HIGH = 0x27bb2ee6;
 const MULTIPLIER_LOW = 0x87b0b0fd;
 
 /**
- * The paper's function. The 64-bit key comes in two halves, because arithmetic on bigint is slow.
+ * Computes the jump hash as published by Lamping and Veach. The 64-bit key is passed as two 32-bit
+ * halves, because bigint arithmetic is slow.
  */
 export function jump(keyHigh: number, keyLow: number, buckets: number): number {
   let high = keyHigh;

@@ -13,8 +13,8 @@ import { parseNames } from "./nodes.ts";
 
 export interface MaglevOptions {
   /**
-   * Must be prime. With 100 slots per node, loads differ by 1 %. Changing it moves most keys.
-   * Default 65,537.
+   * The number of slots in the lookup table, which must be prime. With 100 slots per node, node
+   * loads differ by 1 %. Changing the size reassigns most keys. Default 65,537.
    */
   readonly tableSize?: number | undefined;
 }
@@ -23,8 +23,8 @@ const OBJECT = "maglevHash";
 const FREE = -1;
 
 /**
- * Creates an immutable placement with O(1) lookups. If you recreate it with a different node list,
- * a few keys also move between unchanged nodes.
+ * Creates an immutable mapping from keys to nodes, with O(1) lookups. If you recreate it with a
+ * different node list, a few keys also move between nodes that are in both lists.
  */
 export function maglevHash(nodes: readonly string[], options: MaglevOptions = {}): Placement {
   requireKnownOptions(OBJECT, options, { tableSize: true });

@@ -17,7 +17,7 @@ export interface Placement {
   get(key: Key): string;
 }
 
-/** A placement that also chooses the replicas of a key. */
+/** Assigns each key to an owner node and to further nodes for its replicas. */
 export interface ReplicaPlacement extends Placement {
   /**
    * Returns up to `count` distinct nodes, starting with `get(key)`. Each node takes over the key if

@@ -15,8 +15,8 @@ import { parseNodes } from "./nodes.ts";
 const OBJECT = "rendezvousHash";
 
 /**
- * Creates an immutable placement whose load is proportional to the weights. A lookup takes
- * O(nodes).
+ * Creates an immutable mapping from keys to nodes. Each node's share of the keys is proportional to
+ * its weight. A lookup takes O(nodes).
  */
 export function rendezvousHash(nodes: Nodes): ReplicaPlacement {
   const weights = parseNodes(OBJECT, nodes);
@@ -27,7 +27,7 @@ export function rendezvousHash(nodes: Nodes): ReplicaPlacement {
   });
   const scoreOf = (hash: Hash, node: (typeof candidates)[number]): number => {
     const word = mix(mix(hash[0] ^ node.first) ^ hash[1] ^ node.second) >>> 0;
-    // With equal weights, the logarithm would not change the order.
+    // Skip the logarithm if all weights are equal, because it would not change how the nodes rank.
     return isWeighted ? -node.weight / Math.log((word + 0.5) / 2 ** 32) : word;
   };
   return {

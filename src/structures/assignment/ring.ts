@@ -20,14 +20,14 @@ import { NODES_MAX, parseNodes } from "./nodes.ts";
 
 export interface HashRingOptions {
   /**
-   * Points on the ring per unit of weight. The load of a node deviates by 1 / √virtualNodes.
-   * Default 256, which gives 6 %.
+   * The number of points on the ring per unit of node weight. A node's load typically deviates from
+   * its fair share by 1 / √virtualNodes. Default 256, which gives 6 %.
    */
   readonly virtualNodes?: number | undefined;
 }
 
 export interface BoundedLoadOptions extends HashRingOptions {
-  /** A node takes at most this multiple of its share of the load. From 1 to 100, default 1.25. */
+  /** A node's load is limited to `factor` times its fair share. From 1 to 100, default 1.25. */
   readonly factor?: number | undefined;
 }
 
@@ -46,7 +46,7 @@ export interface BoundedLoadRing {
   acquire(key: Key): NodeLoad;
   /** Returns the number of unreleased acquisitions on `node`. */
   load(node: string): number;
-  /** Replaces the nodes. Work in progress still counts. */
+  /** Replaces the list of nodes. Unreleased acquisitions still count towards their node's load. */
   setNodes(nodes: Nodes): void;
 }
 

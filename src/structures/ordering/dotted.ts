@@ -21,7 +21,10 @@ interface Version<T> {
   readonly value: T;
 }
 
-/** The state that replicas store and exchange. It is plain JSON if the values are. */
+/**
+ * The state that replicas store and exchange. It can be serialised as JSON if values of type `T`
+ * can.
+ */
 export interface DottedState<T> {
   readonly context: Vector;
   readonly versions: readonly Version<T>[];
@@ -32,16 +35,18 @@ export interface DottedState<T> {
  * them.
  */
 export interface DottedVersions<T> {
-  /** Returns the concurrent values, and the context to pass to `put`. */
+  /**
+   * Returns the values of all concurrent writes, and a version vector (`context`) to pass to `put`.
+   */
   get(): { readonly values: T[]; readonly context: Vector };
   /**
-   * Writes a value. It replaces the values that were read with `context`, at any replica. Without a
-   * context, it replaces none.
+   * Writes a value. Pass the `context` from a `get` at any replica to replace the values that this
+   * `get` returned. Without `context`, all existing values are kept alongside the new value.
    */
   put(value: T, context?: Vector): void;
   /**
-   * Merges the result of `toJSON()` from any replica. Order and repetition do not matter. An
-   * INVALID error leaves this copy unchanged.
+   * Merges the result of `toJSON()` from any replica. States may be merged in any order and more
+   * than once. If `state` is invalid, throws INVALID and changes nothing.
    */
   merge(state: DottedState<T>): void;
   toJSON(): DottedState<T>;
@@ -50,8 +55,9 @@ export interface DottedVersions<T> {
 const OBJECT = "dottedVersions";
 
 /**
- * Creates an empty copy at `replica`. After a restart, merge the replica's last state before you
- * write, or use a new name.
+ * Creates the local copy of a replicated value for the replica named `replica`. It starts with no
+ * versions. After a restart, either merge the replica's last state before writing or use a new
+ * replica name.
  */
 export function dottedVersions<T>(replica: string): DottedVersions<T> {
   requireText(OBJECT, "replica", replica);
@@ -76,7 +82,10 @@ export function dottedVersions<T>(replica: string): DottedVersions<T> {
   };
 }
 
-/** Returns the context of `state`, after checking that it covers all the versions. */
+/**
+ * Returns the version vector of `state`, after checking that the vector includes every version
+ * stored in `state`.
+ */
 function parseContext(state: DottedState<unknown>): Counters {
   if (!Array.isArray(state?.versions))
     throw invalid(OBJECT, "state", state, "the result of toJSON()");

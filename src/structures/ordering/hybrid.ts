@@ -22,8 +22,8 @@ import type { LogicalClock } from "./logical.ts";
 
 export interface HybridClockOptions extends ClockOptions {
   /**
-   * `receive` refuses a timestamp that would move the clock further than this ahead of the wall
-   * clock. Default 500.
+   * How far a received timestamp may move this clock ahead of the wall clock. Beyond this limit,
+   * `receive` rejects the timestamp. Default 500.
    */
   readonly maxOffsetMs?: number | undefined;
 }

@@ -32,7 +32,7 @@ const hexOf16 = (bits: number): string =>
   (HEX_PAIRS[(bits >> 8) & 255] as string) + (HEX_PAIRS[bits & 255] as string);
 const hexOf32 = (bits: number): string => hexOf16(bits >> 16) + hexOf16(bits);
 
-/** The increasing part of an id. */
+/** Generates the time and counter fields that make successive ids increase. */
 class Sequence {
   readonly #counterBits: number;
   readonly #formatTime: (timeMs: number) => string;

@@ -26,9 +26,9 @@ export interface IntervalClock {
   /** Returns bounds on the true time. Use `latest` as the timestamp of a commit. */
   now(): { readonly earliest: Date; readonly latest: Date };
   /**
-   * Waits until `timestamp` is certainly in the past: about twice the uncertainty for
-   * `now().latest`. Make the commit visible only afterwards. Throws ABORTED (definite) if `signal`
-   * aborts.
+   * Waits until `timestamp` is certainly in the past. For `now().latest`, this takes about twice
+   * `uncertaintyMs`. Make the commit visible only after this wait. Throws ABORTED (definite) if
+   * `signal` aborts.
    */
   commitWait(
     timestamp: Date,

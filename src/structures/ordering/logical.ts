@@ -24,7 +24,10 @@ export interface LogicalClock<Timestamp> {
 /** The number of known events per process, as plain JSON. A missing process counts as 0. */
 export type Vector = Readonly<Record<string, number>>;
 
-/** A received counter must leave room for further events. */
+/**
+ * The highest counter accepted from another process. It leaves room to keep counting within the
+ * safe integer range.
+ */
 const COUNTER_MAX = 2 ** 52;
 
 /** Creates a Lamport clock. After a restart, pass the last timestamp to `receive`. */
@@ -70,8 +73,8 @@ export function compareVectors(a: Vector, b: Vector): "before" | "after" | "equa
 }
 
 /**
- * A mutable vector. Uses a Map, because an id such as "constructor" would collide with a built-in
- * object property.
+ * A mutable vector of counters by process id. Uses a Map, because an id such as "constructor" would
+ * collide with a built-in object property.
  */
 export class Counters {
   readonly #byId = new Map<string, number>();

@@ -21,14 +21,17 @@ export interface SnowflakeOptions extends ClockOptions {
    * Before you reuse a machine id, wait one second plus the clock difference between the machines.
    */
   readonly machineId: number;
-  /** Ids last for 69 years from this time. Never change it. Default 2020-01-01T00:00:00Z. */
+  /**
+   * The time from which the timestamps in ids are counted. Ids can be generated for 69 years after
+   * it. Never change it. Default 2020-01-01T00:00:00Z.
+   */
   readonly epoch?: Date | undefined;
 }
 
 export interface Snowflake {
   /**
-   * Returns a new id. Throws UNAVAILABLE (definite), with `details.retryAfterMs`, while the clock
-   * is over a second behind the last id.
+   * Returns a new id. Throws UNAVAILABLE (definite), with `details.retryAfterMs`, if the wall clock
+   * is more than a second behind the timestamp of the last id.
    */
   next(): bigint;
   /**
@@ -47,7 +50,10 @@ const DEFAULT_EPOCH_MS = 1_577_836_800_000;
 const IDS_PER_MS = 4_096;
 const AHEAD_MS_MAX = 1_000;
 
-/** For each epoch and machine id, the last id's time × 4,096 + sequence. */
+/**
+ * The time and sequence number of the last id, encoded as time × 4,096 + sequence. Keyed by epoch
+ * and machine id.
+ */
 const lastTicks = perProcess(() => new Map<string, number>());
 
 export function createSnowflake(options: SnowflakeOptions, current: CurrentEnvironment): Snowflake {

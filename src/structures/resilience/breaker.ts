@@ -1,10 +1,10 @@
 /**
- * A circuit breaker over the last attempts.
+ * A circuit breaker that counts failures among the most recent attempts.
  *
  * Invariants:
- * - I1 While it is open, it admits nothing.
- * - I2 While it is half open, it admits one probe at a time.
- * - I3 An attempt that began before it last opened does not count.
+ * - I1 An open breaker admits no attempts.
+ * - I2 A half-open breaker admits one trial attempt (a probe) at a time.
+ * - I3 Attempts that began before the breaker last opened are not counted.
  *
  * Source: Nygard, "Release It!" (2007), chapter 5.
  */
@@ -49,7 +49,10 @@ export class Breaker {
     return !this.#isProbing && this.state !== "open";
   }
 
-  /** Notes that an admitted attempt begins. Pass the result to `end`, once. */
+  /**
+   * Records the start of an attempt that the breaker admitted. Call `end` exactly once with the
+   * returned value.
+   */
   begin(): number {
     this.#isProbing = this.#openUntilMs !== undefined;
     return this.#generation;

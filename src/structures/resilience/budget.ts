@@ -1,8 +1,8 @@
 /**
- * The budget for retries and hedges, as a token bucket. Each call adds tokens. The bucket also
- * refills slowly over time, so that infrequent calls can retry.
+ * A token bucket that limits retries and hedged (parallel backup) attempts. Each call adds tokens.
+ * The bucket also gains one token per second, so that infrequent calls can retry.
  *
- * Invariant: in any period, extra attempts ≤ burst + ratio × calls + seconds.
+ * Invariant: in any period, extra attempts ≤ burst + ratio × calls + elapsed seconds.
  *
  * Source: Beyer et al., "Site Reliability Engineering" (2016), chapter 21.
  */

@@ -30,8 +30,9 @@ export class Bulkhead {
     return true;
   }
   /**
-   * Queues for a slot, or returns undefined if the queue is full. `granted` must release the slot,
-   * even if the slot is no longer needed.
+   * Queues the caller for a concurrency slot, or returns undefined if the queue is full. `granted`
+   * is called when the caller gets the slot. It must release the slot even if it no longer needs
+   * it.
    */
   enqueue(granted: () => void): Cancel | undefined {
     if (this.#waiters.size >= this.#settings.queue) return undefined;

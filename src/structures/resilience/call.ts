@@ -70,7 +70,10 @@ export class Call<T> {
   #hasEnded = false;
   #cancelTimeout = NOTHING;
   #cancelListener = NOTHING;
-  /** A call waits for one thing at a time: a slot, the time to hedge, or the time to retry. */
+  /**
+   * Cancels the call's current wait, which is for a bulkhead slot, the hedge timer or the retry
+   * timer. Only one wait is active at a time.
+   */
   #cancelWait = NOTHING;
 
   constructor(
@@ -109,7 +112,7 @@ export class Call<T> {
 
   #useGrantedSlot(): void {
     const { breaker, bulkhead, clock } = this.#shared;
-    // Past the deadline, the timeout is about to end the call.
+    // Do not start an attempt after the deadline, even if the timeout has not fired yet.
     const isWanted = !this.#hasEnded && clock.monotonicMs() < this.#deadlineMs;
     if (isWanted && breaker.admits) return this.#startRound();
     bulkhead.release();
@@ -122,7 +125,10 @@ export class Call<T> {
     void this.#attempt();
   }
 
-  /** A hedge uses only spare capacity: it never queues, and is never a probe. */
+  /**
+   * Starts a backup attempt in parallel, but only with spare capacity. The attempt never queues in
+   * the bulkhead, and never serves as the probe of a half-open breaker.
+   */
   #hedge(): void {
     const { breaker, budget, bulkhead, counts } = this.#shared;
     if (breaker.state !== "closed" || !bulkhead.tryAcquire()) return;
@@ -131,7 +137,7 @@ export class Call<T> {
     void this.#attempt();
   }
 
-  /** Runs the function in a slot that is already taken. Never rejects. */
+  /** Runs the user's function once. The caller must already hold a bulkhead slot. Never rejects. */
   async #attempt(): Promise<void> {
     const { breaker, bulkhead, settings } = this.#shared;
     const controller = new AbortController();
@@ -194,8 +200,8 @@ export class Call<T> {
   }
 
   /**
-   * Fails a call that the breaker or bulkhead refused. A refused retry reports the last attempt's
-   * error, which is more useful.
+   * Fails a call that the breaker or bulkhead refused. If the refused attempt was a retry, throws
+   * the previous attempt's error, which is more useful than the refusal.
    */
   #refuse(refusal: (shared: Shared) => QuorateError): void {
     this.#shared.counts.refused++;
@@ -234,8 +240,8 @@ export class Call<T> {
   }
 
   /**
-   * Ends the call with an error. Makes a definite error indefinite if any attempt may have had an
-   * effect (I2).
+   * Ends the call with an error. If any attempt may have had an effect, a definite error ("did not
+   * happen") is changed to indefinite ("may have happened"). See I2.
    */
   #throw(error: unknown, healthOfPending: Health = "unknown"): void {
     const isUncertain = this.#mayHaveHappened || this.#pending.size > 0;

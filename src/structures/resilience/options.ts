@@ -21,8 +21,8 @@ export interface RetrySettings {
 
 export interface BudgetSettings {
   /**
-   * The number of extra attempts that each call adds to the budget. The budget also gains one
-   * attempt per second. Default 0.1.
+   * Each call adds this many attempts to the retry budget, so 0.1 allows one retry or hedge per ten
+   * calls. The budget also gains one attempt per second. Default 0.1.
    */
   readonly ratio: number;
   /**
@@ -35,7 +35,10 @@ export interface BudgetSettings {
 export interface BreakerSettings {
   /** The breaker opens when `failures` of the last `window` attempts have failed. Default 10. */
   readonly failures: number;
-  /** Default: twice `failures`. Set both to the same number to count consecutive errors. */
+  /**
+   * The number of recent attempts that the breaker considers. Default: twice `failures`. Set it
+   * equal to `failures` to count only consecutive errors.
+   */
   readonly window: number;
   /**
    * How long the breaker refuses all calls before it lets one through as a probe. Default 10,000.
@@ -84,11 +87,11 @@ export interface PolicyOptions extends ClockOptions {
    * and the other attempt is aborted.
    */
   readonly hedge?: { readonly afterMs: number } | undefined;
-  /** Limits retries and hedges together. It applies by default. */
+  /** Limits the combined rate of retries and hedged attempts. Enabled by default. */
   readonly budget?: Optional<BudgetSettings> | undefined;
   /** Refuses calls at once while the dependency keeps failing. */
   readonly breaker?: Optional<BreakerSettings> | undefined;
-  /** Limits the attempts in progress. */
+  /** Limits the number of concurrent attempts. */
   readonly bulkhead?:
     | (Optional<BulkheadSettings> & Pick<BulkheadSettings, "concurrency">)
     | undefined;

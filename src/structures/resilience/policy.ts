@@ -38,14 +38,17 @@ export interface Policy {
 export interface PolicyExplanation {
   /** Always `"closed"` for a policy without a breaker. */
   readonly breaker: BreakerState;
-  /** Functions that have not ended, including those that ignore their aborted signal. */
+  /**
+   * The number of attempts still running, including those that continue after their signal has
+   * aborted.
+   */
   readonly running: number;
-  /** Calls that wait in the bulkhead. */
+  /** The number of calls that are waiting for a bulkhead slot. */
   readonly queued: number;
   readonly calls: number;
   readonly retries: number;
   readonly hedges: number;
-  /** Call timeouts plus attempt timeouts. */
+  /** The number of timeouts, counting both whole calls and single attempts. */
   readonly timeouts: number;
   /** Attempts that the breaker or the bulkhead refused. */
   readonly refused: number;

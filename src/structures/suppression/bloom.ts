@@ -56,8 +56,8 @@ export const bloomFilter: Restorable<[options: FilterOptions], BloomFilter> = re
 );
 
 /**
- * Creates a Bloom filter that reads one block of memory per key. It is faster when large, and takes
- * 10.5 bits per key at 1 %.
+ * Creates a Bloom filter that reads only one block of memory per key. At large sizes it is faster
+ * than `bloomFilter`. It takes 10.5 bits per key at 1 % false positives.
  */
 export const blockedBloomFilter: Restorable<[options: FilterOptions], BloomFilter> = restorable(
   "blockedBloomFilter",
@@ -117,7 +117,8 @@ export class ClassicBloom implements BloomFilter {
     const step = hash[1] | 1;
     let missing = 0;
     for (let left = this.#probes, next = hash[0]; left > 0; left--, next = (next + step) | 0) {
-      // Without mixing, double hashing cannot reach low false positive rates in small filters.
+      // Scramble each derived hash. Plain double hashing cannot reach low false positive rates in
+      // small filters.
       const word = mix(next);
       const at = indexBelow(word, bits.length);
       const bit = 1 << ((word ^ (step >>> 29)) & 7);
@@ -186,7 +187,8 @@ class BlockedBloom implements BloomFilter {
     const block = indexBelow(hash[0], bits.length / BLOCK_BYTES) * BLOCK_BYTES;
     let missing = 0;
     for (let word = 0, choices = hash[1]; word < BLOCK_WORDS; word++, choices >>= 5) {
-      // Each word consumes five hash bits, so 32 bits cover only six words.
+      // Choosing a bit in a word uses five hash bits. The first 32 hash bits run out after six
+      // words, so derive more.
       if (word === 6) choices = mix(hash[0] ^ hash[1]);
       const at = block + 4 * word + ((choices >> 3) & 3);
       const bit = 1 << (choices & 7);

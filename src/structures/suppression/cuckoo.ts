@@ -25,20 +25,20 @@ import { parseFilterOptions } from "./bloom.ts";
  */
 export interface CuckooFilter {
   /**
-   * Adds one copy of a key. Throws QUOTA (definite) if the filter is full, or holds eight copies of
-   * the key.
+   * Adds one copy of a key. Throws QUOTA (definite) if the filter is full or if it already has
+   * eight copies of the key.
    */
   add(key: Key): void;
   /** Returns true if the key is probably in the filter, and false if it certainly is not. */
   has(key: Key): boolean;
   /**
-   * Deletes one copy, and returns whether there was one. Delete only keys that you added: otherwise
-   * another key may be lost.
+   * Deletes one copy of `key`, and returns whether a copy was found. Delete only keys that you
+   * added. Otherwise a different key with the same fingerprint may be removed.
    */
   delete(key: Key): boolean;
   /**
-   * Adds all keys of `other`, or throws QUOTA (definite). Throws INVALID unless both have the same
-   * size.
+   * Adds all keys of `other`. Throws QUOTA (definite) if they do not fit, or INVALID if the filters
+   * differ in size.
    */
   merge(other: CuckooFilter): this;
   /** The size of the table. */
@@ -51,7 +51,10 @@ const OBJECT = "cuckooFilter";
 const SLOTS = 4;
 const EMPTY = 0;
 const LOAD = 0.94;
-/** Small tables fill less evenly than large ones. */
+/**
+ * Extra buckets added to every table. Small tables need them because they fill less evenly than
+ * large ones.
+ */
 const SPARE_BUCKETS = 16;
 const KICKS_MAX = 1_000;
 const BITS_MIN = 8;
@@ -176,8 +179,8 @@ class Cuckoo implements CuckooFilter {
     return 1 + indexBelow(hash[1], this.#mask);
   }
   /**
-   * Returns the alternative bucket of a fingerprint. The two indexes have an odd sum, so they
-   * always differ.
+   * Returns the other of a fingerprint's two possible buckets. The two bucket indexes have an odd
+   * sum, so they always differ.
    */
   #otherBucket(bucket: number, fingerprint: number): number {
     const other = (indexBelow(mix(fingerprint), this.#buckets) | 1) - bucket;

@@ -26,7 +26,7 @@ export interface ScalableBloomOptions {
   readonly falsePositiveRate?: number | undefined;
 }
 
-/** A Bloom filter without a capacity. It cannot be merged. */
+/** A Bloom filter that grows as keys are added. It cannot be merged. */
 export type ScalableBloomFilter = Omit<BloomFilter, "merge">;
 
 const OBJECT = "scalableBloomFilter";
@@ -64,8 +64,8 @@ export const scalableBloomFilter: Restorable<
 );
 
 /**
- * Returns the capacity of a layer. It starts at 4,096 keys and doubles, with a cap that respects
- * the table size limit.
+ * Returns the capacity of the filter at index `layer`. The first holds 4,096 keys, and each later
+ * filter holds twice as many, up to a cap that keeps it within `TABLE_BYTES_MAX`.
  */
 function capacityOf(layer: number): number {
   return 2 ** Math.min(12 + layer, 24);
@@ -74,7 +74,7 @@ function capacityOf(layer: number): number {
 class ScalableBloom implements ScalableBloomFilter {
   readonly #rate: number;
   readonly #layers: ClassicBloom[];
-  /** The remaining capacity of the last layer. */
+  /** The number of keys that still fit in the newest filter of the series. */
   #free: number;
 
   constructor(rate: number, layers: ClassicBloom[], free: number) {

@@ -1,8 +1,10 @@
 /**
- * An index of all known changes by key, collected from the replay and from all watches.
+ * An index of all known changes by key. The changes come from replaying the recorded operations and
+ * from watch events.
  *
  * Invariants:
- * - I1 If the replay and a watch both have a change for the same key and revision, the replay wins.
+ * - I1 If the replay and a watch both have a change for the same key and revision, the index keeps
+ *   the replay's.
  * - I2 The changes of a key are in ascending order of revision.
  */
 import type { Bytes } from "../../base/bytes.ts";

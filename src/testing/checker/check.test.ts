@@ -390,7 +390,7 @@ const RULES: readonly (readonly [string, readonly object[], readonly object[]])[
   ],
 ];
 
-test("[HIST-LOCK-OBSERVED] an unknown lower token may be observed during a campaign, but not before it", () => {
+test("[HIST-LOCK-OBSERVED] a token below the one a campaign returns may be observed once that campaign has begun", () => {
   const observed = { type: "observed", process: "o", stream: "s", name: "e", token: 4 };
   const call = { kind: "campaign", name: "e" };
   const begun = { type: "invoke", process: "p", op: 1, call };
@@ -444,7 +444,7 @@ test("[HIST-GAP] a lease expiry that no watch saw can explain a gap in the revis
   assert.equal(checkEvents({ scope }, alive).result, "invalid");
 });
 
-test("[HIST-LEASE-EARLY] a lease may be reported missing before its indefinite grant takes effect", () => {
+test("[HIST-LEASE-EARLY] a lease may be reported missing while the outcome of its grant is unknown", () => {
   const renewed = (ttlMs: number): readonly object[] =>
     completedCall({ kind: "leaseKeepAlive", id: "8" }, { revision: 1, ttlMs });
   const grant = { kind: "leaseGrant", id: "8", ttlMs: 50 };
@@ -455,7 +455,7 @@ test("[HIST-LEASE-EARLY] a lease may be reported missing before its indefinite g
   assert.equal(checkEvents({}, [...renewed(50), ...renewed(0), ...renewed(50)]).result, "invalid");
 });
 
-test("[HIST-SCOPE] unrecorded writes are valid outside the scope and invalid inside it", () => {
+test("[HIST-SCOPE] an unrecorded write is allowed only outside the key ranges that the header declares", () => {
   const scope = [{ key: "a", end: "b" }];
   const lines = [
     ...completedCall(put("a1", "1"), { revision: 5 }),
@@ -478,7 +478,7 @@ test("[HIST-SINCE] a history may begin at any revision", () => {
   assert.equal(checkEvents({ since: 42 }, lines).result, "invalid");
 });
 
-test("[HIST-LEASE-EARLY] clocks may differ by the margin", () => {
+test("[HIST-LEASE-EARLY] a lease may expire up to `marginMs` early, to allow for clock drift", () => {
   const renewed = completedCall({ kind: "leaseKeepAlive", id: "7" }, { revision: 1, ttlMs: 0 });
   const lines = [...GRANT, ...renewed.map((each) => ({ ...each, at: 45 }))];
   assert.equal(checkEvents({}, lines).result, "invalid");

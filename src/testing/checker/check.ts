@@ -32,12 +32,14 @@ export interface Report {
   readonly verdicts: readonly Verdict[];
 }
 
-/** Default budget of search steps, in addition to a fixed amount per event. */
+/**
+ * The default search limit is this number of steps, plus a few steps for each event in the history.
+ */
 const STEPS = 5_000_000;
 
 /**
- * Checks `history`. Throws INVALID if there is nothing to check or an operation is outside the
- * declared scope.
+ * Checks `history`. Throws INVALID if there is nothing to check, or if an operation uses keys
+ * outside the ranges declared in the history's header.
  */
 export function check(history: History, options: CheckOptions = {}): Report {
   const stepsMax = options.stepsMax ?? STEPS + 8 * history.events;

@@ -1,8 +1,8 @@
 /**
  * Finds the first difference between a recorded result and the model's result.
  *
- * `revision` fields are ignored. keyspace-order.ts checks the outer revision. Inside a transaction,
- * servers either omit the field or repeat the outer value.
+ * `revision` fields are ignored, because keyspace-order.ts checks the revision of each top-level
+ * result. Results nested in a transaction either omit the field or repeat the top-level value.
  */
 import { type Bytes, printable, utf8 } from "../../base/bytes.ts";
 

@@ -1,6 +1,7 @@
 /**
- * Indexes indefinite operations by the keys they may have changed. To explain an observed change,
- * the replay then tries only the operations that could have made it.
+ * Indexes indefinite operations (those whose outcome is unknown) by the keys they may have changed.
+ * To find the cause of an observed change, the checker then tries only the operations that could
+ * have made it.
  *
  * Invariants:
  * - I1 A lookup returns every operation that could have made the change.

@@ -1,10 +1,10 @@
 /**
- * Partitions keys with union-find. Two keys are in the same group if an indefinite operation uses
- * both, so each such operation affects only one group.
+ * Partitions keys into groups with union-find. Two keys are in the same group if an indefinite
+ * operation (outcome unknown) uses both. Each such operation therefore affects only one group.
  *
  * Invariants:
- * - I1 An operation on a key range merges all keys into one group. The groups then give no
- *   information.
+ * - I1 An operation on a key range merges all keys into one group. The groups then no longer narrow
+ *   the search.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { TxnOperation } from "../../contract/requests.ts";
@@ -25,7 +25,7 @@ export class KeyGroups {
     if (this.#parents.has(ANY)) for (const key of [...this.#parents.keys()]) this.#join(key, ANY);
   }
 
-  /** Returns the groups that `call` touches, or undefined if it may touch any group. */
+  /** Returns the groups of the keys that `call` uses, or undefined if it may use any key. */
   of(call: KeyspaceCall): ReadonlySet<unknown> | undefined {
     const groups = new Set(membersOf(call).map((member) => this.#root(member)));
     return groups.has(this.#root(ANY)) || this.#parents.has(ANY) ? undefined : groups;

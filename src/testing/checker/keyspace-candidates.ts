@@ -18,7 +18,7 @@ import { type RevisionOrder, firstSeenAt } from "./keyspace-order.ts";
 import type { Change, KeyspaceState } from "./keyspace-state.ts";
 import type { LeaseTimes } from "./lease-times.ts";
 
-/** A possible explanation for a revision. */
+/** A possible cause of a revision that no acknowledged write produced. */
 export interface Candidate {
   readonly changes: readonly Change[];
   readonly operation?: Operation | undefined;
@@ -28,7 +28,7 @@ export interface Candidate {
 
 export interface ReplayOptions {
   readonly since: number;
-  /** Whether unrecorded clients may write outside the declared scope. */
+  /** Whether clients that are not in the history may write to keys outside the recorded ranges. */
   readonly others: boolean;
   readonly stepsMax: number;
   /** If set, a lease may expire only after its deadline. */
@@ -63,7 +63,8 @@ export class Candidates {
   }
 
   /**
-   * Returns the candidates for `revision` in the current state, except the operations in `used`.
+   * Returns the possible causes of `revision`, given the state replayed so far. Skips the
+   * operations in `used`.
    */
   of(revision: number, used: ReadonlySet<Operation>): readonly Candidate[] {
     const found: Candidate[] = [...this.#revokesAt(revision)];
@@ -88,8 +89,9 @@ export class Candidates {
   }
 
   /**
-   * Returns the leases whose expiry could explain `revision`. If a deletion was observed, that is
-   * the deleted key's lease. If nothing was observed, it is any lease with keys.
+   * Returns the leases whose expiry could have produced `revision`. If a key was seen to be deleted
+   * at that revision, returns that key's lease. If no change was seen, returns all leases that have
+   * keys.
    */
   #leases(revision: number): readonly bigint[] {
     const [seen] = this.#evidence.at(revision) ?? [];
@@ -99,8 +101,8 @@ export class Candidates {
   }
 
   /**
-   * Returns candidates from the revocations that returned `revision`. Such a revocation either
-   * produced the revision or had no keys to delete.
+   * Returns the lease revocations that may have produced `revision`. A revocation that returned
+   * this revision either produced it or had no keys to delete.
    */
   #revokesAt(revision: number): readonly Candidate[] {
     return (this.#order.revokes.get(revision) ?? []).flatMap((operation) => {

@@ -30,7 +30,10 @@ interface Sightings {
   mods: Float64Array | undefined;
 }
 
-/** Reports whether acknowledged writes account for every revision. If so, no evidence is needed. */
+/**
+ * Reports whether every revision was produced by an acknowledged write. If so, no changes need to
+ * be inferred from reads and watches.
+ */
 function hasNoGaps({ header }: History, { writers, reported, violations }: RevisionOrder): boolean {
   const last = reported.revisions.at(-1) ?? 0;
   return violations.length === 0 && writers.size >= last - (header.since ?? INITIAL_REVISION);
@@ -74,7 +77,8 @@ export class Evidence {
       const taken: readonly TxnOperation[] = succeeded ? call.success : call.failure;
       for (const [at, response] of responses.entries()) {
         const operation = taken[at];
-        // Skip responses that do not match the branch. The replay reports them.
+        // Skip a response whose kind differs from its operation's. keyspace-replay.ts reports that
+        // mismatch.
         if (operation?.kind === response.kind) this.#addResult(operation, response, revision - 1);
       }
     }
@@ -97,8 +101,8 @@ export class Evidence {
   }
 
   /**
-   * Adds the evidence from a watch. The full events are kept only if there are indefinite
-   * operations to choose between.
+   * Records the changes that a watch reported. The full events are kept only if some writes have an
+   * unknown outcome, to help decide which of those writes took effect.
    */
   #addWatch({ requested, confirmed, batches }: WatchStream, guesses: boolean): void {
     let to = 0;
@@ -130,13 +134,14 @@ export class Evidence {
   }
 
   /**
-   * Returns the watch events at `revision`. Always empty if the history has no indefinite writes.
+   * Returns the watch events at `revision`. Events are kept only if some write has an unknown
+   * outcome, so the list is otherwise empty.
    */
   watchEventsAt(revision: number): readonly WatchEvent[] {
     return this.#watchEvents.get(revision) ?? [];
   }
 
-  /** Reports whether `changes` agree with all evidence about `revision`. */
+  /** Reports whether `changes` agree with what reads and watches observed about `revision`. */
   agrees(revision: number, changes: readonly Change[]): boolean {
     const seen = this.#seen.get(revision);
     let matched = 0;

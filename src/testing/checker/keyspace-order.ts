@@ -31,16 +31,17 @@ export interface RevisionOrder {
   /** Sorted by revision. */
   readonly reads: readonly Read[];
   /**
-   * Acknowledged lease revocations by revision. Whether they deleted any keys depends on the state.
+   * Acknowledged lease revocations, by the revision that they returned. Their results do not show
+   * whether they deleted any keys.
    */
   readonly revokes: ReadonlyMap<number, readonly Operation[]>;
-  /** Indefinite operations that may have written at an unknown revision. */
+  /** Operations with an unknown outcome, which may have written at some revision. */
   readonly guesses: readonly Operation[];
   /** For each operation, the highest revision that any client had seen before the invocation. */
   readonly floors: Float64Array;
   /**
-   * The revisions that clients saw, ascending. For each, `places` has the index of the first event
-   * with that revision or a later one.
+   * The revisions that clients saw, ascending. `places[i]` is the index of the first event that
+   * reported `revisions[i]` or a higher revision.
    */
   readonly reported: { readonly revisions: Float64Array; readonly places: Float64Array };
   readonly operations: number;
@@ -50,7 +51,10 @@ export interface RevisionOrder {
 /** The revision of an empty store. */
 export const INITIAL_REVISION = 1;
 
-/** Classifies a successful operation by its role in the revision order. */
+/**
+ * Classifies a successful operation, for example as a write or a read. The class determines which
+ * revisions the operation may return.
+ */
 function roleOf(
   call: KeyspaceCall,
   answer: Answer,
@@ -220,8 +224,8 @@ class Sweep {
   }
 
   /**
-   * Names the source that reported the revision `floor`. Only the source of the latest floor is
-   * tracked.
+   * Describes the event that reported the revision `floor`, for a violation message. The exact
+   * event is known only for the highest revision seen so far.
    */
   #sourceOf(floor: number): string {
     return floor === this.#floor ? this.#floorSource : "an earlier event";

@@ -28,7 +28,10 @@ interface Guess {
   readonly slot: number;
   readonly candidates: readonly Candidate[];
   taken: number;
-  /** The key groups of the contradictions found after this guess. Undefined means all groups. */
+  /**
+   * The groups of keys on which the replay failed after making this guess. Undefined means all
+   * keys.
+   */
   groups: Set<unknown> | undefined;
 }
 interface Contradiction {
@@ -47,7 +50,7 @@ export interface Replay {
   readonly result: "valid" | "invalid" | "unknown";
   readonly state: KeyspaceState;
   readonly ends: readonly LeaseEnd[];
-  /** The number of revisions attributed to indefinite operations. */
+  /** The number of revisions attributed to operations whose outcome was unknown. */
   readonly guessed: number;
   readonly steps: number;
   readonly violation?: Violation | undefined;
@@ -92,7 +95,8 @@ export class Replayer {
     for (const revision of this.#evidence.revisions()) marks.add(revision);
     const sorted = Float64Array.from(marks).sort();
     const slots: number[] = [];
-    // Limit each run of unobserved revisions to the number of possible explanations.
+    // A gap between two observed revisions can be huge. Replay only as many of its revisions as the
+    // recorded operations and lease expiries could have produced.
     const { operations } = this.#history;
     const leases = operations.filter(({ call }) => call.kind === "leaseGrant").length;
     const guesses = this.#order.guesses.length + leases;
@@ -149,7 +153,7 @@ export class Replayer {
     });
   }
 
-  /** Replays one revision. Returns the first contradiction, if any. */
+  /** Replays one revision. Returns the first conflict with the recorded history, if any. */
   #replaySlot(at: number): Contradiction | undefined {
     this.#steps++;
     const revision = this.#slots[at] as number;
@@ -200,7 +204,7 @@ export class Replayer {
     return this.#contradiction("HIST-WRITE", what, revision, operation);
   }
 
-  /** A key cannot be attached to a lease that has ended. */
+  /** Checks that no key is attached to a lease that has ended. */
   #checkLeaseAlive(
     writer: Operation,
     changes: readonly Change[],
@@ -280,7 +284,10 @@ export class Replayer {
     return undefined;
   }
 
-  /** Applies the current candidate for a revision that no acknowledged write produced. */
+  /**
+   * Replays a revision that no acknowledged write produced, by applying one of its possible causes.
+   * Backtracking tries the others.
+   */
   #fillGap(at: number, revision: number): Contradiction | undefined {
     if (revision <= this.#options.since) return undefined;
     let guess = this.#guesses.at(-1);
@@ -322,8 +329,9 @@ export class Replayer {
   }
 
   /**
-   * Backtracks to the latest guess that could have caused the contradiction. Returns its slot, or
-   * undefined if there is none.
+   * Undoes the replay back to the latest choice that could have caused the contradiction and still
+   * has an untried alternative. Returns the index in `#slots` to resume from, or undefined if there
+   * is no such choice.
    */
   #backtrack({ groups }: Contradiction): number | undefined {
     let concerned = groups === undefined ? undefined : new Set(groups);
@@ -357,7 +365,10 @@ export class Replayer {
     });
   }
 
-  /** Returns `groups` plus the groups of all candidates of an exhausted guess. */
+  /**
+   * Returns `groups` plus the key groups that any of `guess.candidates` affects. Called after all
+   * those candidates have failed.
+   */
   #allGroups(guess: Guess, groups: Set<unknown> | undefined): Set<unknown> | undefined {
     let out = groups;
     for (const candidate of guess.candidates) out = union(out, this.#groupsOf(candidate));

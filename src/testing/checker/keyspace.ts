@@ -21,7 +21,7 @@ import { Findings, formatOperation, type Verdict } from "./verdict.ts";
 
 export interface KeyspaceVerdict {
   readonly verdict: Verdict;
-  /** The replay that explains the history, if there is one. */
+  /** The successful replay of the operations, or undefined if no replay matched the history. */
   readonly replay: Replay | undefined;
   readonly reported: RevisionOrder["reported"];
 }

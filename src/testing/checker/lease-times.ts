@@ -13,7 +13,7 @@ import type { History, Operation } from "./history/history.ts";
 /** A grant or renewal that extended the lease's deadline. */
 interface Renewal {
   readonly operation: Operation;
-  /** Only a revocation may end the lease between the invocation and this time, in ms. */
+  /** The lease must not expire before this time, in ms. It may still be revoked. */
   readonly deadline: number;
 }
 
@@ -76,11 +76,11 @@ export class LeaseTimes {
   }
 
   /**
-   * Returns the renewal that guarantees that the lease is alive at event index `place` and time
-   * `at`. Returns undefined if the lease may have ended.
+   * Returns the renewal that keeps the lease alive at event index `place` and time `at`. Returns
+   * undefined if the lease may have ended.
    *
-   * Renewals invoked later are ignored, because an indefinite grant may take effect after the lease
-   * was reported missing.
+   * Renewals invoked after `place` are ignored. A grant with an unknown outcome may take effect
+   * late, so a lease can be reported missing and then be renewed.
    */
   activeRenewal(id: bigint, place: number, at: number): Renewal | undefined {
     const times = this.#leases.get(id);

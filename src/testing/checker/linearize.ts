@@ -36,8 +36,9 @@ export interface SequentialModel {
 /** The furthest point that a failed search reached. */
 export interface Stuck {
   /**
-   * The operation whose return ends the shortest non-linearizable prefix. Operations still pending
-   * in that prefix are either omitted or keep their recorded result.
+   * The operation that the search could not fit into any order. Its return ends the shortest
+   * non-linearizable prefix of the history. Operations still pending in that prefix are either
+   * omitted or keep their recorded result.
    */
   readonly blocked: Operation;
   /** The last few operations of the longest valid order, oldest first. */
@@ -51,11 +52,17 @@ const BITS = 16;
 
 export class Linearization {
   readonly #model: SequentialModel;
-  /** Completed operations, then indefinite operations. Each part is sorted by invocation. */
+  /**
+   * Completed operations, followed by those with an unknown outcome. Each part is sorted by
+   * invocation time.
+   */
   readonly #operations: readonly Operation[];
   readonly #returned: number;
   readonly #classes: Int32Array;
-  /** For each indefinite operation, the previous indefinite operation in its class, or END. */
+  /**
+   * For each operation with an unknown outcome, the index of the previous such operation with the
+   * same call, or END if there is none.
+   */
   readonly #previousInClass: Int32Array;
   /**
    * A doubly linked list with the sentinel `#head`. Entry 2n is the call of operation n, and entry
@@ -73,12 +80,12 @@ export class Linearization {
   #state = 0;
   #high = END;
   #entry: number;
-  /** Whether the search is currently trying indefinite operations. */
+  /** Whether the search is currently trying the operations whose outcome is unknown. */
   #guessing = false;
   readonly #seen = new Set<string>();
   readonly #stateIds = new Map<string, number>();
   readonly #stateTexts: string[] = [];
-  /** Cached results of `model.step`, by state and operation class. */
+  /** Cached results of `model.step`, keyed by the state and by `model.classOf(operation)`. */
   readonly #steps = new Map<number, number>();
   #classCount = 0;
   #stuck: Stuck | undefined;
@@ -145,12 +152,15 @@ export class Linearization {
     return taken;
   }
 
-  /** The furthest point reached. Available only if the result is `invalid`. */
+  /**
+   * The furthest point in the history that the search reached. Available only if the result is
+   * `invalid`.
+   */
   get stuck(): Stuck {
     return must(this.#stuck, "a failed search records where it stopped");
   }
 
-  /** Processes one list entry. */
+  /** Processes one entry in the linked list of calls and returns. */
   #walk(): number {
     const entry = this.#entry;
     if (entry === END || (entry & 1) === 1) {
@@ -163,13 +173,17 @@ export class Linearization {
     this.#entry = this.#next[entry] as number;
     if (indefinite !== this.#guessing || !this.#isNextInClass(at)) return 1;
     const state = this.#step(at);
-    // Placing an indefinite operation that changes nothing is the same as omitting it.
+    // If an operation has an unknown outcome and changes nothing, including it is the same as
+    // omitting it.
     if (state === END || (indefinite && state === this.#state)) return 1;
     this.#place(at, state);
     return 1;
   }
 
-  /** Starts trying indefinite operations, because no completed operation fits. */
+  /**
+   * Starts trying the operations whose outcome is unknown. Called when no completed operation can
+   * come next in the order.
+   */
   #guess(): void {
     this.#guessing = true;
     this.#entry = this.#first();
@@ -184,7 +198,10 @@ export class Linearization {
     return previous === END || this.#placed[previous] === 1;
   }
 
-  /** Places the operation, unless the resulting configuration was already visited. */
+  /**
+   * Appends the operation to the order being built, unless the search has already tried the
+   * resulting set of operations with the same state.
+   */
   #place(at: number, state: number): void {
     const high = at < this.#returned ? Math.max(this.#high, at) : this.#high;
     this.#placed[at] = 1;
@@ -209,7 +226,10 @@ export class Linearization {
     this.#entry = this.#first();
   }
 
-  /** Undoes the last placement, because no operation fits before the return at `entry`. */
+  /**
+   * Removes the last operation from the order being built. Called when no operation can be ordered
+   * before the return at `entry`.
+   */
   #backtrack(entry: number): void {
     if (entry !== END) this.#recordStuck(entry >> 1);
     const at = this.#stack.pop();
@@ -275,8 +295,8 @@ export class Linearization {
   }
 
   /**
-   * Packs a range of `#placed` into a string. The lowest bit comes first, so no end marker is
-   * needed.
+   * Packs a range of the `#placed` flags into a string, one bit per flag, lowest bit first. The
+   * string needs no end marker.
    */
   #bits(from: number, to: number): string {
     let out = "";

@@ -168,7 +168,7 @@ function isLinearizable(
   return result === "valid";
 }
 
-test("[HIST-WRITE] the replay agrees with the linearizability search on small keyspaces", () => {
+test("[HIST-WRITE] replaying by revision gives the same verdict as the linearizability search on small histories", () => {
   assertAgreement("keyspace", 3_000, keyspaceHistory, ({ operations }) =>
     isLinearizable(
       operations.filter(({ call, outcome }) => call.kind !== "range" || outcome.kind === "answer"),
@@ -218,7 +218,7 @@ function filteredHistory(
   return events.filter((event) => "op" in event && ops.has(event.op));
 }
 
-test("[HIST-RESOURCE] the resource check agrees with the linearizability search", () => {
+test("[HIST-RESOURCE] the fencing check gives the same verdict as the linearizability search", () => {
   const flipped = (seed: number): readonly HistoryEvent[] => {
     const chance = prng(seed);
     const events = filteredHistory(seed, ["guarded"], /orders/);
@@ -234,8 +234,9 @@ test("[HIST-RESOURCE] the resource check agrees with the linearizability search"
 });
 
 /**
- * A lock whose state is the holder's token and the last token issued. A hold without a confirmed
- * release may end at any time, through a synthetic operation with a negative id.
+ * A model of a lock. Its state is the holder's token and the last token issued. A holder without a
+ * confirmed release may lose the lock at any time. A synthetic operation with a negative id
+ * represents that loss.
  */
 const LOCK: SequentialModel = {
   initial: "0 0",
@@ -249,11 +250,12 @@ const LOCK: SequentialModel = {
   classOf: ({ id }) => String(id),
 };
 
-test("[HIST-LOCK] the lock check agrees with the linearizability search", () => {
+test("[HIST-LOCK] the lock check gives the same verdict as the linearizability search", () => {
   assertAgreement(
     "lock",
     2_000,
-    // Drop queue positions and refused or indefinite acquisitions. Separate rules cover them.
+    // Remove queue positions from the history, and acquisitions that were refused or have an
+    // unknown outcome. Separate rules check those.
     (seed) => {
       const events = filteredHistory(seed, ["acquire", "release"], /orders/);
       const owned = new Set(

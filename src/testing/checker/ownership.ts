@@ -2,9 +2,10 @@
  * Checks locks and elections for mutual exclusion, increasing tokens and, if recorded, arrival
  * order.
  *
- * The check sorts the holds by token. No hold may be known to last past the time by which a later
- * hold had begun. This one condition covers mutual exclusion, increasing tokens and their agreement
- * with real time.
+ * A hold is the period in which one process has the lock or leadership. The check sorts the holds
+ * by token. It reports a violation if a hold was certainly still active after a hold with a higher
+ * token had begun. This one condition covers mutual exclusion, increasing tokens and their
+ * agreement with real time.
  *
  * Invariants:
  * - I1 If a release returned `held`, the hold lasted at least until the release was invoked.
@@ -18,15 +19,15 @@ import type { Acquired, OwnershipCall, Released } from "./history/calls.ts";
 import type { History, Observed, Operation, Indexed } from "./history/history.ts";
 import { Findings, formatOperation, type Verdict } from "./verdict.ts";
 
-/** The known bounds of one hold of a lock or leadership. */
+/** One period in which a process held a lock or leadership, with bounds on its start and end. */
 interface Ownership {
   readonly token: number;
   readonly place: number | undefined;
   readonly operation: Operation | undefined;
   readonly release: Operation | undefined;
-  /** The hold had begun by this event index. */
+  /** The lock or leadership was acquired at or before this event index. */
   readonly begun: number;
-  /** The hold had not ended by this event index. */
+  /** The lock or leadership was held at least until this event index. */
   readonly lasted: number;
   readonly who: string;
 }
@@ -36,7 +37,7 @@ interface LockEvents {
   /** Failed or refused acquisitions, which may still have blocked other contenders. */
   readonly waiting: Operation[];
   readonly released: Map<number, Operation>;
-  /** Releases that returned `held`. */
+  /** Releases whose result confirmed that the caller was still the holder. */
   readonly heldReleases: Operation[];
   readonly observed: Indexed<Observed>[];
 }
@@ -87,7 +88,8 @@ function groupByName(history: History): ReadonlyMap<string, LockEvents> {
     if (call.kind === "release" || call.kind === "resign") {
       const held = outcome.kind === "answer" && (outcome.answer as Released).held;
       if (held) own.heldReleases.push(operation);
-      // Prefer a release that returned `held`, because it proves how long the hold lasted.
+      // Prefer a release that returned `held: true`, which proves that the caller was the holder
+      // until then.
       if (held || !own.released.has(call.token)) own.released.set(call.token, operation);
     } else if (outcome.kind !== "answer") own.waiting.push(operation);
     else if ((outcome.answer as Acquired).token === null) {
@@ -205,7 +207,10 @@ function checkReleases(
   }
 }
 
-/** Checks that contenders are served in arrival order, if their create revisions are recorded. */
+/**
+ * Checks that waiters are served in arrival order, if the history records their places in the
+ * queue.
+ */
 function checkFifo(name: string, ownerships: readonly Ownership[], findings: Findings): void {
   let last: Ownership | undefined;
   for (const each of ownerships) {
@@ -242,8 +247,9 @@ function checkRefusals(
     to: operation.outcome.kind === "indefinite" ? Number.POSITIVE_INFINITY : end(operation),
   }));
   const spans = ends.sort((a, b) => a.from - b.from);
-  // Track the two earlier spans that end last, because one may belong to the refused operation
-  // itself.
+  // A span is the time in which a caller may have held or waited for the lock. Among the spans that
+  // began before a refusal, `best` keeps the two that end last. Two are needed because one may be
+  // the refused call's own span.
   let at = 0;
   let best: (typeof spans)[number][] = [];
   for (const each of refused.toSorted((a, b) => a.returned - b.returned)) {
@@ -275,8 +281,8 @@ function checkObservations(
   const first = Math.min(
     ...waiting.flatMap(({ outcome, invoked }) => (outcome.kind === "indefinite" ? invoked : [])),
   );
-  // A waiter that lost its session may have been granted a lower token through its old contender
-  // key, before the old lease expired.
+  // An observer may see a token that no call returned. A waiter that loses its session queues
+  // again, but its old key can still win with a lower token until the old lease expires.
   const hadBefore = (token: number, place: number): boolean =>
     [...begun].some(([later, { invoked }]) => later > token && invoked <= place);
   for (const { stream, token, place, process } of observed) {

@@ -90,8 +90,8 @@ function checkHolders(writes: readonly Write[], findings: Findings): void {
 }
 
 /**
- * Checks that every refusal has a possible cause. Returns the lowest token that could have caused
- * each refusal.
+ * Checks that the resource had a reason for every write that it refused. For each refused write,
+ * returns the lowest competing token that could have caused the refusal.
  */
 function checkRefusals(writes: readonly Write[], findings: Findings): ReadonlyMap<Write, number> {
   const causes = new Map<Write, number>();

@@ -36,7 +36,7 @@ export function checkWatches(
   if (history.watches.length === 0) return undefined;
   const findings = new Findings();
   const replayed = keyspace?.replay?.state;
-  // If the header declares a scope, the replay knows only the changes inside that scope.
+  // If the history records only some key ranges, changes outside those ranges are unknown.
   const scope =
     replayed === undefined
       ? []
@@ -67,7 +67,7 @@ export function checkWatches(
 interface Context {
   readonly index: ChangeIndex;
   readonly replayed: ChangeIndex;
-  /** Whether the replay knows every change of a key. */
+  /** Reports whether all changes of `key` are known from replaying the recorded operations. */
   readonly knows: (key: Bytes) => boolean;
   readonly since: number;
   readonly compactions: readonly Compaction[];
@@ -77,7 +77,10 @@ interface Context {
 class WatchCheck {
   readonly #watch: WatchStream;
   readonly #context: Context;
-  /** The last complete revision of the earlier watch that this watch resumes. */
+  /**
+   * If this watch resumes an earlier watch, the revision up to which that watch delivered all
+   * changes.
+   */
   readonly #resumedAt: number | undefined;
   readonly #delivered = new Set<string>();
   readonly #newest = new Map<Bytes, WatchEvent>();

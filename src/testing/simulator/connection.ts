@@ -12,7 +12,7 @@ import type { Machine, MachineIncarnation } from "./machine.ts";
 /** Maximum bytes in flight per direction before `write` signals backpressure. */
 const WINDOW_BYTES: number = 256 << 10;
 
-/** The network, as a connection uses it. */
+/** The network functions that a connection needs. */
 export interface Transport {
   /** Virtual time. */
   readonly nowMs: number;
@@ -122,7 +122,8 @@ export class End implements ByteStream {
   markClosed(): void {
     if (this.#over) return;
     this.#over = true;
-    // Drop the data but keep end and reset packets. The peer gets them when the partition heals.
+    // Drop the data that a partition held back. Keep the `end` and `reset` packets, so that the
+    // peer gets them when the partition heals.
     this.#held = this.#held.filter(({ kind }) => kind !== "bytes");
     this.#arrived.length = 0;
     const { handler } = this;
@@ -136,7 +137,7 @@ export class End implements ByteStream {
     this.handler = undefined;
   }
 
-  /** Sends the held packets, unless the direction is still blocked. */
+  /** Sends the packets that a partition held back, unless traffic to the peer is still blocked. */
   sendHeld(): void {
     for (const packet of this.#held.splice(0)) this.#send(packet);
   }

@@ -89,7 +89,7 @@ test("[SIM-TIME-2] each timer fires once and never early, despite clock drift, p
   );
 });
 
-test("[SIM-LIFE-1] the timers of a killed incarnation never fire, even after a restart", () => {
+test("[SIM-LIFE-1] timers set before a machine is killed never fire, even after it restarts", () => {
   const queue = new EventQueue();
   const machine = new Machine("m", 0, queue, prng(1));
   const { clock } = machine;

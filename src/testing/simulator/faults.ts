@@ -15,7 +15,7 @@ import type { SimServer } from "./server.ts";
 import type { SimProcess } from "./process.ts";
 import type { SimWorld } from "./world.ts";
 
-/** Maximum wall clock skew in ms, and maximum deviation of a clock's rate from 1. */
+/** The maximum wall clock skew in ms, and the maximum clock drift as a fraction of true speed. */
 const SKEW_MAX_MS = 3_600_000;
 const DRIFT_MAX = 0.02;
 /** Maximum added latency for a server's network, a client's network and a disk operation, in ms. */
@@ -23,8 +23,8 @@ export const SLOW_SERVERS_MS = 400;
 const SLOW_NETWORK_MS = 2_000;
 const SLOW_DISK_MS = 400;
 /**
- * Maximum revisions that a compaction keeps. The value is low so that even a slightly lagging watch
- * is affected.
+ * The maximum number of revisions that an injected compaction keeps. The value is low so that even
+ * a slightly lagging watch is affected.
  */
 const HISTORY_LEFT_MAX = 4;
 
@@ -129,8 +129,8 @@ function pick<T>(all: readonly T[], target: number): T | undefined {
 }
 
 /**
- * Picks the machines that a client is partitioned from: one server or all, and sometimes also the
- * machine that hosts the resources.
+ * Picks the machines that a client is partitioned from: one server or all of them. Sometimes adds
+ * the machine that hosts the lock-protected resources.
  */
 function serversFor({ servers, control }: SimWorld, way: number): readonly Machine[] {
   const machines = servers.map(({ machine }) => machine);

@@ -28,7 +28,7 @@ const STEP_MS = 0.001;
  */
 export class MachineIncarnation {
   readonly machine: Machine;
-  /** The clock for programs in this incarnation. */
+  /** The clock that programs use until the machine is turned off. */
   readonly clock: Clock;
   readonly #queue: EventQueue;
 
@@ -50,7 +50,10 @@ export class MachineIncarnation {
     return this.machine.incarnation !== this;
   }
 
-  /** Runs `fire` after `delayMs` of virtual time, unless this incarnation has ended by then. */
+  /**
+   * Runs `fire` after `delayMs` of virtual time, unless the machine has been turned off in the
+   * meantime.
+   */
   in(delayMs: number, fire: () => void): Cancel {
     if (this.isOver) return () => {};
     const event: ScheduledEvent = this.#queue.add(this.machine, delayMs, () => {
@@ -99,19 +102,20 @@ export class Machine {
     this.#incarnation = new MachineIncarnation(this, queue);
   }
 
-  /** The current incarnation, or undefined while the machine is off. */
+  /** The machine's current run since power-on, or undefined while the machine is off. */
   get incarnation(): MachineIncarnation | undefined {
     return this.#incarnation;
   }
   get isOn(): boolean {
     return this.#incarnation !== undefined;
   }
-  /** The clock of the current incarnation. */
+  /** The machine's clock. Timers set on it are dropped when the machine is turned off. */
   get clock(): Clock {
     return must(this.#incarnation, `${this.name} is on`).clock;
   }
   /**
-   * Runs `fire` after `delayMs` of virtual time, unless the current incarnation has ended by then.
+   * Runs `fire` after `delayMs` of virtual time, unless the machine has been turned off in the
+   * meantime.
    */
   in(delayMs: number, fire: () => void): Cancel {
     return this.#incarnation?.in(delayMs, fire) ?? (() => {});
@@ -129,7 +133,7 @@ export class Machine {
     this.#pausedUntilMs = Math.max(this.#pausedUntilMs, this.#queue.nowMs + forMs);
   }
 
-  /** Ends the current incarnation immediately. */
+  /** Turns the machine off immediately. Its pending events never run. */
   turnOff(): void {
     this.#incarnation = undefined;
   }

@@ -25,7 +25,10 @@ const CLUSTER_ID = 99n;
 /** Settings shared by all members of a cluster. */
 export interface ClusterSettings {
   readonly electionMs: number;
-  /** These two sizes control how a lagging member catches up. */
+  /**
+   * The size of the recent log that is kept so that a lagging member can catch up without a
+   * snapshot.
+   */
   readonly tailBytes: number;
   readonly chunkBytes: number;
 }
@@ -63,7 +66,10 @@ export function membersNamed(names: readonly string[]): readonly PeerAddress[] {
   return names.map((name, at) => memberNamed(name, at + 1));
 }
 
-/** Returns the member entry for the server `name`: a voter whose identity is not known yet. */
+/**
+ * Returns the member entry for the server `name`. The member is a voter, and its `identity` field
+ * is still empty.
+ */
 export function memberNamed(name: string, id: number): PeerAddress {
   const clientUrls = [`quorate://${name}:${CLIENT_PORT}`];
   return { id, name, peerUrls: [peerUrlOf(name)], clientUrls, learner: false, identity: "" };
@@ -93,8 +99,8 @@ export class SimMember {
       self: this.#self,
       ...this.#ports,
       meter: silentMeter,
-      // The callback runs before the driver applies the change, so wait for the next event-loop
-      // turn.
+      // `onMembers` is called before the membership change is applied, so wait for the next
+      // event-loop turn.
       onMembers: () => clock.soon(() => this.#cluster?.changed()),
       onRefused: (_member, { reason, what }: Refusal, by) => {
         if (by === "them" && (reason === "removed" || reason === "identity")) onRejected(what);
@@ -115,7 +121,7 @@ export class SimMember {
     return { id, name, peerUrls, clientUrls, cluster, formats: FORMATS };
   }
 
-  /** The cluster options for the driver. */
+  /** The cluster options for the driver that runs this server's replica. */
   get clusterOptions(): ClusterOptions {
     const { members, joins, electionMs, tailBytes, chunkBytes } = this.#membership;
     const { id, name, clientUrls } = this.#own;

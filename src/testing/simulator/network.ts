@@ -44,9 +44,9 @@ export class SimNetwork implements Transport {
   readonly #blocked = new Set<string>();
   /** The maximum extra latency of messages to or from each machine, in ms. */
   readonly #slow = new Map<Machine, number>();
-  /** The names of the machines without power. Dials to them hang. */
+  /** The names of the machines without power. Attempts to connect to them hang. */
   readonly #unpowered = new Set<string>();
-  /** Dials and messages to retry when a partition heals or a machine restarts. */
+  /** Connection attempts and messages to retry when a partition heals or a machine restarts. */
   readonly #waiting: (() => void)[] = [];
 
   constructor(queue: EventQueue, trace: Trace, random: Prng, latency: Latency) {
@@ -66,7 +66,8 @@ export class SimNetwork implements Transport {
   }
 
   /**
-   * Returns the `Network` for the current incarnation of `machine`. Host names are machine names.
+   * Returns a `Network` that `machine` can use until it is turned off. Host names are machine
+   * names.
    */
   of(machine: Machine): Network {
     const { incarnation } = machine;
@@ -151,8 +152,8 @@ export class SimNetwork implements Transport {
   }
 
   /**
-   * Handles a machine restart. Resets the connections that peers still have to its previous
-   * incarnation.
+   * Handles a machine restart. Resets the connections that its peers still have from before the
+   * restart.
    */
   machineUp(machine: Machine): void {
     this.#unpowered.delete(machine.name);

@@ -1,4 +1,7 @@
-/** Tests generating, formatting, parsing and minimising plans. */
+/**
+ * Tests generating, formatting, parsing and minimising plans. A plan specifies the servers, clients
+ * and faults of one run.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
@@ -14,7 +17,7 @@ const SPACE: PlanSpace = {
 };
 const seeds = fc.integer({ min: 0, max: 0xffff_ffff });
 
-test("[SIM-SEED-2] a reduced plan can be restored from its seed string", () => {
+test("[SIM-SEED-2] a minimised fault plan can be restored from its seed string", () => {
   fc.assert(
     fc.property(
       seeds,
@@ -95,7 +98,7 @@ test("[SIM-SMALL-1] minimising respects the run limit and always returns a faili
   }
 });
 
-test("[SIM-SEED-2] a seed picks 1, 3 (most often) or 5 servers, independently of the rest of the plan", () => {
+test("[SIM-SEED-2] a run has 1, 3 (most often) or 5 servers, chosen independently of its clients and faults", () => {
   const counts = new Map<number, number>();
   for (let seed = 0; seed < 1_000; seed++) {
     const { servers, ...rest } = drawPlan(seed, { ...SPACE, servers: [1, 3, 3, 3, 5] });

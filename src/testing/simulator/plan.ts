@@ -84,10 +84,10 @@ export interface Plan {
   readonly drawn: number;
 }
 
-/** The bounds for random plans. */
+/** The limits within which each run picks its servers, clients and faults. */
 export interface PlanSpace {
   readonly kinds: readonly FaultKind[];
-  /** The server counts that a seed picks from. */
+  /** Each run picks its number of servers at random from this list. */
   readonly servers: readonly number[];
   /**
    * The minimum number of faults. Default 0. If positive, every fourth fault forces a new election.
@@ -132,7 +132,8 @@ const DURATION_MAX_MS: Readonly<Record<FaultKind, number>> = {
 const EVERY_MS = 1_500;
 
 /**
- * Derives an independent generator for each `use`, so that adding a use does not change the others.
+ * Derives a separate random generator for each purpose, named by `use`. Adding a generator
+ * therefore does not change the numbers that the others produce.
  */
 export function derivePrng(seed: number, use: string): Prng {
   let mix = seed >>> 0;

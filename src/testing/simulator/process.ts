@@ -2,8 +2,8 @@
  * A supervised program on a simulated machine. The program is restarted if it is killed or throws a
  * `QuorateError`. It is done when it returns.
  *
- * Invariant: at most one incarnation runs at a time. The pending calls of a killed incarnation
- * never complete.
+ * Invariant: at most one instance of the program runs at a time. The pending calls of a killed
+ * instance never complete.
  */
 import { QuorateError } from "../../base/errors.ts";
 import type { Machine } from "./machine.ts";
@@ -17,7 +17,7 @@ export interface ProcessParts {
   readonly network: SimNetwork;
   /** The machine that runs the supervisor. */
   readonly supervisor: Machine;
-  /** Runs one incarnation of the program. */
+  /** Runs the program. Called again after each restart. */
   readonly program: () => Promise<unknown>;
   readonly log: (text: string) => void;
   /** Called if the program throws anything other than a `QuorateError`. */
@@ -52,8 +52,7 @@ export class SimProcess {
   }
 
   /**
-   * Kills the current incarnation. `silent` models a power loss, in which connections are not
-   * reset.
+   * Kills the running program. `silent` models a power loss, in which connections are not reset.
    */
   kill(silent: boolean): void {
     const { machine, network } = this.#parts;

@@ -1,8 +1,8 @@
 /**
  * Wraps a keyspace to record the request, process, time and outcome of each call.
  *
- * Invariant: a call ends at most once. A call without an end is still pending or its process died,
- * so it may have taken effect.
+ * Invariant: at most one outcome is recorded per call. If there is none, the call is still pending
+ * or its process died. Such a call may have taken effect.
  */
 import type {
   CallOptions,
@@ -95,7 +95,10 @@ export function recordCalls(
   };
 }
 
-/** Classifies an error. Any error that is not explicitly definite counts as indefinite. */
+/**
+ * Returns `definite` if the error states that the operation did not happen, and `indefinite` for
+ * any other error.
+ */
 function outcomeOf(error: unknown): "definite" | "indefinite" {
   return QuorateError.is(error) && error.failure.outcome === "definite" ? "definite" : "indefinite";
 }

@@ -30,8 +30,8 @@ export function replaceServer(world: SimWorld, victim: SimServer, afterMs: numbe
 }
 
 /**
- * Reports whether a server is up, is not repairing, and lists every server as a voter with a known
- * identity.
+ * Reports whether a server is up and is not repairing its data. Its member list must also show
+ * every server as a voter with a known identity.
  */
 function isHealthy({ driver }: SimServer, { servers }: SimWorld): boolean {
   const members = driver?.members() ?? [];
@@ -72,7 +72,7 @@ async function retryCommand(
   for (;;) {
     const { cluster, driver, machine } = world.leader ?? {};
     const members = driver?.members() ?? [];
-    // A change that a leader has applied is committed.
+    // A leader applies only committed changes, so its member list can be trusted.
     if (members.length > 0 && isDone(members)) return members;
     if (cluster !== undefined) machine?.in(0, () => cluster.submitCommand(command, () => {}));
     await sleep(world.controlIncarnation.clock, RETRY_MS);

@@ -15,15 +15,19 @@ import type { Machine, MachineIncarnation } from "./machine.ts";
 import type { RunHistory } from "./run-history.ts";
 import type { SimNetwork } from "./network.ts";
 
-/** The hold that authorises a write, as returned by a lock or an election. */
+/** The held lock or leadership that authorises a write. */
 export interface Writer {
   readonly token: number;
-  /** The contender's key. If two holders use the same token, only the first is accepted. */
+  /**
+   * The key that identifies the holder. If two holders use the same token, only the first is
+   * accepted.
+   */
   readonly key?: string | undefined;
-  /** Aborts when the hold ends. */
+  /** Aborts when the lock or leadership is released or lost. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Returns how long the hold is guaranteed to last, in ms. Returns 0 once it is released or lost.
+   * Returns how much longer the writer is guaranteed to be the holder, in ms. Returns 0 after a
+   * release or loss.
    */
   remainingMs?(): number;
 }
@@ -48,7 +52,7 @@ export interface ResourceParts {
   readonly onWrite: (machine: Machine) => void;
   /** The machine that hosts the resource. */
   readonly host: MachineIncarnation;
-  /** Returns the incarnation of the calling code. */
+  /** Returns the incarnation (run between restarts) of the machine that is calling `write`. */
   readonly writer: () => MachineIncarnation;
   readonly log: (text: string) => void;
   readonly report: (rule: string, text: string) => void;
@@ -68,7 +72,7 @@ export class Resource {
   readonly #parts: ResourceParts;
   readonly #effects: Effect[] = [];
   #highest: (Guarded & { readonly by: string }) | undefined;
-  /** The last write that had a valid token. */
+  /** The sender of the last write that had a valid fencing token. */
   #latest: Sender | undefined;
   /** The number of refused writes. */
   refused = 0;
@@ -89,8 +93,8 @@ export class Resource {
 
   /**
    * Writes `value` on behalf of `writer` and resolves with the result. The write takes time, so the
-   * writer may lose its hold in the meantime. The promise never settles if the caller's machine is
-   * turned off.
+   * writer may lose its lock in the meantime. The promise stays pending forever if the caller's
+   * machine is turned off.
    */
   write(writer: Writer, value: unknown): Promise<Written> {
     const { host, network, onWrite, report, delayMs, history, guard } = this.#parts;
@@ -103,7 +107,8 @@ export class Resource {
         `${machine.name} wrote to ${this.name} with token ${token} after its signal had aborted`,
       );
     }
-    // Record only guarded writes. An unguarded resource promises no order that could be checked.
+    // Record the write only if the resource checks fencing tokens. Otherwise there is no ordering
+    // guarantee to verify.
     const call = { kind: "guarded", resource: this.name, token, holder: key } as const;
     const op = guard && !incarnation.isOver ? history?.begin(machine.name, call) : undefined;
     return new Promise((resolve) => {
@@ -120,7 +125,10 @@ export class Resource {
     });
   }
 
-  /** Reports a violation if this writer and the previous writer both still have a valid hold. */
+  /**
+   * Reports a violation if this writer and the previous writer both believe that they still hold
+   * the lock.
+   */
   #checkExclusive(sender: Sender): void {
     const last = this.#latest;
     if (last === undefined || last.writer === sender.writer || last.key === sender.key) return;

@@ -22,15 +22,16 @@ import type { Ending, Invocation, Recorder } from "./recorder.ts";
 import type { Violation } from "./violation.ts";
 
 /**
- * Maximum search steps before the verdict is unknown. A valid run of a thousand events needs a few
- * hundred.
+ * The checker gives up with an unknown verdict after this many search steps. A valid history of a
+ * thousand events needs a few hundred steps.
  */
 const STEPS_MAX = 200_000;
 
 type Untimed<E> = E extends unknown ? Omit<E, "at"> : never;
 
 /**
- * The progress of a process's latest watch on a range. Used to detect that a new watch resumes it.
+ * How far a process's latest watch on a key range has got. Used to detect whether the next watch
+ * continues from that point.
  */
 interface WatchProgress {
   readonly name: string;
@@ -42,7 +43,7 @@ export class RunHistory implements Recorder {
   readonly header: Header;
   readonly #nowMs: () => number;
   readonly #events: HistoryEvent[] = [];
-  /** Maps the invocation id of each pending call to its operation id. */
+  /** For each pending call, maps `Invocation.id` to the id of its operation in the history. */
   readonly #open = new Map<number, number>();
   readonly #watches = new Map<string, WatchProgress>();
   #operations = 0;
@@ -79,7 +80,7 @@ export class RunHistory implements Recorder {
   answer(op: number, answer: Answer): void {
     this.record({ type: "answer", op, answer });
   }
-  /** Records that operation `op` ended with an indefinite outcome. */
+  /** Records that operation `op` failed but may have taken effect. */
   fail(op: number, error: unknown): void {
     this.record({ type: "indefinite", op, code: codeOf(error) });
   }

@@ -18,7 +18,10 @@ export interface Scheduler {
   turn(next: () => void): void;
   /** Calls `next` in a later macrotask. */
   rest(next: () => void): void;
-  /** Runs `act` and its asynchronous continuations in the context of the given incarnation. */
+  /**
+   * Runs `act`, and any asynchronous work that it starts, on the simulated machine of
+   * `incarnation`.
+   */
   as(incarnation: MachineIncarnation, act: () => void): void;
 }
 

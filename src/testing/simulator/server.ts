@@ -26,7 +26,10 @@ import { memberNamed, SimMember } from "./membership.ts";
 import type { SimNetwork } from "./network.ts";
 import type { DiskSpeed } from "./slow-disk.ts";
 
-/** Small, so that snapshots, new segments and recoveries are common. */
+/**
+ * The size of a log segment. It is small so that runs often exercise snapshots, segment rollover
+ * and recovery.
+ */
 const SEGMENT_BYTES = 64 * 512;
 const SNAPSHOT_LOG_BYTES = 96 * 512;
 /** The delay between the last reply and the process exit in a graceful stop, in ms. */
@@ -67,7 +70,9 @@ export class SimServer {
   #incarnation: Incarnation | undefined;
   #disk: SimDisk;
   #membership: Membership | undefined;
-  /** Set once a disk error is injected. The server is then allowed to stop with DISK. */
+  /**
+   * Set once a disk error is injected. From then on, stopping with a DISK error is not a violation.
+   */
   #expectsDiskError = false;
   /** Set while the server is permanently lost and not yet replaced. */
   #isLost = false;
@@ -84,7 +89,7 @@ export class SimServer {
   get name(): string {
     return this.machine.name;
   }
-  /** The replica's driver, or undefined if the server is not serving. */
+  /** The driver that runs this server's replica, or undefined if the server is not serving. */
   get driver(): Driver | undefined {
     return this.#incarnation?.driver;
   }
@@ -230,8 +235,8 @@ export class SimServer {
     if (incarnation === undefined) return;
     this.#incarnation = undefined;
     const { driver, member, acceptor } = incarnation;
-    // Capture this incarnation's clock. If a disk error ends the incarnation, the final sleep never
-    // resolves.
+    // Get the clock now, because a disk error may turn the machine off during the shutdown. In that
+    // case, the sleep at the end of this method never resolves.
     const { clock } = this.machine;
     await member?.handOver();
     await acceptor.drain();

@@ -42,8 +42,8 @@ export class SimDisk {
   #stableNames = new Map<string, Content>();
   #changes: DirectoryChange[] = [];
   /**
-   * Incremented at each crash or process exit. Operations begun earlier neither complete nor take
-   * effect.
+   * Incremented at each crash or process exit. Disk operations in progress at that moment neither
+   * complete nor take effect.
    */
   #incarnation = 0;
   /** The number of writes or flushes that succeed before one fails. If undefined, none fails. */
@@ -60,8 +60,8 @@ export class SimDisk {
   }
 
   /**
-   * Simulates a power loss. Unflushed data survives at random, and operations on earlier mounts
-   * never complete.
+   * Simulates a power loss. A random part of the unflushed data survives. Operations on a `Disk`
+   * mounted before the crash never complete.
    */
   crash(): void {
     this.#incarnation++;
@@ -73,8 +73,8 @@ export class SimDisk {
   }
 
   /**
-   * Simulates a process exit. The page cache survives, but operations on earlier mounts never
-   * complete.
+   * Simulates a process exit. The page cache survives. Operations on a `Disk` mounted before the
+   * exit never complete.
    */
   end(): void {
     this.#incarnation++;
@@ -101,7 +101,7 @@ export class SimDisk {
     change(content.stable);
     content.cached = content.stable.slice();
   }
-  /** Makes a stable file longer or shorter by `by` bytes. */
+  /** Makes a file on stable storage longer or shorter by `by` bytes. */
   resize(name: string, by: number): void {
     const content = this.#stableNames.get(name);
     assert(content !== undefined, `no stable file ${name}`);
@@ -111,7 +111,8 @@ export class SimDisk {
     content.cached = content.stable.slice();
   }
   /**
-   * Returns a copy with the same stable content, so that a test can corrupt one state in many ways.
+   * Returns a new disk with a copy of this disk's flushed data, so that a test can corrupt the same
+   * data in many ways.
    */
   clone(random: Prng): SimDisk {
     const copy = new SimDisk({ random });
@@ -157,7 +158,8 @@ export class SimDisk {
         soon(() => {
           const content = this.#names.get(from);
           assert(content !== undefined, `rename: no ${from}`);
-          // A rename is atomic, so one change covers both names.
+          // A rename is atomic, so record it as a single directory change with both the old and the
+          // new name.
           this.#change({ name: `${from}\0${to}`, content });
         }),
       remove: (name) => soon(() => this.#change({ name, content: undefined })),
@@ -244,7 +246,10 @@ export class SimDisk {
     return true;
   }
 
-  /** Simulates a failed write. A random prefix reaches the cache but is not marked dirty. */
+  /**
+   * Simulates a failed write. A random prefix of the data reaches the page cache but is not marked
+   * for flushing.
+   */
   #writePartially(content: Content, offset: number, given: Uint8Array): void {
     const length = this.#random.below(Math.floor(given.length / SECTOR) + 1) * SECTOR;
     if (length === 0) return;

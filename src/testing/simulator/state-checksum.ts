@@ -19,8 +19,8 @@ export async function stateSum(driver: Driver): Promise<number> {
 }
 
 /**
- * Strips the `timeline` field from the first record. The field holds timestamps for automatic
- * compaction, which differ between members.
+ * Strips the `timeline` field from a snapshot's first record. The field holds timestamps for
+ * automatic compaction, which differ between members.
  */
 function withoutTimeline(frame: Uint8Array): Uint8Array {
   const written = fromArray(frame);

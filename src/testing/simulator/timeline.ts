@@ -25,8 +25,8 @@ export class Timeline {
   }
 
   /**
-   * Adds a line and includes it in the trace hash. The text must be the same in every run of a
-   * plan.
+   * Adds a line and includes it in the hash that identifies the run. The text must be the same
+   * whenever the run is replayed.
    */
   add(who: string, what: string): void {
     this.#trace.text(who);
@@ -34,7 +34,7 @@ export class Timeline {
     this.detail(who, what);
   }
 
-  /** Adds a line without changing the trace hash. */
+  /** Adds a line without including it in the hash that identifies the run. */
   detail(who: string, what: string): void {
     const shown = what.length > WIDTH_MAX ? `${what.slice(0, WIDTH_MAX - 1)}…` : what;
     this.#lines.push({ atMs: this.#queue.nowMs, who, what: shown });

@@ -1,6 +1,6 @@
 /**
  * A hash of all events of a run, in order. Runs with equal hashes are considered identical. The 64
- * bits are computed in two 32-bit lanes, so every runtime gives the same result.
+ * bits are computed as two 32-bit halves, so every runtime gives the same result.
  */
 
 const number = new Float64Array(1);

@@ -62,7 +62,10 @@ export class SimWorld {
   /** Undefined if the run records no history. */
   readonly history: RunHistory | undefined;
   readonly runner: Runner;
-  /** The fault-free machine that runs the supervisor, the scenario and the resources. */
+  /**
+   * The machine that restarts failed processes, runs the scenario and hosts the resources. No fault
+   * targets it.
+   */
   readonly control: Machine;
   /** Aborts when the fault phase ends. */
   readonly calm: AbortController = new AbortController();
@@ -134,7 +137,7 @@ export class SimWorld {
       .sort((a, b) => term(b) - term(a))[0];
   }
 
-  /** The only incarnation of the fault-free machine. */
+  /** The incarnation (run since power-on) of the `control` machine, which never restarts. */
   get controlIncarnation(): MachineIncarnation {
     return must(this.control.incarnation, "the control machine is always on");
   }
@@ -222,8 +225,8 @@ export class SimWorld {
   }
 
   /**
-   * Creates a resource that processes write to. `writer` returns the incarnation of the calling
-   * code.
+   * Creates a resource that processes write to. The `writer` callback identifies the machine that
+   * is making a write.
    */
   resource(name: string, guard: boolean, writer: () => MachineIncarnation): Resource {
     const random = this.random(`resource ${name}`);

@@ -10,8 +10,8 @@ import { ByteReader, ByteWriter, Malformed, u32At } from "../../base/codec.ts";
 
 const LENGTH_BYTES = 4;
 /**
- * The size limits of one write. Sending a batch before the event-loop turn ends lets the peer work
- * in parallel. With 64 messages per write, the client, server and disk waited for each other, and
+ * The size limits of one socket write. A full batch is sent immediately, so that the peer can start
+ * working on it. With 64 messages per write, the client, server and disk waited for each other, and
  * throughput fell by a quarter.
  */
 const BATCH_MESSAGES_MAX = 32;

@@ -67,7 +67,7 @@ export type ClientMessage =
       readonly forward?: true | undefined;
     }
   | { readonly kind: "watchOpen"; readonly id: number; readonly request: WatchRequest }
-  /** Acknowledges that the client has consumed `batches` more batches. */
+  /** Tells the server how many more event batches of this watch the client has consumed. */
   | { readonly kind: "watchTaken"; readonly id: number; readonly batches: number }
   | { readonly kind: "watchProgress"; readonly id: number }
   | { readonly kind: "watchCancel"; readonly id: number }
@@ -106,8 +106,8 @@ export type ServerMessage =
   /** Ends a snapshot. `failure` is set if the snapshot is incomplete. */
   | { readonly kind: "snapshotEnded"; readonly id: number; readonly failure?: Failure | undefined }
   /**
-   * The client URLs of all members and of the leader, if any. Sent after a version 2 `hello` and on
-   * every change.
+   * Announces the client URLs of all members and of the leader, if any. The server sends this
+   * message after a client's `hello` with version 2, and whenever the URLs change.
    */
   | {
       readonly kind: "members";
@@ -146,9 +146,9 @@ const empty: Codec<object> = struct<object>({});
 
 type RequestFrame = Omit<Extract<ClientMessage, { readonly kind: "request" }>, "kind">;
 /**
- * A hand-written struct codec, like those in `request-codec.ts`. `forward` is only a bit in the
- * presence bitmap. An older server ignores the bit and rejects the request instead of forwarding
- * it.
+ * A hand-written codec, like those in `request-codec.ts`. The `forward` flag has no bytes of its
+ * own, only a bit in the bitmap of present fields. An older server ignores that bit and rejects the
+ * request instead of forwarding it.
  */
 const requestFrame: Codec<RequestFrame> = {
   encode: (writer, { id, request, caller, forward }) => {

@@ -50,7 +50,7 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     await other.close();
   });
 
-  test("[SEL-6] tokens increase from the token base across clients and namespaces, except with etcdName", async () => {
+  test("[SEL-6] tokens increase across clients and namespaces, and include a time-based offset unless etcdName is set", async () => {
     const { keyspace } = q.commitment;
     const { kvs } = await keyspace.call({ kind: "range", key: utf8("quorate/token-base") });
     const base = Number(kvs[0]?.value);
@@ -144,7 +144,7 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     assert.deepEqual(seen, ["1", "2", "3", "4"]);
   });
 
-  test("[ETCD-2] a call made while etcd is down waits for the restart, or times out as definite", async () => {
+  test("[ETCD-2] a call made while etcd is down waits for the restart, or times out with a definite error", async () => {
     const { keyspace } = q.commitment;
     await server.kill();
     const put = (key: string, timeoutMs?: number): Promise<unknown> =>
@@ -167,7 +167,7 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
   test("[ETCD-4] another client expires a lock lease after its holder has disconnected", async () => {
     const maker = await connect(`etcd://${server.endpoint}`, { sessionTtlMs: 2_000 });
     const keeper = await connect(`etcd://${server.endpoint}`, { sessionTtlMs: 2_000 });
-    // Open a session on the client that must fire the deadline.
+    // Open a session on `keeper`, so that this client deletes the lock lease when it expires.
     await (await keeper.lock("any").acquire()).release();
     const lease = await maker.lock("deadline").lease({ ttlMs: 1_500 });
     assert.equal(lease.ok, true);

@@ -22,8 +22,8 @@ import { holderPid } from "./processes.ts";
 
 const SDK = join(import.meta.dirname, "../../../src/sdk/index.js");
 /**
- * Shorter than the handshake timeout (5 s) and the silence timeout (8 s), to show that a handover
- * waits for neither.
+ * The time allowed for another connection to take over the directory. It is shorter than the
+ * handshake timeout (5 s) and the silence timeout (8 s), to show that a takeover waits for neither.
  */
 const PROMPT_MS = 4_000;
 
@@ -86,7 +86,7 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     assert.equal(await get(first, "key"), "from second");
   });
 
-  test("[ATT-4] [ATT-5] [ATT-6] locks, waiters and watches survive a prompt handover when the serving connection closes", async () => {
+  test("[ATT-4] [ATT-5] [ATT-6] when the serving connection closes, another takes over quickly and no lock, waiter or watch is lost", async () => {
     const [first, second, third] = [await attach(), await attach(), await attach()];
     const held = await second.lock("second").acquire();
     const seen: string[] = [];
@@ -256,7 +256,7 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     for (const name of names) assert.ok((await q.lock(`own/${name}`).tryAcquire()).ok, name);
   });
 
-  test("[ATT-9] if a corrupt log prevents a takeover, a waiting call reports the corruption as its cause", async () => {
+  test("[ATT-9] if a corrupt log prevents taking over the directory, a waiting call's error names the corruption", async () => {
     const serving = spawnProgram(
       "await put('a'); console.log('ready'); setTimeout(() => {}, 60_000);",
     );
@@ -282,7 +282,7 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     assert.ok(QuorateError.is(error.cause, "DAMAGED"));
   });
 
-  test("[ATT-9] a takeover does not recreate a deleted directory as an empty store", async () => {
+  test("[ATT-9] a connection that tries to take over a deleted directory does not recreate it", async () => {
     const [first, second] = [await attach(), await attach()];
     await put(second, "a", "1");
     rmSync(directory, { recursive: true });
@@ -294,7 +294,7 @@ describe("many processes on one data directory", { timeout: 240_000 }, () => {
     assert.equal(existsSync(directory), false);
   });
 
-  test("[ATT-1] [ATT-2] a program attaches to quorate serve, takes over when it exits, and then serves the CLI", async () => {
+  test("[ATT-1] [ATT-2] when `quorate serve` exits, an attached program takes over its directory and serves the CLI", async () => {
     const shell = new Shell();
     try {
       const server = await shell.serve(`--data-dir ${directory}`);

@@ -15,9 +15,12 @@ import { ProcessGroup } from "./processes.ts";
 import { END, listKey } from "./layout.ts";
 
 const MEMBERS = 4;
-/** The session TTL. It is longer than any takeover in this test. */
+/** The session TTL. It is longer than any process needs to take over the directory after a kill. */
 const TTL_MS = 30_000;
-/** Exceeds the number of commands that a member can have in flight during a kill. */
+/**
+ * More commands than a child process can have in flight during a kill. Once this many are
+ * acknowledged, at least one was sent after the kill.
+ */
 const NEW_COMMANDS = 6;
 
 /**

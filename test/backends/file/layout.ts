@@ -2,7 +2,7 @@
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 
-/** Sorts after every number. */
+/** A key suffix that sorts after every command number. */
 export const END = "~";
 
 export function listKey(name: string, number: number | string): Bytes {

@@ -13,12 +13,16 @@ import type { FromMember, ToMember } from "./messages.ts";
 
 const IN_FLIGHT = 4;
 /**
- * Must be shorter than the time between kills, because each takeover resets the TTL of every lease.
+ * The session TTL for the shared lock. It must be shorter than the time between kills, because the
+ * process that takes over the directory resets the TTL of every lease.
  */
 const SHARED_TTL_MS = 1_000;
-/** The delay between commands. It limits the size of the store, which every takeover must load. */
+/**
+ * The delay between commands. It keeps the store small, because each process that takes over the
+ * directory must load the whole store.
+ */
 const PACE_MS = 40;
-/** A long timeout, so that calls outlast a takeover. */
+/** A long timeout, so that calls keep waiting while another process takes over the directory. */
 const LONG_TIMEOUT = { timeoutMs: 60_000 };
 const [directory = "", name = "", ttlMs = "10000"] = process.argv.slice(2);
 

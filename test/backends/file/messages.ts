@@ -1,11 +1,14 @@
 /** The IPC messages between the kill test and its child processes, called members. */
 
 export type FromMember =
-  /** The member is connected and holds its private lock. */
+  /** The child process is connected and holds its private lock, which no other process requests. */
   | { readonly kind: "held"; readonly token: number }
   /** Command `number` was acknowledged after `tookMs`. */
   | { readonly kind: "done"; readonly number: number; readonly tookMs: number }
-  /** The member has entered, or is about to leave, the critical section. It waits for `go`. */
+  /**
+   * The child process has entered, or is about to leave, the critical section. It waits for a `go`
+   * message from the test.
+   */
   | {
       readonly kind: "enter" | "leave";
       readonly id: number;

@@ -37,7 +37,8 @@ function eventsOf(keyspace: Keyspace, prevKv = false): readonly WatchEvent[] {
 }
 
 /**
- * Removes all `revision` fields. Inside a transaction, they are documented to differ from etcd's.
+ * Removes all `revision` fields. The revisions that this backend reports inside a transaction
+ * differ from etcd's, as documented.
  */
 const comparable = (value: unknown): unknown =>
   JSON.parse(
@@ -233,7 +234,9 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     await assert.rejects(client(), { code: "LAYOUT" });
   });
 
-  test("[PG-1] a commit that deletes a missing staged row changes nothing", async ({ client }) => {
+  test("[PG-1] a commit changes nothing if a row that it deletes from the `staged` table is missing", async ({
+    client,
+  }) => {
     const { keyspace } = (await client()).commitment;
     const key = utf8("moved");
     const move = procedure(
@@ -288,7 +291,7 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     assert.equal((await kv.get("k"))?.value, "kept");
   });
 
-  test("[UTX-10] doctor warns of staged rows that are old or set aside", async ({
+  test("[UTX-10] `postgres doctor` warns about old and failed calls in the `staged` table", async ({
     url,
     pool,
     schema,

@@ -107,7 +107,7 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
     assert.equal(await clients[0]?.counter("n").get(), added);
   });
 
-  test("[PG-2] a commit with no reply fails as indefinite, and a write queued behind it fails as definite", async ({
+  test("[PG-2] a commit with no reply throws an indefinite error, and a write queued behind it throws a definite error", async ({
     client,
     proxy,
   }) => {
@@ -224,7 +224,7 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
       await pool.end();
     }));
 
-  test("[OPT-18] a client without a session fires the deadlines of a disconnected client", async ({
+  test("[OPT-18] a client without a session expires the lock lease of a disconnected client", async ({
     client,
     proxy,
     count,
@@ -240,13 +240,13 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
       async () => (await count(deleted)) || false,
       () => "no client has fired the deadline",
     );
-    // The specified bound is 900 ms. The extra margin is for slow machines.
+    // The lease must be deleted within 900 ms of its expiry. The extra margin is for slow machines.
     assert.ok(at >= Number(lease.expiresAt) && at < Number(lease.expiresAt) + 4_000);
   });
 });
 
 onPostgres("the PostgreSQL server", 1, (test) => {
-  test("[OPT-19] connect fires a deadline that passed while no client was connected", async ({
+  test("[OPT-19] connect() processes a deadline that passed while no client was connected", async ({
     client,
   }) => {
     const program = async (name: string): Promise<boolean> => {
@@ -309,7 +309,7 @@ onPostgres("the PostgreSQL server", 1, (test) => {
     await Promise.all([writing(), reading()]).finally(() => long.release(true));
   });
 
-  test("[PG-7] a standby is refused, and after promotion it issues tokens above those lost in the failover", async ({
+  test("[PG-7] a standby is refused until it is promoted, and then issues higher tokens than the old primary did", async ({
     client,
     server,
     pool,

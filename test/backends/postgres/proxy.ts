@@ -47,7 +47,7 @@ export class PostgresProxy {
     return proxy;
   }
 
-  /** The number of healthy connections that listen on a store's channel. */
+  /** The number of healthy connections that listen for a store's PostgreSQL notifications. */
   get listeners(): number {
     return [...this.#links].filter(({ listens, swallows }) => listens && !swallows).length;
   }

@@ -111,7 +111,10 @@ export class ChaosTest {
     }
   }
 
-  /** Records windows until the test ends. Each window is checked while the next is recorded. */
+  /**
+   * Records the clients' history in time slices (windows) until the test ends. Each window is
+   * checked while the next is recorded.
+   */
   async #record(
     clients: ChaosClients,
     passedMs: () => number,
@@ -155,7 +158,7 @@ export class ChaosTest {
     this.#breaches[kind] = (this.#breaches[kind] ?? 0) + count;
   }
 
-  /** Saves the history of an invalid window to a file. */
+  /** Saves the history of a time slice that failed its check to a file. */
   #saveHistory(at: number, { lines, counted }: WindowResult, wrong: readonly Verdict[]): void {
     const file = join(tmpdir(), `quorate-storm-${process.pid}-${at}.jsonl`);
     writeFileSync(file, lines);

@@ -1,6 +1,6 @@
 /**
- * The clients of the chaos test. Each client repeats one kind of operation on the keys of one
- * window. Every request and result is recorded.
+ * The clients of the chaos test. Each client repeats one kind of operation for one time slice
+ * (window) of the test. Every request and result is recorded.
  */
 import { text, utf8 } from "../../../src/base/bytes.ts";
 import type { Prng } from "../../../src/base/prng.ts";
@@ -14,13 +14,13 @@ const KEYS = 6;
 const LOCKS = 2;
 /** How long a client waits for a lock. It is short enough that some attempts time out. */
 const LOCK_WAIT_MS = 500;
-/** How long the resuming watch stays open before it is reopened. */
+/** One watch is repeatedly closed and resumed. This is how long it stays open each time. */
 const REOPEN_MS = 2_000;
 
-/** State shared by the clients of one window. */
+/** State shared by the clients during one time slice (window) of the chaos test. */
 export interface WindowContext {
   readonly recording: Recording;
-  /** The prefix of the window's keys, locks and counter. */
+  /** The prefix of the keys, locks and counter that this time slice of the test uses. */
   readonly prefix: string;
   readonly scope: Scope;
   readonly pace: Pacer;
@@ -50,7 +50,8 @@ export async function runEditor(
 }
 
 /**
- * Counts a counter's increments: `certainly` were acknowledged, and `perhaps` ended with an error.
+ * The number of attempted increments, by outcome. `certainly` counts the acknowledged attempts, and
+ * `perhaps` counts those that ended with an error.
  */
 export interface IncrementCounts {
   certainly: number;
@@ -118,8 +119,8 @@ export async function runLocker(
 }
 
 /**
- * Runs two watches on the window's keys. The first stays open. The second is repeatedly closed and
- * resumed.
+ * Runs two watches on the keys that the clients write. The first stays open. The second is
+ * repeatedly closed and resumed.
  */
 export async function runWatchers(
   { recording, scope, isOver }: WindowContext,

@@ -43,7 +43,7 @@ export function isFlat(perMinute: readonly number[]): boolean | undefined {
   return last <= middle * (1 + GROWTH_MAX) + SLACK_MIB;
 }
 
-/** Returns 0 if the process has exited. */
+/** Returns the resident memory of a process in MiB, or 0 if the process has exited. */
 function residentMib(pid: number): number {
   try {
     const found = /^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"));

@@ -15,7 +15,7 @@ import type { Client, IncrementCounts, WindowContext } from "./clients.ts";
 import { runCounter, counterKey, runEditor, runLocker, runWatchers } from "./clients.ts";
 import type { Pacer } from "./pacer.ts";
 
-/** Timeout for each step that finishes a window after the clients have stopped. */
+/** The timeout for each final read, write or cleanup step after the clients have stopped. */
 const END_MS = 60_000;
 const MARGIN_MS = 200;
 
@@ -140,7 +140,7 @@ async function finish(
   return revision;
 }
 
-/** Deletes the window's keys and compacts the history to free the space. */
+/** Deletes the keys of a finished time slice and compacts the store to free the space. */
 async function cleanUp(
   { commitment: { keyspace } }: Quorate,
   scope: WindowContext["scope"],

@@ -10,12 +10,13 @@ import {
   PEER_MAGIC,
 } from "../../../src/store/service/peers/peer-handshake.ts";
 
-/** The name for a dialler that does not identify itself, as in a discovery request. */
+/** The name for a connecting member that does not identify itself, as in a discovery request. */
 export const ANONYMOUS = "";
 const MAGIC = Buffer.from(PEER_MAGIC, "latin1");
 
 /**
- * Returns the dialler's name from the bytes received so far, or undefined if more bytes are needed.
+ * Returns the connecting member's name from the bytes received so far, or undefined if more bytes
+ * are needed.
  */
 export function parseDialler(first: Buffer): string | undefined {
   const isNative = first.subarray(0, MAGIC.length).equals(MAGIC.subarray(0, first.length));

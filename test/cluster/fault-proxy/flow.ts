@@ -90,7 +90,7 @@ export class Flow {
     }
     if (this.#waitingBytes >= WAITING_BYTES_MAX) this.#source.pause();
     else this.#source.resume();
-    // A hold also delays the end of the stream.
+    // While the `hold` rule blocks the bytes, do not forward the end of the stream either.
     if (this.#hasEnded && !isHeld && this.#waiting.length === 0) this.#sink.end();
   }
 }

@@ -20,7 +20,7 @@ import { PASS } from "./rules.ts";
 const HOST = "127.0.0.1";
 
 interface Connection {
-  /** The name or id that the dialler sent. */
+  /** The name or id of the member that opened the connection. */
   readonly dialler: string;
   readonly target: string;
   /** `forth` flows from the dialler to the target, and `back` flows the other way. */
@@ -121,7 +121,8 @@ export class LinkForwarder {
   }
 
   /**
-   * Resolves aliases on every call, because an alias may be registered after the connection opens.
+   * Returns the rule for traffic from `from` to `to`. It looks up member aliases on every call,
+   * because an alias may be registered after the connection opens.
    */
   #ruleOf(from: string, to: string): LinkRule {
     const called = (name: string): string => this.#names.get(name) ?? name;

@@ -99,7 +99,7 @@ describe("fault proxy", { timeout: 240_000 }, () => {
     await two.waitForText("carried");
   }
 
-  test("[LINK-1] `hold` buffers one direction of one pair and delivers all bytes on release", async () => {
+  test("[LINK-1] `hold` buffers only the traffic from one member to another, and delivers it all when lifted", async () => {
     const [one, two] = await pair("a", "b");
     const [third, fourth] = await pair("c", "b");
     await rule("a", "b", { kind: "hold" });

@@ -36,7 +36,7 @@ export function counterConformance(variant: Variant): void {
       assert.equal((await Promise.all(race)).filter((each) => each.ok).length, 4);
     });
 
-    test("[CNT-3] each call uses its own bounds, and a value outside them may move towards them", async ({
+    test("[CNT-3] each call uses its own min and max, and a counter outside that range may move towards it", async ({
       a,
       b,
     }) => {
@@ -53,7 +53,7 @@ export function counterConformance(variant: Variant): void {
       });
     });
 
-    test("[CNT-4] reset returns the previous value, and a counter at 0 stores no key", async ({
+    test("[CNT-4] reset() returns the previous value, and a counter at 0 stores no key", async ({
       a,
       b,
     }) => {

@@ -12,7 +12,7 @@ const START = { respondMs: 600_000, waitMs: 0 };
 
 for (const variant of variants)
   onVariant("dispatch", variant, (test) => {
-    test("[DIS-1] when jobs compete for the same takers, each taker gets one job", async ({
+    test("[DIS-1] when several jobs are offered to the same candidates, each candidate gets one job", async ({
       a,
       b,
     }) => {
@@ -67,7 +67,7 @@ for (const variant of variants)
       assert.equal(late.ok || late.reason, "expired");
     });
 
-    test("[DIS-7] when cancel races with accept, their results agree and the taker ends up free", async ({
+    test("[DIS-7] when cancel() races with accept(), both report the same outcome and the candidate is left without a job", async ({
       a,
       b,
     }) => {
@@ -85,7 +85,7 @@ for (const variant of variants)
       assert.equal((await here.explain()).taken, 0);
     });
 
-    test("[DIS-4] [DIS-5] an accepted job keeps its taker after the connection closes", async ({
+    test("[DIS-4] [DIS-5] a job stays assigned after the connection that accepted it closes", async ({
       open,
       a,
       b,
@@ -105,7 +105,7 @@ for (const variant of variants)
       assert.equal((await a.dispatch("orphan").explain()).taken, 0);
     });
 
-    test("[DIS-3] an expired offer can skip the maximum number of busy candidates in one commit", async ({
+    test("[DIS-3] when an offer expires, one commit skips 62 busy candidates and offers the job to the last", async ({
       a,
     }) => {
       const rides = a.dispatch("long");

@@ -13,9 +13,9 @@ import type { Variant, OpenVariant } from "../variants.ts";
 /** A backend and two sessions connected to it. */
 export interface Sessions {
   readonly open: OpenVariant;
-  /** Service `ann`. */
+  /** A connection with the service name `ann`. */
   readonly a: Quorate;
-  /** Service `bob`. */
+  /** A connection with the service name `bob`. */
   readonly b: Quorate;
 }
 

@@ -43,7 +43,7 @@ function latePaymentCases(test: Test): void {
     assert.deepEqual(await audit(a), [0, 0, 1]);
   });
 
-  test("[INV-4] [INV-5] when confirm, void and expiry race, exactly one of them ends the hold", async (on) => {
+  test("[INV-4] [INV-5] when confirm(), void() and expiry race, exactly one of them ends the hold", async (on) => {
     const [a, b] = await createInventory(on, 8);
     let sold = 0;
     for (const holdMs of [1, 2, 3, 5, 8, 13, 60_000]) {
@@ -117,7 +117,7 @@ function raceCases(test: Test): void {
 }
 
 function restockCases(test: Test): void {
-  test("[INV-5] repeating void or restock returns the units to stock only once", async (on) => {
+  test("[INV-5] repeating void() or restock() returns the units to stock only once", async (on) => {
     const [a, b] = await createInventory(on, ["A1"]);
     const ann = ok(await a.hold(1, { for: "ann" }));
     const voided = await Promise.all([a.void(ann.id), b.void(ann.id)]);

@@ -130,7 +130,7 @@ export function latchBarrierConformance(variant: Variant): void {
       assert.deepEqual(seen, [1_000, ...counted].slice(-seen.length));
     });
 
-    test("[BAR-1] in each generation, no party passes the barrier until all parties have arrived", async ({
+    test("[BAR-1] in each round, no party passes the barrier until all parties have arrived", async ({
       a,
       b,
     }) => {
@@ -188,7 +188,7 @@ export function latchBarrierConformance(variant: Variant): void {
       await assert.rejects(dead, (error: unknown) => QuorateError.is(error));
     });
 
-    test("[BAR-4] the first arrival fixes the number of parties, and an abort withdraws the arrival", async ({
+    test("[BAR-4] the first arrive() sets the number of parties, and an aborted arrive() no longer counts", async ({
       a,
       b,
     }) => {
@@ -257,7 +257,7 @@ export function latchBarrierConformance(variant: Variant): void {
       assert.deepEqual(seen.slice(-4), ["arrived ann", "gone ann", "arrived bob", "complete 1"]);
     });
 
-    test("[DBL-1] [DBL-2] enter waits until all parties have entered, and leave until all have left", async ({
+    test("[DBL-1] [DBL-2] enter() waits until all parties have entered, and leave() waits until all have left", async ({
       a,
       b,
     }) => {
@@ -322,7 +322,7 @@ export function latchBarrierConformance(variant: Variant): void {
         await new Promise((resolve) => dying.signal.addEventListener("abort", resolve));
     });
 
-    test("[DBL-4] a party that arrives while others are inside joins the next generation", async ({
+    test("[DBL-4] a party that arrives while others are inside the double barrier joins the next round", async ({
       a,
       b,
     }) => {

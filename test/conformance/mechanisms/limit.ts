@@ -72,7 +72,7 @@ export function limitConformance(variant: Variant): void {
       await assert.rejects(api.allow("ann", { cost: 6 }), { code: "INVALID" });
     });
 
-    test("[LIM-3] a call counts against both the inner and the outer limit, or against neither", async ({
+    test("[LIM-3] with nested rate limits, a call counts against both limits or against neither", async ({
       a,
       b,
     }) => {
@@ -91,7 +91,7 @@ export function limitConformance(variant: Variant): void {
       const alone = limitOf(a, "tenants", daily);
       assert.equal((await alone.explain(["acme", "bob"])).remaining, 2);
       assert.ok((await one.allow(["other", "ann"])).ok);
-      // A string key is a single part, even if it contains a slash.
+      // A slash does not split a string key, so "acme/ann" is a different key from ["acme", "ann"].
       assert.equal((await alone.explain("acme/ann")).remaining, 5);
     });
 
@@ -172,7 +172,8 @@ export function limitConformance(variant: Variant): void {
     });
 
     test("[LIM-8] the keys of an idle limit are deleted", async ({ a }) => {
-      // If the backend cannot process deadlines itself, an open session processes them.
+      // Open a session. On backends that cannot expire keys themselves, a client with a session
+      // does it.
       await a.commitment.session();
       const api = limitOf(a, "idle", { rate: "100/s", onOutage: "closed" });
       await Promise.all(Array.from({ length: 100 }, (_, user) => api.allow(`user ${user}`)));

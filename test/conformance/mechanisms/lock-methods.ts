@@ -68,7 +68,7 @@ function failFirstEnters(keyspace: Keyspace, times: number): Keyspace {
 
 export function lockMethodConformance(variant: Variant): void {
   onVariant("lock methods", variant, (test) => {
-    test("[SEL-18] run waits for the lock, returns the callback's value and releases the lock", async ({
+    test("[SEL-18] run() waits for the lock, returns the callback's value and releases the lock", async ({
       a,
       b,
     }) => {
@@ -85,7 +85,7 @@ export function lockMethodConformance(variant: Variant): void {
       await expectHeld(await b.lock("run").tryAcquire()).release();
     });
 
-    test("[SEL-27] when losing the lock stops the callback, tryRun returns `lost` and run throws", async ({
+    test("[SEL-27] if the callback stops because the lock was lost, tryRun() returns `lost` and run() throws", async ({
       open,
     }) => {
       const c = await open.client("cat", REVOKED_TTL_MS);
@@ -131,7 +131,7 @@ export function lockMethodConformance(variant: Variant): void {
       assert.equal(stop.signal.aborted, true);
     });
 
-    test("[SEL-18] run, tryRun and lead pass the token, key and signal to their callback", async ({
+    test("[SEL-18] run(), tryRun() and lead() pass the token, key and signal to their callback", async ({
       a,
     }) => {
       const guard = a.guard("ran");
@@ -206,7 +206,9 @@ export function lockMethodConformance(variant: Variant): void {
       await (await waiting).release();
     });
 
-    test("[SEL-28] invalid fields in a foreign client's record are ignored", async ({ a }) => {
+    test("[SEL-28] invalid fields in a record written by a third-party client are ignored", async ({
+      a,
+    }) => {
       const three = a.semaphore("odd", { permits: 3 });
       await expectHeld(await three.tryAcquire()).release();
       const odd = { layout: 1, service: {}, since: "x", pid: [], label: 7, mode: "king" };
@@ -224,7 +226,7 @@ export function lockMethodConformance(variant: Variant): void {
       );
     });
 
-    test("[SEL-29] a record with a newer layout makes a semaphore throw LAYOUT, but still holds a lock", async ({
+    test("[SEL-29] given a holder's record in a newer format, a semaphore throws LAYOUT and a lock counts as held", async ({
       a,
     }) => {
       await put(a, "semaphore/later/feed", { layout: 2, shares: 5 });
@@ -292,7 +294,7 @@ export function lockMethodConformance(variant: Variant): void {
       assert.deepEqual(seen, ["joined bob 1", "changed bob 2", "left bob 2"]);
     });
 
-    test("[ELE-3] lead retries while the backend is unavailable and returns when the connection closes", async ({
+    test("[ELE-3] lead() retries while the backend is unavailable, and returns when the connection closes", async ({
       open,
     }) => {
       const c = await open.client("cat");

@@ -194,7 +194,7 @@ export function lockCases(test: Test): void {
     );
   });
 
-  test("[SEL-4] any key directly under the lock's prefix is a contender, but a nested key is not", async ({
+  test("[SEL-4] any key directly under the lock's prefix counts as a holder or waiter, but a nested key does not", async ({
     a,
   }) => {
     const { keyspace } = a.commitment;
@@ -264,7 +264,7 @@ export function lockCases(test: Test): void {
     expectHeld(await b.lock("run").tryAcquire());
   });
 
-  test("[SEL-19] a lease outlives its session, can be extended or released by id, and expires", async ({
+  test("[SEL-19] a lock taken with lease() outlives its session, until it expires or is released by id", async ({
     a,
     b,
     open,

@@ -9,7 +9,7 @@ import { onVariant, expectHeld, expectRefused, untilWaiting } from "./fixture.ts
 
 export function locksConformance(variant: Variant): void {
   onVariant("multi-name locks", variant, (test) => {
-    test("[MUL-1] a multi-name claim acquires all names with one token, or acquires none", async ({
+    test("[MUL-1] q.locks acquires all of its locks with one token, or acquires none", async ({
       a,
       b,
     }) => {
@@ -35,7 +35,7 @@ export function locksConformance(variant: Variant): void {
         await expectHeld(await b.lock(name).tryAcquire()).release();
     });
 
-    test("[MUL-2] multi-name and single-name waiters acquire in arrival order", async ({
+    test("[MUL-2] waiters for several locks and waiters for a single lock are served in arrival order", async ({
       a,
       b,
     }) => {
@@ -59,13 +59,16 @@ export function locksConformance(variant: Variant): void {
       await (await later).release();
     });
 
-    test("[MUL-3] overlapping multi-name claims do not deadlock", async ({ a, b }) => {
+    test("[MUL-3] q.locks requests for overlapping sets of locks do not deadlock", async ({
+      a,
+      b,
+    }) => {
       const names = ["c0", "c1", "c2", "c3", "c4"];
       const holders = new Map<string, number>();
       let most = 0;
       const claim = async (at: number): Promise<void> => {
-        // The claims list their names in different orders, which would deadlock nested single
-        // locks.
+        // Each request lists its locks in a different order. Acquiring them one by one would
+        // deadlock.
         const wanted = names.filter((_, index) => (at * 7 + index * 3) % 5 < 3);
         const rotated = [
           ...wanted.slice(at % wanted.length),
@@ -86,7 +89,10 @@ export function locksConformance(variant: Variant): void {
       assert.ok(most >= 1);
     });
 
-    test("[MUL-4] a claim that times out or is aborted leaves all its queues", async ({ a, b }) => {
+    test("[MUL-4] a q.locks request that times out or is aborted leaves the queue of every lock", async ({
+      a,
+      b,
+    }) => {
       const held = await a.lock("leave/2").acquire();
       const refusal = expectRefused(
         await b.locks(["leave/1", "leave/2"]).tryAcquire({ waitMs: 30 }),
@@ -106,7 +112,7 @@ export function locksConformance(variant: Variant): void {
       await held.release();
     });
 
-    test("[MUL-5] a claim on 16 names works under contention, and 0, 17 or duplicate names are refused", async ({
+    test("[MUL-5] q.locks can acquire 16 contended locks, and refuses 0 names, 17 names or duplicate names", async ({
       a,
       b,
     }) => {
@@ -133,7 +139,7 @@ export function locksConformance(variant: Variant): void {
         );
     });
 
-    test("[MUL-6] when a session ends, its claim is removed from all queues", async ({
+    test("[MUL-6] when a session ends, its q.locks request is removed from the queue of every lock", async ({
       a,
       open,
     }) => {
@@ -284,7 +290,8 @@ export function locksConformance(variant: Variant): void {
       await untilWaiting(a.lock("free/l"), 1);
       // The holder of permit `one` waits for `l`, but permit `two` can still be released.
       const third = b.semaphore("free/s", { permits: 2 }).tryAcquire({ waitMs: 30_000, within: l });
-      // `b` cannot pass a lock that `a` holds as `within`.
+      // `within` must name the caller's own lock. `l` belongs to `a`, so the call from `b` is
+      // invalid.
       await assert.rejects(third, (error: unknown) => QuorateError.is(error, "INVALID"));
       const here = a.semaphore("free/s", { permits: 2 }).tryAcquire({ waitMs: 30_000, within: l });
       await untilWaiting(pool, 1);

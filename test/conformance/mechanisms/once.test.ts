@@ -53,7 +53,7 @@ for (const variant of variants)
       assert.equal(reordered.ok || reordered.reason, "mismatch");
     });
 
-    test("[ONC-3] with `rerun`, work that threw runs again with the same effectKey", async ({
+    test("[ONC-3] with the `rerun` policy, work that threw runs again with the same effectKey", async ({
       a,
       b,
     }) => {
@@ -70,7 +70,7 @@ for (const variant of variants)
       assert.equal(new Set(seen).size, 1);
     });
 
-    test("[ONC-4] with `hold`, a key whose work threw is refused until resolve is called", async ({
+    test("[ONC-4] with the `hold` policy, a key whose work threw is refused until resolve() is called", async ({
       a,
       b,
     }) => {
@@ -95,7 +95,7 @@ for (const variant of variants)
       assert.deepEqual(second, { ok: true, value: 2, duplicate: false });
     });
 
-    test("[ONC-5] `reject` refuses a call while the work is in flight, and forget frees the key", async ({
+    test("[ONC-5] the `reject` policy refuses a call while the work is running, and forget() frees the key", async ({
       a,
       b,
     }) => {

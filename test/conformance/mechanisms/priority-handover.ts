@@ -238,7 +238,7 @@ export function grantedConformance(variant: Variant): void {
       await c.close();
     });
 
-    test("[SEL-27] when revoke stops the callback, tryRun returns `lost` and run throws REVOKED", async ({
+    test("[SEL-27] if the callback stops because of revoke(), tryRun() returns `lost` and run() throws REVOKED", async ({
       a,
       b,
     }) => {
@@ -253,7 +253,7 @@ export function grantedConformance(variant: Variant): void {
       await expectHeld(await b.lock("work").tryAcquire()).release();
     });
 
-    test("[SEL-28] [SEL-30] a granted lock ignores and preserves invalid fields in a foreign record", async ({
+    test("[SEL-28] [SEL-30] revocation and priorities tolerate invalid fields in a third-party record and preserve them", async ({
       a,
       b,
     }) => {
@@ -280,7 +280,8 @@ export function grantedConformance(variant: Variant): void {
       await untilWaiting(a.lock("odd"), 1);
       await a.commitment.keyspace.call({ kind: "deleteRange", key: utf8("lock/odd/feed") });
       await (await waiting).release();
-      // The client cannot determine the holder from a newer or malformed grant record.
+      // The `grant` key names the lock's holder. The client must throw if its value is malformed or
+      // in a newer format.
       for (const grant of [{ layout: 2 }, { layout: 1, key: 7 }, "x"]) {
         await put("lock/newer/policy/grant", grant);
         await assert.rejects(a.lock("newer").tryAcquire(), (error: unknown) => {
@@ -319,7 +320,7 @@ export function grantedConformance(variant: Variant): void {
       await c.close();
     });
 
-    test("[GNT-9] priority and handover cannot be combined with etcdName or with a multi-name claim", async ({
+    test("[GNT-9] priority and handover cannot be combined with etcdName or with q.locks", async ({
       a,
       b,
     }) => {

@@ -32,7 +32,8 @@ let lastId = 0;
 export function withQueues(test: Test): QueueTest {
   return (title, body) =>
     test(title, async (sessions) => {
-      // If the backend cannot run procedures, an open session processes the deadlines.
+      // Open a session. On backends that cannot process job deadlines themselves, a client with a
+      // session does it.
       await sessions.a.commitment.session();
       const all: { end(): Promise<void> }[] = [];
       try {
@@ -59,8 +60,9 @@ export class TestQueue<T> {
   readonly #workers: Promise<void>[] = [];
 
   constructor(sessions: Sessions, options: QueueOptions<T> = {}) {
-    // The long `claimMs` keeps claims from expiring on a slow machine. It also makes heartbeats too
-    // rare to hide a missed wake-up.
+    // The long `claimMs` keeps workers from losing their jobs on a slow machine. It also makes
+    // heartbeats rare. Otherwise a worker that missed a wake-up would find the job on its next
+    // heartbeat and hide the bug.
     const defaults = { claimMs: HOUR_MS, keepResultMs: HOUR_MS, retry: { attempts: 1 } };
     this.definition = define.queue<T>(`queue-${++lastId}`, { ...defaults, ...options });
     this.jobs = sessions.a.queue(this.definition);

@@ -46,7 +46,7 @@ function policyCases(test: QueueTest): void {
       await Promise.all(CHILD_POLICIES.map(check));
     });
 
-  test("[QUE-41] only start-parent starts the parent before its other children have ended", async (make) => {
+  test("[QUE-41] of the onFailure policies, only `start-parent` starts a parent job while a child is still pending", async (make) => {
     const [parents, idle] = [make(), make()];
     const queue = idle.definition;
     for (const onFailure of ["ignore", "remove", "start-parent"] as const)
@@ -74,7 +74,7 @@ function policyCases(test: QueueTest): void {
     );
   });
 
-  test("[QUE-42] a failure propagates to the root, and retryAll does not repeat finished jobs", async (make) => {
+  test("[QUE-42] a child job's failure propagates to the top-level job, and retryAll() does not repeat finished jobs", async (make) => {
     const queue = make<number>();
     const children = [{ payload: 2 }, { payload: 4, children: [{ payload: 8 }] }];
     await queue.jobs.add(1, { children });
@@ -107,7 +107,7 @@ function treeCases(test: QueueTest): void {
     assert.equal(parts.started.length, 44);
   });
 
-  test("[QUE-40] a parent does not block children that have the same key, and keeps its own delay", async (make) => {
+  test("[QUE-40] a delayed parent job lets a child with the same key run, and stays delayed afterwards", async (make) => {
     const queue = make({ key: () => "one", concurrency: 1 });
     await queue.jobs.add("parent", { delayMs: HOUR_MS, children: [{ payload: "child" }] });
     queue.work();

@@ -56,7 +56,7 @@ export function claimCases(test: QueueTest): void {
     assert.equal((await queue.jobs.explain()).delayed, 2);
   });
 
-  test("[QUE-7] each expired claim counts as one attempt", async (make) => {
+  test("[QUE-7] a job uses up one attempt each time a worker's claim on it expires", async (make) => {
     const queue = make({ retry: { attempts: 5 } });
     await queue.add("job");
     for (let killed = 0; killed < 4; killed++) await queue.claimAndGoSilent();
@@ -97,7 +97,7 @@ export function claimCases(test: QueueTest): void {
     assert.deepEqual([queue.started.length, ready, running, workers], [2, 3, 0, 0]);
   });
 
-  test("[QUE-28] a new worker fills all 70 of its slots, although that takes several transactions", async (make) => {
+  test("[QUE-28] a new worker with concurrency 70 starts 70 jobs, although claiming them takes several transactions", async (make) => {
     const queue = make({ keepResultMs: 0 });
     await queue.add(...upTo(70));
     const { opened, open } = gate();
@@ -359,7 +359,7 @@ export function orderCases(test: QueueTest): void {
     assert.deepEqual(await queue.waitForStarts(5), ["kA", "kA", "kA", "kB", "kC"]);
   });
 
-  test("[QUE-8] a job in backoff blocks only jobs with the same key, even those of higher priority", async (make) => {
+  test("[QUE-8] a job waiting for a retry blocks jobs of any priority that share its key, but no other jobs", async (make) => {
     const queue = make({ key: firstLetter, retry: { minMs: HOUR_MS, maxMs: HOUR_MS } });
     queue.work(({ payload }) => payload === "kA" && failing(), 4);
     await queue.add("kA");

@@ -38,7 +38,7 @@ export function rwlockSemaphoreElectionCases(test: Test): void {
     await (await late).release();
   });
 
-  test("[SEM-1] [SEM-2] the total weight never exceeds the permits, and a heavy waiter is not overtaken", async ({
+  test("[SEM-1] [SEM-2] holders never exceed the permits, and smaller requests do not overtake a larger waiting request", async ({
     a,
     b,
   }) => {
@@ -110,7 +110,7 @@ export function rwlockSemaphoreElectionCases(test: Test): void {
     await expectHeld(await fourth).release();
   });
 
-  test("[SEM-4] a waiter gets INVALID when the number of permits drops below its weight", async ({
+  test("[SEM-4] a waiter gets INVALID when the semaphore shrinks to fewer permits than the waiter requested", async ({
     a,
     b,
   }) => {
@@ -155,7 +155,7 @@ export function rwlockSemaphoreElectionCases(test: Test): void {
     assert.equal(await a.election("chief").leader(), undefined);
   });
 
-  test("[ELE-3] lead campaigns again after losing leadership and returns when aborted", async ({
+  test("[ELE-3] lead() campaigns again after losing leadership, and returns when aborted", async ({
     a,
     open,
   }) => {

@@ -21,7 +21,7 @@ async function plannedJobs(q: Quorate, queue: string, count: number): Promise<re
 
 for (const variant of variants)
   onVariant("schedule", variant, (test) => {
-    test("[SCH-1] with four workers, each planned time runs once and the tokens increase", async ({
+    test("[SCH-1] with four workers, each scheduled run happens once and the tokens increase", async ({
       a,
       b,
     }) => {
@@ -88,7 +88,7 @@ for (const variant of variants)
       await done;
     });
 
-    test("[SCH-6] [SCH-18] each planned time adds one job, even if several sessions store the schedule", async ({
+    test("[SCH-6] [SCH-18] one job is added at each scheduled time, even if several sessions store the schedule", async ({
       a,
       b,
     }) => {
@@ -105,7 +105,7 @@ for (const variant of variants)
       );
     });
 
-    test("[SCH-8] [SCH-12] [SCH-19] addTo adds a job for a missed time, and honours `skip` for misfire and overlap", async ({
+    test("[SCH-8] [SCH-12] [SCH-19] addTo() adds a job for a missed time by default, and can skip missed or overlapping runs", async ({
       a,
       b,
     }) => {

@@ -54,7 +54,7 @@ for (const variant of variants)
       assert.equal((await rooms[0]?.enter("bob"))?.ok, true);
     });
 
-    test("[WAI-5] when a visitor's stay expires, the next visitor is admitted", async ({
+    test("[WAI-5] when an admitted visitor's time runs out, the next visitor is admitted", async ({
       a,
       b,
     }) => {

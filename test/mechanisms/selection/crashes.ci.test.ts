@@ -67,7 +67,7 @@ for (const [rule, scenario] of [
   });
 }
 
-test("[DIS-10] the simulation finds an injected bug: accept does not update the taker's record", async (t) => {
+test("[DIS-10] the simulation finds an injected bug: accept() does not update the accepting candidate's record", async (t) => {
   const run = jobSteps.run.bind(jobSteps);
   t.mock.method(jobSteps, "run", (...[tx, steps]: Parameters<typeof run>) => {
     const put = tx.put.bind(tx);

@@ -35,7 +35,7 @@ describe("closing", { timeout: 60_000 }, () => {
     await q.close();
   });
 
-  test("[SEL-16] close aborts running callbacks and releases their locks only after they return", async () => {
+  test("[SEL-16] close() aborts running callbacks and releases their locks only after they return", async () => {
     const world = await virtual();
     const other = world.q;
     const { q } = await world.another("worker");
@@ -55,7 +55,7 @@ describe("closing", { timeout: 60_000 }, () => {
     assert.equal(await isFree(), true);
   });
 
-  test("[SEL-16] close stops waiting for a stuck callback after 25 seconds", async () => {
+  test("[SEL-16] close() stops waiting for a stuck callback after 25 seconds", async () => {
     const world = await virtual();
     const { q, clock } = world;
     const { q: stuck } = await world.another("stuck");

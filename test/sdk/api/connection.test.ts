@@ -293,7 +293,7 @@ describe("connection", { timeout: 120_000 }, () => {
     for (const each of [refused, accepted]) await each.close();
   });
 
-  test("[API-6] states yields `connected`, then `lost`, and ends when the connection closes", async () => {
+  test("[API-6] the `states` stream yields `connected`, then `lost`, and ends when the connection closes", async () => {
     const server = await startServer({ listen: "127.0.0.1:0" });
     const warned: string[] = [];
     const q = await connect(server.url, {
@@ -321,7 +321,7 @@ describe("connection", { timeout: 120_000 }, () => {
     await server.close();
   });
 
-  test("[API-7] every primitive has a descriptor whose texts are filled in", () => {
+  test("[API-7] every primitive has a descriptor (its API metadata) with no empty descriptions", () => {
     // An inbox has no keys of its own. The descriptor of the outbox covers it.
     const others = new Set(["constructor", "explain", "kv", "namespace", "inbox"]);
     const methods = Object.getOwnPropertyNames(Primitives.prototype);

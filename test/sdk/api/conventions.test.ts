@@ -47,7 +47,7 @@ test("[API-17] for a missing item, get returns undefined and updates return `not
       );
       if (name !== "delete" && (positional.length === 0 || !(changesItem || name === "get")))
         continue;
-      // A dispatch stores this cancellation, because the offer may still arrive.
+      // Cancelling an unknown dispatch job succeeds, because the job may still be offered later.
       if (kind === "dispatch" && name === "cancel") continue;
       const result = JSON.stringify(await made[name]?.(...positional));
       if (name === "get") assert.equal(result, undefined, kind);
@@ -102,7 +102,7 @@ test("[API-18] a repeated request returns the first result as a duplicate", asyn
   }
 });
 
-test("[API-14] a primitive accepts options together with a name, but not with a definition", async () => {
+test("[API-14] q.queue() and similar methods accept options after a name, but not after a definition object", async () => {
   await using world = await virtual();
   const { q } = world;
   for (const [kind, make] of Object.entries(define as unknown as Methods))

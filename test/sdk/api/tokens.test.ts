@@ -28,7 +28,7 @@ test("[SEL-6] tokens increase across restarts and from one store to the next", a
   rmSync(path, { recursive: true });
 });
 
-test("[SEL-6] with etcdName the token equals the revision, and no key stores the token base", async () => {
+test("[SEL-6] with etcdName the token equals the revision, and no token offset is stored", async () => {
   const q = await connect("memory:");
   const { keyspace } = q.commitment;
   const held = await q.lock("etcd/job", { etcdName: true }).tryAcquire();

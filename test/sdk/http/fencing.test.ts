@@ -113,7 +113,7 @@ test("[RES-4] an object's token never decreases, in any interleaving of requests
   );
 });
 
-test("[RES-4] claim returns the value and fences out other holders, and an interrupted put is indefinite", async () => {
+test("[RES-4] claim() returns the object's value and fences out other holders, and an interrupted put() is indefinite", async () => {
   const store = objectStore([]);
   const as = (token: number, holder: string, fetch = store) =>
     guardedObject("http://s3/a", { owner: { token, holder }, fetch });

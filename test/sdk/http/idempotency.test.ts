@@ -245,10 +245,10 @@ for (const [name, serve] of Object.entries(servers))
         },
       );
 
-    // Fastify writes the headers immediately, so its client always gets the local handler's
-    // response.
+    // Skip Fastify. It writes the headers immediately, so the handler's response cannot be replaced
+    // with another process's response.
     if (name !== "fastify")
-      test("[HTT-4] a process that lost its claim sends the winner's response, with local middleware headers", async () => {
+      test("[HTT-4] if another process stored a response first, that response is sent with this request's middleware headers", async () => {
         const value = { status: 201, headers: [["x-own", "theirs"]], text: "{}" };
         const run: OnceHandle["run"] = async <T>(_key: string, work: (once: never) => unknown) => {
           await work({} as never);

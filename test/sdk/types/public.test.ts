@@ -150,7 +150,8 @@ test("[API-10] only options without a safe default are required, and the rest ac
     proof<Equal<Extends<"waitMs", keyof WaitOptions>, false>>(),
     proof<Equal<Required<RevokeOptions>, "reason">>(),
     proof<Equal<Required<HandOverOptions>, never>>(),
-    // A campaign has no `within`, because those locks could be lost before the next campaign.
+    // A campaign has no `within` option, because the locks that it names could be lost before the
+    // next campaign.
     proof<Equal<Extends<"within", keyof CampaignOptions>, false>>(),
     proof<TakesUndefined<ConnectOptions>>(),
     proof<TakesUndefined<HandOverOptions>>(),

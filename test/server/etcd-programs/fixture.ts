@@ -28,8 +28,8 @@ const QUIT_MS = 5_000;
 
 export interface Fixture {
   /**
-   * Accessible to other users, so that a program that refuses to run as root can have a
-   * subdirectory.
+   * The temporary directory. Other users can access it, so that a program that refuses to run as
+   * root can have a subdirectory.
    */
   readonly directory: string;
   close(): Promise<void>;

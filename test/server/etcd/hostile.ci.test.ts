@@ -211,7 +211,8 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
     for (let at = 0; at < 5; at++) ended.push(await flood());
     const regained = (2 * (performance.now() - began)) | 0;
     assert.deepEqual(ended.slice(0, 2), [false, false]);
-    // On a slow machine, the reset budget may refill as fast as the client spends it.
+    // The server's allowance for stream resets refills over time. On a slow machine, the client may
+    // never use it up.
     if (reset > 20_000 + regained) assert.ok(ended.includes(true), `${reset} resets`);
     await own.close();
   });

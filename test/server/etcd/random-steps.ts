@@ -4,7 +4,7 @@ import { prng } from "../../../src/base/prng.ts";
 import type { Effort } from "../../support/effort.ts";
 import type { METHODS } from "../../../src/wire/etcd/messages.ts";
 
-/** The budget for the random sequences of one test. */
+/** Limits the number of random request sequences in one test, and the time spent on them. */
 export const EFFORT: Effort = { count: 100, ms: 2_000 };
 
 export type Step = readonly [method: keyof typeof METHODS, request: object];

@@ -10,7 +10,7 @@ import type { RunningServer } from "../../../src/server/index.ts";
 import { startServer } from "../../../src/server/index.ts";
 import { GrpcClient } from "./grpc-client.ts";
 
-/** etcd's minimum with its default election timeout. */
+/** The shortest lease TTL that etcd grants with its default election timeout. */
 const MIN_LEASE_TTL_S = 2;
 
 export interface Side {

@@ -154,7 +154,8 @@ class EchoSession {
     for (let at = 0; at < end;) {
       const next = Math.min(end, at + 1 + this.#random.below(this.#random.pick([3, 40, 40_000])));
       const { connection } = this.#served;
-      // Sometimes make the connection yield. It may then receive more bytes before it resumes.
+      // Sometimes make the connection suspend frame processing. It may then receive more bytes
+      // before it resumes.
       this.#served.mustYield = this.#random.chance(1, 3);
       connection.received(Uint8Array.from(all.subarray(at, next)), 0);
       this.#served.mustYield = false;

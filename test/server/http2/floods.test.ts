@@ -48,7 +48,7 @@ describe("HTTP/2 floods", () => {
     assert.equal(countUntilGoAway(TestConnection.established(), 30_000, 1, reset), 30_000);
   });
 
-  test("[H2-11] all connections of a client share one reset budget", () => {
+  test("[H2-11] all connections of a client share one limit on stream resets", () => {
     let left = 150;
     const reset = (at: number): Buffer =>
       Buffer.concat([request(id(at), FLAG.endHeaders), by.rstStream(id(at), 8)]);
@@ -63,7 +63,7 @@ describe("HTTP/2 floods", () => {
     assert.ok(again >= 50 && again <= 60, `${again} resets`);
   });
 
-  test("[H2-12] a connection that has yielded buffers its frames and processes them when it resumes", () => {
+  test("[H2-12] a connection that has yielded to the event loop buffers incoming frames until it resumes", () => {
     const served = TestConnection.established();
     served.mustYield = true;
     assert.deepEqual(served.send(by.ping(), by.ping()), []);
@@ -114,7 +114,7 @@ describe("HTTP/2 floods", () => {
     ["padded empty DATA", () => frame(FRAME.data, FLAG.padded, 1, [4, 0, 0, 0, 0])],
     ["unknown frames", () => frame(0xee, 0, 0)],
   ] as const)
-    test(`[H2-7] a flood of ${what} closes the connection after a burst of 1,000 plus 100/s`, () => {
+    test(`[H2-7] the server closes the connection when a flood of ${what} exceeds a burst of 1,000 plus 100/s`, () => {
       const begun = (): TestConnection => {
         const served = TestConnection.established();
         served.send(request(1, FLAG.endHeaders));

@@ -93,7 +93,7 @@ describe("HTTP/2 flow control", () => {
     assert.deepEqual(order, [1, 3, 1]);
   });
 
-  test("[H2-4] a stream whose window SETTINGS made negative sends nothing until it is positive again", () => {
+  test("[H2-4] if SETTINGS makes a stream's window negative, the stream sends nothing until the window is positive", () => {
     const served = replyWith(TestConnection.established(), 100_000);
     assert.equal(contentOf(served.send(by.headers(1, POST, ALL)), 1), 65_535);
     // The window is now 0. Lowering the initial window from 65,535 to 10,000 makes it -55,535.
@@ -162,7 +162,7 @@ describe("HTTP/2 flow control", () => {
     assert.equal(served.stream(1).content.length, MIB / 2);
   });
 
-  test("[H2-6] a stream with an early reply closes when the client sends END_STREAM", () => {
+  test("[H2-6] if the server replies before the request ends, the stream closes when the client sends END_STREAM", () => {
     const served = TestConnection.established();
     served.send(by.headers(1));
     const record = served.stream(1);

@@ -105,7 +105,7 @@ export class TestConnection implements ConnectionEvents {
   nowMs = 0;
   /** If true, the connection yields and processes no frames until it is resumed. */
   mustYield = false;
-  /** Reports whether the client's reset budget allows one more wasted stream. */
+  /** Reports whether one more stream reset is within the client's limit. */
   countReset: () => boolean = () => true;
   /** Hooks that run after each stream event is recorded. */
   onOpened: (record: StreamRecord) => void = () => {};

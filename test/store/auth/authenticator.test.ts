@@ -16,8 +16,8 @@ const OTHER_HASH = SOME_HASH.replace("BBBB", "CCCC");
 const tokens = simpleTokens(hostClock, hostEntropy, 300_000);
 
 /**
- * Returns a fake that uses each password as its own hash. It calls `onVerify` during each
- * comparison.
+ * Returns a fake password hasher that uses each password as its own hash. It calls `onVerify`
+ * during each comparison.
  */
 function plaintextPasswords(
   onVerify: (password: string) => Promise<void> = async () => {},

@@ -13,7 +13,7 @@ import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
 import { GRANTS, RANGES } from "./matrix-inputs.ts";
 
 const ACCESS = ["read", "write", "readwrite"];
-/** Every third grant, because password hashing is slow on both servers. */
+/** Only every third permission set is tested, because password hashing is slow on both servers. */
 const SAMPLE = GRANTS.filter((_, at) => at % 3 === 1);
 
 describe("authorisation compared with etcd", { timeout: 480_000, skip: etcdMissing }, () => {
@@ -25,7 +25,7 @@ describe("authorisation compared with etcd", { timeout: 480_000, skip: etcdMissi
     await two.stop();
   });
 
-  test(`[AUTH-1] Quorate and etcd allow and deny the same calls (${RANGES.length} ranges, ${SAMPLE.length} grants)`, async () => {
+  test(`[AUTH-1] Quorate and etcd allow and deny the same calls (${RANGES.length} ranges, ${SAMPLE.length} permission sets)`, async () => {
     const seen = await two.compare("cells", async ({ client, endpoint }) => {
       await client.call(AUTH.userAdd, { name: "root", password: "p" });
       await client.call(AUTH.userGrantRole, { user: "root", role: "root" });

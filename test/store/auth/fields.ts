@@ -5,8 +5,8 @@
 import type { Message } from "../../../src/wire/protobuf.ts";
 
 /**
- * Matches the byte and id fields that do not lead to a key: values, compare operands and member
- * ids.
+ * Matches the protobuf fields that hold bytes or an id but name no key: values, compare operands
+ * and member ids.
  */
 const NON_KEY_FIELDS = /(^|\.)value$|(^|\.)compare\.lease$|(^|\.)(memberId|targetId)$/;
 /** Maximum nesting depth. Deeper transactions behave like those at the second level. */

@@ -218,7 +218,7 @@ export const KEY_PATHS: readonly KeyPath[] = [
   write("procedure put with a lease that has keys", run("lease"), leased),
 ];
 
-/** The key paths that need a range with an upper bound. */
+/** The kinds of key access that work only on a range with an upper bound. */
 export const BOUNDED: readonly KeyPath[] = [
   read("procedure range", run("range")),
   read("procedure range by age", run("age")),

@@ -82,7 +82,8 @@ export const GRANTS: readonly Grant[] = [
 ];
 
 /**
- * Returns the keys that the oracle checks for `range`. For an empty range, returns its start key.
+ * Returns the keys whose permissions decide whether `range` may be accessed. For an empty range,
+ * returns its start key.
  */
 export function keysOf(range: KeyRange): readonly Bytes[] {
   const found = KEYS.filter((key) => contains(range, key));

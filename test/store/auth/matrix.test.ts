@@ -1,7 +1,7 @@
 /**
- * Runs the authorisation matrix at the replica: every key path × every range × every permission
- * set. The replica must deny exactly the requests that the oracle denies, and a denied request must
- * change nothing.
+ * Tests authorisation at the replica, for every combination of kind of key access, key range and
+ * permission set. The replica must deny exactly the requests that a key-by-key check denies. A
+ * denied request must change nothing.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -64,7 +64,7 @@ describe("authorisation", { timeout: 300_000 }, () => {
   }
 
   for (const keyPath of [...KEY_PATHS, ...BOUNDED]) {
-    test(`[AUTH-3] ${keyPath.name} requires permission (${RANGES.length} ranges, ${GRANTS.length} grants)`, async () => {
+    test(`[AUTH-3] ${keyPath.name} requires permission (${RANGES.length} ranges, ${GRANTS.length} permission sets)`, async () => {
       const seen = { allowed: 0, denied: 0 };
       for (const range of RANGES) {
         if (keyPath.single === true && range.end !== undefined) continue;
@@ -79,7 +79,7 @@ describe("authorisation", { timeout: 300_000 }, () => {
     });
   }
 
-  test(`[AUTH-3] a watch requires read permission (${RANGES.length} ranges, ${GRANTS.length} grants)`, async () => {
+  test(`[AUTH-3] a watch requires read permission (${RANGES.length} ranges, ${GRANTS.length} permission sets)`, async () => {
     for (const { name: _, ...range } of RANGES) {
       if (range.end !== undefined && range.end !== OPEN_END && range.end <= range.key) continue;
       for (const [at, grant] of GRANTS.entries()) {
@@ -100,7 +100,7 @@ describe("authorisation", { timeout: 300_000 }, () => {
     }
   });
 
-  test("[AUTH-4] only root may run maintenance, manage users or write to the due index", async () => {
+  test("[AUTH-4] only root may run maintenance, manage users or write the keys that store deadlines", async () => {
     const due = { key: "due/0000000000000001/x" as Bytes, value: "{}" as Bytes };
     const requests: readonly Request[] = [
       { kind: "compact", revision: 1 },
@@ -121,7 +121,7 @@ describe("authorisation", { timeout: 300_000 }, () => {
         procedure: "test/store/auth/put@1",
         args: JSON.stringify({ key: due.key }) as Bytes,
       },
-      // A kind that this version does not know.
+      // A request kind that this version of the server does not know.
       { kind: "novel" } as never,
     ];
     for (const [at, grant] of GRANTS.entries()) {

@@ -87,7 +87,7 @@ const requestPaths: readonly RpcKeyPath[] = KEY_PATHS.flatMap((keyPath): readonl
   ];
 });
 
-/** Returns the range that contains the contender keys of a lock or election. */
+/** Returns the range that contains the keys of the holder and the waiters of a lock or election. */
 const contenderRange = ({ key }: KeyRange): KeyRange => ({
   key: `${key}/` as Bytes,
   end: `${key}0` as Bytes,
@@ -95,7 +95,7 @@ const contenderRange = ({ key }: KeyRange): KeyRange => ({
 const contenderKey = ({ key }: KeyRange, lease: bigint): Bytes =>
   `${key}/${lease.toString(16)}` as Bytes;
 
-/** Returns the key path of an RPC that contends for a lock or election. */
+/** Describes how an RPC that acquires a lock or campaigns in an election accesses keys. */
 function contenderPath(method: object, leased: boolean): RpcKeyPath {
   const path = (method as AnyMethod).path;
   return {
@@ -115,7 +115,7 @@ function contenderPath(method: object, leased: boolean): RpcKeyPath {
   };
 }
 
-/** Returns the key path of an RPC that the leader of an election calls. */
+/** Describes how an RPC that only an election's leader calls accesses keys. */
 function leaderPath(method: object, leased: boolean): RpcKeyPath {
   const path = (method as AnyMethod).path;
   return {

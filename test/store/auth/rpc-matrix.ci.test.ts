@@ -37,7 +37,7 @@ import { GRANTS, KEYS, keysOf, isPermitted, RANGES } from "./matrix-inputs.ts";
 import { EXEMPT_FIELDS, KEYLESS, RPC_KEY_PATHS } from "./rpc-key-paths.ts";
 import type { RpcKeyPath } from "./rpc-key-paths.ts";
 
-/** A varied sample of the grants. matrix.test.ts covers all of them. */
+/** A varied sample of the permission sets. matrix.test.ts covers all of them. */
 const SAMPLE = GRANTS.filter(({ name }) =>
   [
     "no role",
@@ -170,7 +170,7 @@ describe("authorisation over gRPC", { timeout: 300_000 }, () => {
     await fixture.close();
   });
 
-  test("[AUTH-3] the matrix covers every RPC and every field that names a key or a lease", async () => {
+  test("[AUTH-3] the authorisation tests cover every RPC and every field that names a key or a lease", async () => {
     const settings = { version: "", watchProgressMs: 1 };
     const { driver } = fixture.server;
     const authenticator = new Authenticator(driver, hostPasswords, await tokensFor("simple"));
@@ -227,7 +227,7 @@ describe("authorisation over gRPC", { timeout: 300_000 }, () => {
     method.path === METHODS.watch.path && end !== undefined && end !== OPEN_END && end <= key;
 
   for (const keyPath of RPC_KEY_PATHS) {
-    test(`[AUTH-3] ${keyPath.name} requires permission (${RANGES.length} ranges, ${SAMPLE.length} grants)`, async () => {
+    test(`[AUTH-3] ${keyPath.name} requires permission (${RANGES.length} ranges, ${SAMPLE.length} permission sets)`, async () => {
       const ranges = RANGES.filter(
         (range) => !(keyPath.single && range.end !== undefined) && !isEmptyWatch(keyPath, range),
       );
@@ -249,7 +249,7 @@ describe("authorisation over gRPC", { timeout: 300_000 }, () => {
     });
   }
 
-  test(`[AUTH-4] each RPC that names no key requires the permission listed for it (${SAMPLE.length} grants)`, async () => {
+  test(`[AUTH-4] each RPC that names no key requires the permission listed for it (${SAMPLE.length} permission sets)`, async () => {
     const anonymous = fixture.anonymous();
     for (const [method, needs, request] of KEYLESS) {
       if (method === (HEALTH.watch as unknown)) continue;

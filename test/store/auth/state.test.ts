@@ -89,7 +89,7 @@ test("[AUTH-5] uncommitted changes to users and roles apply to the next command"
   assert.equal(send(NOBODY), "ok");
 });
 
-test("[AUTH-6] only the user who opened a caller can get its cached replies", async () => {
+test("[AUTH-6] a user cannot get another user's cached replies by reusing that user's caller id", async () => {
   const replica = await Replica.open();
   const ann = await replica.addUser([[own]]);
   const bob = await replica.addUser([[{ ...own, key: b("b/"), end: b("b0") }]]);
@@ -184,7 +184,7 @@ const forged = proc("test/store/auth/forged@1", (tx, key: string) => {
   tx.put(b("due/0000000000000005/x"), b("forged"));
 });
 
-test("[AUTH-8] a procedure can set deadlines for keys that its user may write, but cannot forge due records", async () => {
+test("[AUTH-8] a procedure can set deadlines on keys that its user may write, but cannot write deadline records directly", async () => {
   const all = [deadline, cancelDeadline, forged, later as Procedure<never, unknown>];
   const replica = await Replica.open(all);
   const ann = await replica.addUser([

@@ -91,7 +91,7 @@ test("[LOG-2] opening fails with DAMAGED if any byte of the log is corrupt", asy
   const { disk, used } = await writeLog();
   const length = used * SECTOR_BYTES;
   for (const round of rounds({ count: length, ms: 4_000 })) {
-    // A prime stride spreads a short run over all sectors. A long run reaches every byte.
+    // Step by a prime, so that even a few rounds touch all sectors. Enough rounds reach every byte.
     const at = (round * 521) % length;
     for (const mask of [0x01, 0x80, 0xff]) {
       const copy = disk.clone(prng(1));
@@ -190,7 +190,7 @@ async function countRecovered(disk: SimDisk, most: number): Promise<number> {
   return found;
 }
 
-test("[DRV-14] a driver that fails to open leaves no file open", async () => {
+test("[DRV-14] a store that fails to open leaves no file open", async () => {
   const { disk } = await writeLog();
   disk.damage(SEGMENT, (bytes) => {
     bytes[600] = (bytes[600] ?? 0) ^ 0x40;

@@ -144,7 +144,7 @@ test("[DRV-13] close() releases a deleted directory, and throws no error other t
   remove();
 });
 
-test("[DRV-13] writes to a deleted directory fail by the time a new segment is needed (file:)", async () => {
+test("[DRV-13] writes to a deleted directory fail at the latest when the log needs a new file (file:)", async () => {
   const { path, remove } = tempDirectory();
   const q = await connect(`file:${path}`);
   const held = await q.lock("held").acquire();

@@ -102,7 +102,7 @@ test("[DRV-5] a node that restarts more than a day later adopts the wall clock a
   assert.deepEqual(driver.status().alarms, ["CLOCK"]);
 });
 
-test("[DRV-6] an idle caller expires after callerIdleMs, and an active caller does not", async () => {
+test("[DRV-6] a client's caller id expires after callerIdleMs without requests, but not while it is in use", async () => {
   const machine = new Machine();
   const driver = await machine.open({ callerIdleMs: 10_000 });
   await machine.send(driver, { kind: "callerOpen", id: 1n });
@@ -224,7 +224,8 @@ test("[DRV-12] a physical compaction replies only after old versions are freed, 
   for (let at = 0; at < 100; at++) {
     const before = await machine.send(driver, put("key", "once"));
     const { revision } = await machine.send(driver, put("key", "more"));
-    // A logical compaction replies at once. Any old version that remains is pinned by a snapshot.
+    // Without `physical`, a compaction replies at once. If an old version remains, a snapshot in
+    // progress still needs it.
     await machine.send(driver, { kind: "compact", revision: before.revision });
     if (driver.status().bytes > 2 * ONE_VERSION_BYTES) heldBack++;
     await machine.send(driver, { kind: "compact", revision, physical: true });
@@ -295,7 +296,7 @@ test("[LOG-5] an entry too large for the short first segment is written to the n
   }
 });
 
-test("[LOG-6] a power cut during trimming never leaves the log empty", async () => {
+test("[LOG-6] a power cut while old log segments are deleted never leaves the log empty", async () => {
   const shape = { logId: 7, segmentBytes: 4 * 512, giveWay: () => Promise.resolve() };
   let emptied = 0;
   for (let round = 0; round < 200; round++) {

@@ -84,8 +84,7 @@ class Ledger {
 /** Starts the child, checks its recovered state and kills it after a random delay. */
 async function runIncarnation(directory: string, ledger: Ledger, random: Prng): Promise<void> {
   const repeat = ledger.sent > ledger.answered ? ledger.sent : 0;
-  // The child continues after the retried sequence number, or else after the last one that got a
-  // reply.
+  // Pass the child the sequence number to retry (0 for none) and the last one that got a reply.
   const args = [CHILD, directory, String(repeat), String(ledger.answered)];
   const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "pipe"] });
   let stderr = "";

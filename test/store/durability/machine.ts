@@ -1,4 +1,4 @@
-/** A simulated machine that runs a driver. Its disk survives restarts. */
+/** A simulated machine that runs the store. Its disk survives restarts. */
 import assert from "node:assert/strict";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";

@@ -45,7 +45,10 @@ export interface WorldOptions {
   readonly honest?: boolean | undefined;
 }
 
-/** A command that was in flight at the power cut. It is retried with the same stamp. */
+/**
+ * A command that was in flight at the power cut. It is retried with the same caller id and sequence
+ * number.
+ */
 interface InFlight {
   readonly request: Request;
   readonly caller: CallerStamp;
@@ -91,7 +94,10 @@ export class World {
     this.crashes++;
   }
 
-  /** Opens the driver. Sometimes stops early, so that the power cut interrupts recovery. */
+  /**
+   * Opens the store. Sometimes returns before it is open, so that the power cut interrupts
+   * recovery.
+   */
   async #open(): Promise<void> {
     const interrupted = this.#random.chance(1, 8) ? this.#random.below(12) : Infinity;
     const opening = openDriver({

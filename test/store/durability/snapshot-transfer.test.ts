@@ -25,8 +25,8 @@ test("[REP-11] a transfer restarts if its snapshot is deleted just before it is 
   const opened = await openDirectory(disk, hostClock, prng(2), { segmentBytes: 16 * 512 });
   await writeSnapshot(disk, hostClock, baseAt(3));
   await writeSnapshot(disk, hostClock, baseAt(5));
-  // Simulate a concurrent cleanup that chose this snapshot for deletion before the transfer pinned
-  // it.
+  // Simulate a concurrent cleanup that chose this snapshot for deletion before the transfer marked
+  // it as in use.
   const replacing: Disk = {
     ...disk,
     open: async (name, options) => {

@@ -1,4 +1,4 @@
-/** Tests when the driver takes automatic snapshots and how much it writes for them. */
+/** Tests when the store takes automatic snapshots and how many bytes it writes for them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";

@@ -1,4 +1,4 @@
-/** Tests the driver during and after a disk stall. */
+/** Tests the store during and after a disk stall. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "../../../src/base/prng.ts";
@@ -74,7 +74,7 @@ test("[REP-12] [FWD-2] a single-member cluster recovers from a disk stall and ru
   assert.equal(reply?.ok, true);
 });
 
-test("[DRV-10] closing idle callers during a long disk stall never produces an oversized log entry", async () => {
+test("[DRV-10] expiring idle clients during a long disk stall never produces an oversized log entry", async () => {
   const machine = new Machine();
   const driver = await machine.open({ segmentBytes: 16 << 20, callerIdleMs: 5_000 });
   let stopped: Failure | undefined;

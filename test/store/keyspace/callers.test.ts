@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { b, HeadFixture, put, stamp } from "./head-fixture.ts";
 
-test("[CALLER-KNOWN] a command from an unknown caller fails with an indefinite error, and so does its retry", () => {
+test("[CALLER-KNOWN] a command with an unknown caller id fails with an indefinite error, and so does its retry", () => {
   const fixture = new HeadFixture();
   for (let attempt = 0; attempt < 2; attempt++) {
     const reply = fixture.send(put("k", "1"), stamp(1));
@@ -12,7 +12,7 @@ test("[CALLER-KNOWN] a command from an unknown caller fails with an indefinite e
   assert.equal(fixture.head.openCount, 0);
 });
 
-test("[CALLER-ONCE] a retry gets the original reply, whether the entry is open, sealed or applied", () => {
+test("[CALLER-ONCE] a retry gets the original reply, whether its log entry is being built, complete or applied", () => {
   const fixture = new HeadFixture();
   fixture.ok({ kind: "callerOpen", id: 7n });
   const first = fixture.ok(put("k", "1"), stamp(1));
@@ -62,7 +62,7 @@ test("[CALLER-ONCE] a late duplicate of a command rejected with OVERLOADED has n
   assert.equal(fixture.read("k"), undefined);
 });
 
-test("[CALLER-WINDOW] a sequence number that is already acknowledged or beyond the window is rejected", () => {
+test("[CALLER-WINDOW] a sequence number that is already acknowledged or too far ahead is rejected", () => {
   const fixture = new HeadFixture();
   fixture.ok({ kind: "callerOpen", id: 7n });
   fixture.ok(put("k", "1"), stamp(1));
@@ -85,7 +85,7 @@ test("[CALLER-ONCE] a rollback discards the cached replies that depended on unco
   fixture.ok({ kind: "leaseGrant", id: 5n, ttlMs: 60_000 }, stamp(1));
 });
 
-test("[CALLER-KNOWN] a caller that changes nothing stays active, at a cost of two log records a minute", () => {
+test("[CALLER-KNOWN] a client that sends only no-op commands does not expire, and adds at most two log records a minute", () => {
   const fixture = new HeadFixture();
   fixture.ok({ kind: "callerOpen", id: 7n });
   fixture.commit();

@@ -1,6 +1,6 @@
 /**
- * A test fixture with a `Head` and a `Base` but no replica. The test itself seals, applies and
- * rolls back entries.
+ * A test fixture with a `Head` (uncommitted state) and a `Base` (committed state), but no replica.
+ * The test itself creates, applies and rolls back log entries.
  */
 import assert from "node:assert/strict";
 import type { Bytes } from "../../../src/base/bytes.ts";
@@ -23,7 +23,7 @@ import { Head } from "../../../src/store/keyspace/head.ts";
 /** Casts `text` to `Bytes`. */
 export const b = (text: string): Bytes => text as Bytes;
 
-/** Connects a `Head` to its `Base`, as the replica would. */
+/** Connects a `Head` (uncommitted state) to its `Base` (committed state), as the replica would. */
 export class HeadFixture {
   readonly base = new Base();
   readonly head: Head;

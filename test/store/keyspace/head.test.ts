@@ -5,7 +5,7 @@ import type { Command } from "../../../src/contract/requests.ts";
 import { runToCompletion } from "../../../src/contract/range.ts";
 import { b, HeadFixture, proc, put, run, stamp } from "./head-fixture.ts";
 
-test("[HEAD-OVERLAY] an uncommitted write is visible to later commands, but not in the base", () => {
+test("[HEAD-OVERLAY] an uncommitted write is visible to later commands, but not in the committed state", () => {
   const fixture = new HeadFixture();
   fixture.ok(put("k", "1"));
   assert.equal(fixture.read("k"), undefined);
@@ -79,7 +79,7 @@ test("[HEAD-OVERLAY] at the limit of uncommitted bytes, writes fail with OVERLOA
   fixture.ok(put("after", "1"));
 });
 
-test("[HEAD-OVERLAY] cached replies count as uncommitted bytes", () => {
+test("[HEAD-OVERLAY] replies cached for retries count towards the limit on uncommitted bytes", () => {
   const fixture = new HeadFixture();
   fixture.ok({ kind: "callerOpen", id: 7n });
   fixture.ok(put("big", "v".repeat(1 << 20)));
@@ -180,7 +180,7 @@ test("[HEAD-LEASE] a lease with many keys is revoked in batches, and accepts no 
   assert.equal(fixture.head.expire(5n), false);
 });
 
-test("[HEAD-LEASE] a grant with id 0 gets an unused id, and a put without the lease detaches a key", () => {
+test("[HEAD-LEASE] a lease requested with id 0 gets an unused id, and a put without a lease detaches the key", () => {
   const fixture = new HeadFixture();
   fixture.ok({ kind: "leaseGrant", id: 100n, ttlMs: 1 });
   const { id, ttlMs } = fixture.ok({ kind: "leaseGrant", id: 0n, ttlMs: 1 });

@@ -31,7 +31,7 @@ test("[PROC-ATOMIC] when a procedure throws, only its own writes are discarded",
   assert.deepEqual([fixture.read("half"), fixture.read("whole")], [undefined, "1"]);
 });
 
-test("[PROC-REVISION] a procedure cannot compare, add to, store or print commitRevision", () => {
+test("[PROC-REVISION] a procedure cannot use the commitRevision placeholder as a number, store it or print it", () => {
   const fixture = new HeadFixture({}, [
     proc("t/compares@1", (tx) => tx.commitRevision > 3),
     proc("t/adds@1", (tx) => tx.commitRevision + 1),
@@ -164,7 +164,7 @@ test("[PROC-STRICT] strict mode rejects a stateful procedure by name and accepts
   assert.equal(strict.base.get(b("n"))?.version, 20);
 });
 
-test("[PROC-STRICT] an attempt that catches its Suspension is still discarded", () => {
+test("[PROC-STRICT] a procedure run that is interrupted to fetch data is discarded, even if it catches the Suspension", () => {
   const fixture = new HeadFixture({ strict: prng(1) }, [
     proc("t/swallows@1", (tx) => {
       for (let at = 0; at < 6; at++) {
@@ -183,7 +183,7 @@ test("[PROC-STRICT] an attempt that catches its Suspension is still discarded", 
   assert.equal(fixture.base.get(b("n"))?.version, 50);
 });
 
-test("[PROC-STRICT] after a Suspension, every read and write of the transaction throws it again", () => {
+test("[PROC-STRICT] once a read throws Suspension (data not fetched yet), all later reads and writes throw it too", () => {
   const absent = (): never => {
     throw new Suspension();
   };

@@ -1,7 +1,7 @@
 /**
- * Compares the keyspace with the reference model. The test runs random commands, and seals, applies
- * and rolls back entries at random. Every reply, readable revision and watch event must match. A
- * failure prints its seed.
+ * Compares the keyspace with the reference model. The test runs random commands, groups them into
+ * log entries, and applies or rolls back the entries at random. Every reply, readable revision and
+ * watch event must match. A failure prints its seed.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -40,7 +40,7 @@ interface Sealed {
   readonly model: ReferenceModel;
 }
 
-/** The minimum average count of each case per sequence. */
+/** How often each outcome must occur, on average, in one random sequence of commands. */
 const COVERAGE: readonly (readonly [string, number])[] = [
   ["put wrote", 3],
   ["deleteRange wrote", 0.5],
@@ -71,7 +71,10 @@ class Pair {
   readonly head: Head;
   readonly watches: WatchState[] = [];
   sealed: Sealed[] = [];
-  /** `atHead` models the head, and `committed` models the base. */
+  /**
+   * `atHead` models the state including uncommitted changes, and `committed` models the state
+   * without them.
+   */
   atHead = new ReferenceModel(MIN_TTL_MS);
   committed = this.atHead.clone();
   index = 0;
@@ -177,8 +180,8 @@ class Pair {
   }
 
   /**
-   * Delivers pending events. Each watch must get exactly the model's events, unless a compaction
-   * has overtaken the watch.
+   * Delivers pending events. Each watch must get exactly the model's events, unless they were
+   * compacted before delivery.
    */
   deliver(): void {
     while (this.hub.deliver());
@@ -233,7 +236,7 @@ function take(watched: WatchState, batch: WatchBatch): boolean {
   return true;
 }
 
-test("[KS-TWIN] head, base and watches match the reference model under random commands and rollbacks", () => {
+test("[KS-TWIN] the keyspace and its watches match the reference model under random commands and rollbacks", () => {
   let done = 0;
   for (const seed of seeds({ count: SEQUENCES, ms: 4_000 })) {
     done++;

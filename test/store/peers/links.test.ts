@@ -56,7 +56,7 @@ for (const count of [2, 3])
   });
 
 test("[PEER-8] a partitioned leader is notified of each lost connection, and the others elect a new leader", async () => {
-  // Wrap each member's dialler, so that the test can break connections and block new ones.
+  // Wrap each member's connect function, so that the test can break connections and block new ones.
   const open = new Set<{ destroy(): void }>();
   let isCut: (from: number, url: string) => boolean = () => false;
   const cutting =
@@ -221,7 +221,7 @@ test("[PEER-5] peers refuse a known member that returns without its storage", as
   }
 });
 
-test("[PEER-10] a removed member is refused with that reason, and an unknown member may connect", async () => {
+test("[PEER-10] a removed member is refused and told why, but an unknown member may connect", async () => {
   const members = await startCluster(3);
   const stranger = await SocketMember.open(4, []);
   try {

@@ -22,7 +22,7 @@ export interface SocketMemberOptions {
   readonly identity?: string | undefined;
   readonly cluster?: string | undefined;
   readonly tls?: PeerTlsOptions | undefined;
-  /** Wraps the member's dialler. */
+  /** Wraps the function that connects this member to its peers. */
   readonly dial?: ((dial: DialPeer) => DialPeer) | undefined;
 }
 

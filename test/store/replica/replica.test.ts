@@ -132,7 +132,7 @@ test("[REP-10] when the read queue is full, the retry of an uncommitted command 
   assert.deepEqual([reply.failure.code, reply.failure.outcome], ["OVERLOADED", "indefinite"]);
 });
 
-test("[RAFT-7-1] a snapshot made obsolete by the log does not replace a snapshot that awaits installation", () => {
+test("[RAFT-7-1] a follower keeps the snapshot that it is about to install when it receives a second, redundant one", () => {
   let ticket = 0;
   const onOutput = (output: ReplicaOutput): readonly ReplicaInput[] => {
     if (output.kind === "write") ({ ticket } = output);

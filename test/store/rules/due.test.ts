@@ -11,7 +11,7 @@ import { SimMachine } from "./sim-machine.ts";
 
 interface Work {
   readonly name: string;
-  /** The number of runs. Each run schedules the next run to fire at once. */
+  /** How many times the procedure runs. Each run schedules the next one without a delay. */
   readonly pages?: number;
   /** While this key is missing, the procedure throws after its write. */
   readonly needs?: string;
@@ -49,7 +49,7 @@ async function startNode(segmentBytes = 4 << 20) {
   return { machine, driver, planIn, done, put, keyspace };
 }
 
-test("[DUE-1] a due record fires on time, even between two ticks", async () => {
+test("[DUE-1] a scheduled procedure call runs on time, even between two clock ticks", async () => {
   const { machine, planIn, done } = await startNode();
   for (const delayMs of [30, 40.999, 133, 2_471]) {
     const atMs = await planIn(delayMs, [{ name: "größe" }]);
@@ -59,7 +59,7 @@ test("[DUE-1] a due record fires on time, even between two ticks", async () => {
   }
 });
 
-test("[DUE-1] 1,000 due records and a chain of 500 more fire once each, in at most 8 log entries", async () => {
+test("[DUE-1] 1,000 scheduled calls and a chain of 500 more run once each, in at most 8 log entries", async () => {
   const { machine, driver, planIn, done } = await startNode();
   const many = Array.from({ length: 1_000 }, (_, at) => ({ name: `n${at}` }));
   await planIn(1_000, [...many, { name: "paged", pages: 500 }]);
@@ -71,7 +71,7 @@ test("[DUE-1] 1,000 due records and a chain of 500 more fire once each, in at mo
   assert.ok(entries <= 8, `${entries} entries`);
 });
 
-test("[DUE-2] a failing due record writes nothing, blocks no other record and is retried", async () => {
+test("[DUE-2] a scheduled call that throws has no effect, and is retried without blocking other calls", async () => {
   const { machine, planIn, done, put } = await startNode();
   for (const key of ["due/", "due/00-no-time", "due/0000000000000001/no-json"]) await put(key);
   const failing = Array.from({ length: 300 }, (_, at) => ({ name: `a${at}`, needs: "repaired" }));
@@ -86,7 +86,7 @@ test("[DUE-2] a failing due record writes nothing, blocks no other record and is
   assert.equal((await done()).filter(({ version }) => version === 1).length, 301);
 });
 
-test("[DUE-3] an endless chain of due records does not block requests, other records or close()", async () => {
+test("[DUE-3] a call that keeps rescheduling itself does not block requests, other scheduled calls or close()", async () => {
   const { machine, driver, planIn, done } = await startNode(64 * 512);
   await planIn(0, [{ name: "endless", pages: Number.MAX_SAFE_INTEGER }]);
   await planIn(0, [{ name: "other" }]);
@@ -95,7 +95,7 @@ test("[DUE-3] an endless chain of due records does not block requests, other rec
   await machine.until(driver.close());
 });
 
-test("[DUE-3] a due record fires ahead of a backlog of large writes", async () => {
+test("[DUE-3] a scheduled call does not wait for a backlog of large writes to finish", async () => {
   const { machine, planIn, done, keyspace } = await startNode(16 << 20);
   await planIn(0, [{ name: "urgent" }]);
   const write = { kind: "put", key: utf8("big"), value: utf8("x".repeat(1 << 20)) } as const;

@@ -15,7 +15,7 @@ function sources(folder: string): readonly string[] {
     .map((name) => `${folder}/${name}`);
 }
 
-test("[PLANT-3] outside the driver, only the lab can override the Raft or replica rules", () => {
+test("[PLANT-3] only src/store/driver and src/lab can override the Raft or replica rules", () => {
   const own = /^src\/(store\/driver\/|lab\/algorithms\/raft\.ts$)/;
   const others = sources("src").filter((path) => !own.test(path));
   assert.ok(others.length > 200 && others.some((path) => path.startsWith("src/server/")));

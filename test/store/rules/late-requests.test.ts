@@ -165,7 +165,7 @@ for (const [what, late] of Object.entries(LATE_HAND_OVER))
     assert.ok((await machine.until(waiting)).remainingMs() > 0, "the waiter must get the lock");
   });
 
-test("[GNT-7] remainingMs() stays 0 while a handover is unresolved, even after a second handover is refused", async () => {
+test("[GNT-7] remainingMs() stays 0 while a handover's outcome is unknown, even after a second handover is refused", async () => {
   const machine = new SimMachine();
   const { keyspace } = await machine.start();
   const slow = LATE_HAND_OVER["runs procedures"](keyspace, machine);

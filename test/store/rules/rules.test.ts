@@ -36,7 +36,7 @@ test("[SEL-19] the store releases an expired lock without any client request", a
   assert.equal(driver.status().revision, created + 1, "the expiry must be one transaction");
 });
 
-test("[SEL-19] deadlines with an unknown procedure do not delay other deadlines", async () => {
+test("[SEL-19] deadlines that would call an unknown procedure do not delay other deadlines", async () => {
   const machine = new SimMachine();
   const { driver, keyspace } = await machine.start();
   const later = JSON.stringify({ layout: 1, procedure: "of/a/later@9", args: {}, prefix: "" });
@@ -87,7 +87,8 @@ for (const [name, jumpMs] of [
     assert.equal(held.signal.aborted, false);
     const { count } = await machine.until(keyspace.call(contenders));
     assert.equal(count, 2, "both are still held");
-    // Keyspace time slews by at most 10%, so it advances at least 648 s in these 720 s.
+    // The store's clock runs at most 10% slow while it adjusts to the wall clock. After 720 s in
+    // total, it has advanced at least 648 s, which is past the deadline.
     await machine.pass(600_000);
     assert.equal(
       (await machine.until(keyspace.call(contenders))).count,
@@ -197,7 +198,7 @@ test("[SEL-32] a call that still waits after timeoutMs fails with a definite TIM
 });
 
 for (const primitive of ["barrier", "latch"] as const)
-  test(`[SEL-32] after its watch is compacted, a waiter rereads the ${primitive} with the remaining timeoutMs`, async () => {
+  test(`[SEL-32] when a compaction ends its watch, a waiter rereads the ${primitive} with the remaining timeoutMs`, async () => {
     const machine = new SimMachine();
     const { keyspace } = await machine.start();
     const timeouts: (number | undefined)[] = [];
@@ -238,7 +239,7 @@ for (const primitive of ["barrier", "latch"] as const)
     assert.equal((await machine.until<{ readonly ok: boolean }>(waits)).ok, true);
   });
 
-test("[GNT-9] a locks() waiter that a handover missed in a long queue fails instead of becoming a second holder", async () => {
+test("[GNT-9] if a handover overlooks a locks() call far back in the queue, that call fails and never holds the lock", async () => {
   const machine = new SimMachine();
   const { keyspace } = await machine.start();
   const [ann, bob, cat] = ["ann", "bob", "cat"].map((each) => machine.client(keyspace, each));

@@ -21,7 +21,7 @@ import type { Node } from "../../support/cluster/node.ts";
 import { ELECTION_MS, recordOf } from "../../support/cluster/node.ts";
 import { Incarnation } from "../../support/cluster/scheduler.ts";
 
-test("[REP-7] a follower serves watches, serializable reads, status and hash, and otherwise names the leader", async () => {
+test("[REP-7] a follower serves watches, serializable reads, status and hash, and refers other requests to the leader", async () => {
   const run = new FaultFreeCluster();
   const leader = await run.waitForLeader();
   await run.ok(leader, put("a", "1"));
@@ -76,7 +76,7 @@ test("[REP-8] a leader change restarts a lease's TTL, and the lease then expires
   assert.equal(keyCount(await run.ok(next, range("held"))), 0);
 });
 
-test("[REP-9] a new leader whose wall clock is off by a day neither expires leases nor jumps keyspace time", async () => {
+test("[REP-9] a new leader whose wall clock is off by a day does not expire leases or make the store's clock jump", async () => {
   for (const jumpMs of [86_400_000, -86_400_000]) {
     const run = new FaultFreeCluster();
     const leader = await run.waitForLeader();
@@ -98,7 +98,7 @@ test("[REP-9] a new leader whose wall clock is off by a day neither expires leas
   }
 });
 
-test("[REP-10] a command retried at the next leader is applied once, whenever the old leader crashed", async () => {
+test("[REP-10] a command retried at the next leader is applied once, no matter when the old leader crashed", async () => {
   const replies = new Set<string>();
   for (let moment = 0; moment < 14; moment++) {
     const run = new FaultFreeCluster({ seed: moment + 1 });
@@ -253,7 +253,7 @@ test("[REP-13] a member that returns with an empty disk is refused and does not 
   );
 });
 
-test("[REP-13] after installing a snapshot, a member passes the members and their identities to its network", async () => {
+test("[REP-13] after installing a snapshot, a member gives its network layer the current member list", async () => {
   const run = new FaultFreeCluster({ shape: { tailBytes: 1, snapshotLogBytes: 1 << 20 } });
   const leader = await run.waitForLeader();
   const [behind] = run.others(leader) as [Node];
@@ -340,7 +340,7 @@ class LoadedCluster extends FaultFreeCluster {
   }
 }
 
-test("[REP-16] a leader transfers leadership on request, and within an election timeout when it closes", async () => {
+test("[REP-16] a leader transfers leadership when asked, and also within one election timeout when it shuts down", async () => {
   const run = new FaultFreeCluster();
   const leader = await run.waitForLeader();
   const [to] = run.others(leader) as [Node];

@@ -1,4 +1,4 @@
-/** Randomized simulation of clusters of real drivers, with injected faults. */
+/** Randomized simulation of clusters that run the real store code, with injected faults. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { SEED, seeds } from "../../support/effort.ts";

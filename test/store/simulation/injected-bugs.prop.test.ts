@@ -1,5 +1,6 @@
 /**
- * The simulations must find the injected bugs. The long tier checks all, the others every tenth.
+ * Tests that the simulations find the injected bugs. The `long` test tier checks every bug, and the
+ * other tiers check every tenth.
  */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
@@ -9,7 +10,10 @@ import { INJECTED_BUGS } from "../../support/injected-bugs/table.ts";
 import { OffThread } from "../../support/off-thread.ts";
 import type * as swarms from "./swarms.ts";
 
-/** A change to the store can make a recorded seed stale, so the following seeds are tried too. */
+/**
+ * The number of consecutive seeds to try per bug. After a change to the store, the recorded seed
+ * may no longer find the bug.
+ */
 const SEEDS_MAX = 150;
 
 const runs = new OffThread<typeof swarms>(import.meta.resolve("./swarms.js"));

@@ -119,7 +119,7 @@ test("[FMT-2] a cluster upgrades its format only when every member supports the 
   await run.checkSameState();
 });
 
-test("[REP-21] in the previous format, the leader that added a learner with toVote promotes it", async () => {
+test("[REP-21] in the previous storage format, a learner added with toVote is promoted by the leader that added it", async () => {
   const old = { oldest: FORMATS.newest - 1, newest: FORMATS.newest - 1 };
   const run = new FaultFreeCluster({ formats: old });
   const leader = await run.waitForLeader();

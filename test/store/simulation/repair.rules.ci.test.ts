@@ -55,7 +55,7 @@ async function waitForRepair(run: FaultFreeCluster, victim: Node, keys: number):
   assert.ok(!must(victim.driver).status().alarms.includes("CORRUPT"));
 }
 
-test("[REP-14] a member repairs corruption before the end of its log from its peers, and keeps the corrupt file", async () => {
+test("[REP-14] a member with corruption in the middle of its log recovers from its peers and keeps the corrupt file", async () => {
   for (const shape of SHAPES) {
     const began = await populatedCluster(shape);
     const { count } = usedSectors(began.nodes[2] as Node);
@@ -106,7 +106,8 @@ test("[REP-22] no leader is elected if every copy of an acknowledged entry is co
   behind.crash();
   for (let at = 0; at < 20; at++)
     await run.ok(await run.waitForLeader(behind), put(`late-${at}`, "v".repeat(300)));
-  // Start another term, so that the last record shows where the log ended.
+  // Restart both members to begin a new term. Their newest log records stay intact and show how
+  // long the logs were before the corruption.
   for (const node of [leader, other]) node.crash();
   for (const node of [leader, other]) node.start();
   await run.ok(await run.waitForLeader(behind), put("last"));

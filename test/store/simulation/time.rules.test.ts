@@ -1,4 +1,7 @@
-/** Tests keyspace time across cluster downtime and wrong wall clocks, in simulation. */
+/**
+ * Tests the store's replicated clock (keyspace time) across cluster downtime and wrong wall clocks,
+ * in simulation.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FaultFreeCluster, must, put } from "../../support/cluster/fault-free.ts";
@@ -7,7 +10,7 @@ const HOUR = 3_600_000;
 
 /**
  * Stops the cluster for `offMs`, then restarts it with the wall clocks offset by `wrongMs`. Returns
- * how far keyspace time advanced, and the alarms.
+ * how far the store's clock advanced, and the alarms.
  */
 async function restartAfter(
   offMs: number,
@@ -33,7 +36,7 @@ async function restartAfter(
 
 const near = (ms: number, wanted: number): boolean => Math.abs(ms - wanted) < 10_000;
 
-test("[REP-24] after cluster downtime, keyspace time follows the majority of wall clocks (1, 3 and 5 members)", async () => {
+test("[REP-24] after cluster downtime, the store's clock follows the majority of wall clocks (1, 3 and 5 members)", async () => {
   for (const wrong of [
     [0],
     [0, 0, 0],
@@ -50,7 +53,7 @@ test("[REP-24] after cluster downtime, keyspace time follows the majority of wal
   }
 });
 
-test("[REP-9] a new cluster starts at its first leader's wall clock, even if status() was called earlier", async () => {
+test("[REP-9] a new cluster takes its initial time from its first leader's wall clock, even after an early status() call", async () => {
   const run = new FaultFreeCluster();
   await run.pass(100);
   for (const { driver } of run.nodes) must(driver).status();
@@ -63,7 +66,7 @@ test("[REP-9] a new cluster starts at its first leader's wall clock, even if sta
   );
 });
 
-test("[SEL-6] all members have the same token base, and a leader change preserves it", async () => {
+test("[SEL-6] all members use the same offset for fencing tokens, and a leader change preserves it", async () => {
   const run = new FaultFreeCluster();
   const first = await run.waitForLeader();
   await run.ok(first, put("a"));
@@ -80,19 +83,19 @@ test("[SEL-6] all members have the same token base, and a leader change preserve
   for (const { driver } of run.nodes) assert.equal(must(driver).status().tokenBase, tokenBase);
 });
 
-test("[REP-24] if no majority of wall clocks agrees, keyspace time does not jump and CLOCK is raised", async () => {
+test("[REP-24] if no majority of wall clocks agrees, the store raises the CLOCK alarm and its clock does not jump", async () => {
   const { advancedMs, alarms } = await restartAfter(6 * HOUR, [0, 3 * HOUR, 9 * HOUR]);
   assert.ok(near(advancedMs, 0), `${advancedMs} ms`);
   assert.deepEqual(alarms, ["CLOCK"]);
 });
 
-test("[REP-24] after more than a day of downtime, keyspace time jumps forward and CLOCK is raised", async () => {
+test("[REP-24] after more than a day of downtime, the store's clock jumps forward and the CLOCK alarm is raised", async () => {
   const { advancedMs, alarms } = await restartAfter(170 * HOUR, [0, 0, 400 * HOUR]);
   assert.ok(near(advancedMs, 170 * HOUR), `${advancedMs} ms`);
   assert.deepEqual(alarms, ["CLOCK"]);
 });
 
-test("[REP-24] a leader change in a running cluster does not jump keyspace time, even if all wall clocks jump", async () => {
+test("[REP-24] the store's clock does not jump at a leader change in a running cluster, even if all wall clocks jump", async () => {
   const run = new FaultFreeCluster();
   const leader = await run.waitForLeader();
   await run.ok(leader, put("a"));
@@ -113,7 +116,7 @@ test("[REP-24] a leader change in a running cluster does not jump keyspace time,
   assert.deepEqual(alarms, ["CLOCK"]);
 });
 
-test("[REP-24] keyspace time follows the median of the members' wall clocks, not the leader's clock", async () => {
+test("[REP-24] the store's clock follows the median of the members' wall clocks, not the leader's wall clock", async () => {
   const run = new FaultFreeCluster();
   const leader = await run.waitForLeader();
   await run.pass(1_000);

@@ -10,7 +10,8 @@ import { ClusterRun } from "./run.ts";
 /** The chance of a corruption per tick, out of 10,000. */
 const RATE = 400;
 /**
- * With only two voters, the intact member has no quorum, and may lack entries that the leader had.
+ * A member is corrupted only in a cluster with at least this many voters. With two, the intact
+ * member has no quorum, and may lack entries that the leader had.
  */
 const VOTERS_MIN = 3;
 

@@ -108,7 +108,8 @@ export class FaultInjector {
 
   #pause(node: Node): void {
     const random = this.#random;
-    // Rarely pause a second node, because the rest then usually cannot elect a leader.
+    // If a node is already paused, usually skip this pause. With two nodes paused, the rest can
+    // seldom elect a leader.
     const isOnly = this.#run.nodes.every(({ incarnation }) => incarnation?.isPaused !== true);
     if (!isOnly && random.chance(7, 8)) return;
     const leader = random.chance(3, 4) ? this.#run.leader() : undefined;
@@ -120,7 +121,8 @@ export class FaultInjector {
   #cutLinks(): void {
     const random = this.#random;
     const { nodes, network, scheduler } = this.#run;
-    // Partition off either about half of the nodes, or the leader and a few others.
+    // Isolate a group from the rest: either about half of the nodes, or the leader and a few
+    // others.
     const leader = random.chance(1, 2) ? this.#run.leader() : undefined;
     const outOf = leader === undefined ? 2 : 4;
     const aside = new Set(
@@ -165,8 +167,8 @@ export class FaultInjector {
     const random = this.#random;
     const members = this.#run.leader()?.driver?.members() ?? [];
     const voters = members.filter(({ learner }) => !learner);
-    // Losing one disk is safe only if all members are healthy and know each other's directory
-    // identities.
+    // Losing one disk is safe only if all members are healthy and know the ids of each other's data
+    // directories.
     const isHealthy = voters.length >= 3 && members.length === voters.length && this.#allHealthy();
     if (!isHealthy || !voters.some(({ id }) => id === node.id)) return;
     this.counts.corruptions++;
@@ -194,8 +196,8 @@ export class FaultInjector {
   }
 
   /**
-   * Reports whether every intact node is up, is not under repair and knows its peers' identities.
-   * Nodes with a disk fault must have left the cluster.
+   * Reports whether the cluster is fully healthy. Every node with a disk fault must have left the
+   * cluster. Every other node must be running, need no repair and know its peers' identities.
    */
   #allHealthy(): boolean {
     const sound = this.#run.nodes.filter(({ corruption }) => corruption === undefined);

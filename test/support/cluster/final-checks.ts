@@ -22,7 +22,10 @@ import type { Recording } from "./recording.ts";
 
 /** Revision of an empty store. */
 const SINCE = 1;
-/** The part of a lease's TTL that a tick and a disk write may use up. */
+/**
+ * The checker lets a lease expire this much too early, to allow for one clock tick and one disk
+ * write.
+ */
 const MARGIN_MS = 5;
 
 type Send = (request: Request) => Promise<Reply>;

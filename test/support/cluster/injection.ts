@@ -24,11 +24,13 @@ import type { Incarnation } from "./scheduler.ts";
 
 /** The behaviour of the clients and of the resource that their locks protect. */
 export interface ClientRules {
-  /** A waiter checks that it is still in the queue before it takes the lock. */
+  /** If true, a waiter checks that it is still in the queue before it takes the lock. */
   readonly rechecksQueue: boolean;
-  /** A client measures a lease's TTL from the renewal request, not from the reply. */
+  /** If true, a client measures a lease's TTL from the renewal request, not from the reply. */
   readonly countsFromRequest: boolean;
-  /** The resource rejects a token that is lower than the highest token it has seen. */
+  /**
+   * If true, the resource rejects a fencing token that is lower than the highest token it has seen.
+   */
   readonly resourceChecks: boolean;
 }
 

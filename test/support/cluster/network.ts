@@ -44,7 +44,7 @@ export class SimNetwork {
     this.#random = random;
   }
 
-  /** Returns the `Peers` port for one incarnation of a member. */
+  /** Returns the network interface (`Peers`) that a member uses until its next restart. */
   peers(id: MemberId, incarnation: Incarnation, shown: PeerInfo): Peers {
     const initial = { handler: undefined, members: [], removed: [], met: new Set<MemberId>() };
     const port: Port = { incarnation, shown, ...initial };
@@ -113,7 +113,10 @@ export class SimNetwork {
     }
   }
 
-  /** Reports whether `port` accepts `member` under this id. Records the refusal if not. */
+  /**
+   * Reports whether the member at `port` accepts `member` as the peer `id`. It refuses a peer that
+   * was removed or whose data directory has changed, and the refusal is recorded.
+   */
   #isKnown(port: Port, id: MemberId, member: Port): boolean {
     const known = port.members.find((each) => each.id === id)?.identity ?? "";
     const isGone = port.removed.includes(id);

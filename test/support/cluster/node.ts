@@ -1,6 +1,6 @@
 /**
- * One machine of a simulated cluster. It runs a driver, as a server does. Its disk survives
- * restarts, but each incarnation has a new clock and driver.
+ * One machine of a simulated cluster. It runs the store's `Driver`, as a server does. A restart
+ * keeps the disk, but creates a new clock and `Driver`.
  */
 import { assert, must } from "../../../src/base/assert.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
@@ -62,7 +62,7 @@ export class Node {
   driver: Driver | undefined;
   /** The node's Raft state machine. Do not modify it. */
   raft: Raft | undefined;
-  /** The error with which the driver failed to open or stopped. */
+  /** The error that stopped the node's store or kept it from opening. */
   failure: string | undefined;
   /**
    * A disk fault that may be beyond repair. While this is set, the node may refuse to start without
@@ -71,7 +71,7 @@ export class Node {
   corruption: "damaged" | "gone" | undefined;
   /** True if the node was shut down permanently. */
   isRetired = false;
-  /** True if the driver failed to open with DAMAGED. */
+  /** True if opening the store failed with the error DAMAGED. */
   refusedToStart = false;
   /** The speed of the node's monotonic clock relative to simulated time. */
   rate = 1;
@@ -101,8 +101,8 @@ export class Node {
   }
 
   /**
-   * Returns the time since this method first saw the pending log write, or 0 if there is none. The
-   * time is in ms of the node's clock and excludes pauses.
+   * Returns how long the current log write has been pending, or 0 if there is none. The time counts
+   * from the first call that saw the write. It is in ms of the node's clock and excludes pauses.
    */
   pendingWriteMs(): number {
     const { raft, incarnation } = this;
@@ -120,7 +120,7 @@ export class Node {
     return ranMs - seen.sinceMs;
   }
 
-  /** Starts a new incarnation. The driver opens asynchronously. */
+  /** Starts the node's process. The store opens asynchronously. */
   start(): void {
     assert(this.incarnation === undefined, "the node is down");
     const { scheduler } = this.options;

@@ -1,6 +1,6 @@
 /**
  * A client of a simulated cluster. It sends one request at a time to the leader, and retries with
- * the same caller stamp until it gets a reply.
+ * the same caller id and sequence number until it gets a reply.
  */
 import { assert } from "../../../src/base/assert.ts";
 import type { Prng } from "../../../src/base/prng.ts";
@@ -87,8 +87,9 @@ export class RetryingClient {
   }
 
   /**
-   * Sends a request with a caller stamp, and retries until the reply is final. Returns `undefined`
-   * if the client stops before it can open a caller.
+   * Sends a request with a caller id and sequence number, so that the store can detect duplicates.
+   * Retries until the reply is final. Returns `undefined` if the client stops before it has
+   * registered a caller id.
    */
   async sendStamped(request: Request): Promise<Reply | undefined> {
     while (this.#sequence === 0) {
@@ -100,12 +101,14 @@ export class RetryingClient {
     const sequence = this.#sequence;
     const stamp = { id: this.#caller, sequence, firstUnacked: sequence };
     const reply = await this.send(request, stamp);
-    // After an error, open a new caller for the next request.
+    // After an error, make the next request register a new caller id.
     this.#sequence = reply?.ok === true ? sequence + 1 : 0;
     return reply;
   }
 
-  /** Sends a stamped request. Returns the response, or `undefined` unless the request succeeded. */
+  /**
+   * Sends a request with `sendStamped`. Returns the response on success, and `undefined` otherwise.
+   */
   async execute(request: Request): Promise<Response | undefined> {
     const reply = await this.sendStamped(request);
     return reply?.ok === true ? reply.response : undefined;

@@ -27,7 +27,10 @@ export class Incarnation implements Clock {
   #wallOffsetMs: number;
   isOver = false;
   pausedUntil = 0;
-  /** The value of `ranMs()` at the simulated time `atMs`, when the process starts or resumes. */
+  /**
+   * The value that `ranMs()` has at the process's latest start or resume (`ms`), and the simulated
+   * time of that event (`atMs`).
+   */
   #ran: { readonly ms: number; readonly atMs: number };
   /** Messages to this node are dropped until this time. */
   deafUntil = 0;
@@ -50,8 +53,8 @@ export class Incarnation implements Clock {
     return this.#wallOffsetMs;
   }
   /**
-   * Pauses the process for `ms` while its clocks keep running. If `deafMs` is set, the process also
-   * loses incoming messages until that long after the pause.
+   * Pauses the process for `ms` while its clocks keep running. If `deafMs` is set, incoming
+   * messages are dropped during the pause and for `deafMs` afterwards.
    */
   pause(ms: number, deafMs?: number): void {
     this.pausedUntil = Math.max(this.pausedUntil, this.#scheduler.nowMs + ms);

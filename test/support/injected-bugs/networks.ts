@@ -31,7 +31,10 @@ export function endsSnapshotsEarly(peers: Peers): Peers {
   );
 }
 
-/** Sends each snapshot with the initial configuration instead of its own. */
+/**
+ * Sends each snapshot with the cluster's initial membership instead of the membership in the
+ * snapshot.
+ */
 export function sendsFirstConfiguration(peers: Peers): Peers {
   let first: Configuration | undefined;
   const changed = mapMessages(peers, (message) => {
@@ -52,7 +55,10 @@ export function sendsFirstConfiguration(peers: Peers): Peers {
   };
 }
 
-/** Hides the directory identities from the network, so that it cannot detect a replaced disk. */
+/**
+ * Hides the ids of the members' data directories from the network layer, so that it cannot detect a
+ * replaced disk.
+ */
 export function hidesIdentities(peers: Peers): Peers {
   return {
     ...peers,
@@ -65,8 +71,8 @@ export function hidesIdentities(peers: Peers): Peers {
 }
 
 /**
- * Acknowledges all of an append that overlaps committed entries, even if the new entries were not
- * stored.
+ * Makes a follower acknowledge entries that it may not have stored. This happens when an append
+ * message contains both committed and new entries.
  */
 export function acknowledgesLate(peers: Peers): Peers {
   let commit = 0;

@@ -1,19 +1,19 @@
 /**
- * The fault rates of a simulation, chosen at random from its seed. Time is counted in moments, four
- * to a tick.
+ * The fault rates of a simulation, chosen at random from its seed. Time is counted in simulation
+ * steps, which the code calls moments. One Raft tick is four steps.
  */
 import type { Prng } from "../../../src/base/prng.ts";
 
 /** The fault rates of one run. A rate of 0 disables the fault. */
 export interface Faults {
-  /** `loss` and `repeat` are percentages of messages. */
+  /** `loss` and `repeat` are the percentages of messages that are dropped and duplicated. */
   readonly loss: number;
   readonly repeat: number;
-  /** The maximum message delay, in moments. */
+  /** The maximum message delay, in simulation steps. */
   readonly delay: number;
-  /** The maximum flush duration, in moments. */
+  /** The maximum duration of a disk flush, in simulation steps. */
   readonly flush: number;
-  /** This rate and the rates below are events per 10,000 moments. */
+  /** This rate and the rates below are faults per 10,000 simulation steps. */
   readonly cut: number;
   readonly crash: number;
   readonly pause: number;
@@ -32,18 +32,26 @@ export interface TargetedFaults {
   /** The percentage of new leaders that immediately receive a membership change. */
   readonly earlyChange: number;
   /**
-   * The percentage of a new leader's links that drop messages with entries but deliver all others.
+   * The percentage of a new leader's links that drop messages carrying log entries. Other messages
+   * still arrive.
    */
   readonly dropEntries: number;
-  /** The hint in an `appendRefused` is lowered by a random number of entries below this bound. */
+  /**
+   * When a follower refuses an append, it suggests a log index to retry from. The network lowers
+   * that index by a random amount less than this value.
+   */
   readonly hint: number;
   /** The percentage of a leader's messages whose commit index is replaced with 0. */
   readonly hideCommit: number;
-  /** The average duration of a chunk write, in moments. If it is 0, `Faults.flush` is used. */
+  /**
+   * The average time to write a snapshot chunk, in simulation steps. If it is 0, `Faults.flush` is
+   * used.
+   */
   readonly chunk: number;
   /**
-   * Extra snapshot attempts per 10,000 moments. Only eager members take them, and they compact
-   * fully. Other snapshots then keep a long log.
+   * Extra snapshot attempts per 10,000 simulation steps, by members with `isEager` set. An extra
+   * snapshot discards all log entries that it covers. If this rate is above 0, regular snapshots
+   * keep more log entries than usual.
    */
   readonly snapshots: number;
 }

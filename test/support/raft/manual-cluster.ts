@@ -130,8 +130,8 @@ export class ManualCluster {
   }
 
   /**
-   * Ticks all running members and settles after each tick. The heartbeats cause lost messages to be
-   * resent.
+   * Ticks all running members, and runs the cluster until it is idle after each tick. The
+   * heartbeats cause lost messages to be resent.
    */
   beat(ticks = 1): void {
     for (let at = 0; at < ticks; at++) {

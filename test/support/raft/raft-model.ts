@@ -24,7 +24,10 @@ import { SimMember } from "./sim-member.ts";
 export interface Bounds {
   /** The initial disk contents of members 1, 2, and so on. */
   readonly disks: readonly Durable[];
-  /** Setup actions that run in order before the search. The cluster settles after each action. */
+  /**
+   * Setup actions that run in order before the search. After each action, the cluster runs until it
+   * is idle.
+   */
   readonly prepare?: readonly Action[] | undefined;
   /** The members that campaign, in order. */
   readonly campaigns?: readonly number[] | undefined;
@@ -214,8 +217,8 @@ export class RaftModel implements Model<RaftState, Action> {
   }
 
   /**
-   * Drops the messages that the bounds exclude. Also drops replies from earlier terms, which have
-   * no effect.
+   * Drops the messages whose link or kind is disabled in `Bounds`. Also drops replies from earlier
+   * terms, which have no effect.
    */
   #deliverable(wire: readonly Message[], members: readonly SimMember[]): readonly Message[] {
     if (this.#isPreparing) return wire;

@@ -33,7 +33,7 @@ export class Safety implements Observer {
   /** For each index, the term in which it was first seen to be committed. */
   private since = new Map<number, number>();
   private pendingReads: readonly PendingRead[] = [];
-  /** The highest index acknowledged by the leader that proposed it. */
+  /** The highest log index that a leader has acknowledged to a client. */
   acknowledged = 0;
   /** Highest committed index. */
   last = 0;

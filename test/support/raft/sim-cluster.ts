@@ -36,7 +36,10 @@ import { SimWire } from "./sim-network.ts";
 const TICK = 4;
 const SPARES = 4;
 const TARGETED_SEED = 0x1a7e;
-/** The bound on entries kept after a normal snapshot, in runs that also have eager snapshots. */
+/**
+ * A regular snapshot keeps a random number of log entries below this limit. It applies only to runs
+ * in which some members take extra snapshots.
+ */
 const LONG_LOG_ENTRIES = 60;
 /** A leader that is chosen to fail does so within this many ticks of its election. */
 const LEADER_FAILURE_TICKS = 4;
@@ -79,9 +82,12 @@ export function simulate(options: SimOptions): SimReport {
 /** A member and its scheduling state in the simulation. */
 interface SimNode {
   readonly member: SimMember;
-  /** The offset of this member's ticks, in moments. */
+  /** The offset of this member's clock ticks, in simulation steps. */
   readonly phase: number;
-  /** The moment at which the write with ticket `flushTicket` completes. */
+  /**
+   * The simulation step at which the pending disk write completes. `flushTicket` identifies that
+   * write.
+   */
   flushAt: number;
   flushTicket: number;
   /** The number of ticks missed during a pause. */
@@ -91,12 +97,12 @@ interface SimNode {
   readonly isEager: boolean;
   /** The last term in which this member was the leader. */
   led: number;
-  /** The moment at which this member will fail, if it is still the leader. */
+  /** The simulation step at which this member will fail, if it is still the leader. */
   failsAt: number;
 }
 
 interface Disturbance {
-  /** Events per 10,000 moments. */
+  /** How often the fault occurs per 10,000 simulation steps. */
   readonly rate: number;
   readonly act: (member: SimMember) => void;
 }
@@ -111,7 +117,7 @@ class Run {
   readonly #electionTicks: number;
   #faults: Faults;
   #targeted: TargetedFaults;
-  /** A separate random generator for the targeted faults. */
+  /** A separate random generator for the faults aimed at new leaders and snapshot transfers. */
   readonly #targetedRandom: Prng;
   #now = 0;
   #values = 0;
@@ -315,7 +321,10 @@ class Run {
     if (member.isUp) member.snapshot(this.#random.below(keeps));
   }
 
-  /** Picks a member and, if it is eager, takes a snapshot that keeps no earlier entries. */
+  /**
+   * Picks a random member. If it has `isEager` set, it takes a snapshot and discards all log
+   * entries that the snapshot covers.
+   */
   #snapshotEagerly(): void {
     const node = this.#targetedRandom.pick(this.#nodes);
     if (!node.isEager || node.pausedUntil > this.#now || !node.member.isUp) return;
@@ -329,7 +338,9 @@ class Run {
     this.#counts.crashes++;
   }
 
-  /** Partitions off either about half of the members, or a leader with a few others. */
+  /**
+   * Isolates a group from the rest: either about half of the members, or a leader and a few others.
+   */
   #cutLinks(): void {
     this.#partition(this.#random.chance(1, 2) ? this.#anyLeader() : undefined);
   }
@@ -420,7 +431,10 @@ class Run {
     }
   }
 
-  /** Delivers the ticks missed during a pause. A host must do this before any other input. */
+  /**
+   * Delivers the clock ticks that a member missed during a pause. Raft must receive them before any
+   * other input.
+   */
   #resume(node: SimNode): void {
     if (node.missed === 0) return;
     const count = node.missed;

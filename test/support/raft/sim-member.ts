@@ -124,7 +124,10 @@ export class SimMember {
     this.machine.invariants();
   }
 
-  /** Performs the work in `ready`. Returns true if that produced new inputs for the core. */
+  /**
+   * Performs the work that Raft requested in `ready`. Returns true if that produced new inputs for
+   * Raft.
+   */
   private processReady(ready: Ready): boolean {
     if (ready.roleState !== undefined) this.observer.roleChanged(this.machine);
     this.out.push(...ready.messages);
@@ -158,8 +161,8 @@ export class SimMember {
   }
 
   /**
-   * Reports whether a sole voter is writing a new term. No other member sees that write's entries
-   * before they are durable.
+   * Reports whether this member is the only voter and the write starts a new term. No other member
+   * sees the entries of such a write before they are durable.
    */
   private isPrivateUntilFlush({ hardState }: Write): boolean {
     const { voters, outgoing } = this.machine.config;

@@ -1,7 +1,7 @@
 /**
  * The network of a simulated Raft cluster. It loses, duplicates and reorders messages. A link can
- * fail in one direction, or drop only messages with entries. The network can also lower the hints
- * and commit indexes in messages.
+ * fail in one direction, or drop only messages that carry log entries. The network can also lower a
+ * message's commit index or suggested retry index.
  */
 import type { Prng } from "../../../src/base/prng.ts";
 import type { Message } from "../../../src/store/raft/messages.ts";
@@ -12,7 +12,7 @@ type WireFaults = Pick<Faults, "loss" | "repeat" | "delay">;
 
 export class SimWire {
   readonly #random: Prng;
-  /** A separate random generator for the targeted faults. */
+  /** A separate random generator for the faults aimed at new leaders and snapshot transfers. */
   readonly #targetedRandom: Prng;
   #faults: WireFaults;
   #targeted: TargetedFaults;
@@ -20,7 +20,7 @@ export class SimWire {
   /** The cut links, as `from>to`. */
   readonly #cut = new Set<string>();
   #cutUntil = 0;
-  /** The links that drop messages with entries. */
+  /** The links that drop every message carrying log entries. */
   readonly #dropsEntries = new Set<string>();
 
   constructor(random: Prng, chance: Prng, faults: WireFaults, targeted: TargetedFaults) {
@@ -51,7 +51,7 @@ export class SimWire {
     this.#cut.add(`${from}>${to}`);
   }
 
-  /** Sets the moment at which all cut links are restored. */
+  /** Sets the simulation step at which all cut links are restored. */
   cutUntil(moment: number): void {
     this.#cutUntil = moment;
   }
@@ -60,7 +60,7 @@ export class SimWire {
     if (now >= this.#cutUntil) this.#cut.clear();
   }
 
-  /** Randomly chooses which outgoing links of member `from` drop messages with entries. */
+  /** Randomly chooses which outgoing links of member `from` drop messages carrying log entries. */
   chooseDroppingLinks(from: number, others: readonly number[]): void {
     if (this.#targeted.dropEntries === 0) return;
     for (const to of others) {
@@ -79,8 +79,8 @@ export class SimWire {
   }
 
   /**
-   * Randomly lowers a message's hint or commit index. This may slow Raft down but must not break
-   * it.
+   * Randomly lowers a message's commit index, or the retry index that a follower suggests when it
+   * refuses an append. This may slow Raft down but must not break it.
    */
   #degrade(message: Message): Message {
     const { hint, hideCommit } = this.#targeted;

@@ -216,8 +216,8 @@ export class ReplicaWorld {
   }
 
   /**
-   * Completes the instant flushes, drops messages that can have no effect and checks the
-   * invariants.
+   * Flushes the writes of members without a slow disk, and drops messages that can have no effect.
+   * Then checks the invariants.
    */
   #settle(): void {
     const { slow, links } = this.#bounds;

@@ -1,6 +1,6 @@
 /**
- * Mutations that violate the linearizability of the keyspace or registers, or make members' states
- * differ.
+ * Edits to a valid history that make it non-linearizable, or make the members' states differ. The
+ * checker must detect each edit.
  */
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { HistoryEvent, StateHash } from "../../../src/testing/checker/history/history.ts";
@@ -166,8 +166,8 @@ export const KEYSPACE_MUTATIONS: readonly Mutation[] = [
 ];
 
 /**
- * Reports whether the first key of the read is certain to exist. This requires that every operation
- * has a known outcome.
+ * Reports whether the history proves that the first key returned by a read exists. This requires
+ * that every operation has a known outcome.
  */
 function isKnown(events: readonly HistoryEvent[], { answer }: Pair<"range">): boolean {
   const { modRevision } = answer.kvs[0] as (typeof answer.kvs)[number];

@@ -1,4 +1,7 @@
-/** Mutations that violate the guarantees of leases. */
+/**
+ * Edits to a valid history that violate the guarantees of leases. The checker must detect each
+ * edit.
+ */
 import type { Delivered, HistoryEvent } from "../../../src/testing/checker/history/history.ts";
 import { withResult, pickOne, pairs } from "./edit.ts";
 import type { Mutation } from "./mutations.ts";
@@ -27,8 +30,8 @@ function isLossy(events: readonly HistoryEvent[]): boolean {
 }
 
 /**
- * Finds lease expiries, which appear as watched deletes that no completed operation caused. Returns
- * the deleted keys and their leases by revision.
+ * Finds the lease expiries in a history. An expiry is a delete event that a watch delivered but no
+ * completed operation caused. Returns the deleted keys and their leases by revision.
  */
 function findExpiries(
   events: readonly HistoryEvent[],

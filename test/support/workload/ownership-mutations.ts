@@ -1,4 +1,7 @@
-/** Mutations that violate mutual exclusion, token order or fencing. */
+/**
+ * Edits to a valid history that violate mutual exclusion, token order or fencing. The checker must
+ * detect each edit.
+ */
 import type { HistoryEvent, Observed } from "../../../src/testing/checker/history/history.ts";
 import {
   withResult,

@@ -1,4 +1,7 @@
-/** Mutations that violate the guarantees of watches. */
+/**
+ * Edits to a valid history that violate the guarantees of watches. The checker must detect each
+ * edit.
+ */
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { WatchEvent } from "../../../src/contract/keyspace.ts";
 import type {
@@ -11,7 +14,7 @@ import type { Mutation } from "./mutations.ts";
 
 const NEVER = utf8("never written");
 
-/** One event of one batch. */
+/** One event in a batch that a watch delivered. */
 interface DeliveredEvent {
   readonly batch: Delivered;
   readonly at: number;

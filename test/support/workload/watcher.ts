@@ -81,7 +81,9 @@ export class Watcher {
     this.#at = to;
   }
 
-  /** Returns one fragment for each event except the last. */
+  /**
+   * Puts each event except the last into its own partial batch, paired with the event's revision.
+   */
   #split(events: readonly WatchEvent[]): readonly (readonly [readonly WatchEvent[], number])[] {
     return events.slice(0, -1).map((event) => [[event], event.kv.modRevision] as const);
   }

@@ -96,7 +96,7 @@ describe("several servers", { timeout: 300_000 }, () => {
     assert.equal(faults, names.length, "every server must have been replaced");
   });
 
-  test("[SIM-MEMBER-1] replace does nothing if another server is down or there is only one server", async () => {
+  test("[SIM-MEMBER-1] replacing a server does nothing if another server is down or there is only one server", async () => {
     const { faults } = await simulate(QUIET, async (world) => {
       await world.sleep(2_000);
       world.fault.crash("server-1", { forMs: 4_000 });

@@ -1,4 +1,4 @@
-/** Replays plans that failed in the past, as regression tests. */
+/** Replays simulation runs that failed in the past, as regression tests. */
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -20,7 +20,8 @@ interface Finding {
 
 const files = readdirSync(folder).filter((name) => name.endsWith(".json"));
 
-test("[SIM-CORPUS-1] the corpus is not empty", () => assert.ok(files.length > 0));
+test("[SIM-CORPUS-1] at least one past failure is saved for replay", () =>
+  assert.ok(files.length > 0));
 
 for (const file of files) {
   const { plan, text } = JSON.parse(readFileSync(join(folder, file), "utf8")) as Finding;

@@ -21,7 +21,7 @@ function otherNode(major: string): string {
 
 // This test must run first, before any lazy import is cached. An import during a run would make the
 // trace vary.
-test("[SIM-SEED-1] a scenario that calls explain has the same trace in two runs", async () => {
+test("[SIM-SEED-1] a scenario that calls explain() has the same trace in two runs", async () => {
   const options = { seed: 1, servers: 1, faults: [], faultsMs: 1_000 };
   const run = async (): Promise<string> => {
     const { trace } = await simulate(options, (world) => {

@@ -1,11 +1,12 @@
 /**
- * Tests keyspace time across an election. If that time fell behind, every deadline would be late.
+ * Tests the store's clock across a leader election. If that clock fell behind, every deadline would
+ * be late.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { simulate } from "../../../src/testing/index.ts";
 
-test("[REP-9] keyspace time does not fall behind when the leader is paused during writes (3 servers)", async () => {
+test("[REP-9] the store's clock does not fall behind when the leader is paused during writes (3 servers)", async () => {
   const { leaderChanges } = await simulate(
     { seed: 4, runs: 5, servers: 3, faults: [], faultsMs: 10_000 },
     (world) => {

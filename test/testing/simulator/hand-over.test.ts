@@ -38,7 +38,7 @@ test("[GNT-7] remainingMs is 0 during a handover and stays 0 if the reply is los
   });
 });
 
-test("[GNT-7] after a handover without a successor times out, the holder learns that it still has the lock", async () => {
+test("[GNT-7] if a handover times out and there was no waiter, the holder later learns that it still has the lock", async () => {
   await simulate({ seed: 1, servers: 1, faults: [], faultsMs: 60_000 }, async (world) => {
     const only = world.process("only", async ({ q }) => {
       const held = await q.lock("x").acquire();

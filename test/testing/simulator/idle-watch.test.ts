@@ -26,7 +26,7 @@ async function writeFor(
   }
 }
 
-test("[WATCH-12] an idle watch with progress receives the current revision within two minutes (memory:)", async () => {
+test("[WATCH-12] an idle watch with progress notifications gets the current revision within two minutes (memory:)", async () => {
   await using world = await virtual();
   const { keyspace } = world.q.commitment;
   const revisions: number[] = [];

@@ -37,7 +37,7 @@ async function expectFailure(work: Promise<unknown>): Promise<SimulationError> {
 describe("bugs that the simulator finds", { timeout: 300_000 }, () => {
   test("[SIM-DOC-1] the virtual time example passes", takeOver);
 
-  test(`[SIM-DOC-2] the report example fails without a guard, and passes ${SEEDS_TO_PASS} runs with a guard`, async () => {
+  test(`[SIM-DOC-2] the report example fails without fencing token checks, and passes ${SEEDS_TO_PASS} runs with them`, async () => {
     const found = await expectFailure(workers(false, SEEDS_TO_FIND));
     assert.equal(found.rule, "SIM-RES-1");
     assert.match(found.timeline, /\* paused|\* partitioned|\* network delayed/);
@@ -50,7 +50,7 @@ describe("bugs that the simulator finds", { timeout: 300_000 }, () => {
     assert.equal(passed.runs, process.env["QUORATE_SEED"] === undefined ? SEEDS_TO_PASS : 1);
   });
 
-  test("[SIM-RES-2] a client that ignores its abort signal is reported, even if the resource is guarded", async () => {
+  test("[SIM-RES-2] a client that ignores its abort signal is reported, even if the resource checks fencing tokens", async () => {
     const ignoreSignal = async ({ q, calm }: Incarnation, report: Resource): Promise<void> => {
       while (!calm.aborted) {
         const held = await q.lock("report").acquire();

@@ -64,7 +64,7 @@ describe("swarm test", { timeout: 3_000_000 }, () => {
     assert.ok(leaderChanges >= SINGLE_SERVER_SEEDS, "each restart must count as a leader change");
   });
 
-  test("[SIM-SEED-1] the same seeds give the same statistics with one job or two", async () => {
+  test("[SIM-SEED-1] the same seeds give the same statistics whether they run sequentially or in parallel", async () => {
     const untimed = (figures: SwarmStats): unknown => ({
       ...figures,
       ...{ eventsPerSecond: 0, timesRealTime: 0 },

@@ -73,7 +73,7 @@ describe("virtual time", () => {
     assert.equal(await world.q.counter("started").get(), 3);
   });
 
-  test("[VIR-5] concurrent advances add up, and timers fire in order", async () => {
+  test("[VIR-5] concurrent advance() calls move the clock by their sum, and timers fire in order", async () => {
     await using world = await virtual();
     const { clock } = world;
     const seen: string[] = [];
@@ -86,7 +86,7 @@ describe("virtual time", () => {
     assert.equal(clock.elapsedMs, 300);
   });
 
-  test("[VIR-6] runUntil throws TIMEOUT at its limit, and advance rejects invalid durations", async () => {
+  test("[VIR-6] runUntil() throws TIMEOUT at its time limit, and advance() rejects invalid durations", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     await q.lock("a").acquire();

@@ -22,7 +22,7 @@ import { asciiJson } from "./staged.ts";
 
 const RETRY_MS = 50;
 
-/** Sends a command. Errors are reported as if the request `like` had failed. */
+/** Sends `command`. The request `like` is used only for error reporting. */
 type Send = (like: Request, command: Command, options: CallOptions) => Promise<Executed>;
 
 export class Guards implements GuardTable {
@@ -66,7 +66,8 @@ export class Guards implements GuardTable {
       const { answers } = await this.#send(like, command, { signal, timeoutMs: leftMs() });
       if (answers[0] !== "busy") return answers[0] as string;
       await sleep(this.#clock, Math.min(RETRY_MS, leftMs()), signal);
-      // Stop early, because an attempt that times out would make the outcome indefinite.
+      // Stop retrying shortly before the deadline. If an attempt timed out, the caller could not
+      // know whether it took effect.
     } while (leftMs() > RETRY_MS);
     const what = "is still in use by an open transaction";
     const remedy =

@@ -23,11 +23,15 @@ import { parseJsonAfterWord, asciiJson, PENDING, withPendingKey } from "./staged
  */
 const NAME_BYTES_MAX = 1_500;
 /**
- * With a shorter wait, PostgreSQL's brief internal locks would be mistaken for a competing claim.
+ * The minimum lock wait when claiming an idempotency key. With a shorter wait, PostgreSQL's brief
+ * internal locks would be mistaken for a competing claim.
  */
 const WAIT_MS_MIN = 20;
 const WAIT_MS_MAX = 0x7fff_ffff;
-/** The SQLSTATEs for a different store, a missing schema and a missing function. */
+/**
+ * The SQLSTATEs that show that the transaction is on the wrong database: it has a different Quorate
+ * store, or lacks the schema or function.
+ */
 const WRONG_DATABASE_STATES = [ELSEWHERE, "3F000", "42883"];
 
 interface Backend {
@@ -123,7 +127,10 @@ class Transaction implements joined.JoinedTransaction {
     await this.#execute(sql, []).catch(() => {});
   }
 
-  /** Inserts a staged row and returns the id of the transaction. */
+  /**
+   * Records a call in the table `staged`, to run after the user's transaction commits. Returns the
+   * id of that transaction.
+   */
   #stage(procedure: string, call: string, pending: string | null): Promise<string> {
     this.#backend.mover.expectRows();
     return this.#call("stage($1, $2, $3, $4)", [procedure, call, pending]);

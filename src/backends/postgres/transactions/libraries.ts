@@ -14,7 +14,7 @@ type Result = Promise<readonly UserRow[] | { readonly rows: readonly UserRow[] }
  */
 export type Execute = (sql: string, values: Values) => Promise<readonly UserRow[]>;
 
-/** The members that this module uses, combined across all libraries. */
+/** The methods and properties that this module uses on the objects of any supported SQL library. */
 interface Handle {
   query(sql: string, values?: Values): Result;
   unsafe(sql: string, values: Values): Result;
@@ -142,8 +142,8 @@ function has(given: unknown, method: string): boolean {
 async function hasBegun(client: Handle): Promise<boolean> {
   if (client.getTransactionStatus !== undefined)
     return (client.getTransactionStatus() ?? "I") !== "I";
-  // Older versions of pg do not track the status. Try a savepoint, which fails outside a
-  // transaction.
+  // Older versions of pg do not report whether a transaction is open. Try a savepoint, which fails
+  // outside a transaction.
   return await client.query("savepoint quorate; release quorate").then(
     () => true,
     (error: unknown) => (sqlStateOf(error) === "25P01" ? false : Promise.reject(error)),

@@ -1,15 +1,16 @@
 /**
- * Moves staged calls into the keyspace. Every client has a mover.
+ * Users' SQL transactions record procedure calls as rows of the table `staged`. The mover runs
+ * these calls on the keyspace and deletes their rows. Every client has a mover.
  *
  * Invariants:
  * - I1 The mover always reads the oldest rows and keeps no cursor, because a lower id may commit
  *   later.
  * - I2 Concurrent movers are safe, because only one can delete a row. The loser pauses, so one
  *   mover usually does all the work.
- * - I3 A row is set aside only if the row itself causes the error, never because PostgreSQL is
- *   failing.
- * - I4 A prepared change is rolled back only if a single snapshot shows that its transaction has
- *   ended and left no staged row.
+ * - I3 A row is set aside (marked as failed) only if the row itself causes the error, never because
+ *   PostgreSQL is failing.
+ * - I4 A change that was prepared for a user's transaction is rolled back only if a single snapshot
+ *   shows that the transaction has ended and left no staged row.
  * - I5 Waiting for new rows does not keep the process alive.
  * - I6 `awaitMoved` calls resolve in order, each after a read that began after the call.
  *
@@ -38,21 +39,21 @@ const ROWS_MAX = 96;
 /** No more rows are added to a page once it reaches this size. */
 const PAGE_BYTES = 1 << 20;
 /**
- * A call to an unknown procedure waits this long, because during an upgrade a newer client may be
- * able to run it.
+ * How long a call to an unknown procedure stays queued before it is marked as failed. During an
+ * upgrade, a newer client may be able to run it.
  */
 const UPGRADE_MS = 60_000;
 /** The maximum number of expired idempotency keys that one cleanup deletes. */
 const CLEANUP_KEYS_MAX = 2_000;
 /**
- * The mover uses read committed, because serializable reads could make users' transactions fail. It
- * also forces index scans. The statistics usually show an empty table, so the planner would
- * otherwise read and sort the whole backlog for each page.
+ * Settings for reading the table `staged`. They select read committed, because serializable reads
+ * could make users' transactions fail. They also force index scans. The statistics usually show an
+ * empty table, so the planner would otherwise read and sort the whole backlog for each page.
  */
 const SETTINGS = `set transaction isolation level read committed;
   set local enable_seqscan = off; set local enable_bitmapscan = off; set local jit = off;`;
 
-/** The part of the backend that the mover uses. */
+/** The backend methods needed to read and run the calls in the table `staged`. */
 export interface SqlKeyspace extends Pick<Keyspace, "label" | "run" | "connectionError"> {
   readonly schema: string;
   query(text: string, values?: readonly unknown[]): Promise<readonly SqlRow[]>;
@@ -70,7 +71,7 @@ export class Mover {
   #isPolling = false;
   #busyUntil = 0;
   #cleanupAt = 0;
-  /** Aborting this ends the current pause, so that the mover polls immediately. */
+  /** Aborting this controller wakes the poll loop immediately. */
   #pause = new AbortController();
 
   constructor(
@@ -107,7 +108,8 @@ export class Mover {
   }
 
   /**
-   * Waits until all rows committed so far have been moved or set aside, or until `closing` aborts.
+   * Waits until every call committed to the table `staged` so far has run or been marked as failed.
+   * Stops waiting if `closing` aborts.
    */
   async awaitMoved(options: CallOptions, closing: AbortSignal): Promise<void> {
     const { signal, timeoutMs = TIMEOUT_MS } = options;
@@ -147,7 +149,7 @@ export class Mover {
   }
 
   async #pollUntilMoved(isWanted: () => boolean): Promise<void> {
-    // Ignore rows staged after the first read. Otherwise steady traffic would keep this loop
+    // Ignore rows inserted after the first read. Otherwise steady traffic would keep this loop
     // running forever.
     let bound = "";
     for (let pauseMs = FIRST_POLL_MS; isWanted(); pauseMs = Math.min(2 * pauseMs, BUSY_POLL_MS)) {
@@ -175,11 +177,13 @@ export class Mover {
     try {
       this.#logger?.warn(`${this.#keyspace.label}: ${what}: ${known.message}`);
     } catch {
-      // A broken logger must not stop the mover.
+      // A logger that throws must not stop the poll loop.
     }
   }
 
-  /** Moves one page of rows. Returns the pause before the next poll, in ms. */
+  /**
+   * Runs one page of calls from the table `staged`. Returns the delay before the next poll, in ms.
+   */
   async #movePage(): Promise<number> {
     const page = (await this.#readPage()) as readonly (SqlRow & StagedRow)[];
     const unknown = page.findIndex(
@@ -214,8 +218,8 @@ export class Mover {
   }
 
   /**
-   * Moves the rows in one commit. If a row causes an error, bisects the batch to find that row and
-   * sets it aside.
+   * Runs the calls in `rows` in one commit. If a row causes an error, bisects the batch to find
+   * that row and marks it as failed.
    */
   async #moveAll(rows: readonly StagedRow[]): Promise<void> {
     try {
@@ -246,9 +250,9 @@ function pageSql(schema: string): string {
 }
 
 /**
- * Returns SQL that stages the rollback of abandoned prepared changes and deletes expired
- * idempotency keys. It cannot use `pg_xact_status`, which reports "committed" even after a rollback
- * to a savepoint.
+ * Returns the cleanup SQL. It deletes expired idempotency keys. It also queues a rollback for each
+ * keyspace change that a user's transaction prepared but never committed. The SQL cannot use
+ * `pg_xact_status`, which reports "committed" even after a rollback to a savepoint.
  */
 function cleanupSql(schema: string): string {
   return `insert into ${schema}.staged (call, pending)

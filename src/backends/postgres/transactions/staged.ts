@@ -1,11 +1,13 @@
 /**
- * The procedures that prepare changes and run staged calls.
+ * The procedures that tie keyspace changes to a user's SQL transaction. A staged call runs after
+ * that transaction commits. A prepared change is made immediately, and is confirmed or rolled back
+ * after the transaction ends.
  *
  * Invariants:
  * - I1 The commit that runs a staged call also deletes its row. If the row is already gone, the
  *   commit changes nothing.
- * - I2 The commit that prepares a change writes a pending key. The commit that settles the change
- *   deletes that key.
+ * - I2 The commit that prepares a change writes a key under `PENDING`. The commit that confirms or
+ *   rolls back the change deletes that key.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, type Failure, QuorateError } from "../../../base/errors.ts";
@@ -16,8 +18,8 @@ import { Suspension } from "../../../contract/suspension.ts";
 import { stagedKey } from "../commands.ts";
 
 /**
- * The key prefix of prepared changes. Each value is the id of the user's transaction, a space, and
- * the settlement as JSON.
+ * The key prefix for changes that await the outcome of a user's SQL transaction. Each value holds
+ * the transaction id, a space, and the JSON of the calls to run on commit and on rollback.
  */
 export const PENDING = "quorate/pending/";
 export const PENDING_END = "quorate/pending0";
@@ -43,8 +45,8 @@ export function parseJsonAfterWord(text: string): unknown {
 }
 
 /**
- * Wraps `procedure` so that the same commit also writes the pending key. The wrapper applies
- * `prefix` itself, so run it without one.
+ * Wraps `procedure` so that its commit also writes a key that marks the change as pending. The
+ * wrapper applies the key prefix `prefix` itself, so the caller must not apply it again.
  */
 export function withPendingKey<A, R>(
   procedure: Procedure<A, R>,
@@ -92,8 +94,9 @@ export function createMoveProcedure(
 }
 
 /**
- * Returns the row's call and deletes its pending key, if any. Returns `undefined` if the change was
- * never prepared or is already settled.
+ * Returns the call to run for `row`. If the row confirms or rolls back a pending change, also
+ * deletes the key that marks the change as pending. Returns `undefined` if that key was never
+ * written or is already deleted.
  */
 function takeCall(tx: Tx, row: StagedRow): WithPrefix<DeferredCall> | undefined {
   if (row.pending === null) return JSON.parse(row.call) as WithPrefix<DeferredCall>;
@@ -109,8 +112,8 @@ function runCall(tx: Tx, procedures: ProcedureSet, call: WithPrefix<DeferredCall
   if (target === undefined) throw new Error(`this version has no procedure ${call.procedure}`);
   const result = target.run(withKeyPrefix(tx, call.prefix), call.args as never);
   if (target.isBatch !== true || !Array.isArray(result)) return;
-  // A batch procedure returns its errors. A staged call has no caller to receive them, so throw
-  // them here.
+  // A batch procedure returns its errors instead of throwing them. This call runs in the
+  // background, where nobody reads the result, so throw them here.
   for (const { failure } of result as readonly { readonly failure?: Failure }[])
     if (failure !== undefined) throw new QuorateError(failure);
 }

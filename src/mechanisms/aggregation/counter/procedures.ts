@@ -32,8 +32,8 @@ export interface AddReply {
 }
 
 /**
- * Adds to a counter within the bounds. Steps from many callers are batched into one call. Cost:
- * each step reads and writes one key.
+ * Adds to a counter within the bounds. Additions from many callers are batched into one call. Cost:
+ * each addition reads and writes one key.
  */
 export const add: BatchProcedure<AddStep, AddReply> = batchProcedure(
   "aggregation/counter/add@1",

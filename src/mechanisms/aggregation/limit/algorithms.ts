@@ -41,7 +41,7 @@ interface Rules {
   refund(state: State, now: number, policy: Policy, cost: number, mark: State): State;
 }
 
-/** A shortfall below this fraction of a call is a rounding error and causes no wait. */
+/** Ignores rounding errors: a call does not wait if it lacks less than this much capacity. */
 const TOLERANCE = 1e-9;
 
 function level([, time = 0, taken = 0]: State, now: number, { count, periodMs }: Policy): number {
@@ -64,8 +64,9 @@ const tokenBucket: Rules = {
   ],
   refund: (state, now, policy, cost, [until = 0, before = 0]) => {
     const [[end = 0, , , back = 0], taken] = [state, level(state, now, policy)];
-    // The tokens taken up to and including this call that have not refilled yet. This assumes that
-    // all refunds since then were for earlier calls.
+    // `upTo` is how many tokens the bucket must still regain to cover this call and all calls
+    // before it. Any refund made since this call is assumed to belong to one of those earlier
+    // calls.
     const upTo = ((until - now) * policy.count) / policy.periodMs - Math.max(0, back - before);
     const behind = taken > policy.burst ? taken - upTo : 0;
     const given = Math.max(0, Math.min(upTo, cost - behind));
@@ -73,7 +74,10 @@ const tokenBucket: Rules = {
   },
 };
 
-/** Returns the unexpired costs, keyed by expiry time in ascending order. */
+/**
+ * Returns the usage that still counts against the limit, as a map from expiry time to cost. The
+ * earliest expiry comes first.
+ */
 function activeCosts([, , ...pairs]: State, now: number): Map<number, number> {
   const all = new Map<number, number>();
   for (const [i, end] of pairs.entries())

@@ -35,14 +35,17 @@ export const LIMIT: Kind = {
 };
 
 export interface CostOptions {
-  /** How many calls this call counts as. Default: 1. */
+  /** The amount of capacity that this call uses. Default: 1. */
   readonly cost?: number | undefined;
 }
 
 export interface Reservation extends Admitted {
   /** How long the caller must wait before it proceeds. Always 0 unless `waitMs` was given. */
   readonly delayMs: number;
-  /** Refunds an unused reservation, except for the part that has already refilled. Never throws. */
+  /**
+   * Returns the capacity of an unused reservation, minus what the limit has already regained over
+   * time. Never throws.
+   */
   cancel(): Promise<Accepted | Refused<"outage">>;
 }
 
@@ -215,8 +218,8 @@ class Limit implements LimitHandle {
 
   async #summary(options: CallOptions): Promise<LimitSummary> {
     const object = this.#object;
-    // Count only keys that start with a lowercase letter. Capital letters mark `within` entries,
-    // and the bare prefix is the sweep's key.
+    // Count only keys that start with a lowercase letter. Keys with a capital letter belong to the
+    // `within` limit, and the bare prefix marks a scheduled cleanup.
     const keys = await object.count(object.key("a"), object.key("{"), options);
     return { object: object.object, keys };
   }

@@ -26,7 +26,10 @@ class Share {
   #used = 0;
   #expiresAt = -Infinity;
 
-  /** Admits a call from the share. Returns undefined if the share is too small or has expired. */
+  /**
+   * Admits a call using capacity taken in advance. Returns undefined if too little is left or the
+   * capacity has expired.
+   */
   use({ cost }: TakeRequest, now: number): Reply | undefined {
     if (this.#reply === undefined || this.#available < cost || now >= this.#expiresAt)
       return undefined;
@@ -37,8 +40,8 @@ class Share {
   }
 
   /**
-   * Extends `step` to refund the current share and request a new one. A busy process requests a
-   * larger share, and an idle process requests none.
+   * Returns a copy of the request `step` that also refunds unused capacity and takes new capacity
+   * in advance. A busy process takes more, and an idle process takes none.
    */
   next<S extends TakeRequest>(step: S, now: number): S {
     const maxShare = Math.floor(
@@ -52,7 +55,8 @@ class Share {
   }
 
   keep({ cost, policies }: TakeRequest, reply: Reply, requestedAt: number): void {
-    // Concurrent calls each receive a share. The first reply sets the expiry for all of them.
+    // Concurrent requests may each bring back extra capacity. The first reply sets when all of that
+    // capacity expires.
     if (this.#available === 0) {
       const lastsMs = Math.min(...policies.map(({ periodMs }) => periodMs)) * PERIOD_SHARE;
       this.#expiresAt = requestedAt + Math.min(SHARE_MS_MAX, lastsMs);

@@ -34,7 +34,8 @@ export interface Reply {
   readonly refusedBy: number;
   readonly taken: number;
   /**
-   * For each policy: the remaining capacity, the time until it is full, and the data for `refund`.
+   * The state of each policy after this call: its remaining capacity, the time until all capacity
+   * is available again, and the data that `refund` needs.
    */
   readonly left: readonly {
     readonly free: number;
@@ -44,8 +45,8 @@ export interface Reply {
 }
 
 /**
- * The largest fraction of the remaining capacity that one share may take. This keeps a process from
- * hoarding capacity when little is left.
+ * The largest fraction of the remaining capacity that a process may take in advance. This prevents
+ * hoarding when little is left.
  */
 const SHARE_OF_FREE = 1 / 8;
 
@@ -93,7 +94,7 @@ export interface TakeStep extends TakeRequest {
   readonly keys: readonly string[];
 }
 
-/** Takes capacity for a batch of calls. Cost: each step reads and writes one key per policy. */
+/** Takes capacity for a batch of calls. Cost: each call reads and writes one key per policy. */
 export const take: BatchProcedure<TakeStep, Reply> = batchProcedure(
   "aggregation/limit/take@1",
   (tx, { prefix, keys, ...request }) => {

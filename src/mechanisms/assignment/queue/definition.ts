@@ -22,7 +22,7 @@ export const QUEUE: Kind = {
 export interface QueueOptions<T> {
   /**
    * Returns the ordering key of a job. Jobs with the same key start in the order they were added. A
-   * delayed job or a parent takes its position when its wait ends.
+   * job that waits for a delay or for its children joins that order only when the wait ends.
    */
   readonly key?: ((payload: T) => string) | undefined;
   /** Limits for each key: the number of concurrent jobs (default 1), and the rate of job starts. */

@@ -16,17 +16,23 @@ import type { Jobs, JobToAdd } from "./jobs.ts";
 import type { ChildPolicy, Job, JobRef } from "./layout.ts";
 import { jobName, queueOf, formatJobNumber, triesText } from "./layout.ts";
 
-/** A parent's summary of its children. */
+/** The counts that a parent job keeps about its child jobs. */
 export interface Family {
   /** The number of children added. `pending` counts the children that have not ended. */
   added: number;
   pending: number;
-  /** The number of failed `fail-parent` children. `starting` is the same for `start-parent`. */
+  /**
+   * The number of failed or cancelled children with `onFailure: "fail-parent"`. `starting` counts
+   * those with `"start-parent"`.
+   */
   failing: number;
   starting: number;
   /** The error to fail the parent with. */
   error?: string | undefined;
-  /** Set while descendants are being added. An incomplete root fails at this time, in ms. */
+  /**
+   * Set while the job's descendants are still being added. The root job fails if its tree is still
+   * incomplete at this time, in ms.
+   */
   openUntil?: number | undefined;
   /** The earliest start time of the parent, in ms. */
   readonly runAt: number;
@@ -40,17 +46,20 @@ export interface Outcome {
 
 export type ChildEntry = JobRef & Outcome & { readonly onFailure: ChildPolicy };
 
-/** A flow is sent as a list: each parent is followed by its descendants, then by "end". */
+/** An item of a flattened job tree. Each parent is followed by its descendants, then by "end". */
 export type FlowPart =
   | (JobToAdd & { readonly prefix: string; readonly onFailure: ChildPolicy })
   | "end";
 
-/** The longest allowed gap between two pages of a flow that is being added. */
+/**
+ * A large job tree is added in several requests. This is the longest allowed gap between two of
+ * them.
+ */
 const OPEN_MS = 30_000;
 
 /**
- * Adds one page of a flow. `open` is the stack of parents whose "end" has not arrived, root first.
- * This function updates `open` in place.
+ * Adds the next page of jobs to a job tree. `open` is the stack of parents that still expect
+ * children, root first. This function updates `open` in place.
  */
 export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[]): void {
   for (const part of parts) {
@@ -59,7 +68,7 @@ export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[])
     const jobs = root.other(parent.prefix);
     const family = familyOf(jobs, parent.name);
     if (family === undefined) {
-      // The parent was cancelled between two pages, so skip its descendants.
+      // The parent was cancelled while its tree was still being added, so skip its descendants.
       if (part !== "end" && part.job.isParent === true) open.push(parent);
     } else if (part === "end") updateParent(jobs, parent.name, { ...family, openUntil: undefined });
     else {
@@ -78,7 +87,10 @@ export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[])
   root.settleAt(openUntil, name);
 }
 
-/** Blocks a parent until its children end. Omit `known` for a new parent with no children yet. */
+/**
+ * Makes a parent job wait until its children end. `known` holds its child counts, and is omitted
+ * for a new parent.
+ */
 export function block(jobs: Jobs, name: string, runAt: number, known?: Family): void {
   const openUntil = jobs.tx.now + OPEN_MS;
   jobs.put(`h${name}`, triesText({ count: 0 }));
@@ -128,7 +140,10 @@ function updateParent(jobs: Jobs, name: string, family: Family): void {
   else jobs.admit(name, job, { count: 0 });
 }
 
-/** Fails a blocked parent if a `fail-parent` child failed, or if adding its flow timed out. */
+/**
+ * Fails a waiting parent job if one of its `fail-parent` children failed, or if its descendants
+ * were not all added in time.
+ */
 export function failIfDue(jobs: Jobs, name: string, { openUntil, failing, error }: Family): void {
   const job = jobs.get(`h${name}`) === undefined ? undefined : jobs.job(name);
   const isOpen = openUntil !== undefined;

@@ -32,7 +32,10 @@ export interface JobInfo {
   /** When a delayed job becomes due. */
   readonly runAt?: Date | undefined;
   readonly endedAt?: Date | undefined;
-  /** The number of attempts started. `expired` counts the attempts whose claim expired. */
+  /**
+   * The number of attempts started. `expired` counts those that ended because the worker stopped
+   * responding.
+   */
   readonly attempts: number;
   readonly expired: number;
   /** The error of the last failed attempt. */

@@ -27,16 +27,19 @@ import {
 } from "./layout.ts";
 
 /**
- * Deadlines are rounded up to a multiple of this for delayed jobs, and of at least `KEPT_STEP_MS`
- * for deletions.
+ * Timers for delayed jobs are rounded up to a multiple of this interval. Timers that delete old
+ * entries use `KEPT_STEP_MS` or more.
  */
 const DELAYED_STEP_MS = 100;
 const KEPT_STEP_MS = 1_000;
-/** A deletion may be late by this fraction of the retention period. */
+/** An ended job may be deleted late, by up to this fraction of its retention period. */
 const LATE_SHARE = 1 / 64;
-/** The maximum number of jobs that are unparked when one job ends. */
+/** When a job ends, at most this many jobs that wait for its ordering key become ready. */
 const UNPARK_MAX = 2;
-/** How far one job advances the ticket of a tenant with weight 1. */
+/**
+ * The tenant with the lowest ticket number is served next. Each job served raises that number by
+ * this amount divided by the tenant's weight.
+ */
 const TICKETS_PER_JOB = 1_000_000;
 const TICKET_DIGITS = 10;
 
@@ -47,7 +50,7 @@ export interface Entry {
   readonly modRevision: number;
 }
 
-/** The slots in use and the rate-limit state of an ordering key. */
+/** How much of its concurrency limit (`slots`) and its rate limit an ordering key is using. */
 interface KeyUsage {
   readonly slots: number;
   readonly rate: State;
@@ -58,7 +61,10 @@ type End = { readonly is: "done" | "failed" | "cancelled"; readonly result?: unk
 
 export type NewJob = Omit<Job, "addedAt">;
 
-/** A job to add. The replacement for a running job is also stored in this form. */
+/**
+ * A job to add. A job added with `replace` is also stored in this form until the running job with
+ * its id ends.
+ */
 export interface JobToAdd extends Start {
   readonly job: NewJob;
 }
@@ -70,13 +76,13 @@ export interface QueueArgs {
 export interface SettleArgs extends QueueArgs {
   readonly name: string;
   /**
-   * What to do with the children of a removed parent. If absent, check whether the parent must
-   * fail.
+   * What `settle` does with the children of a removed parent job. If this field is omitted,
+   * `settle` only checks whether the parent must fail.
    */
   readonly children?: "cancel" | "forget" | undefined;
 }
 
-/** The procedures that state transitions schedule to run later. */
+/** The procedures that `Jobs` schedules to run later. */
 export interface Deadlines {
   readonly ripen: Procedure<QueueArgs, void>;
   readonly settle: Procedure<SettleArgs, void>;
@@ -143,7 +149,10 @@ export class Jobs {
     return name;
   }
 
-  /** Makes a due job ready, or parks the job if it must wait for a slot of its ordering key. */
+  /**
+   * Makes a job ready to run. If its ordering key is at its concurrency limit or has waiting jobs,
+   * the job waits in the `parked` state instead.
+   */
   admit(name: string, job: Job, { slot, ...tries }: Tries): void {
     const { key } = job;
     if (key !== undefined && slot !== true) {
@@ -159,8 +168,8 @@ export class Jobs {
   ready(name: string, { tenant = "", weight, priority }: Job, tries: Tries): void {
     this.put(`r${tenant}/${priorityText(priority)}${name}`, triesText(tries));
     if (this.get(`g${tenant}`) === undefined) {
-      // Enqueue the tenant as if it had just been served. It then gains no turns by being idle, or
-      // by leaving and rejoining.
+      // Enqueue the tenant as if it had just been served. This keeps a tenant from jumping ahead of
+      // others by going idle and coming back.
       const [first] = this.scan("t", 1);
       this.#enqueueTenant(
         tenant,
@@ -194,8 +203,8 @@ export class Jobs {
   }
 
   /**
-   * Ends a job. The caller must already have deleted its state entry. `hasSlot` is true if the job
-   * holds a slot of its ordering key.
+   * Ends a job. The caller must already have deleted the key that records the job's state.
+   * `hasSlot` is true if the job counts against the concurrency limit of its ordering key.
    */
   end(name: string, job: Job, tries: Tries, { is, result }: End, hasSlot = true): void {
     const [keepResultMs = 0, keepFailedMs = 0] = job.keep;
@@ -220,7 +229,10 @@ export class Jobs {
     this.create(replacement, start);
   }
 
-  /** Deletes a job's record and related keys. Keeps the id entry if another job now has the id. */
+  /**
+   * Deletes a job's record and related keys. Keeps the id-to-job mapping if another job now has the
+   * id.
+   */
   forget(name: string, { id, isParent, hasNotes }: Job, isCancelled = false): void {
     if (isParent === true) detachChildren(this, name, isCancelled);
     if (hasNotes === true) this.delete(`l${name}`);
@@ -233,7 +245,10 @@ export class Jobs {
     this.tx.due(atMs, `${prefix}m${name}`, this.#deadlines.settle, { prefix, name, children });
   }
 
-  /** Schedules `ripen` to run at `atMs` or slightly later. */
+  /**
+   * Sets a timer for `atMs` or slightly later. The timer releases delayed jobs and deletes expired
+   * entries.
+   */
   #scheduleRipen(letter: string, atMs: number): void {
     const lateMs = 2 ** Math.floor(Math.log2(Math.max(1, atMs - this.tx.now) * LATE_SHARE));
     const step = letter === "d" ? DELAYED_STEP_MS : Math.max(KEPT_STEP_MS, lateMs);
@@ -250,7 +265,8 @@ export class Jobs {
     const [until = 0] = rate;
     if (slots > 0 || until > this.tx.now) this.put(`k${key}`, [slots, ...rate].join(" "));
     else this.delete(`k${key}`);
-    // If the key is idle, schedule its deletion for when its rate-limit state expires.
+    // If no job uses the ordering key, schedule its usage record to be deleted when the rate-limit
+    // state expires.
     if (slots > 0 || until <= this.tx.now) return;
     this.put(`z${encodeInstant(until)}${key}`, "");
     this.#scheduleRipen("z", until);
@@ -310,7 +326,7 @@ export class Jobs {
     if (ticket === undefined) return;
     const weight = Number(this.get(`t${ticket}/${tenant}`)?.value ?? 1);
     const isEmpty = this.scan(`r${tenant}/`, 1).length === 0;
-    // The ticket can stay if nothing was served or there is no other tenant.
+    // The tenant keeps its position if none of its jobs were taken, or if it is the only tenant.
     if (!isEmpty && (served === 0 || this.scan("t", 2).length === 1)) return;
     this.delete(`t${ticket}/${tenant}`);
     this.delete(`g${tenant}`);

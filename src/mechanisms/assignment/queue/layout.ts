@@ -32,7 +32,7 @@ import { decodeKeyPart } from "../../kit/name.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
-/** The first letter of the state entry's key, for each job state. */
+/** For each job state, the first letter of the keys that index the jobs in that state. */
 export const STATE_LETTERS = {
   ready: "r",
   delayed: "d",
@@ -62,7 +62,10 @@ export interface Job {
   readonly priority?: number | undefined;
   readonly tenant?: string | undefined;
   readonly weight?: number | undefined;
-  /** The ordering key. `slots` is its concurrency, and `rate` is its `[count, periodMs]`. */
+  /**
+   * The ordering key. `slots` limits how many jobs with this key run at once. `rate` limits how
+   * often they start, as `[count, periodMs]`.
+   */
   readonly key?: string | undefined;
   readonly slots?: number | undefined;
   readonly rate?: readonly number[] | undefined;
@@ -72,7 +75,10 @@ export interface Job {
   /** The retention periods: `[keepResultMs, keepFailedMs]`. */
   readonly keep: readonly number[];
   readonly parent?: (JobRef & { readonly index: number }) | undefined;
-  /** These two flags let jobs without children, progress or a log skip the related keys. */
+  /**
+   * `isParent` is set if the job has children, and `hasNotes` if it has progress or a log. The keys
+   * for that data are accessed only if the flag is set.
+   */
   readonly isParent?: boolean | undefined;
   readonly hasNotes?: boolean | undefined;
   /** How the job ended. `until` is when the record is deleted, in ms. */
@@ -105,8 +111,8 @@ export const jobRecord: StoredRecord<Job> = record(
 );
 
 /**
- * The progress and log of a job. A report replaces the `lines` of its claim, so a resent report
- * does not duplicate lines.
+ * The progress and log of a job. `lines` is the log of the attempt that reported most recently.
+ * Each report replaces `lines`, so a resent report adds no duplicates.
  */
 export interface Notes {
   readonly claim: number;
@@ -117,7 +123,7 @@ export interface Notes {
 
 export const LOG_LINES_MAX = 100;
 
-/** The attempt history of a job, stored as the value of its state entry. */
+/** The attempt history of a job. It is the value of the key that records the job's state. */
 export interface Tries {
   /** The number of attempts started. */
   readonly count: number;
@@ -125,7 +131,7 @@ export interface Tries {
   readonly expired?: number | undefined;
   /** The error of the last failed attempt. */
   readonly error?: string | undefined;
-  /** Set if the job holds a slot of its ordering key while it is delayed. */
+  /** Set if this delayed job still counts against the concurrency limit of its ordering key. */
   readonly slot?: true | undefined;
 }
 

@@ -35,7 +35,10 @@ export interface Report {
   readonly job: string;
   /** The revision of the worker's claim on the job. */
   readonly claim: number;
-  /** `release` returns the job without using an attempt. `progress` means it is still running. */
+  /**
+   * `release` puts the job back in the queue without counting the attempt. `progress` means that
+   * the job is still running.
+   */
   readonly is: "done" | "failed" | "release" | "progress";
   readonly value?: unknown;
   readonly error?: string | undefined;
@@ -50,7 +53,7 @@ export interface Report {
 export interface Turn {
   readonly do: "turn";
   readonly worker: string;
-  /** The sequence number of this turn, starting at 1. */
+  /** The sequence number of this request from the worker, starting at 1. */
   readonly turn: number;
   readonly claimMs: number;
   readonly reports: readonly Report[];
@@ -67,7 +70,9 @@ interface AddStep extends JobToAdd {
   readonly do: "add";
   /** Replaces an existing job with the same id. */
   readonly replace?: boolean | undefined;
-  /** For a parent, the first page of its descendants. `extend` steps carry the other pages. */
+  /**
+   * For a parent job, the first page of its descendants. Further pages follow in `extend` requests.
+   */
   readonly parts?: readonly FlowPart[] | undefined;
 }
 
@@ -80,7 +85,10 @@ export type QueueStep = QueueArgs &
         readonly open: readonly JobRef[];
         readonly parts: readonly FlowPart[];
       }
-    /** Returns the worker's claims that are not in `knows`. Read-only. Used after a lost reply. */
+    /**
+     * Lists the jobs that the worker has claimed, except those in `knows`. A worker sends this
+     * read-only request after a reply was lost.
+     */
     | { readonly do: "claims"; readonly worker: string; readonly knows: Record<string, number> }
     | { readonly do: "cancel"; readonly name: string; readonly reason: string }
     | { readonly do: "retry" | "look"; readonly name: string }
@@ -100,7 +108,7 @@ export interface FoundJob {
   readonly state: JobState;
   readonly job: Job;
   readonly tries: Tries;
-  /** The key of the job's state entry. Absent while the job is running. */
+  /** The key that records the job's state. Undefined while the job is running. */
   readonly entry?: string | undefined;
   /** When a delayed job becomes due, in ms. */
   readonly runAt?: number | undefined;
@@ -109,9 +117,12 @@ export interface FoundJob {
 
 export type QueueReply =
   | { readonly is: "added"; readonly name: string }
-  /** The flow needs more pages. */
+  /** The job tree is incomplete. The client must send its next page. */
   | { readonly is: "open"; readonly open: readonly JobRef[] }
-  /** The parent cannot be requeued because of its children. */
+  /**
+   * The parent job cannot be retried, because some of its children failed, were cancelled or were
+   * never added.
+   */
   | { readonly is: "children"; readonly why: string }
   /** Another job has the id. */
   | { readonly is: "taken"; readonly name: string }
@@ -128,26 +139,29 @@ export type QueueReply =
   | { readonly is: "lost" }
   | { readonly is: "found"; readonly found: FoundJob }
   | { readonly is: "ok"; readonly duplicate?: boolean | undefined }
-  /** The step found no job to act on. `exists` is true if the job is in the wrong state. */
+  /** There is no job to act on. `exists` is true if the job exists but is in the wrong state. */
   | { readonly is: "none"; readonly exists?: boolean | undefined };
 
-/** A turn stops claiming jobs once their payloads total this many bytes. */
+/** A worker's request stops claiming jobs once their payloads total this many bytes. */
 const PAYLOAD_BYTES = 1_048_576;
-/** The maximum number of worker entries that one step reads. */
+/** The maximum number of worker records that one operation reads. */
 const WORKERS_MAX = 900;
-/** The maximum number of claims that a `claims` step reads. */
+/** The maximum number of claimed jobs that a `claims` request reads. */
 const CLAIMS_MAX = 10_000;
 /**
- * The maximum number of entries per run of `ripen`. A run may read and write 96 keys, and a delayed
- * job needs 7.
+ * The maximum number of delayed jobs and expired entries that one transaction handles. A
+ * transaction may read and write 96 keys, and a delayed job needs 7.
  */
 const PAGE = 8;
 /**
- * The maximum number of jobs that one scheduled run ends. Ending a job needs up to 30 keys, because
- * it may unpark jobs, unblock a parent or create a replacement.
+ * The maximum number of jobs that a timer ends in one transaction. Ending a job touches up to 30
+ * keys, because it may release waiting jobs, unblock a parent or create a replacement job.
  */
 const ENDED_PAGE = 3;
-/** How many extra jobs a turn examines, to get past jobs whose key is rate-limited. */
+/**
+ * How many extra jobs a worker's request examines, to get past jobs whose ordering key is
+ * rate-limited.
+ */
 const REFUSED_MAX = 4;
 
 /** Functions that tests replace to inject bugs. */
@@ -163,7 +177,7 @@ export const RULES: QueueRules = {
   },
 };
 
-/** Admits delayed jobs that are due, and deletes expired entries. */
+/** Releases jobs whose delay has passed, and deletes expired job records and rate-limit state. */
 export const ripen: Procedure<QueueArgs, void> = procedure(
   "assignment/queue/ripen@1",
   (tx, { prefix }) => {
@@ -214,8 +228,8 @@ export const expire: Procedure<QueueArgs & { readonly worker: string }, void> = 
 );
 
 /**
- * Propagates the end of a job by one level of its flow. Either fails a parent, or detaches or
- * cancels one page of children.
+ * Propagates a job's failure or removal one level through its job tree. Going up, it fails the
+ * parent. Going down, it detaches or cancels one page of children.
  */
 export const settle: Procedure<SettleArgs, void> = procedure(
   "assignment/queue/settle@1",
@@ -256,7 +270,7 @@ function endAttempt(jobs: Jobs, name: string, job: Job, tries: Tries, failure?: 
   jobs.delay(name, job.key === undefined ? tries : { ...tries, slot: true }, runAt);
 }
 
-/** Applies a batch of steps from the producers and workers in one process. */
+/** Applies a batch of queue operations from the producers and workers in one process. */
 export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
   "assignment/queue/steps@3",
   (tx, step) => {
@@ -320,7 +334,10 @@ function nameOf(jobs: Jobs, given: string): string {
   return given.startsWith("#") ? given.slice(1) : (jobs.get(`u${given}`)?.value ?? "");
 }
 
-/** Finds a job and its state. Claims are not searched, so `tries` is empty for a running job. */
+/**
+ * Finds a job and its state. For a running job, the attempt history `tries` is left empty, because
+ * finding it would require a search of all workers.
+ */
 function find(jobs: Jobs, name: string): FoundJob | undefined {
   const job = jobs.job(name);
   if (job === undefined) return undefined;
@@ -459,7 +476,10 @@ function claimsOf(jobs: Jobs, worker: string, knows: Record<string, number>): Qu
 interface ClaimResult {
   readonly taken: readonly ClaimedJob[];
   readonly pauseMs?: number | undefined;
-  /** True if claiming stopped at a per-turn limit, so more jobs may be ready. */
+  /**
+   * True if the request reached its limit on payload bytes or jobs examined, so more jobs may be
+   * ready.
+   */
   readonly more: boolean;
 }
 

@@ -1,6 +1,6 @@
 /**
- * The producer side of a queue. Validates jobs, attaches the queue's policy to them, and sends
- * flows in pages.
+ * The producer side of a queue. Validates jobs, attaches the queue's policy to them, and splits
+ * large job trees into several requests.
  */
 import { utf8 } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
@@ -139,7 +139,10 @@ export async function prepareParts(
   return [...parts.flat(), "end"];
 }
 
-/** Adds a flow in one transaction if it fits the backend's limits, and otherwise in pages. */
+/**
+ * Adds a job with all its descendants. Uses one transaction if they fit the backend's limits, and
+ * several otherwise.
+ */
 export async function addFlow(
   on: PrimitiveObject,
   root: JobToAdd,
@@ -160,8 +163,8 @@ export async function addFlow(
       pageSize = Math.floor(parts.length / 2);
       if (pageSize > 0 && ["TOO_MANY_OPERATIONS", "TOO_LARGE"].includes(error.code)) continue;
       if (open[0] === undefined) throw error;
-      // Cancel the root to free its id for a retry. If that fails too, the root's deadline ends the
-      // flow.
+      // Cancel the root job so that a retry can reuse its id. If the cancellation fails too, the
+      // incomplete job tree times out.
       const [name, reason] = [`#${open[0].name}`, "its flow was not added completely"];
       await on.step(queueSteps, { do: "cancel", prefix, name, reason }).catch(() => {});
       const remedy = `Some jobs of the flow may have run. ${error.failure.remedy}`;

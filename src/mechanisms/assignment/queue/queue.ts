@@ -115,8 +115,9 @@ export interface QueueHandle<In = unknown, Out = In> {
   /**
    * Adds a job. Throws INVALID for an invalid payload.
    *
-   * A job with many `children` is added in pages. If a later page fails, the flow is cancelled and
-   * the error is indefinite.
+   * A job with many `children` is added in several requests. If a request after the first fails,
+   * the job and its children are cancelled. The error is then indefinite, because some children may
+   * have run.
    *
    * Cost: one round trip and flush, shared by all callers in this process.
    */
@@ -408,7 +409,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     );
   }
 
-  /** Encodes an id or a number for a step. */
+  /** Converts a job id, or a job number such as `#17`, to the form that the backend expects. */
   #nameOf(id: string): string {
     const [, number] = /^#(\d{1,15})$/.exec(id) ?? [];
     return number === undefined

@@ -46,7 +46,10 @@ export interface RunningJob<T> {
   readonly attempt: number;
   /** The planned time, if a schedule has added the job. */
   readonly plannedAt?: Date | undefined;
-  /** Increases with each claim of the job, so a guarded resource can reject a replaced worker. */
+  /**
+   * A fencing token that increases each time a worker claims the job. A resource can use it to
+   * reject a worker that has lost the job.
+   */
   readonly token: FencingToken;
   /** Aborts if the job is cancelled or times out, the claim is lost, or the connection closes. */
   readonly signal: AbortSignal;
@@ -92,16 +95,19 @@ export interface Work {
   readonly done: Promise<void>;
 }
 
-/** The maximum number of new jobs, and of reports, in one turn. */
+/** One request claims at most this many jobs, and carries at most this many job reports. */
 const TURN_MAX = 64;
 const EXTEND_SHARE = 1 / 3;
 const SAFE_SHARE = 0.9;
 const RETRY_MS = 50;
 const RETRY_MS_MAX = 2_000;
-/** Each successful turn grows the turn size limit by this factor, up to `TURN_MAX`. */
+/**
+ * After each successful request, the maximum number of jobs per request grows by this factor, up to
+ * `TURN_MAX`.
+ */
 const GROWTH = 1.02;
 
-/** The state that all incarnations of a worker share. */
+/** The state that a worker keeps when it loses its claims and restarts under a new name. */
 interface WorkerState<T> {
   readonly on: PrimitiveObject;
   readonly definition: QueueDefinition<unknown, T>;
@@ -111,7 +117,7 @@ interface WorkerState<T> {
   readonly stop: AbortSignal;
   /** The number of handlers that have not ended or timed out, even if their claim was lost. */
   running: number;
-  /** The current estimate of how many jobs and reports the backend accepts in one turn. */
+  /** The current estimate of how many jobs and reports the backend accepts in one request. */
   turnLimit: number;
   /** Called when a handler ends after its claim was lost. */
   onCapacity?: () => void;
@@ -155,11 +161,11 @@ class Incarnation<T> {
   readonly #worker: WorkerState<T>;
   readonly #name: string;
   readonly #lost = new AbortController();
-  /** The claimed jobs by name. `own` aborts only that job. */
+  /** The claimed jobs by name. Each job has its own abort controller, `own`. */
   readonly #jobs = new Map<string, { readonly claim: number; readonly own: AbortController }>();
   /** Cancellation reasons by job name, including the jobs of other workers. */
   readonly #cancelled = new Map<string, string>();
-  /** Undelivered reports, oldest first. */
+  /** Job outcomes and progress updates that the backend has not yet confirmed, oldest first. */
   readonly #reports = new Map<string, Report>();
   #turn = 0;
   /** When to poll for jobs next, if the worker has free capacity. */
@@ -168,7 +174,7 @@ class Incarnation<T> {
   #safeUntil = Infinity;
   #cancelCheck = (): void => {};
   #wake = (): void => {};
-  /** True if the reply to a turn may have been lost. */
+  /** True if the backend may have applied a request whose reply never arrived. */
   #isReplyLost = false;
 
   constructor(worker: WorkerState<T>) {
@@ -205,12 +211,13 @@ class Incarnation<T> {
           this.#pollAt = 0;
           const isSmaller = this.#shrinkTurn(error);
           if (!isSmaller && !this.#canRetry(error)) throw error;
-          // The backend registers a new worker only on turn 1, so reuse that number.
+          // The backend registers a new worker only on request number 1, so the retry must reuse
+          // that number.
           if (this.#turn === 1 && !this.#isReplyLost) this.#turn = 0;
           if (isSmaller) continue;
           if (retryMs === RETRY_MS) warn(on, "a worker is waiting for the backend", String(error));
-          // Give up if the worker is stopped before any turn has succeeded. There is no claim
-          // deadline yet to end the retries.
+          // Give up if the worker is stopped before any request has succeeded. Retries normally end
+          // when the worker's claims expire, but it has no claims yet.
           if (stop.aborted && this.#safeUntil === Infinity) return;
           await sleep(on.layer.clock, retryMs, this.#lost.signal);
           retryMs = Math.min(2 * retryMs, RETRY_MS_MAX);
@@ -229,7 +236,8 @@ class Incarnation<T> {
     const limit = Math.floor(this.#worker.turnLimit);
     const sent = [...this.#reports].slice(0, limit);
     const reports = sent.map(([, report]) => report);
-    // Request no jobs after a lost reply, because that turn may have filled the worker's capacity.
+    // Ask for no jobs after a lost reply. The unanswered request may already have claimed as many
+    // jobs as the worker can run.
     const want = stop.aborted || this.#isReplyLost ? 0 : Math.min(this.#capacity, limit);
     const sentAt = clock.monotonicMs();
     this.#pollAt = Infinity;
@@ -246,7 +254,8 @@ class Incarnation<T> {
       if (is !== "progress" && this.#jobs.get(job)?.claim === claim) this.#jobs.delete(job);
     this.#setClaimDeadline(sentAt + claimMs * SAFE_SHARE);
     if (this.#isReplyLost) {
-      // The backend now rejects the lost turn if it arrives late, so the list of claims is final.
+      // Fetch the jobs that the unanswered request may have claimed. That request can claim no
+      // more, because the backend has now seen a newer request.
       const knows = Object.fromEntries([...this.#jobs].map(([name, { claim }]) => [name, claim]));
       reply = await on.step(queueSteps, { do: "claims", prefix, worker, knows }, call);
       [this.#isReplyLost, this.#pollAt] = [false, 0];
@@ -269,7 +278,10 @@ class Incarnation<T> {
     this.#wake();
   }
 
-  /** Shrinks the next turn if `error` says that the last was too large. Returns true if it did. */
+  /**
+   * Lowers the number of jobs per request if `error` says that the request was too large. Returns
+   * true if the number was lowered.
+   */
   #shrinkTurn(error: unknown): boolean {
     const isLarge = QuorateError.is(error, "TOO_LARGE");
     if (!isLarge && !QuorateError.is(error, "TOO_MANY_OPERATIONS")) return false;
@@ -283,10 +295,10 @@ class Incarnation<T> {
     return true;
   }
 
-  /** Reports whether the turn can be retried after `error`, and prepares for that retry. */
+  /** Reports whether the request can be retried after `error`, and prepares for that retry. */
   #canRetry(error: unknown): boolean {
     if (!QuorateError.is(error)) return false;
-    // On backends where each read is a round trip, a large turn may always time out.
+    // On backends where each read is a round trip, a request for many jobs may always time out.
     if (error.code === "TIMEOUT") this.#worker.turnLimit = Math.max(1, this.#worker.turnLimit / 2);
     this.#isReplyLost ||= error.outcome === "indefinite";
     return error.retry !== "never" || error.outcome === "indefinite" || error.code === "QUOTA";
@@ -313,7 +325,10 @@ class Incarnation<T> {
     this.#wake();
   }
 
-  /** Queues a report. A claim has at most two queued: its latest progress and its outcome. */
+  /**
+   * Queues a report for the next request. At most two reports per attempt are queued: its latest
+   * progress and its outcome.
+   */
   #report(report: Report): void {
     const kind = report.is === "progress" ? "progress" : "end";
     this.#reports.set(`${report.job} ${report.claim} ${kind}`, report);
@@ -399,7 +414,10 @@ class Incarnation<T> {
     }
   }
 
-  /** Polls for jobs whenever this worker is removed from the idle list. */
+  /**
+   * Polls for jobs whenever the backend wakes this worker by removing it from the list of idle
+   * workers.
+   */
   async #watchIdle(): Promise<void> {
     const { on } = this.#worker;
     let wasIdle = true;
@@ -429,7 +447,10 @@ class Incarnation<T> {
         else this.#cancelled.delete(kv.key.slice(first.length));
   }
 
-  /** Restarts a watch whenever it fails. Errors are ignored, since turns report backend errors. */
+  /**
+   * Restarts a watch whenever it fails. Errors are ignored here, because the worker's regular
+   * requests already report backend errors.
+   */
   async #keepWatching(watch: () => Promise<void>): Promise<void> {
     const [{ clock }, { signal }] = [this.#worker.on.layer, this.#lost];
     while (!signal.aborted) await watch().catch(() => sleep(clock, RETRY_MS_MAX, signal));

@@ -1,12 +1,15 @@
 /**
  * Parses cron expressions with croner. Clients load this module lazily, for their first cron
- * schedule. Processes that fire due records load it at startup.
+ * schedule. Processes that fire the backend's timers load it at startup.
  */
 import { Cron } from "croner";
 import { dateOf } from "../../kit/date-of.ts";
 import type { NextTime } from "./times.ts";
 
-/** A cache keyed by time zone and expression. It saves the leader a parse at each firing. */
+/**
+ * Parsed cron expressions, keyed by time zone and expression. This avoids parsing again each time a
+ * schedule fires.
+ */
 const PARSED = new Map<string, NextTime>();
 const PARSED_MAX = 1_000;
 

@@ -26,7 +26,9 @@ import { decide, jobId, latestTime, markStarted, plannedTimes } from "./times.ts
 
 /** The maximum number of jobs added per transaction, which may read and write only 96 keys. */
 const PAGE = 6;
-/** How often to check whether the previous job has ended, while a planned time waits for it. */
+/**
+ * How often to check whether the schedule's previous job has ended, while the next job is overdue.
+ */
 const OVERLAP_POLL_MS = 1_000;
 
 export const fire: Procedure<FireArgs, void> = {
@@ -46,7 +48,10 @@ export const fire: Procedure<FireArgs, void> = {
   },
 };
 
-/** Adds one job or skips planned times. Returns the new state and the time of the next firing. */
+/**
+ * Adds the schedule's next job, or skips runs as its policy requires. Returns the new state and the
+ * time at which to fire again.
+ */
 function advance(
   tx: Tx,
   next: NextTime,
@@ -64,8 +69,8 @@ function advance(
     const job = { at, queue: target.queue, job: addJob(tx, target, at), addedAt: now, backfill };
     return [{ ...markStarted(state, at, backfill), added: job }, now];
   }
-  // A time overlaps the previous job only if it became due after that job was added. Backfill jobs
-  // are never skipped and never cause a skip.
+  // A run counts as overlapping only if it became due after the previous job was added. Backfill
+  // jobs are never skipped and never cause a skip.
   const overlaps = at > added.addedAt && !backfill && !added.backfill;
   if (plan.overlap === "wait" || !overlaps) return [state, now + OVERLAP_POLL_MS];
   const skipped = { from: at, to: latestTime(next, at, now), why: "overlap" } as const;

@@ -69,7 +69,10 @@ const EVERY_MS_MAX = 100 * 365 * 86_400_000;
 const TIMES = { cron: true, timeZone: true, everyMs: true, at: true, delayMs: true };
 const NAMES = { ...TIMES, overlap: true, misfire: true, retry: true, claimMs: true };
 
-/** Builds the plan for `work`. Throws INVALID for invalid options. */
+/**
+ * Converts the options to the configuration that `work()` stores. Throws INVALID for invalid
+ * options.
+ */
 export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
   requireKnownOptions(on.object, options, NAMES);
   const { overlap = "skip", misfire = "latest", retry, claimMs, ...given } = options;

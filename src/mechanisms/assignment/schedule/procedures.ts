@@ -38,7 +38,10 @@ export type ScheduleStep = { readonly key: string } & (
     }
   | { readonly do: "skip"; readonly last: number; readonly skipped: Skipped }
   | { readonly do: "extend"; readonly claim: string; readonly claimMs: number }
-  /** Ends an attempt. `back` releases the run to another process without using an attempt. */
+  /**
+   * Ends an attempt. With `back`, the attempt is not counted and another process can take over the
+   * run.
+   */
   | {
       readonly do: "end";
       readonly claim: string;
@@ -78,7 +81,7 @@ export const FIRE: ProcedureName<FireArgs> = {
   contention: ({ queue }) => queuePrefix(queue),
 };
 
-/** Applies a batch of steps from the callers in one process. */
+/** Applies a batch of schedule operations from the callers in one process. */
 export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchProcedure(
   "assignment/schedule/steps@3",
   (tx, step) => {
@@ -90,8 +93,8 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
     if (after !== undefined && after !== before) store(tx, key, after);
     const ok = after !== undefined && didClaim(step, after);
     const state = after ?? before;
-    // Read the commit revision only for claims. On third-party backends, steps that use it cannot
-    // share a commit.
+    // Only a claim needs the commit revision. Avoid it otherwise, because third-party backends
+    // cannot combine operations that use it into one commit.
     if (step.do !== "claim")
       return { now: tx.now, state, ok, duplicate: after === before, revision: 0, tokenBase: 0 };
     return { now: tx.now, state, ok, revision: tx.commitRevision, tokenBase: tokenBase(tx) };
@@ -103,8 +106,8 @@ export function queuePrefix(queue: string): Bytes {
 }
 
 /**
- * Moves the schedule's due record to `dueAt`, or deletes the record if `dueAt` is undefined.
- * Returns the state to store.
+ * Moves the schedule's timer to `dueAt`, or cancels the timer if `dueAt` is undefined. Returns the
+ * state to store.
  */
 export function withDue(
   tx: Tx,
@@ -119,12 +122,15 @@ export function withDue(
   return { ...state, dueAt };
 }
 
-/** Stores the state. A schedule that adds jobs then fires immediately, to compute its next time. */
+/**
+ * Stores the schedule's state. If the schedule adds jobs to a queue, also sets its timer to fire at
+ * once. The timer then computes the next planned time.
+ */
 function store(tx: Tx, key: Bytes, state: ScheduleState): void {
   const { target } = state.plan;
   const fires = target !== undefined && state.paused !== true;
-  // A firing runs with full permissions, so check the caller's permission now. This no-op delete
-  // fails unless the caller may write to the queue.
+  // The timer later adds jobs with full permissions, so check the caller's permission now. This
+  // no-op delete fails unless the caller may write to the queue.
   if (fires) tx.delete(`${queuePrefix(target.queue)}-${key}` as Bytes);
   tx.put(key, scheduleState.encode(withDue(tx, key, state, fires ? tx.now : undefined)));
 }
@@ -135,14 +141,17 @@ function remove(tx: Tx, key: Bytes, state: ScheduleState | undefined): ScheduleR
   return { now: tx.now, ok: state !== undefined, revision: 0, tokenBase: 0 };
 }
 
-/** Returns false if a claim step got no claim because it ended a run with no attempts left. */
+/**
+ * Returns false if `step` tried to claim a run and did not get it. This happens when the run has no
+ * attempts left.
+ */
 function didClaim(step: ScheduleStep, { run }: ScheduleState): boolean {
   return step.do !== "claim" || run?.claim === step.claim;
 }
 
 /**
- * Applies a plan. An identical plan changes nothing. If the times changed, the schedule restarts
- * from now and any backfill is dropped.
+ * Applies a schedule's configuration. An identical configuration changes nothing. If the times
+ * changed, the schedule restarts from now and any backfill is dropped.
  */
 function define(tx: Tx, given: Plan, state: ScheduleState | undefined): ScheduleState {
   const plan = planSchema.read(given) ?? given;

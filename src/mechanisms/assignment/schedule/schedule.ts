@@ -42,7 +42,7 @@ export interface ScheduleWorker {
 }
 
 export type Backfilled =
-  /** `count` planned times will be run. */
+  /** The backfill was accepted. `count` is the number of runs that it covers. */
   | (Accepted & { readonly count: number })
   /** "not-found": no such schedule is stored. "busy": another backfill is under way. */
   | Refused<"not-found" | "busy">;

@@ -27,7 +27,7 @@ export interface Plan {
   readonly target?: Target | undefined;
 }
 
-/** The job that each planned time adds. */
+/** The job that the schedule adds to a queue at each planned time. */
 export interface Target {
   readonly queue: string;
   /** The name of the schedule, for the ids of its jobs. */
@@ -73,13 +73,13 @@ export interface Skipped {
 /** All times are Unix milliseconds on the backend's clock. */
 export interface ScheduleState {
   readonly plan: Plan;
-  /** When the times of the plan were stored. */
+  /** When `plan.times` was first stored or last changed. */
   readonly since: number;
   /** Every planned time up to and including this time was claimed or skipped. */
   readonly last: number;
   /**
-   * The current run. Its claim expires at `until`, but can still end the run if no other worker has
-   * taken over. `claim` is "" while the run waits for its next attempt.
+   * The current run. The worker's claim expires at `until`. After that, the worker can still report
+   * its outcome unless another worker has taken over. `claim` is "" between attempts.
    */
   readonly run?: (Run & { readonly claim: string; readonly until: number }) | undefined;
   /** The most recently ended run. */
@@ -90,7 +90,7 @@ export interface ScheduleState {
   readonly backfill?: Backfill | undefined;
   /** The most recently added job. */
   readonly added?: AddedJob | undefined;
-  /** The time of the schedule's due record, if any. */
+  /** When the schedule's timer fires next. Undefined if no timer is set. */
   readonly dueAt?: number | undefined;
 }
 

@@ -39,7 +39,7 @@ export interface ScheduleStatus {
 
 export interface ScheduleExplanation extends ScheduleStatus {
   readonly object: string;
-  /** The stored times. Absent if the schedule does not exist. */
+  /** When the schedule runs, as stored in the backend. Undefined if the schedule does not exist. */
   readonly times?: ScheduleTimes | undefined;
   readonly overlap?: "skip" | "wait" | "allow" | undefined;
   readonly misfire?: "latest" | "all" | "skip" | undefined;

@@ -71,7 +71,8 @@ export type Decision =
   | { readonly do: "run"; readonly at: number; readonly backfill: boolean };
 
 /**
- * Returns the next action for an idle, unpaused schedule. Due times take priority over a backfill.
+ * Returns the next action for a schedule that is neither running nor paused. Regular runs that are
+ * due take priority over a backfill.
  */
 export function decide(next: NextTime, state: ScheduleState, now: number): Decision {
   const { last, ended, resumedAt = -Infinity, plan, backfill } = state;

@@ -29,9 +29,9 @@ export interface ScheduledRun {
   /** Increases with each run and attempt. Pass it to the resources that the work writes to. */
   readonly token: FencingToken;
   /**
-   * Aborts when this process loses the claim (LOST) or the worker is stopped (CANCELLED, SHUTDOWN).
-   * If the work throws after a stop, another process runs it again. If the work returns, the run is
-   * done.
+   * Aborts when this process loses its claim on the run (LOST) or the worker is stopped (CANCELLED,
+   * SHUTDOWN). If the work function throws after the worker was stopped, another process repeats
+   * the run. If the function returns normally, the run counts as done.
    */
   readonly signal: AbortSignal;
 }
@@ -95,7 +95,8 @@ export class Worker {
     ];
     const idle = layer.keepProcessAlive();
     try {
-      // Store the plan only once. If another process stores a newer plan, this worker follows it.
+      // Store the configuration only at startup. If another process changes it later, this worker
+      // follows the change.
       let seen = await this.#stepWithRetry({ do: "define", plan });
       while (seen !== undefined && (await this.#turn(seen)))
         seen = await this.#stepWithRetry({ do: "look" });
@@ -108,7 +109,10 @@ export class Worker {
     }
   }
 
-  /** Waits, skips or runs once, depending on the state. Returns false if the worker should exit. */
+  /**
+   * Takes the schedule's next action: waits, skips missed runs, or performs one run. Returns false
+   * if the worker should exit.
+   */
   async #turn({ state, now }: ScheduleReply): Promise<boolean> {
     if (state === undefined) return false;
     const { run, last, paused } = state;

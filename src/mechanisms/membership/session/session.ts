@@ -24,8 +24,8 @@ import { liveSignal } from "../../kit/live-signal.ts";
 const RENEW_SHARE = 1 / 3;
 const MARGIN_SHARE = 1 / 10;
 /**
- * The delay before a failed renewal is retried, as a fraction of the TTL. After a full renewal
- * interval, the reply would arrive too late.
+ * The delay before a failed renewal is retried, as a fraction of the TTL. It is short because
+ * waiting for the next regular renewal could let the session expire.
  */
 const RETRY_SHARE = 1 / 30;
 
@@ -36,7 +36,10 @@ export interface SessionOptions {
 
 /** A session that its owner can end. */
 export interface OwnedSession extends Session {
-  /** Revokes the lease, which releases all holds. Takes bounded time and never throws. */
+  /**
+   * Revokes the lease, which releases everything that the session holds. Takes bounded time and
+   * never throws.
+   */
   end(): Promise<void>;
 }
 
@@ -84,8 +87,9 @@ class Heartbeat implements OwnedSession {
     this.#endsAt = sentAt + ttlMs * (1 - MARGIN_SHARE);
     this.#scheduleRenewal(RENEW_SHARE);
     this.#startExpiryTimer();
-    // After a pause, other timers may fire before the expiry timer. Check on every event-loop turn,
-    // so that derived signals abort before those timers run.
+    // After a process pause, other timers may fire before the expiry timer. Check the deadline on
+    // every event-loop turn, so that signals derived from the session's signal abort before those
+    // timers run.
     this.#cancelTurns = clock.eachTurn?.(() => void this.#check());
   }
 

@@ -33,7 +33,10 @@ import {
   survey,
 } from "./procedures.ts";
 
-/** The extra time after `timeoutMs` to find out whether the generation completed. */
+/**
+ * After `timeoutMs`, a call gets this much extra time to find out whether all parties arrived after
+ * all.
+ */
 const GRACE_MS = 250;
 
 export interface BarrierOptions {
@@ -56,7 +59,7 @@ export interface BarrierRefused {
   readonly parties: number;
 }
 
-/** A party, as its record describes it. */
+/** A participant in a barrier. */
 export interface BarrierParty {
   readonly who: string;
   readonly service: string | undefined;
@@ -70,11 +73,11 @@ export interface BarrierParty {
 export interface BarrierExplanation {
   readonly object: string;
   readonly parties: number;
-  /** The last completed generation, or 0 if there is none. */
+  /** The number of the last round in which all parties arrived, or 0 if there is none. */
   readonly generation: number;
   /** The parties that are waiting. */
   readonly arrived: readonly BarrierParty[];
-  /** For a double barrier: the parties of the last completed generation that have not left. */
+  /** For a double barrier: the parties that entered in the latest round and have not left yet. */
   readonly inside: readonly BarrierParty[];
 }
 
@@ -96,7 +99,7 @@ export interface BarrierObject extends PrimitiveObject {
   readonly stays: boolean;
 }
 
-/** A party's arrival in one generation. */
+/** A party's arrival in one generation (one round of the barrier). */
 export interface Arrival {
   readonly ok: true;
   readonly generation: number;
@@ -135,8 +138,8 @@ export async function arriveAndWait(
     time: CallTime,
   ): Promise<Arrival | BarrierRefused | Error> => {
     if (last !== undefined) {
-      // The old lease may not have expired yet. Withdraw its arrival, so that the party is not
-      // counted twice.
+      // The lost session's lease may not have expired yet. Withdraw the arrival made in that
+      // session, so that the party is not counted twice.
       const { generation, id } = last;
       const before = { prefix: on.prefix, id, generation };
       if (
@@ -164,8 +167,8 @@ export async function arriveAndWait(
 }
 
 /**
- * Sends one arrival, and throws definite errors. An indefinite error is returned instead, to
- * prevent a retry: the arrival may have been counted.
+ * Tells the backend that this party has arrived. Throws if the request certainly failed. If the
+ * arrival may have been counted, returns the error instead, so that the request is not retried.
  */
 async function sendArrival(
   on: BarrierObject,
@@ -264,7 +267,10 @@ function lostArrivalError(object: string): QuorateError {
   });
 }
 
-/** Removes the arrival `id` from a generation. Pass generation 0 if it is unknown. */
+/**
+ * Withdraws the arrival `id` from the barrier. Pass 0 as `generation` if the arrival's round is
+ * unknown.
+ */
 function withdrawArrival(
   { layer }: BarrierObject,
   args: DepartArgs,

@@ -27,7 +27,7 @@ export const BARRIER: Kind = { name: "barrier", requires: { consistency: "linear
 /** All parties have arrived. */
 export interface AllArrived {
   readonly ok: true;
-  /** The number of the completed generation, starting at 1. */
+  /** The number of the barrier round that has just completed, starting at 1. */
   readonly generation: number;
 }
 

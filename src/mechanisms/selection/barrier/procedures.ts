@@ -29,8 +29,8 @@ export interface BarrierState {
   /** The last completed generation. */
   readonly generation: number;
   /**
-   * The ids of that generation's arrivals. A party whose session expired uses them to detect that
-   * it was not counted.
+   * The ids of the arrivals that counted in the last completed round. A party whose session expired
+   * checks this list to learn whether it was counted.
    */
   readonly met: readonly string[];
 }
@@ -50,8 +50,8 @@ export const barrierState: StoredRecord<BarrierState> = record(
 );
 
 /**
- * Reports whether `generation` completed with the arrival `id`. Returns undefined if the generation
- * is not complete.
+ * Reports whether the arrival `id` was counted in the barrier round `generation`. Returns undefined
+ * if that round is not complete.
  */
 export function wasCounted(
   state: BarrierState,
@@ -59,7 +59,8 @@ export function wasCounted(
   id: string,
 ): boolean | undefined {
   if (state.generation < generation) return undefined;
-  // The ids of older generations are not stored, so assume that the arrival was counted.
+  // Arrival ids are stored only for the last completed round. For an older round, assume that the
+  // arrival was counted.
   return state.generation > generation || state.met.includes(id);
 }
 
@@ -130,7 +131,7 @@ export interface DepartArgs {
 }
 
 export interface DepartReply {
-  /** True if the generation had already completed with this arrival. */
+  /** True if it was too late to withdraw: all parties, including this one, had already arrived. */
   readonly passed: boolean;
   /** True if the arrival had already been deleted, for example because its session ended. */
   readonly absent: boolean;
@@ -138,7 +139,7 @@ export interface DepartReply {
   readonly arrived: number;
 }
 
-/** Withdraws an arrival, unless its generation is already complete. */
+/** Withdraws an arrival, unless all parties of its round have already arrived. */
 export const depart: Procedure<DepartArgs, DepartReply> = procedure(
   "selection/barrier/depart@1",
   (tx, { prefix, id, generation }) => {
@@ -167,7 +168,10 @@ export interface LeaveReply {
   readonly oldest?: string | undefined;
 }
 
-/** Removes a party from a completed generation, and counts the remaining parties. Idempotent. */
+/**
+ * Removes a party from inside a double barrier, and counts the parties of its round that remain.
+ * Idempotent.
+ */
 export const leaveGeneration: Procedure<LeaveArgs, LeaveReply> = procedure(
   "selection/barrier/leave@1",
   (tx, { prefix, id, generation }) => {

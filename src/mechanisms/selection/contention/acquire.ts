@@ -48,7 +48,7 @@ export interface Recipe<H extends Held, C> {
   newHold(acquired: Acquired): H;
 }
 
-/** Returns the four methods that acquire, for a primitive's handle. */
+/** Returns `acquire`, `tryAcquire`, `run` and `tryRun` for a primitive's handle. */
 export function acquirable<H extends Held, C>(recipe: Recipe<H, C>): Acquirable<H, C> {
   return {
     run: (work, options) => run(recipe, work, options),
@@ -124,8 +124,8 @@ async function tryAcquire<H extends Held, C>(
 }
 
 /**
- * Makes one attempt per session. If the session is lost during the wait, joins the queue again with
- * a new session.
+ * Tries to acquire the lock. If the session is lost during the wait, joins the queue again with a
+ * new session.
  */
 async function contend<H extends Held, C>(
   recipe: Recipe<H, C>,
@@ -172,7 +172,7 @@ async function joinAndWait<H extends Held, C>(
     const { result: position, revision } = await waitForTurn(ticket, attempt, joined);
     if (position.state === "waits") {
       const why = ticket.whyBlocked(position);
-      // Reaching timeoutMs is an error. Reaching waitMs is a result.
+      // The call throws when `timeoutMs` elapses, but returns `ok: false` when `waitMs` elapses.
       if (time.hasTimedOut) throw time.timeoutError(object, why, layer.keyspace);
       await retryRelease(layer, session, release);
       return notHeld("timeout", why, position.holder);
@@ -207,8 +207,8 @@ async function join(ticket: Ticket, { on, session }: Attempt): Promise<PositionR
 }
 
 /**
- * Checks the position after each wake-up, and returns the last one. Its state is still `waits` if
- * the time ran out.
+ * Waits in the lock's queue, and reads the caller's position after each wake-up. Returns the final
+ * position, whose state is still `waits` if the time ran out.
  */
 async function waitForTurn(
   ticket: Ticket,
@@ -259,13 +259,14 @@ function removedFromQueue(object: string): QuorateError {
 }
 
 /**
- * The most keys that `within` may name. Their wait records must fit in the transaction that joins.
+ * The maximum number of held keys in the `within` option. Joining a queue writes one record for
+ * each, and all must fit in one transaction.
  */
 const WITHIN_MAX = 32;
 
 /**
- * Returns the keys of the holds in `within`. Throws if a hold has ended, or belongs to another
- * connection or namespace.
+ * Returns the keys of the locks in `within`. Throws if one of the locks is no longer held, or
+ * belongs to another connection or namespace.
  */
 function heldKeys(
   on: Attempt["on"],

@@ -9,8 +9,8 @@ import type { Holder, QueuePosition } from "./contenders.ts";
 import { describe } from "./layout.ts";
 
 /**
- * `H` is the type of the hold. `C` adds the primitive's own options, such as `priority` or
- * `weight`.
+ * The methods that acquire a lock. `H` is the type of the held lock. `C` adds the primitive's own
+ * options, such as `priority` or `weight`.
  */
 export interface Acquirable<H extends Held = Held, C = unknown> {
   /**

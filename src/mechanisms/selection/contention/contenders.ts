@@ -19,22 +19,32 @@ import {
 } from "./layout.ts";
 import type { Contender, Rule } from "./rules.ts";
 
-/** A contender's position, as `enter` and `check` return it. */
+/** A caller's position in a lock's queue, as `enter` and `check` return it. */
 export interface QueuePosition {
   /** `refused`: the contender did not join. `absent`: its key was deleted. */
   readonly state: "owns" | "waits" | "refused" | "absent";
   /** The create revision of the contender's key. */
   readonly created: number | CommitRevision;
   /**
-   * The revision on which the token is based, if a grant names this contender. Default: `created`.
+   * The revision from which the fencing token is computed. Set only if a grant record (see
+   * `grant.ts`) names this caller as the holder. Otherwise the token uses `created`.
    */
   readonly owned?: number | CommitRevision | undefined;
-  /** True if the lock has a grant. The waiter must then also watch its own key. */
+  /**
+   * True if a grant record, rather than arrival order, determines the holder. The waiter must then
+   * also watch its own key.
+   */
   readonly granted?: boolean | undefined;
-  /** True if the grant is stale. The waiter must then run `promote`. */
+  /**
+   * True if the recorded holder is gone. The waiter must then run `promote` to choose the next
+   * holder.
+   */
   readonly promote?: boolean | undefined;
   readonly tokenBase: number;
-  /** The key that the waiter should watch. If absent, the waiter runs `check` to find it. */
+  /**
+   * The key that the waiter should watch. If this field is undefined, the waiter runs `check` to
+   * find the key.
+   */
   readonly behind?: string | undefined;
   readonly holder?: Holder | undefined;
   readonly waiting: number;
@@ -52,14 +62,20 @@ export interface Holder {
   readonly key: string;
   readonly token: number;
   readonly record: SeenRecord;
-  /** Keyspace time at which this was read, ms. */
+  /** The backend's time when the holder was read, in ms. */
   readonly now: number;
 }
 
-/** An etcd transaction allows 128 conditions, and each contender that is read needs one. */
+/**
+ * Limits how many holders and waiters a transaction reads. On etcd, each key read uses one of the
+ * 128 conditions that a transaction may have.
+ */
 export const READ_LIMIT = 64;
 
-/** The contenders, oldest first, and the grant if there is one. */
+/**
+ * A lock's holders and waiters, oldest first. `grant` is the record that names the holder, if the
+ * lock has such a record.
+ */
 export interface Queue {
   readonly present: readonly KeyValue[];
   readonly grant: KeyValue | undefined;
@@ -98,14 +114,14 @@ export function contenderOf(kv: KeyValue): Contender {
 }
 
 /**
- * Converts stored keys to input for the rules. Throws LAYOUT if a newer version wrote a semaphore's
- * record, because its weight is then unknown.
+ * Converts stored keys to the `Contender` values that `rules.ts` works on. Throws LAYOUT if a newer
+ * version wrote a semaphore's record, because its weight is then unknown.
  */
 export function contendersOf(rule: Rule, present: readonly KeyValue[]): Contender[] {
   const newer = rule.kind === "permits" ? present.find((kv) => isNewer(kv)) : undefined;
   if (newer !== undefined) throw newerLayoutError(`hold ${newer.key}`);
   if (rule.kind !== "first") return present.map(contenderOf);
-  // Age alone decides, so no record needs to be parsed.
+  // Only arrival order determines the holder, so no record needs to be parsed.
   return present.map((kv) => ({
     key: kv.key,
     shared: false,

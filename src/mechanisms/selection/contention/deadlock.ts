@@ -31,7 +31,9 @@ import { type Place, readWaits } from "./wait-graph.ts";
 const OBJECTS_MAX = 28;
 const IN_FRONT_MAX = 256;
 
-/** The waiter that runs the check: its places in the queues, and the keys that it holds. */
+/**
+ * The waiter that checks for a deadlock: the queues in which it waits, and the keys that it holds.
+ */
 export interface Caller {
   readonly places: readonly Place[];
   readonly rule: Rule;
@@ -40,13 +42,16 @@ export interface Caller {
   readonly created: number;
 }
 
-/** Reads an object's rule as it is stored. */
+/**
+ * Returns the rule that determines an object's holders, using a semaphore's stored number of
+ * permits.
+ */
 export type ReadRule = (tx: Tx, prefix: Bytes, rule: Rule) => Rule;
 
 interface Node extends Contender {
   readonly kv: KeyValue;
   readonly prefix: string;
-  /** The places that this contender must acquire before it releases. */
+  /** The other locks that this contender must acquire before it releases this lock. */
   readonly after: readonly (Place & { readonly rule: Rule })[];
 }
 
@@ -103,7 +108,10 @@ class Graph {
     this.#readRule = readRule;
   }
 
-  /** Reads the queue of `place`, and transitively every queue in which its contenders wait. */
+  /**
+   * Reads the lock queue that contains `place`. Then recursively reads every other queue in which
+   * its holders and waiters are waiting.
+   */
   visit(place: Place & { readonly rule: Rule }): void {
     const open = [place];
     for (let each = open.pop(); each !== undefined; each = open.pop()) {
@@ -134,7 +142,10 @@ class Graph {
     return { rule: this.#readRule(this.#tx, prefix as Bytes, rule), byAge };
   }
 
-  /** Marks each contender that could acquire and then release. Repeats until nothing changes. */
+  /**
+   * Marks each contender that is not deadlocked, because it could get its locks and then release
+   * them. Repeats until no more can be marked.
+   */
   reduce(): void {
     for (let before = -1; before < this.#released.size;) {
       before = this.#released.size;
@@ -155,8 +166,8 @@ class Graph {
   }
 
   /**
-   * Returns the contender at a place if it is still blocked. Ignores contenders that were not read
-   * or that joined after the caller.
+   * Returns the waiter with this key if it is still blocked. Ignores waiters that were not read or
+   * that joined after the caller.
    */
   #waiting({ prefix, key }: Place): Node | undefined {
     const object = this.#objects.get(prefix);
@@ -203,7 +214,7 @@ function inGrantOrder(tx: Tx, grant: KeyValue, present: readonly KeyValue[]): re
   return holder === undefined ? waiters : [holder, ...waiters];
 }
 
-/** Returns the places that a `q.locks` contender has in its other queues. */
+/** For a `q.locks` call, returns its entries in the queues of the other locks that it requested. */
 function siblings(kv: KeyValue, prefix: string, rule: Rule): Node["after"] {
   const others = decodeRecord(kv).with ?? [];
   const suffix = kv.key.slice(prefix.length);

@@ -8,7 +8,7 @@ import { list, type ListedGrant, type Listing } from "./procedures.ts";
 import { type Contender, findBlocker } from "./rules.ts";
 
 /**
- * A holder or waiter, as its record describes it. A contender from another program has only `who`.
+ * Describes a holder or waiter. If a program other than Quorate wrote its key, only `who` is set.
  */
 export interface ContenderInfo {
   readonly who: string;
@@ -88,7 +88,7 @@ export async function explain(on: LockObject, options?: CallOptions): Promise<Ex
 
 /**
  * Returns the key of the contender ahead of `ranked[at]`. Returns undefined for the holder, and ""
- * for a waiter that is about to be promoted.
+ * for a waiter that is about to become the holder.
  */
 function blockerByGrant(
   { key }: ListedGrant,

@@ -29,7 +29,7 @@ import {
 } from "./grant.ts";
 import { updateRecord, decodeRecord, describe, grantKey, isContender } from "./layout.ts";
 
-/** Reads the grant and the oldest contenders (I3). */
+/** Reads the front of the lock's queue (I3), and the grant record that names the holder. */
 function readHead(tx: Tx, prefix: string): Pick<Queue, "present" | "grant"> {
   const from = prefix as Bytes;
   const kvs = tx.byAge(from, prefixEnd(from), { limit: READ_LIMIT + 2 });
@@ -37,14 +37,20 @@ function readHead(tx: Tx, prefix: string): Pick<Queue, "present" | "grant"> {
   return { present, grant: tx.get(grantKey(prefix)) };
 }
 
-/** Grants the lock to the next waiter, or deletes the grant if there is no waiter. */
+/**
+ * Makes the next waiter the holder. If there is no waiter, deletes the record that names the
+ * holder.
+ */
 function grantToNext(tx: Tx, prefix: string, waiters: readonly KeyValue[]): void {
   const [next] = byPriority(waiters);
   if (next === undefined) tx.delete(grantKey(prefix));
   else grantTo(tx, prefix, next);
 }
 
-/** Replaces a stale grant. A waiter runs this when it finds that the holder's key is gone. */
+/**
+ * Chooses the next holder of a lock. A waiter runs this when it finds that the recorded holder's
+ * key is gone.
+ */
 export const promote: Procedure<{ readonly prefix: string }, null> = procedure(
   "selection/contention/promote@2",
   (tx, { prefix }) => {
@@ -65,8 +71,8 @@ export interface ReleaseArgs {
 }
 
 /**
- * Removes a contender from a lock that has a grant. If it was the holder, the next waiter gets the
- * grant.
+ * Removes a holder or waiter from a lock whose holder is named in a grant record. If the holder
+ * leaves, the next waiter gets the lock.
  */
 export const release: Procedure<ReleaseArgs, { readonly left: boolean }> = procedure(
   "selection/contention/release@2",
@@ -87,12 +93,15 @@ export const release: Procedure<ReleaseArgs, { readonly left: boolean }> = proce
   ({ key }) => key,
 );
 
-/** Reports whether arrival order alone gives the same holder, token and order of waiters. */
+/**
+ * Reports whether the record that names the holder can be deleted. It can if arrival order alone
+ * gives the same holder, token and order of waiters.
+ */
 function isGrantRedundant(holder: CurrentHolder | undefined, rest: readonly KeyValue[]): boolean {
   if (holder === undefined) return rest.length === 0;
   const [oldest] = rest;
   if (oldest?.key !== holder.kv.key || oldest.createRevision !== holder.token) return false;
-  // A contender beyond the read limit may have a priority.
+  // If the queue was not read to its end, an unread waiter may have a priority.
   return rest.length < READ_LIMIT && !rest.some((each) => needsGrant(decodeRecord(each)));
 }
 
@@ -100,7 +109,9 @@ export interface HandOverArgs {
   readonly prefix: string;
   readonly key: string;
   readonly created: number;
-  /** The sequence number of this request within the hold, starting at 1. */
+  /**
+   * The sequence number of this hand-over request. It starts at 1 each time the lock is acquired.
+   */
   readonly number: number;
   /** A waiter's key, `service@host` or label. Default: the next waiter. */
   readonly to?: string | undefined;
@@ -110,7 +121,7 @@ export type HandOverResult =
   | { readonly state: "done"; readonly to: string }
   | { readonly state: "nobody" | "absent" };
 
-/** Passes the lock to a waiter. Creates the grant if the lock has none. */
+/** Passes the lock to a waiter, and records that waiter as the holder. */
 export const handOver: Procedure<HandOverArgs, HandOverResult> = procedure(
   "selection/contention/hand-over@2",
   (tx, { prefix, key, created, number, to }) => {
@@ -127,7 +138,8 @@ export const handOver: Procedure<HandOverArgs, HandOverResult> = procedure(
     if (next === undefined) return { state: "nobody" };
     tx.delete(own.key);
     grantTo(tx, prefix, next);
-    // A waiter that joined before the grant existed watches only its predecessor.
+    // The new holder may be watching only the waiter ahead of it, if it joined while the lock still
+    // used arrival order. Rewrite that waiter's key to wake the new holder.
     const predecessor = rest[rest.indexOf(next) - 1];
     if (predecessor !== undefined) touch(tx, predecessor);
     return { state: "done", to: describe(decodeRecord(next), next.key) };
@@ -138,7 +150,7 @@ export const handOver: Procedure<HandOverArgs, HandOverResult> = procedure(
 export interface CancelHandOverArgs {
   readonly key: string;
   readonly created: number;
-  /** The highest sequence number to cancel. */
+  /** Hand-over requests up to this sequence number are cancelled. */
   readonly number: number;
 }
 

@@ -40,21 +40,24 @@ interface Grant {
    * The create revision of the holder's key, or 0 if the key was created together with this record.
    */
   readonly created: number;
-  /** Keyspace time of the grant, in ms. */
+  /** The backend's time when this record was written, in ms. */
   readonly since: number;
-  /** The holder's token without the token base. Default: the revision of this record. */
+  /**
+   * The revision from which the holder's fencing token is computed. Default: the revision of this
+   * record.
+   */
   readonly token?: number | undefined;
 }
 
 export interface CurrentHolder {
   readonly kv: KeyValue;
-  /** The holder's token without the token base. */
+  /** The revision from which the holder's fencing token is computed. */
   readonly token: number;
 }
 
 /**
- * Returns the contender that the grant names, or the oldest if there is no grant. Returns undefined
- * if the grant is stale.
+ * Returns the lock's holder: the contender named in the `grant` record, or the oldest contender if
+ * there is no such record. Returns undefined if the named contender is gone.
  */
 export function currentHolder(
   tx: Tx,
@@ -79,8 +82,9 @@ interface Arrival {
 }
 
 /**
- * Returns the position of a new contender, and writes the grant if it is missing or stale. The
- * caller stores the contender.
+ * Returns the queue position of a new caller, for a lock that uses priorities or hand-overs. Also
+ * records who holds the lock, if that record is missing or out of date. Does not write the caller's
+ * own key.
  */
 export function enterByGrant(tx: Tx, queue: Queue, base: number, arrival: Arrival): QueuePosition {
   const { prefix, key, record } = arrival;
@@ -103,7 +107,9 @@ export function enterByGrant(tx: Tx, queue: Queue, base: number, arrival: Arriva
   return { ...summary, state: "waits", created, behind: previous.key };
 }
 
-/** Returns the position of the contender `own` in a queue that has a grant. */
+/**
+ * Returns the queue position of the key `own`, for a lock whose holder is named in a grant record.
+ */
 export function positionByGrant(tx: Tx, queue: Queue, base: number, own: KeyValue): QueuePosition {
   const holder = currentHolder(tx, queue);
   const { expiresAt } = decodeRecord(own);

@@ -1,4 +1,4 @@
-/** Adds hand-over and revocation to the session hold, for locks and elections. */
+/** Extends `Held` with hand-over and revocation, for locks and elections. */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
@@ -29,7 +29,7 @@ export type HandedOver =
     }
   | { readonly ok: false; readonly reason: "nobody"; readonly why: string };
 
-/** An exclusive hold, which can be handed over to a waiter. */
+/** An exclusively held lock, which can be handed over to a waiter. */
 export class HeldExclusive extends Held {
   readonly #on: LockObject;
   #handOversSent = 0;
@@ -81,7 +81,10 @@ export class HeldExclusive extends Held {
     }
   }
 
-  /** Sends one hand-over request. The hold is in doubt until the outcome is known. */
+  /**
+   * Sends one hand-over request. Until its outcome is known, the caller cannot rely on holding the
+   * lock.
+   */
   async #sendHandOver(
     to: string | undefined,
     options: CallOptions,
@@ -106,7 +109,8 @@ export class HeldExclusive extends Held {
   }
 
   /**
-   * Cancels a hand-over request with an unknown outcome. Ends the hold if its key is already gone.
+   * Cancels a hand-over request whose outcome is unknown. If the holder's key is already gone,
+   * marks the lock as no longer held.
    */
   async #resolveInDoubt(number: number): Promise<void> {
     if (this.ending.aborted) return;
@@ -138,7 +142,8 @@ export class HeldExclusive extends Held {
         return Held.requestStop(this, fail("REVOKED", { object, what, remedy }));
       }
     } catch {
-      // A revocation is only a request, so the hold stays valid without this watch.
+      // Ignore watch errors. `revoke()` only asks the holder to release, so the lock stays held
+      // even if the request is missed.
     } finally {
       stop();
     }

@@ -29,14 +29,14 @@ test("[SEL-1] each part of a name is encoded, and an empty name is refused", () 
   );
 });
 
-test("[SEL-2] a contender's key is its lease in hexadecimal, with a number for later holds", () => {
+test("[SEL-2] a lock key is the session's lease id in hexadecimal, with a numeric suffix after the first acquisition", () => {
   const prefix = prefixOf("lock", "a");
   assert.equal(contenderKey(prefix, 0x694d_8a5dn, 0), "lock/a/694d8a5d");
   assert.equal(contenderKey(prefix, 255n, 2), "lock/a/ff-2");
   assert.equal(prefixEnd(prefix), "lock/a0");
 });
 
-test("[SEL-3] [SEL-4] a nested key is not a contender, and an unknown value decodes to an empty record", () => {
+test("[SEL-3] [SEL-4] a lock ignores nested keys, and decodes a value in an unknown format as an empty record", () => {
   const prefix = prefixOf("lock", "a");
   assert.equal(isContender(prefix, utf8("lock/a/x/y")), false);
   assert.equal(isContender(prefix, utf8("lock/a/x")), true);

@@ -22,13 +22,19 @@ import {
   stringIn,
 } from "../../kit/fields.ts";
 
-/** Returns the key for a session's hold with the sequence number `hold`. */
+/**
+ * Returns the key with which a session joins a lock's queue. `hold` numbers the session's
+ * acquisitions.
+ */
 export function contenderKey(prefix: Bytes, lease: bigint, hold: number): Bytes {
   const hex = BigInt.asUintN(64, lease).toString(16);
   return (prefix + (hold === 0 ? hex : `${hex}-${hold}`)) as Bytes;
 }
 
-/** Returns the key of the grant. The extra `/` keeps it from counting as a contender. */
+/**
+ * Returns the key of the record that names the lock's holder. The extra `/` keeps this key from
+ * counting as a holder or waiter.
+ */
 export function grantKey(prefix: string): Bytes {
   return `${prefix}policy/grant` as Bytes;
 }
@@ -44,11 +50,11 @@ export interface ContenderRecord {
   readonly host: string;
   readonly pid: number;
   readonly label?: string | undefined;
-  /** When the contender joined, in ms of keyspace time. */
+  /** When the contender joined the queue, in ms on the backend's clock. */
   readonly since: number;
   readonly mode?: "read" | "write" | undefined;
   readonly weight?: number | undefined;
-  /** For `lock.lease`: the deadline, in ms of keyspace time. */
+  /** For `lock.lease`: the deadline, in ms on the backend's clock. */
   readonly expiresAt?: number | undefined;
   /** For `q.locks`: the prefixes of all locks in the call. */
   readonly with?: readonly string[] | undefined;

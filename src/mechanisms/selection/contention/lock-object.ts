@@ -16,8 +16,8 @@ export interface LockObject extends PrimitiveObject {
 }
 
 /**
- * Returns the object, without I/O. Throws INVALID for an invalid name and GUARANTEE if the backend
- * is too weak.
+ * Creates a `LockObject`, without I/O. Throws INVALID for an invalid name, and GUARANTEE if the
+ * backend lacks a required guarantee.
  */
 export function lockObject(
   on: OnCommitment,
@@ -31,7 +31,10 @@ export function lockObject(
   return Object.assign(object, { primitive: kind.name, prefix, rule, etcdName });
 }
 
-/** Throws INVALID unless `priority` is a whole number that the object supports. */
+/**
+ * Throws INVALID unless `priority` is a whole number. A lock that is shared with etcd programs
+ * allows only 0.
+ */
 export function requirePriority(on: LockObject, priority = 0): void {
   if (!Number.isSafeInteger(priority))
     throw on.invalid(`priority is ${priority}`, "Give a whole number.");

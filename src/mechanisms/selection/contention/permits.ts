@@ -14,14 +14,17 @@ import type { Rule } from "./rules.ts";
 
 type Permits = Rule & { readonly kind: "permits" };
 
-/** Returns the key of the number. The extra `/` keeps it from counting as a contender. */
+/**
+ * Returns the key that stores a semaphore's number of permits. The extra `/` keeps this key from
+ * counting as a holder or waiter.
+ */
 export function permitsKey(prefix: string): Bytes {
   return `${prefix}policy/permits` as Bytes;
 }
 
 /**
- * Returns the stored rule, or undefined if there is none. Throws LAYOUT if a newer version wrote
- * it.
+ * Returns the semaphore's stored permit limit, or undefined if there is none. Throws LAYOUT if a
+ * newer version wrote it.
  */
 export function readPermits(tx: Tx, prefix: Bytes): Permits | undefined {
   const kv = tx.get(permitsKey(prefix));
@@ -40,11 +43,12 @@ export function storePermits(tx: Tx, prefix: Bytes, { permits, kept = 0 }: Permi
 }
 
 /**
- * Deletes the number if `leaving` is the last contender, so that an unused semaphore leaves no key
- * behind.
+ * Deletes the stored number of permits if `leaving` is the last holder or waiter, so that an unused
+ * semaphore leaves no key behind.
  */
 export function deleteUnusedPermits(tx: Tx, prefix: Bytes, leaving: Bytes): void {
-  // Three keys are enough: the leaving contender, the number, and any other contender.
+  // Reading three keys is enough: the leaving caller's key, the permits key, and one more to show
+  // that the semaphore is still in use.
   const some = tx.byAge(prefix, prefixEnd(prefix), { limit: 3 });
   if (some.some(({ key }) => key !== leaving && isContender(prefix, key))) return;
   tx.delete(permitsKey(prefix));

@@ -49,7 +49,10 @@ export interface EnterArgs {
   readonly within?: Within | undefined;
   /** If true, the stored number of permits applies even if `rule` has a different number. */
   readonly settled?: boolean | undefined;
-  /** A value to store instead of the record, for etcd programs to read. */
+  /**
+   * A plain value that etcd programs can read. It is stored at the caller's key instead of the
+   * usual JSON record.
+   */
   readonly raw?: string | undefined;
   /** If true, tokens are plain revisions, as etcd programs expect. */
   readonly etcdName?: boolean | undefined;
@@ -76,8 +79,8 @@ export const enter: Procedure<EnterArgs, QueuePosition> = procedure(
         : enterByAge(tx, queue, base, args);
     if (position.state === "refused") return position;
     const joined = { ...position, expiresAt: storeContender(tx, args) };
-    // A waiter that holds other locks gets no key to watch. It then checks its position at once,
-    // which detects deadlocks.
+    // If the waiter holds other locks, give it no key to watch. This makes it run `check` at once,
+    // and `check` detects deadlocks.
     return args.within === undefined
       ? joined
       : { ...joined, behind: undefined, granted: undefined };
@@ -86,7 +89,8 @@ export const enter: Procedure<EnterArgs, QueuePosition> = procedure(
 );
 
 /**
- * Returns the position of a new contender at the end of the queue. The caller stores the contender.
+ * Returns the position of a new contender at the end of the queue. Does not write the contender's
+ * key.
  */
 function enterByAge(tx: Tx, { present, all }: Queue, base: number, args: EnterArgs): QueuePosition {
   const { mode, weight = 1 } = args.record;
@@ -117,7 +121,7 @@ function enterByAge(tx: Tx, { present, all }: Queue, base: number, args: EnterAr
 
 /** Stores the contender. Returns its deadline, if it has one. */
 function storeContender(tx: Tx, args: EnterArgs): number | undefined {
-  // Round up, because the due index drops fractions and a deadline must not fire early.
+  // Round up, because timers are stored in whole milliseconds and must not fire early.
   const expiresAt = args.ttlMs === undefined ? undefined : Math.ceil(tx.now + args.ttlMs);
   const record: ContenderRecord = { ...args.record, layout: 1, since: tx.now, expiresAt };
   const value = args.raw === undefined ? encodeRecord(record) : (args.raw as Bytes);
@@ -129,9 +133,9 @@ function storeContender(tx: Tx, args: EnterArgs): number | undefined {
 }
 
 /**
- * Returns the rule in force. For an unused semaphore, stores the caller's number of permits.
- * Returns undefined if the semaphore is in use with a different number. The caller must then run
- * `resize`, which wakes the waiters.
+ * Returns the rule that determines the holders. For an unused semaphore, stores the caller's number
+ * of permits. Returns undefined if the semaphore is in use with a different number. The caller must
+ * then run `resize`, which wakes the waiters.
  */
 function resolveRule(tx: Tx, args: EnterArgs, isFree: boolean): Rule | undefined {
   const { rule, settled } = args;
@@ -145,7 +149,8 @@ function resolveRule(tx: Tx, args: EnterArgs, isFree: boolean): Rule | undefined
 }
 
 /**
- * Throws INVALID if the weight exceeds all permits. Such a waiter would block the queue forever.
+ * Throws INVALID if the caller needs more permits than the semaphore has in total. Such a waiter
+ * would block the queue forever.
  */
 function refuseTooHeavy(prefix: Bytes, rule: Rule, own: Contender): void {
   if (rule.kind !== "permits" || own.weight <= rule.permits) return;
@@ -224,7 +229,7 @@ export interface LeaveArgs {
   readonly key: string;
   /** The expected create revision of the key. 0 matches any revision. */
   readonly created: number;
-  /** The contender's keys in the wait graph, which are also deleted. */
+  /** The keys of the caller's deadlock detection records, which are also deleted. */
   readonly waits?: readonly string[] | undefined;
   /**
    * For a semaphore: its prefix. The last contender to leave deletes the stored number of permits.
@@ -315,9 +320,9 @@ export const proclaim: Procedure<ProclaimArgs, { readonly done: boolean }> = pro
 export interface Listing {
   readonly tokenBase: number;
   readonly now: number;
-  /** For a semaphore in use: its stored rule. */
+  /** For a semaphore in use: its stored permit limit. */
   readonly permits?: (Rule & { readonly kind: "permits" }) | undefined;
-  /** Set if the lock has a grant. */
+  /** Set if a grant record, rather than arrival order, determines the holder. */
   readonly granted?: ListedGrant | undefined;
   readonly contenders: readonly {
     readonly key: string;
@@ -327,7 +332,7 @@ export interface Listing {
 }
 
 export interface ListedGrant {
-  /** The holder's key. Absent if the grant is stale. */
+  /** The holder's key. Undefined if the recorded holder is gone and has no successor yet. */
   readonly key?: string | undefined;
   readonly token?: number | undefined;
 }
@@ -373,7 +378,7 @@ export const resize: Procedure<ResizeArgs, null> = procedure(
       storePermits(tx, prefix as Bytes, resizeRule(before, byAge, permits));
     return null;
   },
-  // Never share a commit with `check`. A waiter watches from the next revision, and would miss the
-  // change.
+  // This distinct string keeps `resize` and `check` in separate commits. A waiter watches from the
+  // revision after its `check`, so it would miss a resize in the same commit.
   ({ prefix }) => `${prefix}resize`,
 );

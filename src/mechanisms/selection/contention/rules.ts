@@ -4,7 +4,8 @@
  */
 
 /**
- * The input of the rules. `shared` marks a reader, and `weight` is the number of permits needed.
+ * A holder or waiter of a lock. `shared` marks a reader, and `weight` is the number of permits
+ * needed.
  */
 export interface Contender {
   readonly key: string;
@@ -16,7 +17,7 @@ export interface Contender {
 
 /** The condition under which a contender holds the lock. */
 export type Rule =
-  /** Lock and election: the contender is the oldest. */
+  /** Lock and election: the oldest contender is the holder. */
   | { readonly kind: "first" }
   /**
    * Read/write lock: a writer must be the oldest contender, and a reader must have no writer ahead

@@ -1,9 +1,9 @@
 /**
- * A ticket is one call's place in a queue. `acquire.ts` decides when to join, check and leave; the
- * ticket sends those requests.
+ * A ticket is one call's place in a lock's queue. `acquire.ts` decides when to join, check and
+ * leave. The ticket sends those requests.
  *
- * A release wakes one waiter of a lock, or at most two if the lock has a grant. It wakes every
- * waiter of a semaphore.
+ * Releasing a lock wakes one waiter, or at most two if the lock uses priorities or hand-overs.
+ * Releasing a semaphore wakes every waiter.
  */
 import type { ProcedureResult } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
@@ -27,7 +27,10 @@ export interface Claim extends Pick<
   ContenderRecord,
   "label" | "mode" | "weight" | "value" | "priority" | "revocable"
 > {
-  /** A value to store instead of the record, for etcd programs to read. */
+  /**
+   * A plain value that etcd programs can read. It is stored at the caller's key instead of the
+   * usual JSON record.
+   */
   readonly raw?: string | undefined;
 }
 
@@ -47,7 +50,7 @@ export interface Attempt {
 /** The outcome of a successful attempt. */
 export interface Acquired extends HoldInit {
   readonly claim: Claim;
-  /** The revision at which the backend confirmed the hold. */
+  /** The revision at which the backend confirmed that the caller holds the lock. */
   readonly revision: number;
 }
 
@@ -64,7 +67,7 @@ export interface Ticket {
   triggers(position: QueuePosition): readonly Trigger[];
   /** Reads the current position. `created` is the create revision of the keys. */
   check(created: number, signal: AbortSignal): Promise<PositionReply>;
-  /** Passes a stale grant to the next waiter. */
+  /** Passes the lock to the next waiter if the recorded holder is gone. */
   promote?(signal: AbortSignal): Promise<unknown>;
   /** Deletes the keys if their create revision is `created`. 0 matches any revision. */
   leave(created: number): Promise<unknown>;
@@ -77,8 +80,8 @@ export class SingleTicket implements Ticket {
   readonly #on: LockObject;
   readonly #attempt: Attempt;
   /**
-   * Whether the lock is known to have a grant. If the holder is unaware of a grant, a waiter runs
-   * `promote` after it leaves.
+   * True if this client knows that a grant record names the lock's holder. A holder that does not
+   * know leaves the record behind on release, and a waiter then repairs it with `promote`.
    */
   #hasGrant: boolean;
 
@@ -102,7 +105,8 @@ export class SingleTicket implements Ticket {
     let reply = await this.#run(enter, args, signal);
     if (reply.result.outdated === true && rule.kind === "permits") {
       await this.#run(resize, { prefix, permits: rule.permits }, signal);
-      // If another call has resized the semaphore since, its number is the latest and applies.
+      // Join again, and accept the stored number of permits. If another call has resized the
+      // semaphore in between, that newer number wins.
       reply = await this.#run(enter, { ...args, settled: true }, signal);
     }
     this.#hasGrant ||= reply.result.granted === true;

@@ -13,13 +13,16 @@ import type { Rule } from "./rules.ts";
 
 const WAITS = "selection/waits/";
 
-/** A place in a queue. */
+/** Identifies a holder's or waiter's entry in a lock's queue. */
 export interface Place {
   readonly prefix: string;
   readonly key: string;
 }
 
-/** A stored edge: the key `held` is not released until all `places` are acquired. */
+/**
+ * An edge of the wait graph: the owner of the key `held` keeps that lock until it has acquired all
+ * locks in `places`.
+ */
 export interface Wait {
   readonly layout: 1;
   readonly held: string;
@@ -27,7 +30,7 @@ export interface Wait {
   readonly rule: Rule;
 }
 
-/** The keys that a joining call holds, and the places where it will wait. */
+/** The lock keys that a caller already holds, and the queues in which it is about to wait. */
 export interface Within {
   readonly held: readonly string[];
   readonly places: readonly Place[];
@@ -39,7 +42,10 @@ export function waitsKey(held: string, suffix: string): Bytes {
   return `${WAITS}${held}/${suffix}` as Bytes;
 }
 
-/** Writes one wait record per held key. */
+/**
+ * Records for each held key which locks its holder is waiting for. Deadlock detection reads these
+ * records.
+ */
 export function writeWaits(tx: Tx, within: Within, suffix: string, lease: bigint): void {
   const { places, rule } = within;
   for (const held of within.held) {
@@ -48,7 +54,7 @@ export function writeWaits(tx: Tx, within: Within, suffix: string, lease: bigint
   }
 }
 
-/** Returns the wait records of the object's holders. */
+/** Returns the records that say which other locks this lock's holders are waiting for. */
 export function readWaits(tx: Tx, prefix: Bytes): readonly Wait[] {
   const from = (WAITS + prefix) as Bytes;
   return tx.range(from, prefixEnd(from)).flatMap((kv) => decodeWait(kv.value) ?? []);

@@ -17,7 +17,7 @@ export interface Trigger {
   readonly isPrefix?: boolean;
   /** The kind of event that the backend filters out. */
   readonly without?: WatchEvent["kind"];
-  /** Default: every event matches. */
+  /** Selects the events that wake the waiter. Default: all events. */
   readonly matches?: (event: WatchEvent) => boolean;
 }
 
@@ -64,7 +64,8 @@ export function predecessorTrigger(key: string): Trigger {
 
 function isDeletedOrTouched({ kind, kv }: WatchEvent): boolean {
   if (kind === "delete") return true;
-  // The value of another program has no counter, so any write to it may be a touch.
+  // `touch` signals a wake-up through the `bell` counter. A value written by another program has no
+  // such counter, so treat every write to it as a wake-up.
   const { layout, bell } = decodeRecord(kv);
   return layout !== 1 || bell !== undefined;
 }

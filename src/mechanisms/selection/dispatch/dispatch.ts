@@ -193,7 +193,8 @@ async function* followJob<T>(
   for await (const { kv } of follow(on, jobKey({ prefix: on.prefix, job }), call)) {
     if (kv === undefined) continue;
     const found = decodeJob<T>(job, kv);
-    // Skip duplicates. Each retry rewrites a waiting job without a visible change.
+    // Skip duplicates. A waiting job is rewritten each time it looks for a free candidate, even if
+    // nothing visible changes.
     const text = JSON.stringify(found);
     if (text !== last) yield found;
     last = text;

@@ -59,7 +59,8 @@ export async function offer(
       if (found === undefined) throw jobDeletedError(on, job);
       if (!isPending(found) || (time.waitMs <= 0 && !time.hasTimedOut))
         return resultOf(job, found, search);
-      // Only poll from now on, because a second `offer` step could start a new search.
+      // Only poll from now on, because sending `offer` again could restart the search for a
+      // candidate.
       step = { do: "poll", prefix, job };
       const waitMs = Math.max(0, Math.min(time.waitMs, CHECK_MS));
       const ended = await waitForKey(

@@ -24,7 +24,9 @@ import { record } from "../../kit/record.ts";
 import { flag, integer, json, list, oneOf, optional, shape, text } from "../../kit/schema.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 
-/** One procedure must be able to read the records of all candidates. */
+/**
+ * The maximum number of candidates per job. One transaction must be able to read all their records.
+ */
 export const CANDIDATES_MAX = 64;
 /**
  * The number of candidates to read per round trip, on backends where the client runs procedures.
@@ -60,7 +62,7 @@ export interface Job {
   readonly taker?: string | undefined;
   /** When the job entered this state. */
   readonly since: number;
-  /** The deadline of a pending job. */
+  /** When the open offer expires, or when a waiting job next looks for a free candidate. */
   readonly until: number;
 }
 
@@ -113,7 +115,7 @@ export interface JobReply {
 
 const PICKING: ReadonlySet<JobStep["do"]> = new Set(["offer", "decline", "release"]);
 
-/** Runs a batch of steps from the callers in one process. */
+/** Runs a batch of dispatch operations from the callers in one process. */
 export const jobSteps: BatchProcedure<JobStep, JobReply> = {
   ...batchProcedure("selection/dispatch/steps@2", (tx, step) => {
     const before = readJob(tx, step);
@@ -126,13 +128,16 @@ export const jobSteps: BatchProcedure<JobStep, JobReply> = {
       now: tx.now,
     };
   }),
-  // On etcd and PostgreSQL, steps that pick a candidate often conflict. Keep them separate, so that
-  // they cannot delay an accept past its deadline.
+  // On etcd and PostgreSQL, operations that pick a candidate often conflict. Commit them
+  // separately, so that they cannot delay an `accept` until its offer has expired.
   contention: (steps) =>
     steps.some((step) => PICKING.has(step.do)) ? "dispatch picks" : "dispatch responses",
 };
 
-/** Continues the search when the deadline of a pending job has passed. */
+/**
+ * Looks for the next candidate when an offer expires, or when it is time for a waiting job to try
+ * again.
+ */
 export const moveOn: Procedure<JobName, void> = procedure(
   "selection/dispatch/move-on@1",
   (tx, name) => {
@@ -227,7 +232,8 @@ function nextOffer(tx: Tx, { prefix }: JobName, job: Job): Job {
     mayBecomeFree ||= kvs.some((kv) => kv !== undefined && !takerRecord.decode(kv).accepted);
   }
   const waiting = job.state === "waiting" ? job : withState(tx, job, "waiting");
-  // The wait is limited, because other jobs may always get the candidates first.
+  // Wait only a limited time for a busy candidate, because other jobs might get that candidate
+  // first every time.
   if (mayBecomeFree && now < waiting.since + 2 * respondMs)
     return { ...waiting, until: now + RETRY_MS };
   return withState(tx, job, "nobody");

@@ -93,8 +93,8 @@ export async function offerFor<T>(
 }
 
 /**
- * Yields each offer once. Yields an offer again if it becomes accepted without a successful call of
- * its `accept` method.
+ * Yields each offer once. An offer is yielded a second time if it is accepted without this
+ * consumer's knowledge, for example by another process or by a call whose reply was lost.
  */
 export async function* offersFor<T>(
   on: PrimitiveObject,

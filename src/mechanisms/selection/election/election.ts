@@ -67,7 +67,7 @@ export interface CampaignOptions extends Omit<QueueingOptions, "waitMs"> {
 export interface Leadership extends AsyncDisposable {
   /** The leader's epoch. It grows with each new leader. */
   readonly token: FencingToken;
-  /** The candidate's key, for guards that check who leads. */
+  /** The candidate's key. Fencing checks use it to identify the leader. */
   readonly key: string;
   /**
    * Aborts when leadership ends or the work should stop. After a request to stop, the process still
@@ -127,8 +127,8 @@ export interface ElectionHandle {
 }
 
 /**
- * Returns a handle for the election `name`, without I/O. Throws INVALID for an invalid name and
- * GUARANTEE if the backend is too weak.
+ * Returns a handle for the election `name`, without I/O. Throws INVALID for an invalid name, and
+ * GUARANTEE if the backend lacks a required guarantee.
  */
 export function election(
   on: OnCommitment,

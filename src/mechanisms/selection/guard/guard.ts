@@ -53,8 +53,8 @@ export function guard(object: string): { admit(token: number, holder: string): v
 }
 
 /**
- * Identifies a writer. It is either a hold from `acquire` or `run`, or a token with the name of its
- * holder.
+ * Identifies a writer. It is either a held lock from `acquire` or `run`, or a fencing token with
+ * the name of its holder.
  */
 export type Owner = Guarded | { readonly token: number; readonly key: string };
 

@@ -53,8 +53,8 @@ export interface GuardHandle {
 }
 
 /**
- * Returns a handle for the guard `name`, without I/O. Throws INVALID for an invalid name and
- * GUARANTEE if the backend is too weak.
+ * Returns a handle for the guard `name`, without I/O. Throws INVALID for an invalid name, and
+ * GUARANTEE if the backend lacks a required guarantee.
  */
 export function storedGuard(on: OnCommitment, name: Name): GuardHandle {
   const target = objectOf(on, GUARD, name);

@@ -27,11 +27,17 @@ import { freeOf, holdRecord, stateOf, totalsRecord, unitRecord } from "./layout.
 import type { ConfirmStep, HoldStep, Reply, Shortage, Step } from "./procedures.ts";
 import { inventorySteps } from "./procedures.ts";
 
-/** The interval at which a waiter renews its entry, in ms. The entry lasts twice as long. */
+/**
+ * How often a call that waits for stock renews its waiter record, in ms. The record expires after
+ * twice this time.
+ */
 const RENEW_MS = 10_000;
 const RETRY_MS = 250;
 
-/** Repeats a step until its reply is final. `attempt` sends the step once. */
+/**
+ * Sends an inventory operation, and repeats it while the backend asks for a retry. `attempt` sends
+ * it once.
+ */
 export async function send<S extends Step>(
   on: PrimitiveObject,
   first: S,
@@ -58,8 +64,9 @@ export async function send<S extends Step>(
 }
 
 /**
- * Confirms a hold within `options.tx`, and suspends its expiry. A commit sells the hold. A rollback
- * restores it.
+ * Confirms a hold within the SQL transaction `options.tx`. The hold cannot expire while the
+ * transaction is open. A commit turns the hold into a sale, and a rollback makes it an ordinary
+ * hold again.
  */
 export async function confirmInTransaction(
   on: PrimitiveObject,
@@ -86,7 +93,10 @@ export async function confirmInTransaction(
   return await withObjectName(on, send(on, first, options, attempt));
 }
 
-/** Retries a hold until it succeeds, `waitMs` has passed, or the requested stock is sold. */
+/**
+ * Keeps trying to reserve stock until it succeeds, `waitMs` has passed, or the requested stock is
+ * sold.
+ */
 export async function holdOrWait(
   on: PrimitiveObject,
   step: HoldStep,
@@ -100,8 +110,8 @@ export async function holdOrWait(
   try {
     for (;;) {
       try {
-        // Use a new id. An attempt whose reply was lost may have created a hold that has since
-        // ended.
+        // Use a new hold id for each attempt. If a reply was lost, the previous id may belong to a
+        // hold that has already ended.
         const attempt = { ...step, id: randomId(on.layer.entropy) };
         const reply = await send(on, attempt, { signal, timeoutMs: time.requestTimeoutMs });
         isInDoubt = false;

@@ -108,11 +108,11 @@ export interface HoldOptions extends ExtendOptions {
 export interface ConfirmOptions extends TxOptions {
   /** The idempotency key, usually the id of the payment. */
   readonly key: string;
-  /** Sells only these units or this quantity, and returns the rest. */
+  /** Sells only these units or this quantity. The rest of the held stock becomes free. */
   readonly only?: Units | undefined;
   /**
-   * "retake" sells an expired hold if its stock is free and `perCustomer` allows it. Default
-   * "refuse".
+   * What to do if the hold has expired. "retake" completes the sale anyway, if the stock is still
+   * free and `perCustomer` allows it. Default: "refuse".
    */
   readonly onExpired?: "refuse" | "retake" | undefined;
 }
@@ -125,7 +125,7 @@ export interface Hold {
   readonly for: string;
   /** The basket line, if `hold` was given one. */
   readonly line?: string | undefined;
-  /** Empty in a counted inventory. */
+  /** The names of the units. Empty if the inventory tracks only a quantity. */
   readonly units: readonly string[];
   readonly quantity: number;
   /** The deadline, by the backend's clock. The hold is expired from this instant on. */
@@ -169,8 +169,8 @@ export type HoldResult = (IdempotentSuccess & { readonly note?: string | undefin
  */
 export type Extended = (Success & { readonly capped: boolean }) | NotOpen;
 /**
- * The result of `confirm`. The reason "sold" means that another key confirmed the hold, so the
- * customer has paid twice.
+ * The result of `confirm`. The reason "sold" means that the hold was already confirmed with a
+ * different idempotency key, so the customer has paid twice.
  */
 export type Confirmed = IdempotentSuccess | NotOpen;
 export type Voided = IdempotentSuccess | Refused<"expired" | "sold" | "restocked" | "not-found">;

@@ -37,7 +37,7 @@ export const INVENTORY: Kind = {
   requires: { consistency: "linearizable" },
 };
 
-/** The number of `stock` steps per round trip. */
+/** How many chunks of unit names `stock()` sends per round trip. */
 const STEPS_AT_ONCE = 8;
 const DUPLICATE_NOTE =
   "this hold already existed, so no more stock was taken; for a second hold, give another line";
@@ -248,7 +248,10 @@ class Inventory implements Api.InventoryHandle {
     return given as string;
   }
 
-  /** Sends one step of a multi-step call. Errors after the first step are indefinite. */
+  /**
+   * Sends one part of a call that needs several requests. Errors after the first part are marked
+   * indefinite, because the call has already had some effect.
+   */
   async #sendPart(step: Step, isFirst: boolean, options: CallOptions | undefined): Promise<Reply> {
     try {
       return await send(this.#on, step, options);

@@ -23,7 +23,9 @@ import { flag, integer, list, number, oneOf, optional, shape, text } from "../..
 export const UNITS_MAX = 32;
 /** The maximum number of open holds per customer. One record lists them all. */
 export const HOLDS_MAX = 100;
-/** The number of digits of a rank or timestamp in a key. */
+/**
+ * The number of digits that a key uses for a timestamp, or for a unit's position in stocking order.
+ */
 export const DIGITS = 9;
 
 /** Names of units, or a quantity. */
@@ -32,14 +34,17 @@ export type Units = readonly string[] | number;
 export interface Totals {
   named: boolean;
   total: number;
-  /** The total with which a counted inventory was created. */
+  /** The quantity with which the inventory was created. Not used for named units. */
   initial?: number | undefined;
   held: number;
   sold: number;
   /** The token of the latest hold. */
   token: number;
   nextRank: number;
-  /** No free unit has a lower rank. */
+  /**
+   * Where the search for free units starts, as a position in stocking order. No unit before it is
+   * free.
+   */
   firstFree: number;
   /** When `expire` is scheduled to run, in ms. No hold expires earlier. */
   dueAt?: number | undefined;
@@ -60,7 +65,10 @@ export interface StoredUnit {
  */
 export type HoldState = "held" | "confirming" | "sold" | "expired" | "voided" | "restocked";
 
-/** A part of the stock. `units` and `ranks` are empty in a counted inventory. */
+/**
+ * A part of the stock. `ranks` holds each unit's position in stocking order. `units` and `ranks`
+ * are empty if the inventory tracks only a quantity.
+ */
 export interface Portion {
   readonly quantity: number;
   readonly units: readonly string[];
@@ -79,11 +87,12 @@ export interface StoredHold extends Portion {
   /** The idempotency key of the confirmation. */
   readonly key?: string | undefined;
   /**
-   * While confirming: the id of the SQL transaction. `unsettled` counts its pending confirmations.
+   * In the state "confirming": the id of the SQL transaction. `unsettled` counts that transaction's
+   * `confirm` calls whose commit or rollback has not been applied yet.
    */
   readonly transaction?: string | undefined;
   readonly unsettled?: number | undefined;
-  /** While confirming: identifies the part that the transaction sells. */
+  /** In the state "confirming": identifies which of the held units the SQL transaction sells. */
   readonly selling?: string | undefined;
   /**
    * True if `confirm` or `void` was refused after the deadline. The payment may have been refunded,

@@ -30,15 +30,18 @@ import {
 } from "./layout.ts";
 
 /**
- * The write budget of one expiry step. A hold costs `WRITES_PER_HOLD`, plus two writes per named
- * unit.
+ * The maximum number of writes that one pass over expired holds may make. Ending a hold costs
+ * `WRITES_PER_HOLD`, plus two writes per named unit.
  */
 const EXPIRY_WRITES = 84;
 const WRITES_PER_HOLD = 4;
 const REMOVED_AT_ONCE = 90;
 const EMPTY = { named: false, total: 0, held: 0, sold: 0, token: 0, nextRank: 0, firstFree: 0 };
 
-/** Ends overdue holds. The reactor runs it at the inventory's earliest deadline. */
+/**
+ * Ends holds that are past their deadline. A backend timer runs it at the inventory's earliest
+ * deadline.
+ */
 export const expire: Procedure<{ readonly prefix: string }, void> = procedure(
   "selection/inventory/expire@1",
   (tx, { prefix }) => new Ledger(tx, prefix).expireSome(),
@@ -56,7 +59,7 @@ export class Ledger {
   readonly #prefix: string;
   readonly #totals: Totals;
   readonly exists: boolean;
-  /** Keyspace time in whole ms. */
+  /** The backend's current time, in whole ms. */
   readonly now: number;
 
   constructor(tx: Tx, prefix: string) {
@@ -83,8 +86,8 @@ export class Ledger {
   }
 
   /**
-   * Returns the listed holds. All reads come before any check, so that a client that runs the step
-   * needs only one round trip.
+   * Returns the holds with the listed ids. Reads them all before checking any, so that one round
+   * trip is enough when the procedure runs in the client.
    */
   openHolds(listed: readonly { readonly id: string }[]): readonly StoredHold[] {
     const found = listed.map(({ id }) => this.#read(`h${id}`, holdRecord));
@@ -121,7 +124,10 @@ export class Ledger {
     this.#save();
   }
 
-  /** Adds new units. With `overwrite`, also restores withdrawn units at their old rank. */
+  /**
+   * Adds new units. With `overwrite`, also restores withdrawn units to their original position in
+   * stocking order.
+   */
   add(units: readonly string[], overwrite: boolean): void {
     const fresh = units
       .map((name) => ({ name, old: this.#read(`u${name}`, unitRecord) }))
@@ -142,8 +148,8 @@ export class Ledger {
   }
 
   /**
-   * Returns the next fencing token. It is at least the time in µs, so tokens keep growing after an
-   * inventory is deleted or moved.
+   * Returns the next fencing token. A token is never less than the current time in µs, so tokens
+   * keep growing even if the inventory is recreated or moved to another store.
    */
   nextToken(): number {
     return Math.max(this.#totals.token + 1, this.now * 1_000);
@@ -210,7 +216,9 @@ export class Ledger {
     return hold;
   }
 
-  /** Ends as many overdue holds as fit in one step, and schedules the next expiry. */
+  /**
+   * Ends as many overdue holds as `EXPIRY_WRITES` allows, and sets a timer for the next deadline.
+   */
   expireSome(): void {
     const first = this.#key("e");
     const limit = EXPIRY_WRITES / WRITES_PER_HOLD + 1;

@@ -25,7 +25,7 @@ export { expire, sweep } from "./ledger.ts";
 const OWN_MAX = 16;
 
 interface Repeatable {
-  /** Keyspace time of the first attempt of this call, ms. */
+  /** The backend's time at the first attempt of this call, in ms. */
   readonly since?: number | undefined;
 }
 
@@ -114,7 +114,10 @@ export type Reply =
   | { readonly is: "exists"; readonly total: number }
   /** The hold does not exist, or its state does not allow the step. */
   | { readonly is: "refused"; readonly hold?: StoredHold | undefined }
-  /** The step only ended overdue holds. The client must send it again. */
+  /**
+   * The backend had to clean up expired holds first, and did not run the operation. The client must
+   * send it again.
+   */
   | { readonly is: "again"; readonly since: number }
   /**
    * An SQL transaction is confirming hold `id`. The client must retry after the transaction ends.
@@ -128,7 +131,7 @@ export type Reply =
       readonly hold?: StoredHold | undefined;
     };
 
-/** Runs a batch of steps from the callers in one process. */
+/** Runs a batch of inventory operations from the callers in one process. */
 export const inventorySteps: BatchProcedure<readonly [prefix: string, step: Step], Reply> =
   batchProcedure("selection/inventory/steps@2", (tx, [prefix, step]) => {
     const ledger = new Ledger(tx, prefix);
@@ -139,7 +142,7 @@ export const inventorySteps: BatchProcedure<readonly [prefix: string, step: Step
     }
     switch (step.do) {
       case "remove":
-        // Stop if the inventory was created again after this call deleted its first page.
+        // Deletion takes several requests. Stop if the inventory was recreated between two of them.
         if (!(step.isFirst ? ledger.exists : removing)) return { is: "refused" };
         ledger.removeSome();
         return stateReply(ledger);
@@ -203,7 +206,7 @@ function hold(ledger: Ledger, step: HoldStep): Reply {
 }
 
 /**
- * Returns the customer's latest open hold with the same line and the same units or quantity.
+ * Returns the customer's latest open hold with the same basket line and the same units or quantity.
  * Ignores holds that are being confirmed.
  */
 function findDuplicateHold(
@@ -268,7 +271,10 @@ function freeUnits(ledger: Ledger, units: readonly string[]): Portion | Shortage
   return { ...shortageReply(ledger, "taken", why), taken: [...taken.keys()], canSucceedLater };
 }
 
-/** Ends overdue holds if the reactor is late, and returns a reply that asks for a retry (I4). */
+/**
+ * If the expiry timer is late, ends the overdue holds and returns a reply that tells the client to
+ * retry (I4).
+ */
 function catchUp(ledger: Ledger, { since = ledger.now }: Repeatable): Reply | undefined {
   if ((ledger.totals.dueAt ?? Infinity) > Math.min(since, ledger.now)) return undefined;
   ledger.expireSome();
@@ -276,8 +282,8 @@ function catchUp(ledger: Ledger, { since = ledger.now }: Repeatable): Reply | un
 }
 
 function confirm(ledger: Ledger, step: ConfirmStep): Reply {
-  // Throw, because callers refund after a refusal. A wrong name or backend must not cause refunds
-  // of valid sales.
+  // Throw instead of returning `ok: false`, which makes callers refund the payment. A wrong
+  // inventory name or backend must not cause refunds of valid sales.
   if (!ledger.exists)
     throw invalid("does not exist", "Do not refund yet. Check the name, namespace and URL.");
   const { key, only, transaction } = step;
@@ -288,8 +294,8 @@ function confirm(ledger: Ledger, step: ConfirmStep): Reply {
     return isOwn ? sellOrPin(ledger, earlier, step) : { is: "busy", id: earlier.id };
   }
   if (earlier !== undefined) {
-    // After a hold expired, its late payment may have confirmed a replacement hold. Return that
-    // sale, because a refusal would cause a refund.
+    // The requested hold may have expired, and the same payment may then have confirmed a new hold.
+    // Return that sale, because a refusal would make the caller refund the payment.
     const wasReplaced =
       found === undefined ||
       (found.until !== undefined &&
@@ -327,8 +333,9 @@ function sellOrPin(
 ): Reply {
   const part = partOf(open, only);
   if (transaction === undefined) return { is: "done", hold: ledger.sell(open, part, key) };
-  // After a rollback to a savepoint, the same transaction may confirm again. This step cannot see
-  // whether the earlier confirmation was rolled back, so both must sell the same part.
+  // After a rollback to a savepoint, the same SQL transaction may confirm the hold again. The
+  // backend cannot see whether the first confirmation was rolled back, so both must sell the same
+  // units.
   const selling = `${part.quantity}:${part.ranks.toSorted((a, b) => a - b).join()}`;
   if (open.selling !== undefined && open.selling !== selling)
     throw invalid(

@@ -27,7 +27,7 @@ export interface LeaseOptions extends CallOptions {
   readonly ttlMs: number;
 }
 
-/** A hold that outlives its process. */
+/** A lock that stays held until a deadline, even if the process that acquired it exits. */
 export interface LockLease {
   readonly ok: true;
   readonly id: string;

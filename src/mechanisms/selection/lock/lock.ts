@@ -105,7 +105,7 @@ export interface LockHandle extends Acquirable<HeldExclusive, LockClaim> {
 
 /**
  * Returns a handle for the lock `name`. It does no I/O and is cheap enough to call per request.
- * Throws INVALID for an invalid name and GUARANTEE if the backend is too weak.
+ * Throws INVALID for an invalid name, and GUARANTEE if the backend lacks a required guarantee.
  */
 export function lock(on: OnCommitment, name: Name, options: LockOptions = {}): LockHandle {
   requireKnownOptions("lock", options, { label: true, etcdName: true });

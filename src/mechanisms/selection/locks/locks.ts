@@ -38,7 +38,7 @@ export interface LocksOptions {
   readonly label?: string | undefined;
 }
 
-/** Acquires all names or none. */
+/** Acquires all of the named locks, or none. */
 export interface LocksHandle extends Acquirable {
   readonly names: readonly string[];
   /**
@@ -49,7 +49,7 @@ export interface LocksHandle extends Acquirable {
 
 /**
  * Returns a handle for the locks `names`, without I/O. Throws INVALID unless there are 1 to 16
- * distinct, valid names. Throws GUARANTEE if the backend is too weak.
+ * distinct, valid names. Throws GUARANTEE if the backend lacks a required guarantee.
  */
 export function locks(
   on: OnCommitment,

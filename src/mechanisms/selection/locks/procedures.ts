@@ -25,12 +25,12 @@ import { refuseDeadlock } from "../contention/deadlock.ts";
 import { type ContenderRecord, encodeRecord, grantKey } from "../contention/layout.ts";
 import { writeWaits, type Within } from "../contention/wait-graph.ts";
 
-/** The most names per call. This many fit in one transaction of any backend. */
+/** The maximum number of locks per call. This many fit in one transaction on every backend. */
 export const NAMES_MAX = 16;
 
 /** A call's position in the first queue that blocks it. */
 export interface MultiPosition extends QueuePosition {
-  /** The index of that queue among the names. */
+  /** The index of the blocking lock in the call's list of locks. */
   readonly at?: number | undefined;
 }
 
@@ -84,8 +84,8 @@ export const enterAll: Procedure<EnterAllArgs, MultiPosition> = procedure(
 );
 
 /**
- * Returns the error for a lock that has a grant. A grant overrides arrival order, which I2 relies
- * on.
+ * Returns the error for a lock that uses priorities or hand-overs. They override arrival order,
+ * which `q.locks` needs to avoid deadlocks (I2).
  */
 function hasGrantError(prefix: string): Error {
   return fail("INVALID", {
@@ -132,8 +132,8 @@ export const checkAll: Procedure<CheckAllArgs, MultiPosition> = procedure(
   (tx, { prefixes, suffix, created, held }) => {
     const queues = prefixes.map((each): Queue => {
       const { present, grant } = readQueue(tx, each as Bytes);
-      // A hand-over reads only the front of a long queue, so it can create a grant without seeing
-      // this call.
+      // A hand-over normally fails if a `q.locks` call is waiting. But it reads only the front of a
+      // long queue, so it may have missed this call.
       if (grant !== undefined) throw hasGrantError(each);
       const own = present.findIndex(
         (kv) => kv.key === each + suffix && kv.createRevision === created,
@@ -158,7 +158,7 @@ export interface LeaveAllArgs {
   readonly keys: readonly string[];
   /** The expected create revision of the keys. 0 matches any revision. */
   readonly created: number;
-  /** The call's keys in the wait graph, which are also deleted. */
+  /** The keys of the caller's deadlock detection records, which are also deleted. */
   readonly waits: readonly string[];
 }
 

@@ -43,8 +43,8 @@ export interface RwLockHandle extends Acquirable<Held, RwLockClaim> {
 }
 
 /**
- * Returns a handle for the read/write lock `name`, without I/O. Throws INVALID for an invalid name
- * and GUARANTEE if the backend is too weak.
+ * Returns a handle for the read/write lock `name`, without I/O. Throws INVALID for an invalid name,
+ * and GUARANTEE if the backend lacks a required guarantee.
  */
 export function rwlock(on: OnCommitment, name: Name, options: RwLockOptions = {}): RwLockHandle {
   requireKnownOptions("rwlock", options, { label: true });

@@ -49,7 +49,7 @@ export interface SemaphoreHandle extends Acquirable<Held, Weighted> {
 
 /**
  * Returns a handle for the semaphore `name`, without I/O. Throws INVALID for an invalid name or if
- * `permits` is not a positive integer. Throws GUARANTEE if the backend is too weak.
+ * `permits` is not a positive integer. Throws GUARANTEE if the backend lacks a required guarantee.
  */
 export function semaphore(
   on: OnCommitment,

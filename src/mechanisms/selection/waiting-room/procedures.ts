@@ -30,19 +30,26 @@ export const DAY_MS = 86_400_000;
 /** The credit that one admission takes from the token bucket. */
 const ADMISSION_COST = DAY_MS;
 /**
- * The number of places that one step reads from each index. The writes for both pages must fit in
- * one procedure.
+ * One pass reads at most this many waiting visitors, and this many admitted visitors. The resulting
+ * writes must fit in one transaction.
  */
 const PAGE = 15;
-/** The minimum wait for new credit. At a high rate, this batches admissions into one commit. */
+/**
+ * The minimum wait for the token bucket to refill. At a high rate, this batches admissions into one
+ * commit.
+ */
 const PAUSE_MS_MIN = 50;
-/** A renewed place lasts `RENEWAL * awayMs`, so that most polls need no write. */
+/**
+ * A renewal keeps a visitor's place for `RENEWAL * awayMs`. The extra time lets most polls skip the
+ * write.
+ */
 const RENEWAL = 1.5;
 /**
- * The room assumes an outage if its deadline fires more than `max(OUTAGE_MS_MIN, awayMs / 4)` late.
+ * The waiting room assumes that there was an outage if its timer fires more than
+ * `max(OUTAGE_MS_MIN, awayMs / 4)` late.
  */
 const OUTAGE_MS_MIN = 2_000;
-/** Weight of the latest stay in the moving average. */
+/** The weight of the newest sample in the moving average of how long visitors stay. */
 const STAY_WEIGHT = 1 / 16;
 
 export interface Policy {
@@ -56,15 +63,15 @@ export interface Policy {
 
 export interface RoomState {
   policy: Policy;
-  /** The next ticket. */
+  /** The ticket number for the next visitor who joins the line. */
   next: number;
-  /** A lower bound for the tickets in the line. */
+  /** No waiting visitor has a lower ticket number than this. */
   front: number;
   waiting: number;
   inside: number;
   /**
-   * The token bucket's level at `creditAt`. It gains `perDay` per millisecond and an admission
-   * costs `DAY_MS`, which avoids rounding.
+   * The token bucket's level at the time `creditAt`. The level is scaled to avoid rounding: it
+   * grows by `perDay` each millisecond, and one admission costs `DAY_MS`.
    */
   credit: number;
   creditAt: number;
@@ -133,7 +140,7 @@ export type RoomReply =
   | { readonly is: "left" }
   | { readonly is: "absent" };
 
-/** Runs a batch of steps from the callers in one process. */
+/** Runs a batch of waiting room operations from the callers in one process. */
 export const roomSteps: BatchProcedure<RoomStep, RoomReply> = batchProcedure(
   "selection/waiting-room/steps@2",
   (tx, { do: action, prefix, visitor, policy }) => {
@@ -146,7 +153,9 @@ export const roomSteps: BatchProcedure<RoomStep, RoomReply> = batchProcedure(
   },
 );
 
-/** Expires places and admits visitors when the room's deadline fires. */
+/**
+ * Removes visitors whose time is up and admits waiting visitors. Runs when the room's timer fires.
+ */
 export const advance: Procedure<string, void> = procedure(
   "selection/waiting-room/advance@1",
   (tx, prefix) => {
@@ -159,7 +168,10 @@ export const advance: Procedure<string, void> = procedure(
   (prefix) => prefix,
 );
 
-/** Estimates the wait at `position`, from the rate and from how fast places have become free. */
+/**
+ * Estimates the wait at `position`, from the admission rate and from how long visitors stay on
+ * average.
+ */
 export function etaMsOf({ policy, inside, stayMs }: RoomState, position: number): number {
   const byRate = (position * DAY_MS) / policy.perDay;
   const mustLeave = inside + position - policy.capacity;
@@ -172,8 +184,8 @@ function readRoom(tx: Tx, prefix: string): RoomState | undefined {
 }
 
 /**
- * Returns the bucket's capacity: one admission plus one second of credit. The extra second avoids
- * losing credit when a deadline fires late.
+ * Returns the token bucket's capacity: one admission plus one second of refill. The extra second
+ * keeps a late timer from lowering the admission rate.
  */
 function fullCredit({ perDay }: Policy): number {
   return ADMISSION_COST + 1_000 * perDay;
@@ -229,7 +241,8 @@ class Room {
       this.#refill();
       this.#wakeAt(this.#now);
     }
-    // Callers do overdue work themselves, so the line moves even while no reactor runs.
+    // If the room's timer is overdue, do its work now. The line then moves even while no process is
+    // firing timers.
     if (state.dueAt <= this.#now) {
       this.advance();
       place = this.#placeOf(visitor);
@@ -252,7 +265,10 @@ class Room {
     return { is: "left" };
   }
 
-  /** Ends expired places, admits from the front of the line, and sets the next deadline. */
+  /**
+   * Removes visitors whose time is up, admits visitors from the front of the line, and sets the
+   * next timer.
+   */
   advance(): void {
     const state = this.#state;
     const [inside, line] = [this.#page("i"), this.#page("w")];
@@ -283,8 +299,8 @@ class Room {
       if (this.#hasExpired(place)) this.#remove(place);
       else this.#move(place, { ...place, until: this.#endOf(place) });
     }
-    // Continue in the next millisecond. Otherwise every other step in this batch would also process
-    // a page.
+    // More visitors may have expired. Continue in 1 ms rather than now, or each remaining operation
+    // in this batch would also process a page of visitors.
     if (page.length === PAGE) this.#wakeAt(this.#now + 1);
   }
 
@@ -349,8 +365,8 @@ class Room {
   }
 
   /**
-   * Reports whether a place inside has expired. Waiting places are dropped only when they reach the
-   * front of the line.
+   * Reports whether an admitted visitor's time is up. Visitors who are still waiting are dropped
+   * only when they reach the front of the line.
    */
   #hasExpired(place: Place): boolean {
     return place.state !== "waiting" && this.#endOf(place) <= this.#now;
@@ -380,7 +396,7 @@ class Room {
 
   #wakeForFront(place: Place): void {
     this.#wakeAt(this.#endOf(place));
-    // Wake up regularly: the room detects an outage by a late deadline.
+    // Keep the timer firing regularly, because a late timer is how the room detects an outage.
     this.#wakeAt(this.#now + Math.ceil(this.#state.policy.awayMs / 4));
     if (this.#state.credit < ADMISSION_COST) this.#wakeAtCredit(ADMISSION_COST);
   }

@@ -57,8 +57,8 @@ export interface PlaceInside {
 
 export interface PlaceInLine extends Refused<"waiting"> {
   /**
-   * The position in the line, starting at 1. It never grows. It includes visitors who have left,
-   * until the line moves past their places.
+   * The position in the line, starting at 1. It never grows. Visitors ahead who have left still
+   * count until their turn would have come.
    */
   readonly position: number;
   /** An estimate of the remaining wait. */
@@ -174,8 +174,8 @@ export function waitingRoom(
 }
 
 /**
- * Returns the poll interval: half the shortest wait for `position`, within limits. A visitor can
- * miss three polls and keep their place.
+ * Returns the poll interval: half the time that the admission rate needs to reach `position`,
+ * clamped to a range. A visitor can miss three polls and keep their place.
  */
 function pollMs({ perDay, awayMs }: Policy, position: number): number {
   const halfWaitMs = (position * DAY_MS) / perDay / 2;

@@ -1,6 +1,6 @@
 /**
- * Inbox: applies a message once, even if it arrives several times. The message id acts as an
- * idempotency key, without a result, inside the receiver's SQL transaction. The inbox stores
+ * Inbox: applies a message once, even if it arrives several times. The inbox records each message
+ * id as an idempotency key inside the receiver's SQL transaction. It keeps no result, and stores
  * nothing in the keyspace.
  */
 import {

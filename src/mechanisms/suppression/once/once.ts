@@ -324,8 +324,8 @@ async function perform<T>(
     const end = isForgotten ? { do: "forget" as const } : { do: "finish" as const, result: value };
     const isMine = await step(end).catch((error: unknown) => {
       if (!QuorateError.is(error) || error.retry === "never") throw error;
-      // The work is done, so return its result to this caller. Later calls may see an unknown
-      // outcome.
+      // The result may not have been stored. The work is done, so return the result to this caller
+      // anyway. Later calls may see an unknown outcome.
       return !signal().aborted;
     });
     return isMine || isForgotten ? { ok: true, value, duplicate: false } : undefined;

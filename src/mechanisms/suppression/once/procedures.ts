@@ -86,7 +86,7 @@ export type OnceReply =
   /** The caller's claim is no longer valid. */
   | { readonly is: "lost" };
 
-/** Applies a batch of steps from the callers in one process. */
+/** Applies a batch of `once` operations from the callers in one process. */
 export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
   "suppression/once/steps@1",
   (tx, step) => {
@@ -100,7 +100,8 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     const { attempt, effect } = found;
     const put = (changed: Partial<OnceState>): void => {
       tx.put(key, onceState.encode({ ...found, ...changed }));
-      // A held record does not expire, so there may be no sweep scheduled for it.
+      // With `onUnknown: "hold"`, an unfinished record never expires, so its cleanup may not be
+      // scheduled yet.
       if (found.hold === true) sweepLater(tx, sweep, prefixOf(key), found.keep);
     };
     switch (step.do) {
@@ -114,7 +115,8 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
         put({ until: tx.now });
         break;
       case "forget":
-        // An earlier attempt may have had an effect, so keep `effect` for the next attempt.
+        // An earlier attempt may have had an effect. Keep the record, so that the next attempt gets
+        // the same `effectKey`.
         if (attempt > 1) put({ until: tx.now, rerun: true });
         else tx.delete(key);
         break;
@@ -148,7 +150,10 @@ function begin(
   return { is: "yours", attempt: attempt + 1, effect };
 }
 
-/** Reports whether a record may be deleted. Records that run or wait for `resolve` are kept. */
+/**
+ * Reports whether a record may be deleted. A record is kept while its work is running or while it
+ * waits for `resolve`.
+ */
 function isExpired({ keep, until, done, hold, rerun }: OnceState, now: number): boolean {
   if (keep > now) return false;
   return done === true || (until <= now && (hold !== true || rerun === true));

@@ -1,6 +1,7 @@
 /**
  * Authorization. Every access to a key is checked here, against the state that the operation runs
- * on. Commands are checked at the head. Queries and watches are checked at the base.
+ * on. For commands, that state includes uncommitted changes. For queries and watches, it is the
+ * committed state.
  *
  * Rules (etcd v3, `apply_auth.go`):
  * - A compare, a range, a watch and a request for previous values need read permission.
@@ -13,12 +14,13 @@
  *
  * Invariants:
  * - I1 An operation is denied unless a rule allows it.
- * - I2 Cached permissions belong to the current auth revision.
+ * - I2 Cached permissions belong to the current version of the users and roles (the auth revision).
  *
  * Stricter than etcd:
  * - A put in a transaction needs the same permissions as a single put.
  * - Listing leases needs read permission on every key.
- * - Only root may put a record in the due index, because due records run as the system.
+ * - Only root may put a key under `due/`. Those keys schedule procedure calls, which run with
+ *   system privileges.
  *
  * Cost: checking a lease is linear in the number of its keys.
  */
@@ -72,7 +74,7 @@ export class Authority {
   readonly #view: AuthView;
   readonly #leaseKeys: LeaseKeys;
   #rights = new Map<string, Rights>();
-  /** The auth revision at which `#rights` was computed. */
+  /** The version of the users and roles from which `#rights` was computed. */
   #revision = 0;
 
   constructor(view: AuthView, leaseKeys: LeaseKeys) {
@@ -103,7 +105,8 @@ export class Authority {
   }
 
   /**
-   * Reports whether `identity` may use a caller that `owner` opened, including its stored replies.
+   * Reports whether `identity` may use a caller id that the user `owner` registered. The id gives
+   * access to the replies stored for retries.
    */
   owns(identity: Identity, owner: string): boolean {
     return this.#isExempt(identity) || ownerOf(identity) === owner;
@@ -114,9 +117,9 @@ export class Authority {
   }
 
   /**
-   * Returns the user, or an error if the credentials are no longer valid. Credentials verified at
-   * an older auth revision are stale. As in etcd, an operation can still accept them by setting
-   * `anyRevision`.
+   * Returns the user, or an error if the credentials are no longer valid. Credentials are stale if
+   * any user or role has changed since they were verified. With `anyRevision`, stale credentials
+   * are accepted, as etcd does for some operations.
    */
   #user(identity: Identity, anyRevision: boolean): User | Failure {
     if (identity.kind === "refused") return unauthenticated(identity.reason);
@@ -162,14 +165,14 @@ export class Authority {
   }
 }
 
-/** Returns the owner to record for a caller that `identity` opens. */
+/** Returns the user name to record as the owner when `identity` registers a caller id. */
 export function ownerOf(identity: Identity): string {
   return identity.kind === "user" ? identity.name : "";
 }
 
 /**
  * Reports whether the operation needs no key permission. For these operations, etcd accepts
- * credentials from an older auth revision.
+ * credentials even if users or roles have changed since the login.
  */
 function isAdministration({ kind }: Operation): boolean {
   return kind === "auth" || kind === "authShow" || kind === "maintain" || kind === "attend";
@@ -235,7 +238,10 @@ function* needsOfPut(put: PutRequest, leaseKeys: LeaseKeys): Iterable<Requiremen
   if (put.prevKv === true) yield { kind: "read", key };
 }
 
-/** Only root may put a due record, because due records run with system privileges. */
+/**
+ * Returns the permissions needed to put `key`. Keys under `due/` need root, because they schedule
+ * procedure calls that run with system privileges.
+ */
 function needsOfWrite(key: Bytes): readonly Requirement[] {
   return key >= DUE_PREFIX && key < DUE_END ? [ROOT_NEEDED] : [{ kind: "write", key }];
 }

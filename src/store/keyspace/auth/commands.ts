@@ -1,6 +1,6 @@
 /**
- * Evaluates user and role commands at the head and returns the records to log. Followers only apply
- * those records.
+ * Evaluates user and role commands on the leader and returns the records to log. Followers only
+ * apply those records.
  *
  * Source: the checks and their order follow etcd's `auth/store.go`.
  */

@@ -7,7 +7,10 @@ import type { KeyRange } from "../../../contract/auth.ts";
 import { OPEN_END } from "../../../contract/requests.ts";
 import { Intervals } from "./intervals.ts";
 
-/** The test uses all keys of up to three of these bytes, so every range bound has neighbours. */
+/**
+ * The alphabet of the test keys. The test uses every key of up to three letters, so there are keys
+ * close to every range bound.
+ */
 const LETTERS = ["\0", "a", "b", "\u00ff"];
 const KEYS: readonly Bytes[] = LETTERS.flatMap((first) => [
   first,
@@ -35,8 +38,9 @@ test("[AUTH-1] a range is covered if each of its keys is covered by some permiss
       const keys = KEYS.filter((key) => contains(requested, key));
       const each = keys.every((key) => granted.some((one) => contains(one, key)));
       const claimed = new Intervals(granted).covers(requested);
-      // An empty range is judged by its start key. A gap may contain only keys that are longer than
-      // those in KEYS.
+      // `covers` may be false even if every requested key in KEYS is granted. The range may be
+      // empty, in which case its start key decides, or the uncovered keys may be longer than any in
+      // KEYS.
       if (claimed) {
         covered++;
         assert.ok(each, "a key that was not granted is covered");

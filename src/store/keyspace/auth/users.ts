@@ -37,7 +37,7 @@ export interface AuthState {
   readonly revision: number;
 }
 
-/** A read-only view of users and roles, either committed or at the head. */
+/** A read-only view of users and roles, with or without uncommitted changes. */
 export interface AuthView {
   readonly state: AuthState;
   user(name: string): User | undefined;
@@ -53,8 +53,8 @@ export interface IssuedToken {
   /** The auth revision at which the token was issued. */
   readonly revision: number;
   /**
-   * When the token was issued. `time` is keyspace time, and `atMs` is this process's monotonic
-   * clock.
+   * When the token was issued, by the store's clock (`time`) and by this process's monotonic clock
+   * (`atMs`).
    */
   readonly time: number;
   readonly atMs: number;
@@ -149,7 +149,8 @@ export class Users implements TokenView {
 const RECORD_BYTES = 128;
 
 /**
- * Returns the size that a user counts against the quota. It is never less than the size in the log.
+ * Returns the bytes of storage quota that a user record takes. This is at least its encoded size in
+ * the log.
  */
 export function userBytes({ name, password, roles }: User): number {
   let bytes = RECORD_BYTES + 4 * name.length + (password?.length ?? 0);

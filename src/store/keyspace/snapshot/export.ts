@@ -41,7 +41,10 @@ const RECORD_VISITS = 1_024;
 const PAGE = 256;
 const LEASES_PER_RECORD = 4_096;
 
-/** Yields the records of the current state. Entries may be applied to the base between steps. */
+/**
+ * Yields the snapshot records of the current state. Log entries may be applied to `base` between
+ * steps.
+ */
 export function* exportWork(base: Base): Generator<Uint8Array, undefined> {
   const meta = metaOf(base);
   const first = encodeMeta(meta, base.timeline.instants);
@@ -65,8 +68,8 @@ export function* exportWork(base: Base): Generator<Uint8Array, undefined> {
   const release = base.pin(meta.compactRevision);
   try {
     yield record(RECORD.meta, (writer) => writer.bytes(first));
-    // Indexed by slot, which is stable while the revision is pinned. A Map would pause to rehash as
-    // it grows.
+    // Indexed by each key's slot number, which does not change during the export. A Map would pause
+    // to rehash as it grows.
     const ordinals: Ordinals = new Uint32Array(base.versions.slots);
     yield* exportKeys(base, meta, ordinals);
     for (const change of edge) yield record(RECORD.edge, (writer) => encodeEdge(writer, change));
@@ -86,8 +89,8 @@ export function* exportWork(base: Base): Generator<Uint8Array, undefined> {
 }
 
 /**
- * Maps a key's slot to its ordinal in the snapshot plus one. 0 means that no exported change refers
- * to the key.
+ * Maps a key's slot number (`KeyEntry.slot`) to its position in the snapshot, counted from 1. A
+ * value of 0 means that no exported change refers to the key.
  */
 type Ordinals = Uint32Array;
 
@@ -151,7 +154,7 @@ function* exportKeys(
       for (; at !== undefined && at.modRevision > meta.compactRevision; at = at.older) {
         changed ||= at.modRevision <= meta.revision;
         visits++;
-        // A key may have a million versions.
+        // Check the limit even within one key, because a key may have a million versions.
         const taken = takeIfFull();
         if (taken !== undefined) yield taken;
       }
@@ -210,7 +213,10 @@ function encodeEdge(writer: ByteWriter, change: Version): void {
   encodeKey(writer, change.key, change.deleted ? undefined : change);
 }
 
-/** Writes each lease's id, TTL and fenced flag. The remaining time is not replicated state. */
+/**
+ * Writes each lease's id, its TTL and whether it is being revoked. The remaining time is omitted,
+ * because it is not replicated.
+ */
 function encodeLeases(
   writer: ByteWriter,
   leases: readonly Lease[],

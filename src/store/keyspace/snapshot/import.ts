@@ -21,19 +21,20 @@ import { decodeMeta, clusterMetadataOf } from "./meta.ts";
 import { ORDER, readKey, RECORD, USERS } from "./records.ts";
 
 /**
- * Builds a base from the records of a snapshot, in order. Throws `Malformed` for invalid records.
+ * Rebuilds the committed state from the records of a snapshot, in order. Throws `Malformed` for
+ * invalid records.
  */
 export class Importer {
   readonly base: Base = new Base();
   #meta: SnapshotMeta | undefined;
-  /** The keys and their entries, by ordinal. */
+  /** The keys and their entries, indexed by their position in the snapshot. */
   #keys = new Sequence<Bytes>();
   #entries = new Sequence<KeyEntry>();
   /** Number of keys that have no version yet. */
   #versionless = 0;
   /** Number of user and role records still expected. */
   #usersLeft = 0;
-  /** Entries with at least one leased version. */
+  /** The keys that have at least one version attached to a lease. */
   readonly #leased = new Set<KeyEntry>();
   #lastKey: Bytes | undefined;
   #lastKind = 0;
@@ -85,7 +86,7 @@ export class Importer {
     return this.#lastKind === RECORD.end;
   }
 
-  /** Returns the base. Throws if the end record has not been read. */
+  /** Returns the imported state. Throws if the end record has not been read. */
   take(): Base {
     if (!this.ended) throw new Malformed("a snapshot without its end record");
     return this.base;

@@ -17,8 +17,8 @@ import type { MemberRecord, Membership, ClusterMetadata } from "../members.ts";
 import type { Instant } from "../timeline.ts";
 
 /**
- * The format number of snapshots from before the format was replicated state. Later snapshots carry
- * the cluster's format.
+ * The format number in old snapshots, written before clusters recorded their data format. Newer
+ * snapshots carry the cluster's format.
  */
 const LEGACY_FORMAT = 1;
 
@@ -31,13 +31,13 @@ export interface SnapshotMeta {
   readonly revision: number;
   readonly compactRevision: number;
   readonly alarms: readonly AlarmKind[];
-  /** Absent in snapshots from earlier versions. */
+  /** The cluster configuration. Absent in snapshots from older releases. */
   readonly membership?: Membership | undefined;
   readonly members?: readonly MemberRecord[] | undefined;
-  /** Present in format 3 and later. */
+  /** The ids of removed members. Present in format 3 and later. */
   readonly removed?: readonly number[] | undefined;
   readonly toVote?: readonly number[] | undefined;
-  /** Defaults to 0. */
+  /** The offset that is added to a revision to get a fencing token. Defaults to 0. */
   readonly tokenBase?: number | undefined;
 }
 
@@ -135,8 +135,8 @@ function isMember(given: unknown): boolean {
 }
 
 /**
- * Reads the timeline. Snapshots from earlier versions have none, so the age of their history
- * restarts at zero.
+ * Reads the [time, revision] samples that give the age of the history. Snapshots from older
+ * releases have none, so all their history counts as new.
  */
 function readTimeline(given: unknown, meta: SnapshotMeta): readonly Instant[] {
   const { timeline = [] } = given as { readonly timeline?: unknown };

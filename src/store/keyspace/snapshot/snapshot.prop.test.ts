@@ -21,7 +21,8 @@ function entryOf(base: Base, changes: readonly Change[], meta: readonly MetaChan
   return {
     index: base.appliedIndex + 1,
     term: 1,
-    // Put some entries more than a second apart, so that the timeline records them.
+    // Put some entries more than a second apart, because `Timeline` takes at most one sample per
+    // second.
     time: base.time + (base.appliedIndex % 5 === 0 ? 1_500 : 0.25),
     transactions: [{ revision, changes, meta }],
   };
@@ -125,7 +126,7 @@ function watchHistory(base: Base): readonly KeyValue[] {
   return seen;
 }
 
-/** Returns all observable state of a base. */
+/** Returns everything that a reader can observe in `base`. */
 function observe(base: Base): unknown {
   return {
     meta: [
@@ -251,7 +252,7 @@ test("[SNAP-6] importing corrupt bytes returns a state or throws only Malformed"
   }
 });
 
-test("[SNAP-7] an empty base survives the round trip, and a key deleted before the compacted revision leaves no trace", () => {
+test("[SNAP-7] an empty store round-trips, and a snapshot omits keys deleted before the compacted revision", () => {
   assert.deepEqual(observe(importRecords([...exportWork(new Base())])), observe(new Base()));
   const base = new Base();
   base.apply(entryOf(base, [{ kind: "put", key: "a" as Bytes, value: "" as Bytes, lease: 0n }]), 0);

@@ -52,7 +52,10 @@ export function sharedTokens(parts: SharedTokensParts): Tokens {
     if (oldest !== undefined) accepted.delete(oldest);
     return claim;
   };
-  /** Returns the claim of a replicated token, or undefined if the token is unknown or expired. */
+  /**
+   * Returns the user and auth revision of a replicated token, or undefined if the token is unknown
+   * or expired.
+   */
   const replicatedClaim = (digest: Bytes): Claim | undefined => {
     const token = driver.users.token(digest);
     if (token === undefined) return undefined;

@@ -36,7 +36,7 @@ export interface ClusterParts {
   readonly driver: Driver;
   readonly clock: Clock;
   readonly entropy: Entropy;
-  /** Absent on a standalone server. */
+  /** Forwards commands to the leader. Absent on a standalone server. */
   readonly forwarder?: Forwarder | undefined;
   /** Returns whether another member is connected. Absent on a standalone server. */
   readonly isReached?: ((id: number) => boolean) | undefined;
@@ -101,8 +101,8 @@ export class Cluster implements ClusterView {
   }
 
   /**
-   * Returns all client URLs. A standalone server returns none, because its clients already have a
-   * working address and its own may be unreachable.
+   * Returns the client URLs of all members. A standalone server returns none. Its clients already
+   * have a working address, and the address that it would report may be unreachable for them.
    */
   urls(): readonly string[] {
     if (!this.isClustered) return [];

@@ -14,8 +14,8 @@ function members(count: number, others: Partial<PeerAddress> = {}): readonly Pee
 }
 
 /**
- * Returns why removing member `id` is refused in a cluster of `count`, when only `reached` are
- * reachable.
+ * Returns why removing member `id` from a cluster of `count` members is refused, when only the
+ * members in `reached` are reachable.
  */
 function refusal(count: number, id: number, reached: readonly number[]): unknown {
   return checkRemove(id, members(count), (each) => reached.includes(each))?.details?.["reason"];

@@ -56,9 +56,9 @@ export function checkUpdate(
 }
 
 /**
- * Returns an error unless a majority of the remaining voters has been started and is reachable.
- * Reachability is not required if `id` itself is unreachable, because it is not part of the current
- * quorum.
+ * Checks the removal of member `id`. A majority of the remaining voters must have been started and
+ * be reachable. If `id` itself is unreachable, the reachability check is skipped, because removing
+ * it cannot break a working quorum.
  */
 export function checkRemove(
   id: number,

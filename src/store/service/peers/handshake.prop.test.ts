@@ -55,7 +55,7 @@ function reasonOf(
   return "reason" in found ? found.reason : undefined;
 }
 
-test("[PEER-3] a member of the same cluster is accepted if its identity matches or is not yet known", () => {
+test("[PEER-3] a member of the same cluster is accepted if its data directory id matches or is not yet recorded", () => {
   fc.assert(
     fc.property(pairs, (pair) => {
       const known = knownPeers(pair.knownDialler);

@@ -97,7 +97,7 @@ function pieces(bytes: Uint8Array, cuts: readonly number[]): readonly Uint8Array
   return [...at, bytes.length].map((end, index) => bytes.slice(at[index - 1] ?? 0, end));
 }
 
-test("[PEER-2] an opening frame gets exactly one reply, however it is split", () => {
+test("[PEER-2] a handshake frame gets exactly one reply, however it is split into chunks", () => {
   fc.assert(
     fc.property(fc.array(fc.nat(200), { maxLength: 8 }), (cuts) => {
       const welcome = feed(pieces(opening(hello), cuts));
@@ -110,7 +110,7 @@ test("[PEER-2] an opening frame gets exactly one reply, however it is split", ()
   );
 });
 
-test("[PEER-2] a corrupt opening frame gets at most one reply, and only an accepted peer reaches the driver", () => {
+test("[PEER-2] a corrupt handshake frame gets at most one reply, and the driver learns only of accepted peers", () => {
   const damage = fc.array(fc.tuple(fc.nat(200), fc.nat(255)), { minLength: 1, maxLength: 4 });
   fc.assert(
     fc.property(damage, fc.nat(200), fc.uint8Array({ maxLength: 40 }), (changes, cut, more) => {

@@ -30,7 +30,7 @@ export interface LaneHandler {
 }
 
 export interface IncomingEvents {
-  /** Returns the reply to an opening frame. */
+  /** Returns the reply to the peer's first handshake frame. */
   opening(opening: PeerOpening): HandshakeReply;
   /** Called when the peer is accepted. Returns the handler for its input. */
   welcomed(hello: PeerHello, stream: ByteStream): LaneHandler;

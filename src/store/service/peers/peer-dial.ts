@@ -169,8 +169,8 @@ export class PeerDial {
         opened();
         this.#open(stream, reply.identity);
       }
-      // Stop after the handshake reply. This chunk holds nothing for the owner, because no request
-      // has been sent yet.
+      // Stop reading after the handshake reply. The rest of this chunk cannot hold a payload,
+      // because no request has been sent yet.
       return false;
     };
     return {

@@ -33,11 +33,14 @@ const BEFORE_MEMBERS = 1;
 export const HANDSHAKE_BYTES_MAX: number = 64 << 10;
 
 /**
- * The `bulk` lane carries entries and snapshots in order. The `prompt` lane carries
- * latency-sensitive messages.
+ * The two connections (lanes) that carry Raft messages to a peer. `bulk` carries entries and
+ * snapshots in order. `prompt` carries latency-sensitive messages.
  */
 export type MessageLane = "prompt" | "bulk";
-/** The `requests` lane carries client requests that are forwarded to the leader. */
+/**
+ * The purpose of a peer connection. A `requests` connection carries client requests that are
+ * forwarded to the leader.
+ */
 export type Lane = MessageLane | "requests";
 
 /** An empty frame. */
@@ -134,10 +137,16 @@ export function withKeepalive<T>(codec: Codec<T>): Codec<T | undefined> {
   };
 }
 
-/** Returns the codec for the dialler's frames on a message lane. */
+/**
+ * Returns the codec for the frames that the dialling member sends on a connection for Raft
+ * messages.
+ */
 export function laneCodec(from: MemberId, to: MemberId): Codec<Message | undefined> {
   return withKeepalive(peerCodec(from, to));
 }
 
-/** The codec for the frames that a dialler receives on a message lane. They are all keepalives. */
+/**
+ * The codec for the frames that the dialling member receives on a connection for Raft messages.
+ * They are all keepalives.
+ */
 export const keepaliveCodec: Codec<undefined> = { encode: () => {}, decode: () => undefined };

@@ -72,12 +72,15 @@ const BULK: ReadonlySet<Message["kind"]> = new Set(["append", "chunk"]);
 
 export class PeerLinks implements Peers, KnownPeers {
   readonly #options: PeerLinksOptions;
-  /** The identity is empty until `begin` is called. Until then, no peer is dialled or accepted. */
+  /**
+   * This member's details for handshakes. Its directory identity is empty until `begin` is called.
+   * Until then, no peer is dialled or accepted.
+   */
   #self: Self;
   readonly #peers = new Map<MemberId, Peer>();
   /**
-   * Members whose removal this process observed. The replicated state may lag behind, and the
-   * previous format does not record removals.
+   * Members whose removal this process observed. They are tracked here because the replicated state
+   * may lag behind, and the previous data format does not record removals.
    */
   readonly #removed = new Set<MemberId>();
   #remembered: AdmissionState = { format: 0, removed: [] };
@@ -128,8 +131,8 @@ export class PeerLinks implements Peers, KnownPeers {
   }
 
   /**
-   * Sets a provisional member list. Members missing from the first replicated state do not count as
-   * removed, because that state may predate them.
+   * Sets the member list to use until the replicated list arrives. A member that is missing from
+   * the first replicated list does not count as removed, because it may have joined later.
    */
   setSeedPeers(members: readonly PeerAddress[]): void {
     for (const { id } of members) this.#provisional.add(id);
@@ -235,7 +238,10 @@ export class PeerLinks implements Peers, KnownPeers {
     return peer;
   }
 
-  /** Marks a peer as unlisted, and drops it unless it has an incoming connection. */
+  /**
+   * Records that the configuration does not list the peer, and drops the peer unless it has an
+   * incoming connection.
+   */
   #release(id: MemberId, peer: Peer): void {
     peer.isListed = false;
     if (peer.incoming.size > 0) return;

@@ -149,8 +149,8 @@ export class HistoryBuilder {
   }
 
   /**
-   * Lists every field instead of spreading, so that all operations share one object shape. There
-   * may be millions.
+   * Builds an operation record. Lists every field instead of spreading, so that V8 gives all
+   * operations the same object shape. A history may have millions of operations.
    */
   #operation(
     { event, place, at }: OpenOperation,
@@ -171,7 +171,9 @@ export class HistoryBuilder {
     };
   }
 
-  /** Returns the history. Operations that are still pending become indefinite. */
+  /**
+   * Returns the history. Operations that are still pending are marked indefinite (outcome unknown).
+   */
   build(): History {
     const end = {
       returned: Number.POSITIVE_INFINITY,

@@ -61,7 +61,10 @@ export type Call = KeyspaceCall | RegisterCall | OwnershipCall | GuardedCall;
 export interface Acquired {
   /** The fencing token, or null if the caller did not become the holder. */
   readonly token: number | null;
-  /** The contender's create revision. Set if contenders are served in arrival order. */
+  /**
+   * The caller's place in the queue, given as the revision that created its key. Set only if
+   * callers are served in arrival order.
+   */
   readonly place?: number | undefined;
 }
 /** The result of `release` or `resign`. `held` is true if the caller was still the holder. */

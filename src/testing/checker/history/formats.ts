@@ -3,7 +3,10 @@ import type { History } from "./history.ts";
 import { ImportReader } from "./imports.ts";
 import { LineReader } from "./lines.ts";
 
-/** `jepsen`: log lines or EDN maps. `porcupine`: maps with `:key`. */
+/**
+ * The supported history formats. `jepsen` is Jepsen's log lines or EDN maps. `porcupine` is EDN
+ * maps with a `:key` field.
+ */
 export const FORMATS = ["quorate", "jepsen", "porcupine"] as const;
 export type HistoryFormat = (typeof FORMATS)[number];
 

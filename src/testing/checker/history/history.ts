@@ -25,9 +25,12 @@ export interface Scope {
 export interface Header {
   /** Milliseconds per unit of `at`. Default 1. */
   readonly unitMs: number;
-  /** The store's revision when recording began. The scope must have been empty then. Default 1. */
+  /**
+   * The store's revision when recording began. No key in `scope` may have existed at that revision.
+   * Default 1.
+   */
   readonly since?: number | undefined;
-  /** The keys that only recorded operations change. Default: all keys. */
+  /** The key ranges in which the history records every write. Default: all keys. */
   readonly scope?: readonly Scope[] | undefined;
   /** Maximum clock drift over one lease TTL, in ms. */
   readonly marginMs: number;
@@ -111,13 +114,15 @@ export interface Lost extends Timed {
 export interface Observed extends Timed {
   readonly type: "observed";
   readonly process: string;
-  /** Observations within one stream are ordered. */
+  /**
+   * The name of the observer's stream. The order of observations is checked only within one stream.
+   */
   readonly stream: string;
   readonly name: string;
   /** The leader's token, or null if there is no leader. */
   readonly token: number | null;
 }
-/** An injected fault. Only the timeline uses these events. */
+/** An injected fault. It is drawn in the HTML timeline and does not affect the checks. */
 export interface Fault extends Timed {
   readonly type: "fault";
   readonly fault: string;
@@ -177,7 +182,7 @@ export interface History {
   readonly header: Header;
   /** Number of events. */
   readonly events: number;
-  /** In order of invocation. */
+  /** All operations, in order of invocation. */
   readonly operations: readonly Operation[];
   readonly watches: readonly WatchStream[];
   readonly states: readonly Indexed<StateHash>[];

@@ -105,7 +105,7 @@ for (const { name, keys, form } of FORMS) {
   });
 }
 
-test("[HIST-IMPORT] Jepsen maps are imported with their times, errors, faults and keyed values", () => {
+test("[HIST-IMPORT] importing Jepsen's EDN maps preserves times, errors, faults and [key value] pairs", () => {
   const history = read(
     [
       "[{:type :invoke, :f :write, :value [7 [1 2]], :process 0, :time 1000000, :index 0}",
@@ -130,7 +130,7 @@ test("[HIST-IMPORT] Jepsen maps are imported with their times, errors, faults an
   assert.equal(check(history).result, "valid");
 });
 
-test("[HIST-IMPORT] a failed cas counts as a value mismatch unless the log gives another reason", () => {
+test("[HIST-IMPORT] a failed compare-and-set counts as a value mismatch unless the log gives another reason", () => {
   const log = (end: string): History =>
     read([
       "INFO  jepsen.util - 0\t:invoke\t:write\t1",

@@ -146,7 +146,10 @@ function codeOf(value: Edn): string | undefined {
   return isWord ? value.word.replace(/^:/, "") : undefined;
 }
 
-/** Extracts the key and value of a step. In a keyed log, both come from a `[key value]` pair. */
+/**
+ * Extracts the key and value from a log entry. If `keyed` is set, the entry's value is a
+ * `[key value]` pair.
+ */
 function keyAndValue(step: Step, keyed: boolean, where: string): { key?: string; value: Edn } {
   if (step.key !== undefined) return { key: step.key, value: step.value };
   if (!keyed) return { value: step.value };

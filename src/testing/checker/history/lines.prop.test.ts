@@ -47,7 +47,7 @@ test("[HIST-LINES] transactions may be nested as deeply as the native protocol a
   assert.equal(readLines(`${HEADER}\n${nested(129)}`).operations.length, 1);
 });
 
-test("[HIST-LINES] an operation that never returns is indefinite", () => {
+test("[HIST-LINES] an operation that never returns is marked indefinite (outcome unknown)", () => {
   const call = '{"type":"invoke","at":0,"process":"c","op":1,"call":{"kind":"read"}}';
   const [operation] = readLines(`${HEADER}\n\n${call}`).operations;
   assert.deepEqual(operation?.outcome, { kind: "indefinite" });

@@ -10,7 +10,7 @@
 import type { Fault, History, Operation, Indexed, WatchStream } from "../history/history.ts";
 
 export const OPERATIONS_MAX = 2_000;
-/** The fraction of the window that comes after the violation. */
+/** The fraction of the drawn operations that come after the violation. */
 const FRACTION_AFTER = 0.25;
 
 /** A bar from one column to another. */
@@ -51,8 +51,8 @@ export interface Layout {
 const TICKS = 8;
 
 /**
- * Lays out the history around the event index `failure`, by default around the end. The lanes named
- * in `first` go on top.
+ * Lays out the part of the history around the event index `failure`, or its end by default. Each
+ * process has a horizontal lane, and the lanes named in `first` go on top.
  */
 export function layout(
   history: History,
@@ -107,7 +107,8 @@ function windowOf({ operations, events }: History, failure: number): Window {
   const first = Math.max(0, wanted - OPERATIONS_MAX);
   const last = Math.min(operations.length, first + OPERATIONS_MAX);
   const to = last === operations.length ? events : (operations[last]?.invoked ?? events) - 1;
-  // The window does not extend back to older pending operations, because it could grow too large.
+  // Do not extend the window back to the start of operations that are still pending. That could
+  // make the window too large.
   return { from: operations[first]?.invoked ?? 0, to };
 }
 

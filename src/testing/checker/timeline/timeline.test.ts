@@ -69,7 +69,7 @@ test("[HIST-TIMELINE] for a long history, only the operations around the violati
   assert.ok(timeline(history, report, "long").length < 2 << 20);
 });
 
-test("[HIST-TIMELINE] bars in a row do not overlap, and every process has a lane", () => {
+test("[HIST-TIMELINE] every process is drawn in its own lane, and its operations do not overlap on the page", () => {
   const history = historyOf(validHistory({ seed: 5, calls: 12, clients: 4 }));
   const { lanes, columns } = layout(history, undefined, new Set());
   for (const { name, rows } of lanes)

@@ -60,7 +60,7 @@ ${page.body()}
 `;
 }
 
-/** Returns the names of the lanes involved in the first violation. */
+/** Returns the names of the diagram's lanes (horizontal tracks) that show the first violation. */
 function involvedLanes({ operations }: History, first: Violation | undefined): ReadonlySet<string> {
   const ids = new Set(first?.operations);
   const processes = operations.flatMap(({ id, process }) => (ids.has(id) ? [process] : []));

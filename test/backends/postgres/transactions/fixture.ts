@@ -38,7 +38,10 @@ export async function openFixture() {
     untilCount,
     untilMoved,
     countNotes: (note: string) => count(`notes where note = '${note}'`),
-    /** Waits until all committed calls have been moved, then returns the number of ready jobs. */
+    /**
+     * Waits until the calls of all committed transactions have been applied to the keyspace. Then
+     * returns the number of ready jobs.
+     */
     countJobs: async (...name: string[]) => {
       await untilMoved();
       return (await q.queue(name).explain()).ready;

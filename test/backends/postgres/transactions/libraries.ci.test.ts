@@ -45,7 +45,7 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
       );
     });
 
-    test(`[UTX-2] tx is rejected if it is a pool, has ended or belongs to another database (${name})`, async () => {
+    test(`[UTX-2] the tx option rejects a pool, an ended transaction and a transaction on another database (${name})`, async () => {
       const add = (tx: SqlTransaction) => fixture.q.queue(["refused", name]).add("job", { tx });
       await using db = await open(fixture.url);
       await assert.rejects(add(db.pool as never), {

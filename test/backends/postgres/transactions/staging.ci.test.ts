@@ -25,7 +25,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
   before(async () => void (fixture = await openFixture()));
   after(() => fixture.close());
 
-  test("[UTX-3] [UTX-6] a message that is staged first but committed last is still delivered", async () => {
+  test("[UTX-3] [UTX-6] a message that is written first but whose transaction commits last is still delivered", async () => {
     await using q = await connect(fixture.url);
     const sent: unknown[] = [];
     q.outbox("late").relay(({ payload }) => sent.push(payload));
@@ -56,7 +56,8 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
       await tx.query("commit");
       return id;
     };
-    // Repeat, because one call could pass by luck if the mover happens to run first.
+    // Repeat, because one round could pass by luck if the background task enqueues the committed
+    // job before the lookup.
     for (let round = 0; round < 3; round++) {
       assert.equal((await jobs.cancel(await committed())).ok, true);
       assert.equal((await jobs.get(await committed()))?.state, "ready");
@@ -65,7 +66,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     assert.deepEqual(await jobs.result(await committed()), { ok: true, value: 42 });
   });
 
-  test("[UTX-9] calls that wait for a stuck staged call respect their timeout and signal", async () => {
+  test("[UTX-9] calls that are blocked by a stuck row in the `staged` table respect their timeout and signal", async () => {
     await using q = await connect(`${fixture.url}?quorate_schema=stuck`);
     const jobs = q.queue("jobs");
     await fixture.admin.query("insert into stuck.staged (procedure, call) values ('newer', '{}')");
@@ -82,7 +83,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     ]);
   });
 
-  test("[BOX-3] messages without tx are delivered in call order, after earlier committed messages", async () => {
+  test("[BOX-3] messages published outside a transaction are delivered in call order, after those already committed", async () => {
     const Mixed = define.outbox<number>("mixed", { key: () => "k" });
     await using q = await connect(fixture.url);
     await using db = withPg(fixture.url);
@@ -106,7 +107,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     assert.deepEqual(sent, [...sent.keys()]);
   });
 
-  test("[UTX-10] the mover logs errors and rows that it sets aside, even if the logger throws", async () => {
+  test("[UTX-10] errors in applying committed calls are logged, even if the logger throws", async () => {
     const lines: string[] = [];
     const warn = (line: string): void => {
       lines.push(line);
@@ -127,7 +128,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     assert.equal(lines.filter((line) => line.includes("cleaning up")).length, 1);
   });
 
-  test("[UTX-3] [BOX-3] messages arrive once and in order with 64 writers, 3 movers and dropped connections", async () => {
+  test("[UTX-3] [BOX-3] messages from 64 writers arrive once and in order while 3 clients enqueue them and connections drop", async () => {
     const Events = define.outbox<[number, number]>("events", {
       key: ([writer]) => `${writer}`,
       claimMs: 120_000,
@@ -145,7 +146,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
       for (let n = 0; n < 8; n++) {
         const publishing = db.transaction(async (tx, run) => {
           await (n % 2 === 0 ? one : two).outbox(Events).publish([writer, n], { tx });
-          // The queue deduplicates by id and would hide a call that is moved twice. A counter
+          // The queue deduplicates by id and would hide a call that is applied twice. A counter
           // reveals the duplicate.
           await (await joinTransaction(counter, { tx })).stage(deferCall(add, [step]));
           await run("select pg_sleep(random() / 10)");
@@ -202,7 +203,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
       assert.ok((await queue.get(id))?.payload === payloads[at], `${at}`);
   });
 
-  test("[UTX-5] a staged call that throws is set aside without blocking later calls, and can be retried", async () => {
+  test("[UTX-5] a call that throws after its transaction commits is kept for a retry and does not block later calls", async () => {
     const { q, admin } = fixture;
     await q.queue("spoilt").add(0, { id: "x" });
     const { keyspace } = q.commitment;
@@ -226,7 +227,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     assert.equal((await q.queue("spoilt").get("x"))?.payload, 2);
   });
 
-  test("[UTX-5] a call to an unknown procedure waits 60 s for a newer client, then is set aside", async () => {
+  test("[UTX-5] a call to an unknown procedure waits 60 s for a newer client version, then is marked as failed", async () => {
     await using tx = await fixture.begin();
     await fixture.q.queue("upgrade").add(1, { tx });
     await (
@@ -240,7 +241,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     assert.equal(await fixture.count("quorate.staged where error like '%no procedure new@2%'"), 1);
   });
 
-  test("[UTX-1] staged calls are moved even if deleting expired idempotency keys fails", async (t) => {
+  test("[UTX-1] calls from committed transactions are applied even if deleting expired idempotency keys fails", async (t) => {
     await using tx = await fixture.begin("; alter table quorate.once rename to away");
     t.after(() => fixture.admin.query("alter table if exists quorate.away rename to once"));
     await fixture.q.queue("upkeep").add(1, { tx });
@@ -249,7 +250,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     assert.equal(await fixture.countJobs("upkeep"), 1);
   });
 
-  test("[UTX-8] a prepared change is committed or rolled back only when its transaction ends", async () => {
+  test("[UTX-8] the onCommit or onRollback call given to prepare() runs only when the user's transaction ends", async () => {
     const q = fixture.q.namespace("prepared");
     const prepare = async (name: string) => {
       const tx = await fixture.begin("; savepoint s");
@@ -340,7 +341,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     await fixture.untilCount("quorate.once", records);
   });
 
-  test("[RES-5] calls with and without tx share the guard's token", async () => {
+  test("[RES-5] a guard checks calls inside and outside transactions against the same stored token", async () => {
     await using lazy = connect.lazy(fixture.url);
     await using db = withPg(fixture.url);
     const q = lazy.namespace("ü'");
@@ -365,7 +366,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     });
   });
 
-  test("[RES-1] [RES-5] guard calls without tx wait for an admitted transaction without blocking other writes", async () => {
+  test("[RES-1] [RES-5] an open transaction that passed admit() blocks other changes to that guard, but no other writes", async () => {
     const guard = fixture.q.guard("busy");
     await using tx = await fixture.begin();
     await guard.admit({ token: 2, holder: "a" }, { tx });

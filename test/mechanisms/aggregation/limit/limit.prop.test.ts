@@ -101,7 +101,10 @@ test("[LIM-5] [LIM-6] random future reservations and refunds never violate the p
       pauseMs: fc.constantFrom(0, 0, 0, 1, 100, 125, 250, 700),
       cost: fc.constantFrom(1, 1, 2, 3),
       waitMs: fc.constantFrom(0, 500, 5_000),
-      /** If not null, the step refunds a recent reservation instead. 0 is the latest one. */
+      /**
+       * If not null, the step refunds a reservation instead of making one. The value counts back
+       * from the latest reservation, which is 0.
+       */
       back: fc.constantFrom(null, null, null, null, 0, 1, 3),
     }),
     { maxLength: 40 },
@@ -141,7 +144,7 @@ for (const algorithm of ALGORITHMS)
     }
     assert.ok(count <= 5 * 60 + 5, `${count} of at most 305`);
     assert.ok(count >= 5 * 55, `${count} of 300`);
-    // A write from a clock that is hours ahead must not block the key.
+    // A call from a client whose clock is hours ahead must not cause later calls to be refused.
     fixture.store.now += 10 * 3_600_000;
     assert.ok(fixture.take([policy], ["t"], {}).ok);
     fixture.store.now -= 10 * 3_600_000;

@@ -106,7 +106,7 @@ describe("limit in virtual time", { timeout: 60_000 }, () => {
     assert.equal(new Headers(result.headers).get("RateLimit"), result.headers["RateLimit"]);
   });
 
-  test("[LIM-11] follow ends without an error if it is aborted during a request", async () => {
+  test("[LIM-11] follow() ends without an error if it is aborted during a request", async () => {
     await using made = await virtual();
     const stop = new AbortController();
     const api = made.q.limit("api", { rate: "7/min", onOutage: "closed" });
@@ -115,7 +115,7 @@ describe("limit in virtual time", { timeout: 60_000 }, () => {
     assert.equal((await next).done, true);
   });
 
-  test("[LIM-11] follow yields the remaining capacity at most once a second", async () => {
+  test("[LIM-11] follow() yields the remaining capacity at most once a second", async () => {
     await using made = await virtual();
     const api = made.q.limit("api", { rate: "10/h", onOutage: "open" });
     const seen: number[] = [];

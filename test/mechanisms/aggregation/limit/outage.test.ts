@@ -65,7 +65,7 @@ describe("limit during an outage", { timeout: 100_000 }, () => {
     Object.assign(keyspace, { run });
   });
 
-  test("[LIM-14] wait keeps retrying during an outage until waitMs has passed", async (t) => {
+  test("[LIM-14] wait() keeps retrying during an outage until waitMs has passed", async (t) => {
     const server = await serve(t);
     const q = await connect(server.url);
     t.after(() => q.close());

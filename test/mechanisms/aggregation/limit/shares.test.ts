@@ -64,7 +64,7 @@ function maxPerMinute(times: readonly number[]): number {
   return most;
 }
 
-describe("shares of a limit", { timeout: 60_000 }, () => {
+describe("rate limits whose processes reserve capacity in advance", { timeout: 60_000 }, () => {
   test("[LIM-13] processes with uneven load use at least 95 % of the rate and exceed it by at most 5 %", async () => {
     await using made = await virtual();
     const { admitted } = await load(made, [100, 150, 200, 400, 800, 1_500, 4_000, 9_000]);
@@ -75,7 +75,7 @@ describe("shares of a limit", { timeout: 60_000 }, () => {
   });
 
   for (const restMs of [0, 2_900, 70_000])
-    test(`[LIM-13] shares taken before ${restMs} ms of idle time exceed the rate by at most 5 %`, async () => {
+    test(`[LIM-13] processes that reserve capacity and then idle for ${restMs} ms exceed the rate by at most 5 %`, async () => {
       await using made = await virtual();
       const names = Array.from({ length: 8 }, (_, at) => `client ${at}`);
       const processes = await Promise.all(names.map((name) => made.another(name)));
@@ -103,7 +103,7 @@ describe("shares of a limit", { timeout: 60_000 }, () => {
     assert.ok(sent < asked / 3, `${sent} backend requests for ${asked} calls`);
   });
 
-  test("[LIM-13] 4 processes that take turns admit exactly the burst in total", async () => {
+  test("[LIM-13] 4 processes that call in turn together admit exactly as many calls as the burst size", async () => {
     await using made = await virtual();
     const others = await Promise.all(["b", "c", "d"].map((name) => made.another(name)));
     const handles = [made.q, ...others.map(({ q }) => q)].map((q) => q.limit("api", shared));
@@ -118,12 +118,12 @@ describe("shares of a limit", { timeout: 60_000 }, () => {
     assert.equal(admitted, 60);
   });
 
-  test("[LIM-13] the next call refunds the unused part of an expired share", async () => {
+  test("[LIM-13] when the capacity that a process reserved expires, its next call returns the unused part", async () => {
     await using made = await virtual();
     const api = made.q.limit("api", { ...shared, rate: "600/d", burst: 600 });
     for (let at = 0; at < 20; at++) assert.ok((await api.allow("ann")).ok);
     assert.ok((await api.explain("ann")).remaining < 580, "the process should hold a share");
-    // The share expires, and the next call refunds it.
+    // The capacity that the process reserved expires. The next call returns the unused part.
     await made.clock.advance(10_000);
     assert.ok((await api.allow("ann")).ok);
     assert.equal((await api.explain("ann")).remaining, 579);

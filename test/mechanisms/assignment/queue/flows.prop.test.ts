@@ -1,4 +1,7 @@
-/** Compares flows with a reference model: a tree whose states are recomputed after each step. */
+/**
+ * Compares flows (trees of parent and child jobs) with a reference model that recomputes every
+ * job's state after each step.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { FlowPart } from "../../../../src/mechanisms/assignment/queue/flows.ts";
@@ -17,7 +20,7 @@ const QUEUES = ["q/a/", "q/b/"] as const;
 const KEEP_MS = 1e9;
 
 const planned = fc.record({
-  /** Picks the parent among the earlier jobs. */
+  /** Selects this job's parent among the jobs generated before it. */
   under: fc.nat({ max: 9 }),
   prefix: fc.constantFrom(...QUEUES),
   onFailure: fc.constantFrom<ChildPolicy>("fail-parent", ...CHILD_POLICIES),
@@ -100,7 +103,7 @@ class Comparison {
     this.#compare(10);
   }
 
-  /** Simulates a producer that stops sending pages. */
+  /** Simulates a producer that stops after sending only part of the job tree. */
   abandon(): void {
     if (this.#root.state === "blocked" && !this.#root.isComplete) {
       fail(this.#root);
@@ -138,7 +141,7 @@ class Comparison {
       }
   }
 
-  /** Runs the first job of the queue that `ready` is in. */
+  /** Runs the next job from the queue that contains the job `ready`. */
   #work(ready: Node | undefined, is: string): void {
     if (ready === undefined) return;
     const { prefix } = ready;
@@ -211,7 +214,7 @@ function cancel(node: Node): void {
   node.children.forEach(cancel);
 }
 
-test("[QUE-45] random flows match the reference model and leave no keys behind", () => {
+test("[QUE-45] random trees of parent and child jobs match the reference model and leave no keys behind", () => {
   const plans = fc.array(planned, { minLength: 2, maxLength: 10 });
   const actions = fc.array(action, { maxLength: 30, size: "max" });
   fc.assert(

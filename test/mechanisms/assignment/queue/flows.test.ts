@@ -1,4 +1,6 @@
-/** Tests flows that are large, deep, invalid or only partly added. */
+/**
+ * Tests flows (trees of parent and child jobs) that are large, deep, invalid or only partly added.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fail } from "../../../../src/base/errors.ts";
@@ -25,7 +27,7 @@ function chain(depth: number): ChildJob[] {
   return depth === 0 ? [] : [{ children: chain(depth - 1) }];
 }
 
-test("[QUE-44] if the producer hangs between two pages of a flow, the parent fails without running", async () => {
+test("[QUE-44] if the producer hangs after sending part of a job tree, the parent job fails without running", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const jobs = q.queue("flow");
@@ -45,7 +47,7 @@ test("[QUE-44] if the producer hangs between two pages of a flow, the parent fai
   assert.ok(!(await jobs.add("again", { id: "it" })).duplicate);
 });
 
-test("[QUE-44] an error between two pages is indefinite, and cancels the flow", async () => {
+test("[QUE-44] if add() fails after sending part of a job tree, the error is indefinite and the jobs are cancelled", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const error = fail("ABORTED", { object: "test", what: "stops", remedy: "", outcome: "definite" });
@@ -77,7 +79,7 @@ test("[QUE-42] a job with a forged parent reference cannot affect that parent", 
   assert.equal((await q.queue("victim").get("#1"))?.state, "blocked");
 });
 
-test("[QUE-27] add rejects the whole flow if one child is invalid", async () => {
+test("[QUE-27] add() rejects the whole job tree if one child is invalid", async () => {
   await using world = await virtual();
   const jobs = world.q.queue("invalid");
   const wrong = [null, { data: 1 }, { onFailure: "skip" }, { queue: "" }, { payload: 1n }];

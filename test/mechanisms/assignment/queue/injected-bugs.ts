@@ -1,7 +1,7 @@
 /** Injected bugs that the queue tests must detect. */
 import type { QueueRules } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 
-/** Accepts a report even if another worker now holds the job's claim. */
+/** Injected bug: accepts a worker's result for a job that another worker has since claimed. */
 export const anyClaim: QueueRules["claimOf"] = (jobs, _worker, { job }) =>
   jobs
     .scan("w", 99)

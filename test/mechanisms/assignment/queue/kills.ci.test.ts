@@ -1,4 +1,7 @@
-/** Runs many jobs while killing workers between a job's effect and its report. */
+/**
+ * Runs many jobs, and kills workers after they have done a job's work but before they report it as
+ * done.
+ */
 import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { fork } from "node:child_process";
@@ -17,7 +20,8 @@ const KILL_EVERY_MS = 2_000;
 const Entries = define.queue<Entry>("entries", { key: ({ key }) => key, retry: { attempts: 100 } });
 
 /**
- * Records effects. Deduplicates by job id, and ignores effects with a stale token for their key.
+ * Records the side effects of jobs. Ignores a repeated job id, and a fencing token that is stale
+ * for the job's key.
  */
 class Receiver {
   readonly places = new Map<string, number[]>();

@@ -37,7 +37,9 @@ interface ModelJob {
   latest: number;
   /** True if the job was delayed or requeued, so newer jobs with its key may start first. */
   isMoved: boolean;
-  /** True while the job holds a slot of its key between attempts. */
+  /**
+   * True if the job still counts against its key's concurrency limit while it waits for a retry.
+   */
   hasSlot: boolean;
   attempts: number;
   claim: { readonly worker: string; readonly claim: number } | undefined;
@@ -184,7 +186,8 @@ class Comparison {
     const reply = this.step({ do: "turn", ...turn });
     if (incarnation.isLost) {
       assert.deepEqual(reply, { is: "lost" });
-      // The worker continues under a new name, and may still report on its stale claims.
+      // The worker continues under a new name. It may still report results for jobs that it has
+      // lost.
       this.workers.set(worker, { ...fresh, has: incarnation.has });
       return;
     }
@@ -308,7 +311,7 @@ test("[QUE-3] the queue matches the reference model on random steps, crashes and
   fc.assert(matchesModel());
 });
 
-test("[QUE-4] the reference model detects an injected bug that accepts reports with a stale claim", (t) => {
+test("[QUE-4] the reference model detects a queue that accepts a result from a worker that lost the job (injected bug)", (t) => {
   t.mock.method(RULES, "claimOf", anyClaim);
   const until = { numRuns: 10_000, interruptAfterTimeLimit: 30_000, endOnFailure: true };
   const { failed } = fc.check(matchesModel(), until);

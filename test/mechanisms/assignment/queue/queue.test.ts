@@ -143,11 +143,11 @@ describe("queues in virtual time", () => {
     await clock.runUntil(done);
   });
 
-  test("[QUE-20] backlogged tenants get shares within 5 % of their weights (10,000 completions, 3 workers)", async () => {
+  test("[QUE-20] each busy tenant gets its weighted share of the jobs, within 5 % (10,000 completions, 3 workers)", async () => {
     await using q = await connect("memory:");
     const weights = [0.5, 1, 2.5, 6];
     const jobs = q.queue(define.queue<number>("shares", { fairBy: String, weight: Number }));
-    // Each tenant has 10 % more than its share, so it stays backlogged.
+    // Give each tenant 10 % more jobs than it should complete, so that it never runs out of jobs.
     for (const weight of weights)
       for (let page = 0; page < 10; page++)
         await Promise.all(Array.from({ length: weight * 110 }, () => jobs.add(weight)));
@@ -222,7 +222,7 @@ describe("queues in virtual time", () => {
     assert.equal(ended, 100, "all jobs should have ended");
   });
 
-  test("[QUE-24] replace runs only the latest job with an id, and waits for a job that is already running", async () => {
+  test("[QUE-24] with `replace`, only the latest job with a given id runs, after any running job with that id has ended", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const jobs = q.queue<number>("debounced");

@@ -24,7 +24,8 @@ const Jobs = define.queue<{ key: string }>("jobs", {
 });
 
 /**
- * Records effects. Deduplicates by job id, and rejects effects with a stale token for their key.
+ * Records the side effects of jobs. Ignores a repeated job id, and rejects a fencing token that is
+ * stale for the job's key.
  */
 class Receiver {
   readonly effects: { readonly id: string; readonly key: string }[] = [];
@@ -42,7 +43,8 @@ class Receiver {
 }
 
 /**
- * Acts as a faulty client that reports a job as done, under a new name, after its claim expired.
+ * Acts as a faulty worker that reports a job as done after its claim on the job has expired. It
+ * uses a new worker name.
  */
 async function acknowledgeLate(q: Incarnation["q"], id: string, token: number): Promise<void> {
   const job = jobName(Number(id.slice(1)));
@@ -131,7 +133,7 @@ async function assertFindsBug(
   assert.fail("the bug was not found");
 }
 
-test("[QUE-4] the simulator finds a backend that accepts the report of an expired holder (injected bug)", (t) =>
+test("[QUE-4] the simulator detects a backend that accepts a result after the worker's claim expired (injected bug)", (t) =>
   assertFindsBug(t.mock.method(RULES, "claimOf", anyClaim), /acknowledged by an expired holder/));
 
 test("[QUE-23] the simulator finds a receiver that does not deduplicate by job id (injected bug)", (t) =>

@@ -46,7 +46,7 @@ describe("queue workers", () => {
     await checkQueue(q, "killed");
   });
 
-  test("[QUE-5] a worker paused until its claims expire cannot end a job or free a slot", async () => {
+  test("[QUE-5] a worker that is paused until it loses its jobs cannot end them or free their concurrency slots", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const Jobs = define.queue<string>("paused", { claimMs: 1_000, key: () => "one" });
@@ -102,7 +102,7 @@ describe("queue workers", () => {
     assert.match(info.error ?? "", /stopped reporting/);
   });
 
-  test("[QUE-17] close aborts running jobs, and another worker starts them at once without using an attempt", async () => {
+  test("[QUE-17] jobs aborted by close() restart at once on another worker, without using up an attempt", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const other = await world.another("other");
@@ -189,7 +189,7 @@ describe("queue workers", () => {
     assert.deepEqual([ready, running], [0, 0]);
   });
 
-  test("[QUE-30] a batch that is too large for one request is split, and each step stays atomic", async () => {
+  test("[QUE-30] a batch of queue operations that is too large for one request is split, and each operation stays atomic", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const Jobs = define.queue<number>("crowd", {
@@ -218,7 +218,7 @@ describe("queue workers", () => {
     assert.equal(ended, 400);
   });
 
-  test("[QUE-31] a dead worker's claims expire even if many parked and replacement jobs wait for them", async () => {
+  test("[QUE-31] a dead worker loses its jobs even if many jobs with the same keys or ids wait behind them", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const options: QueueOptions<number> = {

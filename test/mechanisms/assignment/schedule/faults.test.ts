@@ -5,7 +5,7 @@ import { simulate } from "../../../../src/testing/index.ts";
 
 const EVERY_MS = 5_000;
 
-test("[SCH-1] [SCH-2] [SCH-8] every planned time runs, in order, while servers and workers fail", async () => {
+test("[SCH-1] [SCH-2] [SCH-8] every scheduled run happens, in order, while servers and workers fail", async () => {
   await simulate({ runs: 2, faultsMs: 30_000 }, (world) => {
     const report = world.resource("report", { guard: true });
     const times = {

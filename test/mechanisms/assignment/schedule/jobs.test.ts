@@ -32,7 +32,7 @@ for (const [overlap, misfire, expected] of [
   ["wait", "latest", [10, 30, 40]],
   ["wait", "all", [10, 20, 30, 40]],
 ] as const)
-  test(`[SCH-19] with overlap ${overlap}, misfire ${misfire} and a 25 s job, the times ${expected.join(", ")} run`, async () => {
+  test(`[SCH-19] with overlap=${overlap} and misfire=${misfire}, if the first job takes 25 s, the jobs for seconds ${expected.join(", ")} run`, async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const ran: number[] = [];
@@ -49,7 +49,7 @@ for (const [overlap, misfire, expected] of [
     assert.deepEqual(ran, expected);
   });
 
-test("[SCH-20] switching between work and addTo neither loses nor repeats a planned time", async () => {
+test("[SCH-20] switching a schedule between work() and addTo() neither loses nor repeats a run", async () => {
   await using world = await virtual({ strict: true });
   const { q, clock } = world;
   const ran: string[] = [];
@@ -67,7 +67,7 @@ test("[SCH-20] switching between work and addTo neither loses nor repeats a plan
   assert.deepEqual(ran, ["work 10", "old 20", "new 30", "work 40"]);
 });
 
-test("[SCH-7] [SCH-18] changing, pausing or deleting a schedule leaves no stale due record", async () => {
+test("[SCH-7] [SCH-18] changing, pausing or deleting a schedule removes its old timer from the store", async () => {
   await using world = await virtual({ strict: true });
   const { q, clock } = world;
   const recordsAfter = async (change: Promise<unknown>): Promise<number> => {
@@ -87,7 +87,7 @@ test("[SCH-7] [SCH-18] changing, pausing or deleting a schedule leaves no stale 
   assert.equal((await q.queue("jobs").explain()).ready, 0);
 });
 
-test("[SCH-21] due times take priority over a backfill and are not skipped as overlapping", async () => {
+test("[SCH-21] during a backfill, regular runs take priority and are not skipped as overlapping", async () => {
   await using world = await virtual({ strict: true });
   const { q, clock } = world;
   const ran: number[] = [];

@@ -10,7 +10,7 @@ import { CLAIM_MS, ScheduleStore } from "./fixture.ts";
 const ATTEMPTS = 2;
 const EVERY_MS = 7;
 
-/** The outcome of a planned time. */
+/** Whether a scheduled run happened or was skipped. */
 type Fate = "ran" | "skipped";
 
 class Model {
@@ -76,7 +76,7 @@ const action = fc.record({
   ms: fc.constantFrom(1, 3, 9, 10, 40),
 });
 
-test("[SCH-1] every planned time runs once or is skipped, matching the reference model", async () => {
+test("[SCH-1] every scheduled run happens once or is skipped, as in the reference model", async () => {
   const policy = fc.record({
     misfire: fc.constantFrom("latest", "all"),
     overlap: fc.constantFrom("skip", "wait"),

@@ -14,7 +14,7 @@ const brief = { claimMs: 10_000 };
 const never = new Promise<never>(() => {});
 
 describe("schedules in virtual time", () => {
-  test("[SCH-1] each planned time runs once across 3 processes", async () => {
+  test("[SCH-1] each scheduled run happens once across 3 processes", async () => {
     await using world = await virtual({ strict: true });
     const { clock } = world;
     const pods = [world, await world.another("b"), await world.another("c")];
@@ -39,7 +39,7 @@ describe("schedules in virtual time", () => {
     assert.equal(new Set(tokens).size, 4);
   });
 
-  test("[SCH-1] each planned time runs once even if every second reply is lost", async () => {
+  test("[SCH-1] each scheduled run happens once even if every other reply is lost", async () => {
     await using world = await virtual();
     const { commitment } = world.q;
     let calls = 0;
@@ -170,7 +170,7 @@ describe("schedules in virtual time", () => {
     assert.equal((await q.schedule("once").explain()).last?.by, "test@virtual");
   });
 
-  test("[SCH-5] a stopped worker releases its run to another process without using an attempt", async () => {
+  test("[SCH-5] when a worker stops, another process takes over its run without using up an attempt", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const other = await world.another("other");
@@ -218,7 +218,7 @@ describe("schedules in virtual time", () => {
     assert.deepEqual([last?.ok, last?.attempt], [true, 1]);
   });
 
-  test("[SCH-9] [SCH-10] [SCH-11] times due during a run or a pause are skipped, and explain reports them", async () => {
+  test("[SCH-9] [SCH-10] [SCH-11] runs that fall due during another run or a pause are skipped, and explain() reports them", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const long = q.schedule("long", { cron: "* * * * *" });

@@ -29,7 +29,7 @@ function scenario(world: World): void {
     begun.add(run);
     times[kind].add(Number(plannedAt) / 1_000);
   };
-  // The workers run until the fired times have no gaps, so a lost time keeps the simulation from
+  // The workers stop only when no scheduled run is missing, so a lost run keeps the simulation from
   // finishing.
   const isComplete = (seconds: ReadonlySet<number>): boolean =>
     seconds.size >= 16 && Math.max(...seconds) - Math.min(...seconds) + 1 === seconds.size;
@@ -55,11 +55,12 @@ function scenario(world: World): void {
       };
       await Promise.all([...workers.map(({ done }) => done), stopWhenComplete()]);
     });
-  // A partitioned leader does not know that it was replaced, and briefly keeps firing.
+  // A partitioned leader does not know that it was replaced, and briefly keeps triggering
+  // schedules.
   void world.sleep(4_900).then(() => world.fault.partition("leader", { forMs: 3_000 }));
 }
 
-test("[SCH-1] [SCH-18] each planned time fires once despite crashes and leader changes", async () => {
+test("[SCH-1] [SCH-18] each scheduled run is triggered once despite crashes and leader changes", async () => {
   const { leaderChanges } = await simulate({ ...SIMULATION, runs: 3 * EFFORT_FACTOR }, scenario);
   assert.ok(leaderChanges > 0);
 });
@@ -84,7 +85,7 @@ const BUGS: readonly (readonly [kind: string, title: string, bug: Bug])[] = [
 ];
 
 for (const [kind, title, bug] of BUGS)
-  test(`[SCH-1] [SCH-18] the simulator finds an injected double firing: ${title}`, async (t) => {
+  test(`[SCH-1] [SCH-18] the simulator finds an injected bug that triggers a run twice: ${title}`, async (t) => {
     const run = scheduleSteps.run.bind(scheduleSteps);
     t.after(() => void (scheduleSteps.run = run));
     scheduleSteps.run = (tx, steps) =>

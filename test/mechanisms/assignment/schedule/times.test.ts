@@ -44,7 +44,7 @@ test("[SCH-15] a daily time repeated by daylight saving runs only at its first o
   ]);
 });
 
-test("[SCH-16] an expression with several times a day omits a skipped hour and runs twice in a repeated hour", async () => {
+test("[SCH-16] a cron schedule with several runs a day omits an hour that the clock skips, and reruns an hour that it repeats", async () => {
   assert.deepEqual(await runTimes("*/30 2 * * *", "America/New_York", "2026-03-07T12:00Z", 2), [
     "2026-03-09T06:00",
     "2026-03-09T06:30",
@@ -94,7 +94,7 @@ test("[SCH-6] a weekly schedule that is stored again each day by new processes r
   assert.deepEqual(store.ran, [from + 7 * DAY_MS, from + 14 * DAY_MS]);
 });
 
-test("[SCH-7] [SCH-13] new times apply from when they are stored, and default to UTC", async () => {
+test("[SCH-7] [SCH-13] a changed cron expression applies only to future times, and uses UTC by default", async () => {
   const store = new ScheduleStore("2026-01-01T00:00Z");
   store.define({ cron: "0 2 * * *" });
   assert.deepEqual(await store.runsUntil("2026-01-01T15:00Z"), ["2026-01-01T02:00"]);
@@ -170,12 +170,12 @@ for (const [what, cron, timeZone, from, expected] of [
     ["2023-04-01T14:45", "2023-04-02T15:15"],
   ],
 ] as const)
-  test(`[SCH-14] [SCH-15] a daily time in ${what} runs once that day, with work and with addTo`, async () => {
+  test(`[SCH-14] [SCH-15] a daily run scheduled in ${what} happens once that day, with both work() and addTo()`, async () => {
     assert.deepEqual(await runTimes(cron, timeZone, from, 2), expected);
     assert.deepEqual(jobTimes(cron, timeZone, from, 2), expected);
   });
 
-test("[SCH-14] [SCH-15] [SCH-16] around a clock change, the next time does not depend on where the search starts", async () => {
+test("[SCH-14] [SCH-15] [SCH-16] around a clock change, the next run time is the same from any instant since the previous run", async () => {
   for (const night of ["2026-03-08T04:00Z", "2026-11-01T04:00Z"])
     for (const cron of ["30 1 * * *", "30 2 * * *", "*/20 * * * *", "30 1,2 * * *"]) {
       const next = await loadPlannedTimes({ cron, timeZone: "America/New_York" }, 0);
@@ -188,7 +188,7 @@ test("[SCH-14] [SCH-15] [SCH-16] around a clock change, the next time does not d
     }
 });
 
-test("[SCH-8] after a long outage, misfire latest adds one job and misfire all adds every missed job", () => {
+test("[SCH-8] after a long outage, the misfire policy `latest` adds one job, and `all` adds every missed job", () => {
   const from = Date.parse("2026-01-01T00:00Z");
   const latest = new ScheduleStore(from);
   latest.addTo({ cron: "* * * * * *", timeZone: "Europe/Berlin" });

@@ -1,6 +1,6 @@
 /**
  * Compares the dispatch procedures with a reference model. The model scans all jobs instead of
- * keeping taker records.
+ * keeping a record for each candidate.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -84,7 +84,10 @@ const action = fc.record({
     { weight: 3, arbitrary: fc.constantFrom("complete", "complete", "cancel") },
   ),
   job: fc.constantFrom(...JOBS),
-  /** Null selects the job's current taker. */
+  /**
+   * The candidate that acts. Null selects the candidate to whom the job is currently offered or
+   * assigned.
+   */
   who: fc.option(fc.constantFrom(...TAKERS), { freq: 2 }),
   to: fc.shuffledSubarray(TAKERS),
   afterMs: fc.constantFrom(0, 0, 0, 0, 1, 249, 250),
@@ -100,7 +103,8 @@ test("[DIS-1] [DIS-2] [DIS-3] [DIS-8] every reply matches the reference model, e
         model.now = store.now;
         const taker = who ?? model.rides.get(job)?.taker ?? "ann";
         const search = { id: `${i}`, to, respondMs: RESPOND_MS };
-        // Deadlines fire only here, so that the other steps are also tested on overdue offers.
+        // Expired offers are processed only here, so that the other steps also encounter offers
+        // that are past their deadline.
         if (verb === "poll") store.run(moveOn, { prefix: common.prefix, job });
         const reply = run(store, { ...common, do: verb, job, taker, search });
         assert.equal(reply.ok || verb === "poll", model.step(verb, job, taker, to));
@@ -128,7 +132,7 @@ test("[DIS-1] [DIS-2] [DIS-3] [DIS-8] every reply matches the reference model, e
   );
 });
 
-test("[DIS-2] an accept 1 ms late is refused although the deadline has not fired", () => {
+test("[DIS-2] accepting an offer 1 ms late is refused, even before the backend has processed the expiry", () => {
   const store = new ProcedureStore();
   const name = { prefix: "d/", job: "ride" };
   run(store, {

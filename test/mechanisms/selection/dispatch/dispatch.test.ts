@@ -41,7 +41,7 @@ test("[DIS-2] a late response to an old offer does not apply to a new offer of t
   assert.deepEqual((await rides.current("ann"))?.payload, { fare: 5 });
 });
 
-test("[DIS-4] [DIS-9] the search continues after the offering process is killed, and follow() yields each state", async () => {
+test("[DIS-4] [DIS-9] an offer still moves to the next candidate after its sender is killed, and follow() yields each state", async () => {
   await using world = await virtual();
   const rides = world.q.namespace("berlin").dispatch("rides");
   const rider = await world.another("rider");
@@ -79,7 +79,7 @@ test("[DIS-4] offer() throws an indefinite error on abort, timeout and close, an
   assert.equal(await outcome(world.q.dispatch("rides").accept("ride", "ann")), "ok");
 });
 
-test("[DIS-5] offersFor() repeats an offer only if it was accepted elsewhere, and skips expired offers", async () => {
+test("[DIS-5] offersFor() skips expired offers, and yields an offer again only if it was accepted outside the iterator", async () => {
   await using world = await virtual();
   const rides = world.q.dispatch("rides");
   const offers = rides.offersFor("ann");
@@ -101,7 +101,7 @@ test("[DIS-5] offersFor() repeats an offer only if it was accepted elsewhere, an
   await offers.return();
 });
 
-test("[DIS-6] refusals give the right reason, and a late response does not free a taker from its next job", async () => {
+test("[DIS-6] refusals give the right reason, and a candidate's late response to one job does not affect its next job", async () => {
   await using world = await virtual();
   const rides = world.q.dispatch("rides");
   await rides.offer("first", START);
@@ -128,7 +128,7 @@ test("[DIS-6] refusals give the right reason, and a late response does not free 
   });
 });
 
-test("[DIS-7] cancel() applies to both a waiting offer() and a later offer()", async () => {
+test("[DIS-7] cancel() makes both a pending and a later offer() of the job return `cancelled`", async () => {
   await using world = await virtual();
   const rides = world.q.dispatch("rides");
   const waiting = rides.offer("first", BOTH);

@@ -52,8 +52,9 @@ class Model {
   }
 
   /**
-   * Applies a hold step. `given` lists the units that the real inventory chose, which must be free.
-   * The model cannot predict them, because they depend on the reactor's delay.
+   * Applies a hold request to the model. `given` lists the units that the real inventory chose,
+   * which must be free. The model cannot predict them, because they depend on when expired holds
+   * are cleaned up.
    */
   hold(
     id: string,
@@ -198,7 +199,7 @@ function compare(store: ProcedureStore, model: Model, isNamed: boolean): void {
   assert.equal(count("k"), model.in("sold", "confirming").length);
 }
 
-test("[INV-1] [INV-3] [INV-8] [INV-10] [INV-14] every reply matches the reference model, even if the reactor is late", () => {
+test("[INV-1] [INV-3] [INV-8] [INV-10] [INV-14] every reply matches the reference model, even if expired holds are cleaned up late", () => {
   const actions = fc.array(action, { maxLength: 60, size: "max" });
   const property = fc.property(fc.boolean(), actions, (isNamed, all) => {
     const [store, model] = [new ProcedureStore(), new Model()];
@@ -236,7 +237,7 @@ test("[INV-1] [INV-3] [INV-8] [INV-10] [INV-14] every reply matches the referenc
 
 const HOLD = { do: "hold", id: "h", customer: "ann", holdMs: 5, keepMs: 1e6 } as const;
 
-test("[INV-3] the stock of an overdue hold can be taken off sale before the reactor has run", () => {
+test("[INV-3] the units of an expired hold can be taken off sale before the hold has been cleaned up", () => {
   for (const [units, reduce] of [
     [["a", "b"], { do: "withdraw", units: ["a"] }],
     [2, { do: "stock", units: 1, overwrite: true }],

@@ -41,7 +41,7 @@ test("[INV-3] 500 holds of a killed process expire together and leave no key beh
   assert.equal(await keys(), before);
 });
 
-test("[INV-7] confirming an expired hold returns the sale of its replacement if the key is the same", async () => {
+test("[INV-7] confirming an expired hold returns the existing sale if the same payment key confirmed a newer hold", async () => {
   await using world = await virtual();
   const concert = world.q.inventory("concert");
   await concert.stock(2);
@@ -217,7 +217,7 @@ test("[INV-11] repeating stock() does not reset a changed total", async () => {
   }
 });
 
-test("[INV-6] each basket line gets its own hold, and a retry returns the same hold", async () => {
+test("[INV-6] each line item of a customer gets its own hold, and a retry returns the same hold", async () => {
   await using world = await virtual();
   const tickets = world.q.inventory("tickets");
   await tickets.stock(20);
@@ -236,7 +236,7 @@ test("[INV-6] each basket line gets its own hold, and a retry returns the same h
   assert.deepEqual(await audit(tickets), [0, 0, 20]);
 });
 
-test("[INV-7] confirming an expired hold with the key of another basket line throws INVALID", async () => {
+test("[INV-7] confirming an expired hold throws INVALID if the payment key was used for another line item", async () => {
   await using world = await virtual();
   const tickets = world.q.inventory("tickets");
   await tickets.stock(2);

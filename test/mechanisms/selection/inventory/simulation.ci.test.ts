@@ -44,8 +44,8 @@ function saleSteps(world: World): readonly (readonly [states: string, call: Call
 }
 
 /**
- * A call takes a few ms. These delays place the crash before its request, flush or reply, or after
- * the call.
+ * Delays from the start of a call to the crash. A call takes a few ms, so the crash can come before
+ * its request, flush or reply, or after the call.
  */
 const CRASH_AFTER_MS = isLong ? [0, 0.25, 0.5, 1, 2, 3, 5, 8, 13] : [0, 1, 4];
 

@@ -1,7 +1,8 @@
 /**
- * Tests a lock that switches between arrival order and grants. The real procedures run on an
- * in-memory store, with random joins, departures, crashes, hand-overs and late wake-ups. Simulated
- * clients wake on the same events as real waiters.
+ * Tests a lock that switches between two modes: the oldest contender holds it, or a stored record
+ * (the grant) names the holder. The real procedures run on an in-memory store, with random joins,
+ * departures, crashes, hand-overs and late wake-ups. Simulated clients wake on the same events as
+ * real waiters.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -241,7 +242,7 @@ test("[GNT-1] [GNT-2] [GNT-3] a contended lock has one holder, never preempts it
   );
 });
 
-test("[GNT-10] every contender gets the lock when the queue is longer than the read limit", () => {
+test("[GNT-10] every contender gets the lock, even if the queue is too long to be read at once", () => {
   const world = new World();
   for (let at = 0; at < 140; at++) {
     world.arrive({ priority: at % 50 === 49 ? 1 : 0, queue: true });

@@ -14,7 +14,7 @@ const never = new AbortController().signal;
 /** Uses a timer to detect a pause longer than the lease, and only then reads `signal`. */
 function checkAfterPause({ signal }: { readonly signal: AbortSignal }): Promise<void> {
   let last = performance.now();
-  // Set `last` first, because this message makes the parent pause the process.
+  // Send this message only after setting `last`, because it makes the parent pause this process.
   process.send?.("held");
   return new Promise((resolve) => {
     const timer = setInterval(() => {

@@ -26,8 +26,8 @@ test(
       child.kill("SIGCONT");
       const [aborted]: unknown[] = await report;
       child.kill("SIGKILL");
-      // If SIGSTOP interrupts running code, a combined signal aborts one event-loop turn late.
-      // Retry in that case.
+      // If SIGSTOP interrupts running code, an abort signal derived from the lock's signal aborts
+      // one event-loop turn late. Retry in that case.
       const wasRunning = form === "combined" && aborted === "a turn later";
       return wasRunning && triesLeft > 0 ? await isAborted(form, triesLeft - 1) : aborted;
     };

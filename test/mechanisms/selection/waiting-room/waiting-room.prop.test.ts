@@ -114,13 +114,14 @@ test("[WAI-1] [WAI-2] [WAI-3] [WAI-6] [WAI-9] every reply matches the reference 
   );
 });
 
-test("[WAI-10] waiting and called visitors keep their places during a backend outage", () => {
+test("[WAI-10] visitors keep their places during a backend outage, even if it is already their turn to enter", () => {
   const store = new ProcedureStore();
   const policy = { ...POLICY, admit: "100/s", perDay: 8_640_000, capacity: 40 };
   const crowd = Array.from({ length: 120 }, (_, i) => `${i}`);
   for (const each of crowd) step(store, "enter", each, policy);
   for (const each of crowd.slice(0, 20)) step(store, "leave", each, policy);
-  // Simulate a one-hour outage, which begins when 20 visitors have entered and 20 are called.
+  // Simulate a one-hour outage. When it begins, 20 visitors are inside, and 20 more may enter but
+  // have not done so yet.
   for (const ms of [1, 1, 3_600_000, 1, 1, 1, 1, 1_000, 1_000]) store.tick(ms);
   for (let i = 119; i >= 40; i--)
     assert.equal(

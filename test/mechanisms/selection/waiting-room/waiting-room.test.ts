@@ -6,7 +6,10 @@ import { isLong } from "../../../support/effort.ts";
 import type { WaitingRoomHandle } from "../../../../src/sdk/selection.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
-/** Calls `enter` for each visitor and returns their positions. 0 means inside. */
+/**
+ * Calls `enter` for each visitor and returns their positions in line. An admitted visitor has
+ * position 0.
+ */
 async function positions(room: WaitingRoomHandle, visitors: readonly string[]): Promise<number[]> {
   const places = await Promise.all(visitors.map((each) => room.enter(each)));
   return places.map((place) => (place.ok ? 0 : place.position));
@@ -28,7 +31,7 @@ test("[WAI-3] the line advances at the admission rate without polling, and the e
   assert.ok((await room.enter("last")).ok);
 });
 
-test("[WAI-5] polling does not extend a stay, and an expired visitor rejoins at the back of the line", async () => {
+test("[WAI-5] polling does not extend an admitted visitor's time, after which the visitor rejoins the back of the line", async () => {
   await using world = await virtual();
   const room = world.q.waitingRoom("sale", { admit: "9/s", inside: 1, stayMs: 5_000 });
   const first = await room.enter("ann");

@@ -31,7 +31,7 @@ const action = fc.record({
   hold: fc.constant(false),
 } as const);
 
-test("[ONC-10] only the current claim can finish a key, and the result is kept until it expires", () => {
+test("[ONC-10] only the caller that currently owns a key can store its result, which is kept until it expires", () => {
   fc.assert(
     fc.property(fc.array(action, { maxLength: 60 }), (actions) => {
       const store = new ProcedureStore();
@@ -85,7 +85,8 @@ test("[ONC-10] only the current claim can finish a key, and the result is kept u
           else model.delete(name);
         }
       }
-      // Tick several times, because one sweep may schedule another.
+      // Advance the clock several times, because one cleanup of expired records may schedule
+      // another.
       for (let sweeps = 0; sweeps < 4; sweeps++) store.tick(100_000);
       assert.deepEqual([...store.kvs.keys()], [], "no key should remain");
     }),

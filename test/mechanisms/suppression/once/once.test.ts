@@ -73,7 +73,7 @@ describe("once in virtual time", () => {
     await assert.rejects(pay(form), /INVALID.*attachFieldsToBody/);
   });
 
-  test("[ONC-11] forget keeps the effectKey if an earlier attempt has an unknown outcome", async () => {
+  test("[ONC-11] forget() keeps the effectKey if an earlier attempt has an unknown outcome", async () => {
     await using world = await virtual({ strict: true });
     for (const onUnknown of ["rerun", "hold"] as const) {
       const pay = world.q.once(onUnknown, { ...options, onUnknown });
@@ -92,7 +92,7 @@ describe("once in virtual time", () => {
     }
   });
 
-  test("[ONC-12] a claim whose reply was lost does not leave the key unknown", async () => {
+  test("[ONC-12] if the reply to claiming a key is lost, the work's outcome is not recorded as unknown", async () => {
     await using world = await virtual();
     const { commitment } = world.q;
     const { keyspace } = commitment;
@@ -123,7 +123,7 @@ describe("once in virtual time", () => {
     });
   });
 
-  test("[ONC-9] records are deleted after keepMs, unless they are waiting for resolve", async () => {
+  test("[ONC-9] records are deleted after keepMs, unless they are waiting for a call to resolve()", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const keys = async (): Promise<number> => {
@@ -173,7 +173,7 @@ describe("once in virtual time", () => {
     assert.deepEqual(await clock.runUntil(next), { ok: true, value: true, duplicate: false });
   });
 
-  test("[ONC-14] close aborts the work's signal, waits for the work and stores its result", async () => {
+  test("[ONC-14] close() aborts the work's signal, waits for the work and stores its result", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const other = await world.another("other");
@@ -194,7 +194,7 @@ describe("once in virtual time", () => {
     assert.deepEqual(again, { ok: true, value: "charged", duplicate: true });
   });
 
-  test("[ONC-9] a key that is waiting for resolve causes no writes", async () => {
+  test("[ONC-9] a key causes no writes while it waits for a call to resolve()", async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const brief = { keepMs: 1_000, onUnknown: "hold" } as const;

@@ -203,7 +203,8 @@ export const environmentErrors = {
         const reason = stopReason(driver);
         disk.failWith = "ENOSPC: no space left on device, write";
         disk.failAfter = 0;
-        // Write until the fault hits either the current segment or the preallocated next segment.
+        // Write until the disk error hits either the current log segment or the preallocated next
+        // one.
         while ((await write(driver, "a", "v".repeat(1_000))).ok);
         return reason;
       },

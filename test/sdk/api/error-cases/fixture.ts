@@ -30,7 +30,10 @@ export interface ErrorCase {
   readonly object: RegExp;
   readonly what?: RegExp;
   readonly remedy: RegExp;
-  /** The expected holder. If absent, the error must not name a holder. */
+  /**
+   * Matches the holder that the error must name. If this field is omitted, the error must name no
+   * holder.
+   */
   readonly holder?: RegExp;
   readonly exit: number;
   trigger(fixture: Fixture): Promise<CapturedError>;
