@@ -120,8 +120,8 @@ export function text(bytes: Bytes): string {
   if (ASCII.test(bytes)) return bytes;
   if (nodeBuffer !== undefined && bytes.length > LOOP_MAX) {
     const decoded = nodeBuffer.from(bytes, "latin1").utf8Slice(0, bytes.length);
-    // Invalid input falls through to the loop, because `Buffer` emits fewer U+FFFD for a truncated
-    // sequence.
+    // Let the loop below decode invalid input. For a truncated sequence, `Buffer` emits fewer
+    // U+FFFD characters than the loop does.
     if (!decoded.includes("\ufffd") || utf8(decoded) === bytes) return decoded;
   }
   let out = "";

@@ -195,12 +195,19 @@ export class QuorateError extends Error {
   }
 
   /**
-   * Reports whether `error` is a `QuorateError`, and has `code` if given. Works across copies of
-   * the package.
+   * Reports whether `error` is a `QuorateError`. If `code` is given, the error must also have that
+   * code. Errors from another copy of the package are recognised too.
    */
   static is(error: unknown, code?: ErrorCode): error is QuorateError {
     if (typeof error !== "object" || error === null || !(BRAND in error)) return false;
     return code === undefined || (error as unknown as QuorateError).code === code;
+  }
+
+  /** Makes `instanceof` work across copies of the package, such as the ESM and CommonJS builds. */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    // A subclass inherits this method, and must match only its own instances.
+    if (this !== QuorateError) return Function.prototype[Symbol.hasInstance].call(this, value);
+    return QuorateError.is(value);
   }
 }
 

@@ -65,7 +65,7 @@ test("[IDX-2] keys with the same hash remain distinct", () => {
   );
 });
 
-test("[IDX-3] keys that share a 1,000-character prefix or suffix need under two comparisons per lookup", () => {
+test("[IDX-3] a lookup needs fewer than two comparisons, even if keys share a 1,000-character prefix or suffix", () => {
   const long = "x".repeat(1_000);
   for (const keyOf of [
     (number: number): string => `${number}/${long}`,

@@ -118,7 +118,10 @@ function resize<E>(table: Table<E>, length: number): Table<E> {
   return fresh;
 }
 
-/** Empties a slot and shifts back the entries whose probe sequence passes through it. */
+/**
+ * Empties a slot. Entries that collided with this slot are shifted back, so that lookups still find
+ * them.
+ */
 function free<E>(table: Table<E>, slot: number): void {
   const { entries, hashes } = table;
   const mask = entries.length - 1;

@@ -1,8 +1,10 @@
-/** An incremental, stable merge sort that yields after about two thousand comparisons at most. */
+/**
+ * A stable merge sort that runs in steps. Each step makes at most about two thousand comparisons.
+ */
 
 /** The number of items sorted in one step before merging begins. */
 const RUN = 256;
-/** The number of items merged between two yields. */
+/** The number of items merged in one step. */
 const MERGED_PER_STEP = 1_024;
 
 /** Returns the sorted items. Overwrites `items`, which it uses as scratch space. */

@@ -22,7 +22,13 @@ import { hostDisk } from "../host/disk.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import { inspect } from "./commands/log.ts";
 import type { Terminal } from "./output.ts";
-import { inspectSnapshot, RESTORE_STEP, restoreSnapshot, saveSnapshot } from "./snapshot-store.ts";
+import {
+  inspectSnapshot,
+  RESTORE_STEP,
+  restoreSnapshot,
+  saveSnapshot,
+  writeAtomically,
+} from "./snapshot-store.ts";
 
 const SEGMENT_BYTES = 64 << 10;
 
@@ -223,4 +229,14 @@ describe("data directory maintenance", () => {
     await assert.rejects(refused, (error: unknown) => QuorateError.is(error, "DATA_DIR_IN_USE"));
     await driver.close();
   });
+});
+
+test("[CLI-36] a corrupt snapshot leaves no file", async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "quorate-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  await assert.rejects(
+    writeAtomically(join(directory, "backup"), (write) => write(new Uint8Array(64).fill(7))),
+    /DAMAGED/,
+  );
+  assert.deepEqual(readdirSync(directory), []);
 });

@@ -12,6 +12,7 @@ interface Party {
   readonly sinceMs?: number | undefined;
   /** For a lock held for a fixed time, when it expires on the backend's clock. */
   readonly expiresAt?: Date | undefined;
+  readonly leaseId?: string | undefined;
   readonly token?: number | undefined;
   readonly mode?: string | undefined;
   readonly weight?: number | undefined;
@@ -119,7 +120,9 @@ export function partyRows(explained: Explained, now: number): readonly (readonly
     formatOptionalDuration(party.sinceMs),
     formatTimeLeft(party, now),
     String(party.token ?? ""),
-    [party.mode, party.value, party.why].flatMap((each) => escapeText(each ?? "") || []).join("; "),
+    [party.leaseId && `lease ${party.leaseId}`, party.mode, party.value, party.why]
+      .flatMap((each) => escapeText(each ?? "") || [])
+      .join("; "),
   ];
   return [
     ...holders.map((party) => row("holder", party)),

@@ -142,3 +142,8 @@ export async function readStdin(): Promise<Bytes> {
 export function hex(id: bigint): string {
   return BigInt.asUintN(64, id).toString(16);
 }
+
+/** Quotes a word for a POSIX shell, unless it is safe as it is. */
+export function quoteForShell(word: string): string {
+  return /^[\w@%+:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+}

@@ -31,8 +31,9 @@ export async function main(
   let code: ExitCode = EXIT.ok;
   const program = build(environment, async (spec, operands, flags) => {
     // Commander drops `--`, but `lock NAME -- explain` differs from `lock NAME explain`.
-    const separator = argv.slice(0, -1).includes("--");
-    code = await runCommand(spec, operands, { ...flags, separator }, environment, interrupt);
+    const at = argv.indexOf("--");
+    const afterSeparator = at < 0 ? undefined : String(argv.length - at - 1);
+    code = await runCommand(spec, operands, { ...flags, afterSeparator }, environment, interrupt);
   });
   try {
     if (argv.length === 0) program.outputHelp();

@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - I1 A snapshot file has its final name only when it is complete. It is written to a temporary
- *   file, flushed and renamed. Then the directory is flushed.
+ *   file, flushed, verified and renamed. Then the directory is flushed.
  * - I2 No existing file is overwritten.
  * - I3 A restored store has a new identity and a compacted history. It starts 2^40 revisions above
  *   the snapshot, so that tokens and watches never go backwards.
@@ -61,10 +61,9 @@ export async function saveSnapshot(directory: string, file: string): Promise<Sna
     segmentBytes: SEGMENT_BYTES,
   });
   try {
-    await writeAtomically(file, async (write) => {
+    return await writeAtomically(file, async (write) => {
       for (const frame of snapshotFrames(opened.base)) await write(frame);
     });
-    return snapshotInfo(opened.base);
   } finally {
     await opened.log.close();
     await opened.lock.release();
@@ -81,8 +80,7 @@ export async function downloadSnapshot(
   options: ReceiveOptions,
 ): Promise<SnapshotInfo> {
   requireAbsent(file);
-  await writeAtomically(file, (write) => receiveSnapshot(url, write, options));
-  return await inspectSnapshot(file);
+  return await writeAtomically(file, (write) => receiveSnapshot(url, write, options));
 }
 
 /**
@@ -147,21 +145,24 @@ async function loadState(file: string): Promise<Base> {
   return await readSnapshot(hostDisk(dirname(resolve(file))), basename(file));
 }
 
-async function writeAtomically(
+/** Writes a snapshot to `file`. Leaves no file if the snapshot is incomplete or corrupt. */
+export async function writeAtomically(
   file: string,
   fill: (write: (bytes: Uint8Array) => Promise<void>) => Promise<void>,
-): Promise<void> {
+): Promise<SnapshotInfo> {
   const disk = hostDisk(dirname(resolve(file)));
   const unfinished = `${basename(file)}.new`;
   requireAbsent(`${file}.new`);
   const out = await disk.open(unfinished, { mode: "create" });
   let at = 0;
+  let info: SnapshotInfo;
   try {
     await fill(async (bytes) => {
       await out.write(at, bytes);
       at += bytes.length;
     });
     await out.sync();
+    info = snapshotInfo(await readSnapshot(disk, unfinished));
   } catch (error) {
     await disk.remove(unfinished);
     if (QuorateError.is(error)) throw error;
@@ -176,6 +177,7 @@ async function writeAtomically(
   }
   await disk.rename(unfinished, basename(file));
   await disk.syncDirectory();
+  return info;
 }
 
 function requireAbsent(file: string): void {

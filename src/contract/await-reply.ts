@@ -1,9 +1,9 @@
 /**
- * Waits for the reply to a request. The call settles exactly once: on the reply, an abort or a
+ * Waits for the reply to a request. The call ends exactly once: on the reply, an abort or a
  * timeout.
  *
- * An abort or timeout is indefinite if the request changes state and has been sent. Otherwise it is
- * definite.
+ * If a request that changes state has already been sent, an abort or timeout is indefinite: the
+ * request may have taken effect. In all other cases, the error is definite.
  */
 import { fail } from "../base/errors.ts";
 import { QuorateError } from "../base/errors.ts";

@@ -11,23 +11,26 @@ interface WaitingOptions extends CallOptions {
 export type OptionNames<O> = Readonly<Record<keyof O, unknown>>;
 
 /**
- * Throws INVALID (definite) if `options` is not an object, has a key that is not in `names`, or has
- * an invalid `signal`, `timeoutMs` or `waitMs`. Every method that takes options calls this first,
- * to catch misspelled names.
+ * Validates an options object. Every method that takes options calls this first, to catch
+ * misspelled names. Throws INVALID in these cases:
+ * - `options` is not an object.
+ * - It has a key that is not in `names`.
+ * - Its `signal`, `timeoutMs` or `waitMs` is invalid.
  */
 export function requireKnownOptions<O>(object: string, options: O, names: OptionNames<O>): void {
   const problem =
     options === undefined ? notAnObject(options) : findInvalidCallOption(options as object);
   if (problem !== undefined) throw fail("INVALID", { object, ...problem });
   for (const [name, value] of Object.entries(options as object)) {
-    // Unlike other options, `tx` must not be undefined. If the caller lost its transaction by
-    // mistake, the call would silently commit outside of it.
+    // Unlike other options, `tx` must not be set to undefined. Otherwise a caller that passed
+    // undefined by mistake would silently commit outside its transaction.
     if (value === undefined && name === "tx" && Object.hasOwn(names, name)) {
       const remedy = "Give an open transaction. To run without one, leave tx out.";
       throw fail("INVALID", { object, what: "tx is undefined", remedy });
     }
     if (value === undefined || Object.hasOwn(names, name)) continue;
-    const remedy = `Use ${Object.keys(names).join(", ")}.`;
+    const known = Object.keys(names).join(", ");
+    const remedy = known === "" ? "Leave the options out." : `Use ${known}.`;
     throw fail("INVALID", { object, what: `has no option ${name} here`, remedy });
   }
 }

@@ -1,7 +1,7 @@
 /**
- * A placeholder for the revision at which a transaction will commit. A procedure may only put it
- * into its result. Comparing it, using it in arithmetic or storing it throws, because the revision
- * is unknown before the commit.
+ * A placeholder for the revision at which a transaction will commit. That revision is unknown
+ * before the commit, so a procedure may use the placeholder only in its result. The placeholder
+ * throws if it is compared, stored or used in arithmetic.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { utf8 } from "../base/bytes.ts";

@@ -28,11 +28,12 @@ export const FORMAT_WITH_CLOCKS = 3;
 /** The first format in which members replicate the auth tokens that they issue. */
 export const FORMAT_WITH_AUTH_TOKENS = 3;
 /**
- * The first format version that stores removed members, pending learner promotions, and the version
- * that the cluster currently writes.
+ * The first format version that stores removed members and pending learner promotions. It also
+ * records which format version the cluster currently writes.
  */
 export const FORMAT_WITH_MEMBER_STATE = 3;
 /**
- * The first format in which a new store adds a fixed offset to revisions to form fencing tokens.
+ * The first format version that supports an offset for fencing tokens. A new store computes each
+ * token as a revision plus this fixed offset.
  */
 export const FORMAT_WITH_TOKEN_BASE = 3;

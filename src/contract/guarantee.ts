@@ -25,24 +25,25 @@ export interface Guarantee {
 /** The minimum guarantees that a primitive needs. If a field is omitted, any level is enough. */
 export type Requirement = Partial<Guarantee>;
 
-const ORDER = {
+/** The levels of each aspect of a guarantee. */
+export const LEVELS: Readonly<Record<keyof Guarantee, readonly string[]>> = {
   consistency: CONSISTENCY,
   durability: DURABILITY,
   time: TIME,
   fencing: FENCING,
   watch: WATCH,
-} as const;
+};
 
-/** Returns the guarantees, such as durability, for which `given` is weaker than `needed`. */
+/** Lists the guarantees, such as durability, whose `given` level is below the `needed` level. */
 export function unmetRequirements(
   given: Guarantee,
   needed: Requirement,
 ): readonly (keyof Guarantee)[] {
-  const aspects = Object.keys(ORDER) as (keyof Guarantee)[];
+  const aspects = Object.keys(LEVELS) as (keyof Guarantee)[];
   return aspects.filter((aspect) => {
     const least = needed[aspect];
     if (least === undefined) return false;
-    const levels: readonly string[] = ORDER[aspect];
+    const levels = LEVELS[aspect];
     return levels.indexOf(given[aspect]) < levels.indexOf(least);
   });
 }

@@ -43,9 +43,9 @@ export interface WatchRequest {
   readonly without?: "put" | "delete" | undefined;
   readonly prevKv?: boolean | undefined;
   /**
-   * Also sends empty batches, so that `revision` advances while the range is unchanged. An empty
-   * batch arrives within a minute of a change outside the range. etcd uses its configured interval,
-   * ten minutes by default.
+   * Also sends empty batches, so that `revision` advances even if no watched key changes. After a
+   * change to any other key, an empty batch arrives within a minute. On etcd, the server sets this
+   * interval (ten minutes by default).
    */
   readonly progress?: boolean | undefined;
   /** Allows the events of one revision to be split across batches. */
@@ -90,9 +90,9 @@ export interface Keyspace {
   call<R extends Request>(request: R, options?: CallOptions): Promise<ResponseOf[R["kind"]]>;
   watch(request: WatchRequest, options?: CallOptions): Watch;
   /**
-   * Runs `procedure` atomically. If the backend knows the procedure, it runs there. Otherwise it
-   * runs in this process and commits optimistically. Throws the procedure's errors, or CONTENTION
-   * (definite) after too many conflicts.
+   * Runs `procedure` atomically. The backend runs the procedure if it is registered there.
+   * Otherwise this process runs it and commits optimistically. Rethrows the procedure's errors.
+   * Throws CONTENTION (definite) after too many conflicts.
    */
   run<A, R>(procedure: Procedure<A, R>, args: A, options?: RunOptions): Promise<ProcedureResult<R>>;
   /**
@@ -101,9 +101,9 @@ export interface Keyspace {
    */
   readonly batchesCalls?: true | undefined;
   /**
-   * Returns the API for taking part in the user's SQL transactions. Only SQL backends have this
-   * method. A lazily opened connection also has it, and resolves with undefined if its backend
-   * turns out not to use SQL.
+   * Returns the API for taking part in the user's SQL transactions. This method exists on SQL
+   * backends and on lazily opened connections. On a lazy connection, the result is undefined if the
+   * backend turns out not to use SQL.
    */
   sql?(): Promise<SqlSupport | undefined>;
   /**
@@ -131,6 +131,6 @@ export interface ProcedureResult<R> {
 
 /**
  * The state of the connection to the backend. `suspended` means that the client is trying to
- * connect and nothing has been lost yet.
+ * connect. That state alone does not end the client's session or release its locks.
  */
 export type WireState = "connected" | "suspended" | "closed";

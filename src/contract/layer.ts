@@ -34,8 +34,8 @@ export interface Session {
    */
   remainingMs(): number;
   /**
-   * Returns a number that is unique within this session. It gives two acquisitions of the same lock
-   * different keys.
+   * Returns a number that is unique within this session. The number goes into lock keys, so that
+   * each acquisition of a lock has its own key.
    */
   nextHold(): number;
   /**
@@ -52,8 +52,8 @@ export interface CommitmentLayer {
   readonly sha256: Sha256;
   readonly identity: Identity;
   /**
-   * A consistency level that the user has explicitly accepted, even for primitives that require
-   * more.
+   * A weaker consistency level that the user has explicitly accepted. Primitives run at this level
+   * even if they normally require a stronger one.
    */
   readonly accept?: Guarantee["consistency"] | undefined;
   /** Receives errors from background work. */
@@ -61,9 +61,11 @@ export interface CommitmentLayer {
   /** The namespace prefix of every key. Empty by default. */
   readonly prefix: Bytes;
   /**
-   * Returns the connection's session. Opens a new session on first use, and after the previous
-   * session was lost. Throws ABORTED or TIMEOUT (both definite) if `signal` aborts or `timeoutMs`
-   * elapses. Opening then continues in the background, because other calls may need the session.
+   * Returns the connection's session. Opens a new session on first use, or if the previous session
+   * was lost.
+   *
+   * Throws ABORTED if `signal` aborts, and TIMEOUT if `timeoutMs` elapses. Both errors are
+   * definite. The session still opens in the background, because other calls may need it.
    */
   session(signal?: AbortSignal | undefined, timeoutMs?: number | undefined): Promise<Session>;
   /** Aborts when the connection is closed. */

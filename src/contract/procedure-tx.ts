@@ -32,8 +32,8 @@ export interface ReadSource {
 }
 
 /**
- * A write by a procedure. The transaction keeps the last write to each key, in the order in which
- * the keys were first written.
+ * A write by a procedure. The transaction keeps only the last write to each key. Writes are ordered
+ * by when their key was first written.
  */
 export type Write =
   | { readonly kind: "put"; readonly key: Bytes; readonly value: Bytes; readonly lease: bigint }

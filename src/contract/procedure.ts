@@ -86,8 +86,8 @@ export interface Procedure<A, R> {
   readonly name: string;
   run(tx: Tx, args: A): R;
   /**
-   * Returns the same string for calls that contend for the same keys. Backends with optimistic
-   * commit combine those calls into one commit.
+   * Returns a string that identifies the keys that a call competes for. A backend that commits
+   * optimistically combines calls with the same string into one commit.
    */
   contention(args: A): string;
   /**

@@ -1,4 +1,4 @@
-/** Tests how deleted keys affect the number of times that a range read yields. */
+/** Tests how often a range read pauses for other work when the range contains deleted keys. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../base/bytes.ts";
@@ -42,7 +42,7 @@ function runRange(base: Base, request: RangeRequest): readonly [number, RangeRes
 
 const all = { kind: "range", key: "k/" as Bytes, end: "k0" as Bytes } as const;
 
-test("[BASE-9] a range at the current revision does not scan deleted keys", () => {
+test("[BASE-9] a range read at the current revision does not scan deleted keys", () => {
   const [count, response] = runRange(storeWithDeletedKeys(), all);
   assert.deepEqual(
     response.kvs.map(({ key }) => key),
@@ -51,7 +51,7 @@ test("[BASE-9] a range at the current revision does not scan deleted keys", () =
   assert.equal(count, 1);
 });
 
-test("[BASE-9] a range at a past revision yields regularly while it scans deleted keys", () => {
+test("[BASE-9] a range read at a past revision pauses regularly while it scans deleted keys", () => {
   const base = storeWithDeletedKeys();
   const [count, response] = runRange(base, { ...all, revision: base.revision - 1 });
   assert.equal(response.count, 0);

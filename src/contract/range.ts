@@ -17,7 +17,7 @@ import { sortWork } from "../base/incremental-sort.ts";
 import type { KeyValue, RangeRequest, RangeResponse } from "./requests.ts";
 import { OPEN_END } from "./requests.ts";
 
-/** The number of results to convert between two yields. */
+/** A range read pauses for other work each time it has converted this many results. */
 const RESULTS_PER_STEP = 1_024;
 
 /** The data that a range request reads, at a fixed revision. */
@@ -25,8 +25,8 @@ export interface RangeSource {
   get(key: Bytes): KeyValue | undefined;
   scan(from: Bytes, end: Bytes | undefined, visit: (kv: KeyValue) => boolean): boolean;
   /**
-   * `find` and `walk` are incremental versions of `get` and `scan`. A source omits them if its
-   * reads are small or must not yield.
+   * `find` and `walk` are versions of `get` and `scan` that can pause for other work. A source
+   * omits them if its reads are small or must not pause.
    */
   find?(key: Bytes): Generator<undefined, KeyValue | undefined>;
   walk?(
@@ -69,8 +69,8 @@ export function checkRevision(
 }
 
 /**
- * Evaluates `request` against `source`, yielding regularly so that other work can run. `revision`
- * is the store's current revision.
+ * Evaluates `request` against `source`. Pauses regularly so that other work can run. `revision` is
+ * the store's current revision.
  */
 export function* rangeWork(
   source: RangeSource,

@@ -1,10 +1,11 @@
 /**
- * The binary encoding of requests and replies, used by the native protocol and for replies in the
- * log.
+ * The binary encoding of requests and replies. The native protocol uses it, and the log stores
+ * replies in it.
  *
- * The order of kinds and fields is part of the format, so add new entries at the end. The codecs
- * that every put uses are written by hand, in the same format as `struct`. The generic loop over
- * field names was the server's main cost for a put.
+ * The order of kinds and fields is part of the format, so add new entries at the end.
+ *
+ * The codecs for a put are written by hand for speed, and produce the same bytes as `struct`. With
+ * `struct`, the loop over field names was the server's main cost for a put.
  */
 import { must } from "../base/assert.ts";
 import type { Codec } from "../base/codec.ts";

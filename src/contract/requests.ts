@@ -128,7 +128,9 @@ export interface RunRequest {
   readonly prefix?: Bytes | undefined;
 }
 export interface RunResponse {
-  /** The revision of the commit, or of the state that was read if nothing was written. */
+  /**
+   * The revision of the commit. If the procedure wrote nothing, this is the revision that it read.
+   */
   readonly revision: number;
   /** JSON text, with `tx.commitRevision` filled in. */
   readonly result: Bytes;
@@ -342,8 +344,8 @@ export interface ResponseOf {
 export type Response = ResponseOf[Request["kind"]];
 
 /**
- * Identifies a request, so that it takes effect only once when retried. Sequence numbers start at
- * 1. The store may discard cached replies below `firstUnacked`.
+ * Identifies a request, so that a retry does not apply it twice. Sequence numbers start at 1. The
+ * store may discard the cached reply to any request numbered below `firstUnacked`.
  */
 export interface CallerStamp {
   readonly id: bigint;

@@ -20,9 +20,9 @@ export interface SqlSupport {
   /** Takes part in a user's SQL transaction. Throws INVALID if `tx` is not a transaction. */
   join(tx: unknown, options: JoinOptions): Promise<JoinedTransaction>;
   /**
-   * Waits until every call that a committed transaction deferred with `stage` has run. Concurrent
-   * waiters resume in the order in which they began to wait. Throws TIMEOUT or ABORTED (both
-   * definite).
+   * Waits for the calls that were deferred with `stage`, if their transaction has committed.
+   * Concurrent callers resume in the order in which they began to wait. Throws TIMEOUT if the
+   * timeout elapses, and ABORTED if the signal aborts. Both errors are definite.
    */
   awaitStaged(options?: CallOptions): Promise<void>;
   /**
@@ -48,8 +48,8 @@ export type SqlTransaction =
   | { readonly $queryRawUnsafe: Method };
 
 /**
- * A call to a registered procedure that runs later, in any process. Its result is discarded. A call
- * that throws is set aside.
+ * A procedure call that any process can run later. The procedure must be registered, and its result
+ * is discarded. If it throws, the call is marked as failed.
  */
 export interface DeferredCall {
   readonly procedure: string;
@@ -64,8 +64,8 @@ export function deferCall<A>(procedure: Procedure<A, unknown>, args: A): Deferre
 export interface Settlement {
   readonly onCommit: DeferredCall;
   /**
-   * Runs if the transaction rolls back. A rollback to a savepoint set before `prepare` also counts,
-   * but this call then waits until the whole transaction has ended.
+   * Runs if the transaction rolls back, either completely or to a savepoint set before `prepare`.
+   * In both cases, it runs only after the whole transaction has ended.
    */
   readonly onRollback: DeferredCall;
 }
@@ -86,10 +86,11 @@ export interface JoinedTransaction {
   /** Runs `call` after the commit. */
   stage(call: DeferredCall): Promise<void>;
   /**
-   * Runs a registered `procedure` now, outside the user's transaction. From its result, `settle`
-   * chooses one call to run on commit and one to run on rollback. These calls are stored atomically
-   * with the procedure's writes. `settle` must be pure, and may return undefined if no calls are
-   * needed.
+   * Runs a registered `procedure` now, outside the user's transaction.
+   *
+   * `settle` receives the procedure's result and returns two follow-up calls: one for a commit of
+   * the user's transaction, and one for a rollback. These calls are stored atomically with the
+   * procedure's writes. `settle` must be pure. It returns undefined if no calls are needed.
    *
    * Cost: one statement and one backend commit.
    */

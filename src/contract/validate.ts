@@ -13,8 +13,8 @@ import type { Command, PutRequest, RangeRequest, TxnOperation, TxnRequest } from
 import { scanEnd } from "./range.ts";
 
 /**
- * The maximum number of compares in a transaction, and of operations in each branch. Nested
- * transactions share the limit.
+ * A transaction may have at most this many compares, and each branch at most this many operations.
+ * Nested transactions share the limit.
  */
 export const OPERATIONS_MAX = 128;
 /** The maximum total size of the keys and values in one request. */

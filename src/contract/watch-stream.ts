@@ -123,8 +123,8 @@ export function watchStream(
 }
 
 /**
- * Returns the error that `ready` rejects with if the watch is cancelled before the backend
- * registers it.
+ * Returns the error for a watch that was cancelled before the backend registered it. `ready`
+ * rejects with this error.
  */
 function cancelledError(): QuorateError {
   return fail("ABORTED", {

@@ -5,7 +5,7 @@
 import { constants } from "node:os";
 import { fail } from "../base/errors.ts";
 import { isAbortSignal, formatValue } from "../contract/call-options.ts";
-import { CONSISTENCY } from "../contract/guarantee.ts";
+import { CONSISTENCY, LEVELS } from "../contract/guarantee.ts";
 import type { Backend } from "./backend.ts";
 import type { ConnectOptions } from "./connect.ts";
 
@@ -62,6 +62,19 @@ export function requireOptions(options: unknown): asserts options is ConnectOpti
       throw invalid(`has no option ${name}`, `Use ${Object.keys(known).join(", ")}.`);
     if (!rule.accepts(value))
       throw invalid(`${name} is ${formatValue(value)}`, `Give ${rule.values}.`);
+  }
+  if (isObject(options["atLeast"])) requireKnownLevels(options["atLeast"]);
+}
+
+function requireKnownLevels(atLeast: Readonly<Record<string, unknown>>): void {
+  const known: Readonly<Record<string, readonly unknown[]>> = LEVELS;
+  for (const [aspect, level] of Object.entries(atLeast)) {
+    if (level === undefined) continue;
+    const levels = Object.hasOwn(known, aspect) ? known[aspect] : undefined;
+    if (levels === undefined)
+      throw invalid(`has no option atLeast.${aspect}`, `Use ${Object.keys(known).join(", ")}.`);
+    if (!levels.includes(level))
+      throw invalid(`atLeast.${aspect} is ${formatValue(level)}`, `Give ${levels.join(", ")}.`);
   }
 }
 

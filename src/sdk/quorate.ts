@@ -76,7 +76,10 @@ import type { Name } from "../mechanisms/kit/name.ts";
 import { nameText, prefixOf } from "../mechanisms/kit/name.ts";
 import type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
 
-/** Creates primitives on a connection or in a namespace. */
+/**
+ * Creates primitives on a connection or in a namespace. A primitive has only the methods that its
+ * reference lists.
+ */
 export class Primitives implements OnCommitment {
   readonly commitment: CommitmentLayer;
 
@@ -115,10 +118,10 @@ export class Primitives implements OnCommitment {
   }
   /**
    * Returns a guard, which stores the highest fencing token that it has seen. It refuses stale
-   * holders from any process.
+   * holders from any process. It has no options.
    */
-  guard(name: Name): GuardHandle {
-    return storedGuard(this, name);
+  guard(name: Name, options?: Readonly<Record<string, never>>): GuardHandle {
+    return storedGuard(this, name, options);
   }
   /** Returns a countdown latch, which releases all waiters when its count reaches zero. */
   latch(name: Name, options: LatchOptions): LatchHandle {

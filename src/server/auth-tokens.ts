@@ -20,7 +20,10 @@ const JWT_OPTIONS: ReadonlySet<string> = new Set(["sign-method", "pub-key", "pri
 const USAGE = "Use simple, or jwt,sign-method=RS256,priv-key=FILE[,pub-key=FILE][,ttl=10m].";
 const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
 
-/** Returns the token provider that the flag value `text` describes. Throws CONFIG. */
+/**
+ * Creates a token provider from the flag value `text`. Throws CONFIG if the value or a key file is
+ * invalid.
+ */
 export async function tokensFor(text: string, ttlS: number = TOKEN_TTL_S): Promise<Tokens> {
   const [kind, ...pairs] = text.split(",");
   if (kind === "simple" && pairs.length === 0)

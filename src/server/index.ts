@@ -4,9 +4,9 @@
  *
  * Invariants:
  * - I1 A connection's first bytes select its protocol (`net/detect-protocol.ts`).
- * - I2 An address that other machines can reach requires TLS, plus client certificates or user
- *   authentication, unless `insecureBind` is set. User authentication cannot be disabled while the
- *   address depends on it.
+ * - I2 A non-loopback address requires TLS. It also requires either client certificates or user
+ *   authentication. If it relies on user authentication, that cannot be disabled. `insecureBind`
+ *   lifts these requirements.
  * - I3 `close` stops accepting requests, completes those in flight, then closes the replica with a
  *   snapshot.
  */
@@ -66,8 +66,8 @@ export interface RunningServer {
   readonly clientUrls: readonly string[];
   readonly driver: Driver;
   /**
-   * Calls `listener` if the server stops by itself, after a failed flush, a bug, or rejection by
-   * the other members.
+   * Calls `listener` if the server stops by itself. Possible causes are a failed disk flush, a bug,
+   * or rejection by the other members.
    */
   onStopped(listener: (failure: Failure) => void): void;
   /** Finishes the requests in flight, then closes the server. Idempotent. */
@@ -146,7 +146,7 @@ function replicateTokens(
 
 /**
  * Wraps `driver` so that authentication cannot be disabled. If authentication is currently
- * disabled, closes the driver and throws CONFIG (definite).
+ * disabled, closes the driver and throws CONFIG.
  */
 async function enforceAuth(driver: Driver, exposed: Address): Promise<Driver> {
   if (driver.users.state.enabled) return requireAuth(driver);

@@ -3,7 +3,8 @@
  * changes. Requests are never logged.
  *
  * Invariants:
- * - I1 The leader reports a lost session once, after its expiry is committed.
+ * - I1 The leader reports each lost session only once. It first waits until the session's expiry is
+ *   committed.
  * - I2 Only sessions that held or waited for an object are reported, because applications routinely
  *   let their own leases expire.
  * - I3 A slow disk is reported at most once every 10 s.

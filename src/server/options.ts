@@ -24,8 +24,8 @@ export interface ServerOptions extends TlsOptions, MemberOptions {
   /** Minimum lease TTL in seconds. Default 1. */
   readonly minLeaseTtlS?: number | undefined;
   /**
-   * How long to keep history for reads and watches, in seconds. 0 keeps it until compaction.
-   * Default 600.
+   * How long to keep history for reads and watches, in seconds. If 0, history is kept until it is
+   * compacted. Default 600.
    */
   readonly historyKeep?: number | undefined;
   /** Maximum number of revisions to keep for reads and watches. Default: no limit. */

@@ -69,8 +69,8 @@ function procedureText(name: string, args: string): string {
 }
 
 /**
- * Summarises a procedure's result. Shows only its `state` field or the holder's key, if it has
- * either.
+ * Summarises a procedure's result. If the result has a `state` or a `holder`, shows only the state
+ * or the holder's key.
  */
 function resultText(result: unknown): string {
   if (typeof result !== "object" || result === null)

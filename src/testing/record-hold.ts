@@ -6,7 +6,8 @@
  *
  * A failed or refused acquisition is recorded as indefinite (outcome unknown), because other
  * clients may have seen the caller in the queue. The checker therefore does not verify refusals. A
- * lock that appears free may rightly be refused if its release has not reached the backend yet.
+ * refusal can be correct even if the lock appears free, because the release might not have reached
+ * the backend yet.
  */
 import type { World } from "./world.ts";
 

@@ -13,8 +13,8 @@ import type { Scheduler } from "./simulator/runner.ts";
 const incarnations = new AsyncLocalStorage<MachineIncarnation | undefined>();
 
 /**
- * Returns the incarnation (run between restarts) of the simulated machine that is executing the
- * calling code, or undefined outside a simulation.
+ * Returns the incarnation of the simulated machine that is executing the calling code. An
+ * incarnation is one run between restarts. Returns undefined outside a simulation.
  */
 export function currentIncarnation(): MachineIncarnation | undefined {
   return incarnations.getStore();

@@ -1,8 +1,10 @@
 /**
- * `simulate()` runs a scenario many times, each time with different faults. It minimises a failing
- * run and reports its timeline and a seed that reproduces it.
+ * `simulate()` runs a scenario many times, each time with different faults. If a run fails,
+ * `simulate()` minimises the run. It then reports the timeline and a seed that reproduces the
+ * failure.
  */
 import { fail } from "../base/errors.ts";
+import { formatValue } from "../contract/call-options.ts";
 import { minimise } from "./simulator/minimise.ts";
 import { loadCron } from "../mechanisms/assignment/schedule/times.ts";
 import { loadExplain } from "../sdk/load-explain.ts";
@@ -59,8 +61,8 @@ export interface SimulateOptions {
   /** The maximum number of extra runs spent on minimising a failure. Default 60. */
   readonly smallerRuns?: number | undefined;
   /**
-   * The command that the report prints to reproduce a failure, with SEED as a placeholder. By
-   * default it is guessed from the test runner.
+   * The command for reproducing a failure, as printed in the report. Write SEED where the seed
+   * belongs. By default the command is guessed from the test runner.
    */
   readonly replay?: string | undefined;
 }
@@ -133,8 +135,10 @@ export function spaceOf(options: SimulateOptions): PlanSpace {
   }
   const unknown = faults.find((kind) => !FAULT_KINDS.includes(kind));
   if (unknown !== undefined) throw invalid(`fault ${unknown}`, FAULT_KINDS.join(", "));
-  if (!(faultsMs > 0)) throw invalid(`faultsMs ${faultsMs}`, "a positive number of milliseconds");
-  if (!(clients >= 1)) throw invalid(`clients ${clients}`, "a number of at least 1");
+  if (!(typeof faultsMs === "number" && faultsMs > 0))
+    throw invalid(`faultsMs ${formatValue(faultsMs)}`, "a positive number of milliseconds");
+  if (!(typeof clients === "number" && clients >= 1))
+    throw invalid(`clients ${formatValue(clients)}`, "a number of at least 1");
   if (
     servers !== undefined &&
     !(Number.isInteger(servers) && servers >= 1 && servers <= SERVERS_MAX)
@@ -151,6 +155,8 @@ export function spaceOf(options: SimulateOptions): PlanSpace {
 /** Returns the options for a single run, with defaults applied. */
 export function runOptions(options: SimulateOptions, scenario: Scenario): RunOptions {
   const { calmMs = 120_000, disk = "honest", history } = options;
+  if (!(typeof calmMs === "number" && calmMs >= 0))
+    throw invalid(`calmMs ${formatValue(calmMs)}`, "0 or more milliseconds");
   return { scenario, calmMs, disk, history };
 }
 
@@ -158,7 +164,8 @@ function plansOf(options: SimulateOptions, space: PlanSpace): readonly Plan[] {
   const given = process.env["QUORATE_SEED"] ?? options.seed ?? 1;
   if (typeof given === "string") return [parsePlan(given, space)];
   const { runs = 1 } = options;
-  if (!(runs >= 1)) throw invalid(`runs ${runs}`, "a number of at least 1");
+  if (!(typeof runs === "number" && runs >= 1))
+    throw invalid(`runs ${formatValue(runs)}`, "a number of at least 1");
   return Array.from({ length: runs }, (_, at) => parsePlan(String(given + at), space));
 }
 
@@ -198,8 +205,8 @@ export async function minimiseFailure(
 
 /**
  * Returns a key for deciding whether two violations are the same bug. The key is normally the name
- * of the violated rule. For thrown errors and failed expectations, which have many possible causes,
- * it also includes the message.
+ * of the violated rule. Thrown errors and failed expectations have many possible causes, so their
+ * key also includes the message.
  */
 function failureKey(violation: Violation | undefined): string | undefined {
   if (violation === undefined) return undefined;

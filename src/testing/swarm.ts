@@ -1,9 +1,9 @@
 /**
  * The swarm test: runs the built-in workload with many seeds and collects statistics.
  *
- * Rule SIM-SWARM-1: each run must include at least 500 operations and ten faults that took effect.
- * With several servers, it must also include a leader change. A run that falls short counts as a
- * violation.
+ * Rule SIM-SWARM-1: each run must include at least 500 operations, and at least ten faults must
+ * take effect. With several servers, the run must also include a leader change. A run that falls
+ * short counts as a violation.
  */
 import type { FaultKind, Plan, PlanSpace } from "./simulator/plan.ts";
 import { parsePlan } from "./simulator/plan.ts";

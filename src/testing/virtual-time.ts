@@ -9,6 +9,7 @@
  * - I3 Concurrent calls that advance time run one after another.
  */
 import { fail } from "../base/errors.ts";
+import { formatValue } from "../contract/call-options.ts";
 import { SIMULATED } from "../base/ports/environment.ts";
 import type { EventQueue } from "./simulator/event-queue.ts";
 import type { Machine } from "./simulator/machine.ts";
@@ -47,11 +48,11 @@ export class VirtualClock {
 
   /**
    * Advances virtual time by `ms` and fires Quorate's due timers in order. Resolves when the
-   * resulting work is done, except work that waits for a later time or for real I/O. Throws INVALID
-   * if `ms` is negative.
+   * resulting work is done. Does not wait for work that needs a later time or real I/O. Throws
+   * INVALID if `ms` is negative.
    */
   advance(ms: number): Promise<void> {
-    if (!(ms >= 0) || ms === Infinity) return Promise.reject(badTime(ms));
+    if (!Number.isFinite(ms) || ms < 0) return Promise.reject(badTime(ms));
     return this.#enqueue(() => this.#runner.run(this.#queue.nowMs + ms));
   }
 
@@ -69,7 +70,7 @@ export class VirtualClock {
     options: { readonly withinMs?: number | undefined } = {},
   ): Promise<T> {
     const { withinMs = WITHIN_MS } = options;
-    if (!(withinMs >= 0)) throw badTime(withinMs);
+    if (!(typeof withinMs === "number" && withinMs >= 0)) throw badTime(withinMs);
     let isSettled = false;
     const settled = (): void => {
       isSettled = true;
@@ -128,7 +129,7 @@ export class VirtualClock {
 function badTime(ms: number): Error {
   return fail("INVALID", {
     object: "virtual time",
-    what: `cannot advance by ${ms} ms`,
+    what: `cannot advance by ${formatValue(ms)} ms`,
     remedy: "Use a finite, non-negative number of milliseconds.",
   });
 }

@@ -25,10 +25,7 @@ import { VirtualClock } from "./virtual-time.ts";
 export interface VirtualOptions {
   /** The service name of `q`. Default `test`. */
   readonly service?: string | undefined;
-  /**
-   * How long a session, and the locks that it holds, survive without a renewal, in ms. Default
-   * 10,000.
-   */
+  /** How long a session and its locks survive without a renewal, in ms. Default 10,000. */
   readonly sessionTtlMs?: number | undefined;
   /** The seed for ids and jitter. Default 1. */
   readonly seed?: number | undefined;

@@ -3,11 +3,11 @@
  * of them use one key range, which is recorded in the history and watched.
  *
  * Rules, in addition to the history checks:
- * - WL-1 A counter is at least the number of acknowledged increments, and at most that number plus
- *   the indefinite increments.
+ * - WL-1 A counter's value is at least the number of acknowledged increments. It exceeds that
+ *   number by at most the number of indefinite increments.
  * - WL-2 No client sees the revision decrease.
  * - WL-3 A watch delivers each version of each counter once and in order, across reconnects and
- *   restarts. Only compacted versions may be missing.
+ *   restarts. The watch is allowed to skip only compacted versions.
  */
 import { utf8 } from "../base/bytes.ts";
 import type { Bytes } from "../base/bytes.ts";

@@ -40,10 +40,7 @@ export interface Incarnation {
 }
 
 export interface ProcessOptions {
-  /**
-   * How long the session, and the locks that it holds, survive without a renewal, in ms. Default
-   * 10,000.
-   */
+  /** How long the session and its locks survive without a renewal, in ms. Default 10,000. */
   readonly sessionTtlMs?: number | undefined;
 }
 
@@ -124,7 +121,10 @@ export class World {
   get seed(): number {
     return this.#world.plan.seed;
   }
-  /** The number of clients to start in this run, for scenarios that work with any number. */
+  /**
+   * The number of clients that the seed picked for this run. Use it if your scenario works with any
+   * number of clients.
+   */
   get clients(): number {
     this.usesClientCount = true;
     return this.#world.plan.clients;

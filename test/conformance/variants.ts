@@ -116,8 +116,8 @@ function etcdClients(endpoint: string, stop: () => Promise<void>): OpenVariant {
   return {
     client: async (service, sessionTtlMs = 10_000) => {
       const q = await connect(`etcd://${endpoint}`, { service, sessionTtlMs });
-      // During its first call, the first client stores the offset that is added to fencing tokens.
-      // Trigger that write now, so that it cannot change the revision during a test.
+      // The first call to the backend stores an offset for fencing tokens. Make that call now, so
+      // that its write does not change the revision during a test.
       await q.counter("arm").reset();
       clients.push(q);
       return q;

@@ -34,8 +34,8 @@ function record(bytes: number): Buffer {
 }
 
 /**
- * Sends `pieces` one at a time. Returns how many had arrived when the handshake could start, and
- * the bytes that are still readable.
+ * Sends `pieces` one at a time. Returns the number of pieces needed before the TLS handshake could
+ * start. Also returns the bytes that are still readable.
  */
 async function sendPieces(
   pieces: readonly Buffer[],

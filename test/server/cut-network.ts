@@ -68,9 +68,11 @@ class End implements ByteStream {
 }
 
 /**
- * Creates the network. `bytes` returns how many bytes the next connection carries before it closes.
- * `inCluster` makes the service a cluster member. `accepted` is called with the server side of each
- * connection.
+ * Creates the network.
+ *
+ * - `bytes` returns how many bytes the next connection carries before it closes.
+ * - `inCluster` makes the service a cluster member.
+ * - `accepted` is called with the server side of each connection.
  */
 export function cutNetwork(
   driver: Driver,

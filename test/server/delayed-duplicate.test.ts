@@ -1,6 +1,6 @@
 /**
- * Tests a duplicate command that reaches the server after the client has received its result and
- * closed.
+ * Tests a duplicate command that reaches the server late. By then, the client has received the
+ * original command's result and has closed.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -22,8 +22,12 @@ import { until } from "../support/until.ts";
 import { flushNetwork, cutNetwork } from "./cut-network.ts";
 
 /**
- * How a server handles a request. `leads` applies it. `refuses` returns NOT_LEADER. `loses` applies
- * it but returns LEADER_CHANGED. `stopped` returns SHUTDOWN.
+ * How a server handles a request:
+ *
+ * - `leads` applies the request.
+ * - `refuses` returns NOT_LEADER.
+ * - `loses` applies the request but returns LEADER_CHANGED.
+ * - `stopped` returns SHUTDOWN.
  */
 type Behaviour = "leads" | "refuses" | "loses" | "stopped";
 
@@ -121,7 +125,7 @@ class Pair {
   }
 }
 
-/** A clock that fires only timers with no delay. A client that waits for a backoff hangs. */
+/** A clock that fires only timers with no delay. If the client backs off, the test hangs. */
 const NO_DELAY_CLOCK: Clock = {
   ...hostClock,
   after: (ms, action, options) => (ms === 0 ? hostClock.after(0, action, options) : () => {}),
@@ -235,7 +239,7 @@ test("[REM-15] the client tries its other endpoints when a follower does not for
   });
 });
 
-test("[REM-15] a client that uses forwarding connects directly to the next reachable leader", async () => {
+test("[REM-15] the client stops using forwarding once it can reach a new leader directly", async () => {
   await withPair([1], async (pair, keyspace) => {
     pair.behaviour[0] = "refuses";
     [pair.leaderUrls, pair.term] = ["http://internal:3", 4];
@@ -293,7 +297,8 @@ test("[REM-13] a client waiting for an election dials the new leader as soon as 
     async (pair, keyspace) => {
       pair.behaviour[0] = "refuses";
       const put = keyspace.call({ kind: "put", key: KEY, value: KEY });
-      // Repeat the announcement, because the client ignores it until its request has been rejected.
+      // Keep announcing the new leader. The client ignores announcements until the server has
+      // rejected its request.
       while (!pair.dialled.includes(2)) {
         for (const urls of ["", "http://here:2"]) {
           pair.leaderUrls = urls;
@@ -371,7 +376,7 @@ test("[REM-13] the client abandons its handshake with a paused leader when a new
   );
 });
 
-test("[REM-13] a client that has given up on a redirect still switches servers if its server stops responding", async () => {
+test("[REM-13] after abandoning a redirect, the client still switches away from an unresponsive server", async () => {
   const [time, clock] = steppedClock();
   await withPair(
     [2, 1],

@@ -72,7 +72,7 @@ test("[REM-14] a cluster membership command in progress still gets its reply whe
   assert.deepEqual(answer, REPLY);
 });
 
-test("[REM-14] a cluster membership command fails with an indefinite error if a draining server closes without replying", async () => {
+test("[REM-14] if a draining server closes without replying, a membership command fails with an indefinite error", async () => {
   await assert.rejects(
     sendDuringDrain((connection) => connection.end()),
     (error) => QuorateError.is(error, "SHUTDOWN") && error.outcome === "indefinite",

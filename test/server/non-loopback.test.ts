@@ -160,7 +160,7 @@ describe("non-loopback addresses", { skip: noOpenssl(), timeout: 240_000 }, () =
     }
   });
 
-  test("[SRV-4] no API can disable authentication while it protects a non-loopback address", async () => {
+  test("[SRV-4] no API can disable authentication while a non-loopback address depends on it", async () => {
     const dataDir = await withUsers();
     const server = await start({ listen: EVERYWHERE, ...tls, dataDir });
     const disable = { kind: "auth", order: { kind: "disable" } } as const;

@@ -95,7 +95,7 @@ describe("quota", { timeout: 240_000 }, () => {
     await server.close();
   });
 
-  test("[REM-5] a client fails with QUOTA instead of retrying when the store is too full to register it", async () => {
+  test("[REM-5] if the store is too full to register a new client, the client fails with QUOTA and does not retry", async () => {
     const server = await startServer({ listen: "127.0.0.1:0", quotaBytes: 2_048 });
     const connections: Quorate[] = [];
     const codes = new Set<string>();

@@ -77,8 +77,8 @@ function frames(messages: readonly ClientMessage[]): Uint8Array {
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 /**
- * Returns a clock that advances by `stepMs` on every read. Its timers fire without waiting, and
- * pass the requested delay to the callback `rests`.
+ * Returns a clock that advances by `stepMs` on every read. Its timers fire without waiting. The
+ * callback `rests` receives each timer's requested delay.
  */
 function fastClock(stepMs: number, rests: (ms: number) => void = () => {}): Clock {
   let nowMs = 0;
@@ -194,7 +194,7 @@ test("[NAT-11] a ping gets its reply within four event-loop turns while 20 conne
   await driver.close();
 });
 
-test("[TRN-5] the server delays new watches for longer once a connection has over 10,000 watches", async () => {
+test("[TRN-5] the server opens watches more slowly once a connection has over 10,000 of them", async () => {
   const driver = await memoryDriver();
   let restedMs = 0;
   const clock = fastClock(0.05, (ms) => (restedMs += ms));

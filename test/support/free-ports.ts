@@ -1,8 +1,8 @@
 /**
  * Finds free local ports for the processes that a test starts.
  *
- * The ports are below the ephemeral range, so the kernel cannot assign one before the process
- * listens on it. Each test process starts in its own block of ports. Two processes share a block
+ * The ports are below the ephemeral range, so the kernel never assigns them to other sockets on its
+ * own. Each test process starts searching in its own block of ports. Two processes share a block
  * only if their PIDs differ by a multiple of 550.
  */
 import assert from "node:assert/strict";

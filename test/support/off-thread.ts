@@ -1,6 +1,6 @@
 /**
- * Calls a module's functions in a worker thread. Node's test runner tracks every promise in its own
- * thread, which doubles the cost of a simulation there.
+ * Calls a module's functions in a worker thread. A simulation would cost twice as much on the main
+ * thread, where Node's test runner tracks every promise.
  *
  * Invariants:
  * - I1 At most one call is in progress.
@@ -22,7 +22,8 @@ type Result = { readonly value: unknown } | { readonly error: unknown };
 type Functions = Readonly<Record<string, (...args: never[]) => unknown>>;
 
 /**
- * Runs the functions of a module of type `M` in a worker thread, which lives until `end` is called.
+ * Runs a module's functions in a worker thread. `M` is the module's type. The thread lives until
+ * `end` is called.
  */
 export class OffThread<M extends Functions> {
   readonly #worker: Worker;

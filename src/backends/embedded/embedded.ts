@@ -1,9 +1,9 @@
 /**
  * The embedded backend: implements the Keyspace contract on a driver in this process.
  *
- * A call never leaves the process, so its outcome is lost only if the process dies. `memory:` then
- * loses all data too. Calls are not authenticated, because the process has direct access to the
- * data.
+ * A call never leaves the process, so its outcome is lost only if the process dies. In that case,
+ * the `memory:` backend also loses all its data. Calls are not authenticated, because the process
+ * has direct access to the data.
  */
 import { asFailure, fail, QuorateError } from "../../base/errors.ts";
 import { SYSTEM } from "../../contract/auth.ts";
@@ -40,7 +40,7 @@ export interface EmbeddedOptions {
   readonly driver: Driver;
   readonly clock: Clock;
   readonly guarantee: Guarantee;
-  /** Runs a procedure on the client side if the driver does not have it. */
+  /** Runs a procedure on the client side. Used for procedures that the driver does not have. */
   readonly evaluate?:
     | (<A, R>(
         keyspace: Keyspace,

@@ -16,8 +16,8 @@ import { METHODS } from "../../wire/etcd/messages.ts";
 import { openEtcd } from "./etcd.ts";
 
 /**
- * Opens the backend on a fake gRPC client. Calls get no reply unless `parts` overrides their
- * method.
+ * Opens the backend on a fake gRPC client. By default, the fake never replies. Pass `parts` to
+ * override its methods.
  */
 function openFakeEtcd(parts: Partial<GrpcClient>): Promise<Keyspace> {
   let end = (): void => {};
@@ -165,7 +165,7 @@ test("[ETCD-5] connecting to an unresponsive etcd can be aborted", async () => {
   assert.ok(isClosed);
 });
 
-test("[SEL-6] a user who may not write the key that holds the fencing token offset can still connect and run procedures", async () => {
+test("[SEL-6] a user can connect and run procedures without permission to write the fencing token offset", async () => {
   const { range } = METHODS;
   const keyspace = await openFakeEtcd({
     unary: (path) =>

@@ -14,8 +14,8 @@ const KEY: Bytes = utf8("quorate/token-base");
 
 /**
  * Returns the token base, the offset that is added to a revision to form a fencing token. The first
- * client of an etcd cluster sets it to `wallMs`, converted to microseconds. Returns 0 if the user
- * lacks permission to read or create its key.
+ * client of an etcd cluster sets the base to `wallMs`, converted to microseconds. Returns 0 if the
+ * user lacks permission to read or create the key that stores the base.
  *
  * Cost: 1 round trip, or 2 for the first client.
  */

@@ -6,10 +6,11 @@
  * - I1 A call sees the state at the cache's revision, plus the writes of earlier calls in the
  *   batch.
  * - I2 On a cache miss, the read returns no keys and the procedure continues, so one round trip can
- *   fetch all missing reads. The attempt is then discarded.
- * - I3 Calls share a revision only if no client can observe the sharing. A call must not touch a
- *   key that an earlier call created, or put a key that an earlier call deleted. At most one call
- *   uses the commit revision. A procedure with `ignoresRevisions` may read a created key.
+ *   fetch all missing reads. The results of that run are discarded.
+ * - I3 Calls share a revision only if no client can observe the sharing. Within a batch, a call
+ *   must not touch a key that an earlier call created. Only a procedure with `ignoresRevisions` may
+ *   read such a key. A call also must not put a key that an earlier call deleted. At most one call
+ *   uses the commit revision.
  * - I4 The numbers of conditions, reads and writes stay within the backend's limit per transaction.
  */
 import type { Bytes } from "../../base/bytes.ts";
@@ -34,8 +35,8 @@ import {
 } from "./reads.ts";
 
 /**
- * When a cached range has fewer keys than a procedure needs, the next fetch requests this multiple
- * of the needed number.
+ * The factor by which a refetch grows. If a procedure needs n keys of a range and fewer are cached,
+ * the next fetch requests `GROWTH` × n keys.
  */
 const GROWTH = 2;
 
@@ -95,8 +96,8 @@ export function evaluate(
     const attempt = new Attempt(batch, cache, context.tokenBase);
     const outcome = attempt.run(call, context.now);
     for (const { read } of attempt.used.values()) addRead(allReads, read);
-    // This call needs a separate commit. End the batch here, so that it does not wait for this
-    // call's uncached reads.
+    // This call needs a separate commit, so end the batch before it. The batch then does not have
+    // to fetch this call's uncached reads.
     if (outcome === undefined) break;
     for (const read of attempt.missing) {
       addRead(missing, read);
@@ -195,8 +196,8 @@ class Batch {
 }
 
 /**
- * Returns the distinct conditions that validate the reads. Omits "key still exists" where "key is
- * unchanged" implies it.
+ * Returns the conditions that validate the reads, without duplicates. If a key must be unchanged,
+ * there is no separate condition that it still exists.
  */
 export function conditionsOf(results: Iterable<ReadResult>, revision: number): readonly Compare[] {
   const distinct = new Map<string, Compare>();

@@ -22,8 +22,8 @@ export class LeasedKeys {
   }
 
   /**
-   * Fills the cache with the last seen state of each leased key that `reads` requests individually.
-   * That state may be stale. Returns false if nothing was added.
+   * Fills the cache for the single-key reads in `reads`, using the last seen state of each leased
+   * key. That state may be stale. Returns false if nothing was added.
    */
   guess({ results }: ReadCache, reads: readonly Read[]): boolean {
     const before = results.size;

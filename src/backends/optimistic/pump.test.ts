@@ -94,7 +94,7 @@ describe("commit pump", () => {
     assert.equal(await read(key), "11");
   });
 
-  test("[OPT-17] a read-only call does not take the commit lock, and contending writers continue to take it", async () => {
+  test("[OPT-17] under contention, writers keep taking the commit lock but a read-only call does not take it", async () => {
     const key = resetPump();
     let exclusiveRounds = 0;
     run = optimistic(spy, {
@@ -180,7 +180,7 @@ describe("commit pump", () => {
     assert.equal((await run(both, null)).result, "11");
   });
 
-  test("[OPT-5] an error that a procedure throws because of a stale cache does not reach the caller", async () => {
+  test("[OPT-5] if a stale cache makes a procedure throw, the caller does not see the error", async () => {
     const key = resetPump();
     await put(key, "0");
     const refusing: Procedure<{ readonly key: string }, string> = procedure(

@@ -12,9 +12,9 @@
  *   reads were either fetched after the call began or validated by a commit.
  * - I3 Calls with the same contention key complete in order.
  *
- * Cost: 1 round trip if the reads are cached from the last commit. 2 if the cache is stale, because
- * the failed commit returns the new values. Uncached reads add 1 round trip per level of dependent
- * reads.
+ * Cost: 1 round trip if the reads are cached from the last commit. A stale cache makes it 2 round
+ * trips, because the failed commit returns the new values. Uncached reads add 1 round trip per
+ * level of dependent reads.
  *
  * Source: Kung and Robinson (TODS 1981). Batching follows group commit (DeWitt et al., SIGMOD
  * 1984).
@@ -91,8 +91,9 @@ export interface PumpOptions {
   /** Sends a transaction to the backend. Default: `keyspace.call`. */
   readonly transact?: Transact | undefined;
   /**
-   * Runs `work` under a lock that blocks the commits of other processes, from its first read to its
-   * commit. Without this option, conflicts are retried with backoff.
+   * Runs `work` under a lock that blocks the commits of other processes. The lock is held from the
+   * first read of `work` until `work` commits. Without this option, conflicts are retried with
+   * backoff.
    */
   readonly exclusively?:
     | ((work: (transact: Transact) => Promise<void>) => Promise<void>)
@@ -100,8 +101,8 @@ export interface PumpOptions {
 }
 
 /**
- * Sends a transaction to the backend. Of the responses to its operations, only the `kvs` of range
- * reads are used.
+ * Sends a transaction to the backend. The pump uses only the `kvs` of range reads, and ignores the
+ * responses to other operations.
  */
 export type Transact = (request: TxnRequest, options: CallOptions) => Promise<TxnResponse>;
 
@@ -263,8 +264,8 @@ class Pump {
   }
 
   async #attempt(queue: Queue, transact: Transact, isExclusive: boolean): Promise<void> {
-    // A batch that runs under the commit lock conflicts only if it was so slow that it lost the
-    // lock. Shrink the batch to make the retry faster.
+    // Under the commit lock, a conflict means that the batch took too long and lost the lock.
+    // Shrink the batch to make the retry faster.
     const overruns = isExclusive ? (queue.jobs[0]?.conflicts ?? 0) - IMMEDIATE_RETRIES : 0;
     const most = Math.ceil(CALLS_MAX / 4 ** Math.max(0, overruns));
     const jobs = queue.jobs.slice(0, queue.runsSingleCall ? 1 : most);
@@ -304,8 +305,8 @@ class Pump {
   }
 
   /**
-   * Evaluates the calls and fetches reads until none is missing. A stale cache is accepted only if
-   * a commit will validate it.
+   * Evaluates the calls, fetches the reads that missed the cache, and repeats until no read misses.
+   * Uses possibly stale data only if a commit will validate that data.
    */
   async #fetchAndEvaluate(
     round: Round,
@@ -398,8 +399,8 @@ class Pump {
       return;
     }
     const lost = jobs.filter((_job, at) => reason.outcome === "definite" || wrote(outcomes[at]));
-    // If the commit's outcome is unknown, only the calls that wrote fail, and read-only calls are
-    // retried. If no call wrote, fail all calls to avoid retrying forever.
+    // If the commit's outcome is unknown, fail the writing calls and retry the read-only calls. If
+    // all calls are read-only, fail them all to avoid retrying forever.
     this.#fail(queue, lost.length > 0 ? lost : jobs, reason);
   }
 
@@ -483,8 +484,8 @@ function cacheResults(cache: ReadCache, reads: readonly Read[], { responses }: T
 }
 
 /**
- * Returns the longest timeout of the calls, for a request that they share. Each call still times
- * out on its own.
+ * Returns the timeout for a request that several calls share, which is the longest of their
+ * timeouts. Each call still times out on its own.
  */
 function longestTimeout(jobs: readonly Job[]): CallOptions {
   return { timeoutMs: Math.max(...jobs.map(({ timeoutMs }) => timeoutMs)) };

@@ -65,8 +65,8 @@ export function isTruncated({ read, kvs }: ReadResult): boolean {
 }
 
 /**
- * Returns conditions that hold as long as the result, which was read at `revision`, is still
- * current.
+ * Returns the commit conditions for a result that was read at `revision`. They hold as long as that
+ * result is still current.
  */
 export function readConditions({ read, kvs }: ReadResult, revision: number): readonly Compare[] {
   const { key, end, limit, order } = read;

@@ -3,10 +3,12 @@
  * deeply it is nested.
  *
  * A command has three lists. PostgreSQL evaluates the groups of `conditions`, checks the
- * preconditions in `needs`, and then runs the `steps`. A precondition or step applies only if the
- * condition groups have the results listed in its `when` field.
+ * preconditions in `needs`, and then runs the `steps`. Each precondition and step has a `when`
+ * field, which lists required results of the condition groups. It is skipped unless the results
+ * match.
  *
- * Consecutive single-key reads, or writes, share one step and therefore one SQL statement.
+ * Consecutive single-key reads share one step and therefore one SQL statement. So do consecutive
+ * single-key writes.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { printable } from "../../base/bytes.ts";
@@ -144,8 +146,8 @@ function condition(compare: contract.Compare): unknown {
 }
 
 /**
- * Formats a 64-bit integer for SQL, or throws INVALID. In PostgreSQL, an invalid number would fail
- * every command in the message.
+ * Formats `value` for SQL. Throws INVALID unless it is a 64-bit integer. If an invalid number
+ * reached PostgreSQL, every command in the same message would fail.
  */
 export function int64(value: number | bigint): string {
   const fits =
@@ -176,8 +178,8 @@ class Branch {
   readonly #when: When;
   readonly #isFromPump: boolean;
   /**
-   * Lease ids and revisions that a precondition already checks. Lease id 0 means no lease and needs
-   * no check.
+   * The lease ids and revisions that already have a precondition. Includes lease id 0, which means
+   * "no lease" and needs no check.
    */
   readonly #needed = new Set<bigint | number>([0n]);
   readonly #staged: string[] = [];
@@ -285,9 +287,9 @@ class Branch {
   }
 
   /**
-   * Adds the single-key operation `item` to the previous operation's SQL statement if they are
-   * compatible, or starts a new statement. Returns a function that extracts the row of `key` from
-   * the result.
+   * Adds the single-key operation `item` to an SQL statement. Reuses the previous operation's
+   * statement if the two operations are compatible. Returns a function that extracts the row of
+   * `key` from the result.
    */
   #addToSharedStep(
     verb: "get" | "write",
@@ -329,8 +331,8 @@ function sourceOf(kvs: readonly contract.KeyValue[]): RangeSource {
 
 /**
  * Returns the order and limit that PostgreSQL applies to a range. The SQL supports only the three
- * orders that procedures use. For any other order, or with a filter, it returns every row and the
- * client does the rest.
+ * orders that procedures use. For any other order, or with a filter, PostgreSQL returns every row.
+ * The client then filters, sorts and limits the rows.
  */
 function scanOf(request: contract.RangeRequest): {
   readonly order: string;

@@ -12,7 +12,10 @@
  */
 import { settingsSql } from "./read-sql.ts";
 
-/** How long PostgreSQL keeps key history, and the stored replies that deduplicate retries. */
+/**
+ * How long PostgreSQL keeps key history and stored replies. The replies are used to deduplicate
+ * retries.
+ */
 export const RETENTION_MS = 300_000;
 /**
  * The maximum number of old rows that one commit deletes from `history`, and likewise from
@@ -23,8 +26,8 @@ const CLEANUP_ROWS_MAX = 5_000;
 const NOTICE_BYTES_MAX = 7_900;
 const NOTICE_KEYS_MAX = 100;
 /**
- * Size limits for rewriting the table `keys` to remove dead rows. A rewrite blocks all clients, so
- * it must be short.
+ * The table `keys` is rewritten to remove dead rows only while it is within these size limits. A
+ * rewrite blocks all clients, so it must be short.
  */
 const REWRITTEN_ROWS_MAX = 20_000;
 const REWRITTEN_BYTES_MAX = 8 << 20;

@@ -6,7 +6,7 @@
  * - I1 A command that is abandoned while queued is never sent.
  * - I2 A message that gets no reply is resent with the same commands, as long as a caller waits for
  *   one of them.
- * - I3 An error is definite only if no copy of the message can have taken effect.
+ * - I3 An error is definite only if it is certain that no copy of the message took effect.
  */
 import type { Failure } from "../../base/errors.ts";
 import type { CallState } from "../../contract/await-reply.ts";
@@ -61,8 +61,9 @@ export class Lane {
   }
 
   /**
-   * Gives the caller sole use of the connection between two batches, until it calls the returned
-   * function. The next batch ends any transaction that the caller left open.
+   * Lends the connection to the caller between two batches. The caller has sole use of the
+   * connection until it calls the returned function. The next batch ends any transaction that the
+   * caller left open.
    */
   borrow(): Promise<() => void> {
     return new Promise((resolve) => {

@@ -13,8 +13,8 @@ import { jsonLiteral } from "./rows.ts";
 import type { Notice } from "./watches.ts";
 
 /**
- * Some commits also delete old history. Each client requests this cleanup at most once per
- * interval.
+ * The minimum interval between a client's requests to delete old history. The deletion runs as part
+ * of a commit.
  */
 const TIDY_MS = 100;
 /** PostgreSQL disconnects a client that is idle for this long while it holds the commit lock. */

@@ -101,7 +101,9 @@ export interface PostgresKeyspace extends keyspace.Keyspace {
 /**
  * Connects, and creates the schema if it is missing.
  *
- * Errors (all definite): UNAVAILABLE, UNAUTHENTICATED, PERMISSION_DENIED, CONFIG, LAYOUT, ABORTED.
+ * Throws UNAVAILABLE if PostgreSQL cannot be reached, and ABORTED if the caller aborts. Throws
+ * UNAUTHENTICATED or PERMISSION_DENIED if PostgreSQL refuses access. Throws CONFIG if the database
+ * or a setting is unsuitable, and LAYOUT if the schema has an unknown version.
  */
 export async function openPostgres(
   options: PostgresOptions,

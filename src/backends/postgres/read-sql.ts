@@ -22,8 +22,8 @@ const COUNTED_MAX = 10_000;
  * Returns the settings for the SQL functions `read` and `commit`.
  *
  * The settings force plain index scans. Planner statistics are unreliable for tables that change
- * this fast. Also, only plain index scans mark dead index entries, so any other plan makes a hot
- * range steadily slower.
+ * this fast. Also, only plain index scans mark dead index entries so that later scans skip them.
+ * With any other plan, reads of a busy range would get steadily slower.
  */
 export function settingsSql(schema: string): string {
   return `set search_path = ${schema}, pg_temp set plan_cache_mode = force_generic_plan set jit = off

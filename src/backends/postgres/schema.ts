@@ -15,8 +15,8 @@ import { transactionsSql } from "./transactions/sql.ts";
 export const LAYOUT = 1;
 
 /**
- * Returns the script that creates `schema`, whose name must need no quoting. Run the script in one
- * transaction. A second run changes no data.
+ * Returns the script that creates `schema`. The name must be a valid SQL identifier without quotes.
+ * Run the script in one transaction. A second run changes no data.
  */
 export function schemaSql(schema: string): string {
   return `-- The tables and functions of Quorate, layout ${LAYOUT}. Run this in one transaction.

@@ -7,8 +7,8 @@
  *   notification causes an extra read, but no lost event.
  * - I2 A watch whose next revision has been compacted ends with COMPACTED.
  *
- * Cost: if the notification lists the keys, deletions and changes outside the watched range need no
- * round trip. Other changes need one, which all watches share.
+ * Cost: one round trip to read the changes, shared by all watches. If the notification lists the
+ * changed keys, only puts inside a watched range need that read.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { EMPTY } from "../../base/bytes.ts";
@@ -24,8 +24,8 @@ import type { Row } from "./rows.ts";
 import { bounds, keyValue, unescapeBytes } from "./rows.ts";
 
 /**
- * The number of recent revisions whose notifications are cached. A new watch usually starts
- * slightly in the past.
+ * The number of recent revisions whose notifications are cached. The cache helps because a new
+ * watch usually starts a few revisions back.
  */
 const CACHED_REVISIONS_MAX = 1_024;
 const PROGRESS_MS = 1_000;

@@ -4,8 +4,8 @@
  *
  * Invariants:
  * - I1 No stamp is issued twice.
- * - I2 A caller issues no more stamps once the server reports it as unknown or refuses to open it.
- *   Requests that may have been executed keep their old stamps.
+ * - I2 If the server does not know a caller or refuses to open it, that caller issues no more
+ *   stamps. Requests that may have been executed keep their old stamps.
  */
 import type { Failure } from "../../base/errors.ts";
 import type { CallerStamp } from "../../contract/requests.ts";
@@ -55,8 +55,8 @@ export interface Stamp {
 }
 
 /**
- * Returns the wire form of a request's deduplication stamp. `firstUnacked` is recomputed on each
- * send, so that the server can drop the cached replies that the client has received.
+ * Returns the wire form of a request's deduplication stamp. Recomputes `firstUnacked` on each send.
+ * That field tells the server which cached replies it can drop.
  */
 export function toWireStamp({ caller, sequence }: Stamp): CallerStamp {
   return { id: caller.id, sequence, firstUnacked: Math.min(caller.oldestUnanswered, sequence) };

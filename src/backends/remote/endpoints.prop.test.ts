@@ -46,7 +46,7 @@ test("[REM-11] a reported leader gets the next connection attempt, unless the cl
   );
 });
 
-test("[REM-10] invalid URLs and URLs advertised over a local socket are ignored", () => {
+test("[REM-10] an advertised URL is ignored if it is invalid or arrives over a local socket", () => {
   const local = new Endpoints([{ kind: "local", path: "/d" }]);
   local.learn(["http://h:1"]);
   assert.equal(local.prefer(["http://h:1"], undefined), "unreachable");

@@ -11,8 +11,8 @@ export function wrongProtocolError(address: Address, error: unknown): QuorateErr
 }
 
 /**
- * Returns the error for a rejected handshake. On a version mismatch the server reports its protocol
- * version, except in version 1.
+ * Returns the error for a rejected handshake. On a version mismatch, the server reports its
+ * protocol version. A server that reports none speaks version 1.
  */
 export function handshakeError(address: Address, failure: Failure): QuorateError {
   if (failure.code !== "PROTOCOL") return new QuorateError(failure);

@@ -55,7 +55,8 @@ const FAILOVER_HANDSHAKE_MS = 1_500;
 /** New requests are rejected while more than this many bytes wait to be sent. */
 const BACKLOG_BYTES_MAX: number = 64 << 20;
 /**
- * How long the server may be silent before the client pings it, and before the client disconnects.
+ * How long the server can stay silent before the client pings it. After `SILENCE_MAX_MS` of
+ * silence, the client disconnects.
  */
 export const PING_AFTER_MS = 2_000;
 export const SILENCE_MAX_MS = 8_000;
@@ -77,10 +78,11 @@ export interface LinkEvents {
   replied(id: number, reply: Reply): void;
   watch(message: WatchMessage): void;
   interrupted(): void;
-  /** Called when requests that a non-leader rejected may be sent again. */
+  /** Called when it is time to resend the requests that were rejected by a non-leader. */
   readyToRetry(): void;
   /**
-   * Called when the only server speaks another protocol version, so that no request can succeed.
+   * Called when the client has only one server and that server speaks another protocol version. No
+   * request can then succeed.
    */
   refused(failure: Failure): void;
   /** Returns true if the client is waiting for a reply or for watch events. */
@@ -310,8 +312,8 @@ export class Link {
   }
 
   /**
-   * Checks that all endpoints belong to one cluster. A single endpoint always passes, because its
-   * cluster may have been recreated.
+   * Returns true if `cluster` is the cluster that this client connected to before. A client with a
+   * single endpoint accepts any cluster, because the cluster may have been recreated.
    */
   #isSameCluster(cluster: string): boolean {
     return !this.#endpoints.hasMultiple || (this.#cluster ?? cluster) === cluster;
@@ -345,9 +347,9 @@ export class Link {
   }
 
   /**
-   * Handles a rejection by a server that is not the leader. Connects to the leader if `refusal`
-   * names one, and otherwise to the next endpoint after a delay. Emits `connected` or
-   * `readyToRetry` when the request may be resent.
+   * Handles a rejection by a server that is not the leader. If `refusal` names the leader, connects
+   * to the leader. Otherwise connects to the next endpoint after a delay. Emits `connected` or
+   * `readyToRetry` when it is time to resend the request.
    */
   redirect(refusal: Failure): void {
     if (this.#isRedirecting || this.#state === "closed") return;
@@ -367,8 +369,8 @@ export class Link {
   }
 
   /**
-   * Handles a leader announcement. Switches to the new leader if the client is looking for one or
-   * its requests are being forwarded.
+   * Handles a leader announcement. The client switches to the new leader if it is searching for a
+   * leader, or if its current server is only forwarding requests.
    */
   #onLeaderAnnounced(urls: readonly string[]): void {
     const leader = urls.join();
@@ -386,8 +388,8 @@ export class Link {
     const where = this.#endpoints.prefer(isKnownUnreached ? [] : leaderUrls, this.#current);
     if (leader === "") this.#lastError ??= noLeaderError(this.#current);
     else if (where === "unreachable") this.#unreachableLeader = leader;
-    // Keep the backoff short, because elections end quickly. A leader may also reject requests, but
-    // only briefly after its election.
+    // Keep the backoff short, because rejections do not last. Elections end quickly, and a new
+    // leader rejects requests only briefly.
     const attempts = Math.min(REDIRECT_EXPONENT_MAX, this.#redirects);
     const isAtOnce = this.#redirects === 0 && leader !== "" && where !== "here";
     const delayMs = isAtOnce ? 0 : this.#backoffMs(attempts);

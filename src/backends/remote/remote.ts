@@ -5,14 +5,14 @@
  * Invariants:
  * - I1 After a reconnect, a command is resent with the same stamp, so it is executed at most once.
  * - I2 `callerOpen` is sent before the caller's commands. If the server does not know a caller, the
- *   client replaces the caller. A rejected command gets a new stamp only if it was sent once,
- *   because it then cannot have been executed.
+ *   client replaces the caller. The rejected command gets a new stamp only if it was sent exactly
+ *   once. Otherwise an earlier copy might have been executed.
  * - I3 A watch resumes from the first undelivered revision. No event is missed or repeated.
  * - I4 Only calls that the application still waits for keep the process alive.
- * - I5 A request that a draining server or a non-leader rejects does not fail. It is resent on the
- *   next connection.
- * - I6 A request that a former leader may have executed is resent to the new leader only if it is
- *   stamped or idempotent.
+ * - I5 If a draining server or a non-leader rejects a request, the request does not fail. It is
+ *   resent on the next connection.
+ * - I6 After a leader change, the former leader might already have executed a request. Such a
+ *   request is resent only if it is stamped or idempotent.
  *
  * Cost: one round trip per call, plus one to open a caller.
  *
@@ -63,7 +63,7 @@ interface PendingRequest {
   sends: number;
   /** True while the application waits for the reply. */
   wanted: boolean;
-  /** True if a non-leader rejected the request and it waits to be resent. */
+  /** True while the request waits to be resent after a rejection by a non-leader. */
   isParked: boolean;
 }
 
@@ -77,7 +77,7 @@ export interface RemoteOptions {
   readonly program: string;
   /** Required if the server has authentication enabled. */
   readonly credentials?: { readonly user: string; readonly password: string } | undefined;
-  /** Runs a procedure in this process if the server does not have it. */
+  /** Runs a procedure in this process. Used for procedures that the server does not have. */
   readonly evaluate?:
     | (<A, R>(
         keyspace: Keyspace,
@@ -216,8 +216,8 @@ class Remote implements Keyspace {
       const response: RunResponse = await this.call(request, options);
       return { result: decodeData(response.result) as R, revision: response.revision };
     } catch (error) {
-      // After a reconnect, the request may have reached a server of another version that lacks the
-      // procedure.
+      // After a reconnect, the request might have reached a server that runs another version and
+      // lacks the procedure.
       if (evaluate === undefined || !QuorateError.is(error, "PROCEDURE_UNKNOWN")) throw error;
       return evaluate(this, procedure, args, options);
     }
@@ -435,8 +435,8 @@ class Remote implements Keyspace {
 }
 
 /**
- * Returns true if the application waits for the request, or if it is a `callerOpen` that later
- * commands depend on.
+ * Returns true if the request still has to be sent. Either the application is waiting for it, or it
+ * is a `callerOpen`, which later commands depend on.
  */
 function isNeeded({ wanted, request }: PendingRequest): boolean {
   return wanted || request.kind === "callerOpen";
@@ -451,9 +451,10 @@ function isRepeatable({ request, stamp }: PendingRequest): boolean {
 }
 
 /**
- * Makes the error indefinite if an earlier copy of a resent write may have been executed. A
- * SHUTDOWN error says nothing about earlier copies. A write without deduplication may have been
- * rejected precisely because its first copy succeeded.
+ * Makes the error of a resent write indefinite if an earlier copy might have been executed. There
+ * are two such cases:
+ * - The error is SHUTDOWN, which applies only to the last copy.
+ * - The write is not deduplicated, so the success of its first copy might have caused the error.
  */
 function accountForResends(waiting: PendingRequest, reason: Failure): Failure {
   const { request, sends } = waiting;
@@ -463,8 +464,8 @@ function accountForResends(waiting: PendingRequest, reason: Failure): Failure {
 }
 
 /**
- * If the command failed because the server rejected the preceding `callerOpen` request, returns
- * that rejection as a definite error.
+ * Returns the server's rejection of `callerOpen` as a definite error. Returns undefined unless that
+ * rejection caused this command to fail.
  */
 function callerOpenError({ sends, stamp }: PendingRequest, reason: Failure): Failure | undefined {
   if (reason.code !== "CALLER_UNKNOWN" || sends !== 1) return undefined;

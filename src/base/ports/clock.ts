@@ -29,8 +29,9 @@ export interface Clock {
   /** Runs `fire` as soon as the current work has finished, without waiting for a timer. */
   soon(fire: () => void): void;
   /**
-   * Runs `fire` in every event-loop turn, right after the loop wakes up. It neither wakes the loop
-   * nor keeps the process alive. Absent in environments where a process cannot be paused.
+   * Runs `fire` in every event-loop turn, right after the loop wakes up. The callback neither wakes
+   * the loop nor keeps the process alive. This method is absent in environments where a process
+   * cannot be paused.
    */
   eachTurn?(fire: () => void): Cancel;
 }

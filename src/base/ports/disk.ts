@@ -18,7 +18,7 @@ export interface OpenOptions {
   /** `create` fails if the file exists. */
   readonly mode: "read" | "write" | "create";
   /**
-   * If true, a write is on stable storage when it resolves. Uses O_DSYNC if available, and
+   * If true, a write is on stable storage when its promise resolves. Uses O_DSYNC if available, and
    * otherwise flushes after each write.
    */
   readonly durable?: boolean | undefined;
@@ -44,7 +44,7 @@ export interface DirectoryHolder {
 
 /** An exclusive lock on a data directory. */
 export interface DirectoryLock {
-  /** Calls `listener` once if the directory is deleted or replaced while it is held. */
+  /** Calls `listener` once if the directory is deleted or replaced while this lock is held. */
   onLost(listener: () => void): void;
   /** Publishes the URL at which other processes can reach this process. */
   announce(url: string): Promise<void>;
@@ -62,8 +62,8 @@ export interface Disk {
   /** The directory's name in error messages. */
   readonly label: string;
   /**
-   * Locks the directory exclusively, or returns its current holder. Creates the directory if it is
-   * missing.
+   * Locks the directory exclusively. If it is already locked, returns the holder instead. Creates
+   * the directory if it is missing.
    */
   lock(): Promise<DirectoryLock | DirectoryHolder>;
   list(): Promise<readonly string[]>;

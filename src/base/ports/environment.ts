@@ -15,8 +15,8 @@ export interface Environment {
 }
 
 /**
- * The property key under which a simulation exposes a function that returns its `Environment`. A
- * virtual clock has this property, and so does `globalThis` during a simulation. `Symbol.for` gives
- * all copies of the package in a process the same key.
+ * The key of the method that returns a simulation's `Environment`. A virtual clock has this method,
+ * and so does `globalThis` during a simulation. `Symbol.for` gives all copies of the package in a
+ * process the same key.
  */
 export const SIMULATED: symbol = Symbol.for("quorate.environment");

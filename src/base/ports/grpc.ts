@@ -33,7 +33,7 @@ export interface GrpcStream {
 
 /** A client for one service. Each call goes to one of the service's endpoints. */
 export interface GrpcClient {
-  /** Rejects with `GrpcStatus`. */
+  /** Sends one request and resolves with the reply. Rejects with `GrpcStatus` if the call fails. */
   unary(path: string, request: Uint8Array): Promise<Uint8Array>;
   duplex(path: string, handler: GrpcStreamHandler): GrpcStream;
   /** Resolves when the client is connected. Rejects with `GrpcStatus` on timeout. */

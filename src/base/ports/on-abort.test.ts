@@ -5,7 +5,7 @@ import { onAbort } from "./on-abort.ts";
 
 const listeners = (signal: AbortSignal): number => getEventListeners(signal, "abort").length;
 
-test("[API-11] 20 callbacks share one abort listener, and each callback still registered runs once", () => {
+test("[API-11] 20 callbacks share one abort listener, and an abort runs each registered callback once", () => {
   const controller = new AbortController();
   const { signal } = controller;
   const called: number[] = [];

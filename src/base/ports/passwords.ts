@@ -3,15 +3,18 @@
  * asynchronous and its concurrency is limited. Only hashes are stored, never plaintext passwords.
  *
  * A hash includes its parameters, in the PHC string format: `$scrypt$ln=14,r=8,p=1$<salt>$<hash>`.
- * The salt and the hash are unpadded base64. The cost parameter is capped, because a client that
- * adds a user can supply the hash, and every login pays that cost.
+ * The salt and the hash are unpadded base64. A client that adds a user can supply the hash. The
+ * cost parameter is therefore capped, so that the client cannot make logins arbitrarily expensive.
  */
 
 /** Hashes and verifies passwords. Both methods throw OVERLOADED if too many calls are queued. */
 export interface Passwords {
   /** Hashes `password` with a new salt. */
   hash(password: string): Promise<string>;
-  /** Reports whether `password` matches `hash`. Takes the same time if `hash` is undefined. */
+  /**
+   * Reports whether `password` matches `hash`. If `hash` is undefined, the check takes as long as
+   * it would with a real hash.
+   */
   matches(password: string, hash: string | undefined): Promise<boolean>;
 }
 

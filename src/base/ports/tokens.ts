@@ -1,8 +1,8 @@
 /** The port for auth tokens, which a client sends in place of its password. */
 
 /**
- * An authenticated user, and the auth revision (the version number of all users and roles) at the
- * time of authentication.
+ * Identifies an authenticated user. It also records which version of the users and roles (the auth
+ * revision) was current at login.
  */
 export interface Claim {
   readonly name: string;
@@ -23,8 +23,8 @@ export interface Tokens {
   /** Returns the token's claim, or undefined if the token is invalid or expired. */
   claim(token: string): Claim | undefined;
   /**
-   * If true, a token grants the user's current permissions. If false, it is tied to the version of
-   * the users and roles (the auth revision) at which it was issued.
+   * If true, a token grants the user's current permissions. If false, a token becomes stale as soon
+   * as any user or role changes.
    */
   readonly renewed: boolean;
 }

@@ -235,9 +235,14 @@ If the lock is lost, COMMAND gets SIGTERM, then SIGKILL, and the exit code is 5.
 after that. To prevent it, pass the fencing token to the database or service that COMMAND writes to, and refuse lower tokens
 there. COMMAND finds the token in the variable QUORATE_TOKEN and the name of the lock in QUORATE_LOCK.
 
-quorate lock NAME explain shows the holder and the waiters, and acquires nothing. To run a program
-called explain, put -- in front of it.`,
-    flags: [...WAIT_FLAGS, HOLD, TTL],
+COMMAND must follow --. A word before -- is a method: explain, watch, revoke --reason TEXT, lease --ttl-ms MS,
+extend-lease ID TTL-MS or release-lease ID. explain shows the id of a lease. quorate lock list shows all locks.`,
+    flags: [
+      ...WAIT_FLAGS,
+      HOLD,
+      TTL,
+      { usage: "--reason <text>", meaning: "with revoke: the reason that the holder sees" },
+    ],
     examples: [
       "quorate lock deploy -- echo deploying",
       "quorate lock nightly-report --hold 1h -- echo 'runs on one host only'",
@@ -250,9 +255,9 @@ called explain, put -- in front of it.`,
     operands: "<name> [command...]",
     summary: "Run COMMAND while holding a permit of a semaphore",
     details: `At most --permits permits are held at a time. Otherwise it works like quorate lock, with the same variables and
-exit codes.`,
+exit codes. Its methods are explain and watch.`,
     flags: [
-      { usage: "--permits <n>", meaning: "the number of permits (required, except for explain)" },
+      { usage: "--permits <n>", meaning: "the number of permits (required, except for methods)" },
       { usage: "--weight <n>", meaning: "hold this many permits (default 1)" },
       ...WAIT_FLAGS,
       TTL,
@@ -268,7 +273,10 @@ exit codes.`,
     operands: "<name> [value]",
     summary: "Become the leader of an election and lead until ^C",
     details: `It waits until there is no other leader. Others can read VALUE, for example the leader's address. Exit code 5 if
-leadership is lost.`,
+leadership is lost.
+
+explain, leader and watch are methods, and do not campaign. To use one as VALUE, put -- in front of it. quorate elect list
+shows all elections.`,
     flags: [
       {
         usage: "--observe",

@@ -82,17 +82,20 @@ function methodLines({ methods }: Descriptor): string {
 }
 
 /**
- * Removes all methods except `explain`. Used for primitives whose other methods do not work from a
- * shell, and which therefore have no CLI examples.
+ * Removes the methods that acquire something, because it would be released when the command exits.
+ * Used for primitives that have no CLI examples of their own.
  */
-function onlyExplain(descriptor: Descriptor): Descriptor {
+export function withoutHolding(descriptor: Descriptor): Descriptor {
   const examples = ["jobs explain", "jobs explain --output json"];
-  return { ...descriptor, methods: {}, examples };
+  const kept = Object.entries(descriptor.methods).filter(([, { holds }]) => holds !== true);
+  return { ...descriptor, methods: Object.fromEntries(kept), examples };
 }
 
 export const PRIMITIVE_COMMANDS: readonly CommandSpec[] = descriptors
   .filter(({ name }) => !HAND_WRITTEN.has(name))
-  .map((descriptor) => (descriptor.examples === undefined ? onlyExplain(descriptor) : descriptor))
+  .map((descriptor) =>
+    descriptor.examples === undefined ? withoutHolding(descriptor) : descriptor,
+  )
   .map((descriptor) => ({
     path: descriptor.name,
     operands: `<name> ${descriptor.lists === true ? "[method]" : "<method>"} [values...]`,

@@ -97,6 +97,7 @@ interface Row {
   readonly id: string;
   readonly role: "leader" | "follower" | "learner" | "unreachable" | "unstarted";
   readonly term?: number | undefined;
+  /** A Quorate server reports its applied index in the status field `commitIndex`. */
   readonly applied?: number | undefined;
   /** If only one member reports `CORRUPT`, that member is being repaired from the others. */
   readonly alarms?: readonly string[] | undefined;

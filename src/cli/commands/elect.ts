@@ -12,6 +12,7 @@ import type { Flags } from "../flags.ts";
 import { escapeText } from "../explain-format.ts";
 import { holdUntilInterrupted } from "../hold-until-interrupted.ts";
 import type { Party } from "../../mechanisms/selection/contention/explain.ts";
+import { runMethodForm } from "./method-form.ts";
 import type { Quorate } from "../../sdk/index.ts";
 
 export async function run(
@@ -20,6 +21,8 @@ export async function run(
   flags: Flags,
 ): Promise<ExitCode> {
   const name = operand(operands, 0, "name");
+  const code = await runMethodForm("elect", context, operands, flags);
+  if (code !== undefined) return code;
   if (flags.on("observe")) {
     const events = flags.integer("events", 1) ?? Infinity;
     return await withConnection(context, (q) => observe(context, q, name, events));

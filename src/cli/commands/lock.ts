@@ -15,10 +15,10 @@ import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { type Held, runHolding } from "../run-under-lock.ts";
 import { holdUntilInterrupted } from "../hold-until-interrupted.ts";
+import { runMethodForm } from "./method-form.ts";
 import type { Quorate } from "../../sdk/index.ts";
 
 const KILL_AFTER_MS = 1000;
-const HOLDING_FLAGS = ["hold", "wait-ms", "ttl-ms", "kill-after-ms", "label", "permits", "weight"];
 
 /** The lock or semaphore to acquire. */
 interface Target {
@@ -36,8 +36,8 @@ export async function run(
   flags: Flags,
 ): Promise<ExitCode> {
   const name = operand(operands, 0, "name");
-  if (wantsExplain(operands, flags))
-    return await (await import("./explain.ts")).explainObject(context, "lock", name);
+  const code = await runMethodForm("lock", context, operands, flags);
+  if (code !== undefined) return code;
   const holdMs = flags.durationMs("hold");
   if (holdMs !== undefined) return await holdFor(context, operands, flags, holdMs);
   return await acquireAndRun(context, operands, flags, {
@@ -52,8 +52,8 @@ export async function semaphore(
   flags: Flags,
 ): Promise<ExitCode> {
   const name = operand(operands, 0, "name");
-  if (wantsExplain(operands, flags))
-    return await (await import("./explain.ts")).explainObject(context, "semaphore", name);
+  const code = await runMethodForm("semaphore", context, operands, flags);
+  if (code !== undefined) return code;
   const permits = flags.integer("permits", 1);
   if (permits === undefined)
     throw fail("INVALID", {
@@ -66,18 +66,6 @@ export async function semaphore(
     primitive: "semaphore",
     acquire: (q, label, options) =>
       q.semaphore(name, { permits, label }).tryAcquire({ ...options, weight }),
-  });
-}
-
-/** Reports whether the operands are `NAME explain`. After `--`, `explain` is a program to run. */
-function wantsExplain([, word, ...rest]: readonly string[], flags: Flags): boolean {
-  if (word !== "explain" || flags.on("separator")) return false;
-  if (rest.length === 0 && HOLDING_FLAGS.every((name) => flags.text(name) === undefined))
-    return true;
-  throw fail("INVALID", {
-    object: "explain",
-    what: "takes no values and no flags for acquiring",
-    remedy: "Leave them out. To run a program called explain, put -- in front of it.",
   });
 }
 

@@ -25,6 +25,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     line: string,
     flags: Readonly<Record<string, unknown>> = {},
     format: Format = "table",
+    interrupt: AbortSignal = new AbortController().signal,
   ): Promise<readonly [ExitCode, string]> {
     const [path, ...operands] = line.split(" ");
     const spec = COMMANDS.find((each) => each.path === path) ?? assert.fail(path);
@@ -41,7 +42,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       },
       url: `file:${directory}`,
       timeoutMs: 10_000,
-      interrupt: new AbortController().signal,
+      interrupt,
       environment: {},
     };
     const handler = await spec.load();
@@ -104,7 +105,10 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     };
     for (const { name: kind } of descriptors) {
       const line = `${kind} my-${kind} explain`;
-      assert.deepEqual(await run(line), [1, `my-${kind}: there is nothing of that name`]);
+      assert.deepEqual(await run(line), [
+        1,
+        `${kind === "locks" ? "lock" : kind} my-${kind}: there is nothing of that name`,
+      ]);
       await create[kind]?.(`my-${kind}`);
       const [code, printed] = await run(line);
       assert.equal(code, 0, line);
@@ -118,6 +122,73 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     const [, cursor] = /--after (\S+)/.exec(page) ?? [];
     const [, rest] = await run("inventory hall units", { state: "free", after: cursor });
     assert.deepEqual(rest.match(/A\d/g), ["A2"]);
+  });
+
+  test("[API-20] a cursor is safe in a shell, and other text is not a cursor", async () => {
+    await using q = await connect(`file:${directory}`);
+    const keys = ["-a", "a\0b", "a\0c", "a;touch x", "ä\n"];
+    for (const key of keys)
+      await q.once("odd", { keepMs: 60_000, onUnknown: "hold" }).run(key, () => 1);
+    let cursor: string | undefined;
+    for (const key of keys) {
+      cursor = /--after (\w+)$/.exec(
+        (await run("once odd list", { limit: "1", after: cursor }))[1],
+      )?.[1];
+      assert.ok(cursor, key);
+    }
+    assert.deepEqual(await run("once odd list", { after: cursor }), [0, "there are none"]);
+    for (const wrong of ["job-1", "", cursor?.slice(0, -2)])
+      for (const kind of ["once", "queue", "outbox", "inventory"])
+        await assert.rejects(run(`${kind} odd list`, { after: wrong }), /INVALID/);
+  });
+
+  test("[CLI-35] every get of a missing item exits 1 and names the item and the object", async () => {
+    for (const { name, methods } of descriptors) {
+      if (methods["get"]?.positional === undefined) continue;
+      const [code, printed] = await run(`${name} a get no`);
+      assert.equal(code, 1, name);
+      assert.match(printed, new RegExp(`^${name} a: .*"no"`));
+    }
+  });
+
+  test("[CLI-35] every watch and follow of a handle is a command", async () => {
+    await using q = await connect(`file:${directory}`);
+    for (const { name, methods, handle, inspectOptions } of descriptors) {
+      if (inspectOptions === undefined) continue;
+      const object = handle(q, "a" as never, inspectOptions as never);
+      for (const method of ["watch", "follow"])
+        assert.equal(method in methods, method in object, `${name} ${method}`);
+      if (!("watch" in methods)) continue;
+      await run(`${name} a watch`, {}, "table", AbortSignal.timeout(100)).then(
+        ([code]) => assert.equal(code, 0, name),
+        (error: unknown) => assert.ok(QuorateError.is(error, "ABORTED"), String(error)),
+      );
+    }
+  });
+
+  test("[CLI-34] a word before -- is a method and never a program", async () => {
+    await run("lock leased", { hold: "1h" });
+    const [, id] = /lease ([0-9a-f]+)/.exec((await run("lock leased explain"))[1]) ?? [];
+    assert.match((await run("lock list"))[1], /leased/);
+    assert.match((await run("lock leased revoke", { reason: "x" }))[1], /revocable/);
+    assert.deepEqual(await run(`lock leased release-lease ${id}`), [0, "done"]);
+    for (const line of [
+      "lock l true",
+      "lock l try-acquire",
+      "semaphore s true",
+      "elect e campaign",
+      "elect list v",
+    ])
+      await assert.rejects(run(line), /INVALID.* -- /);
+    assert.equal((await run("lock list true", { afterSeparator: "1" }))[0], 0);
+    assert.equal((await run("elect boss explain"))[0], 1);
+    assert.equal((await run("elect list"))[0], 0);
+  });
+
+  test("[CLI-32] a day that does not exist is invalid", async () => {
+    for (const at of ["2027-02-30", "2027-02-29T01:00Z", "2027-04-31"])
+      await assert.rejects(run("queue dates add 1", { at }), /is not an instant/);
+    assert.equal((await run("queue dates add 1", { at: "2028-02-29T23:30-05:00" }))[0], 0);
   });
 
   test("[CLI-32] a dry run shows the object and changes nothing, even with --yes", async () => {

@@ -44,6 +44,11 @@ export function createHandler(descriptor: Descriptor): CommandHandler {
     for (const each of [...needs, ...required])
       if (given[each] === undefined)
         throw invalid(object, `needs --${flagOf(each)}`, `See quorate help ${descriptor.name}.`);
+    const subject = `${descriptor.name} ${escapeText(name)}`;
+    const missing =
+      values[0] === undefined
+        ? `${subject}: ${word} found nothing`
+        : `${subject}: nothing found for ${positional[0]} "${escapeText(values[0])}"`;
     const isDryRun = flags.on("dry-run");
     if (isDryRun && !needsConfirmation(method))
       throw invalid(object, "takes no --dry-run", "Only methods that ask first have a dry run.");
@@ -74,7 +79,12 @@ export function createHandler(descriptor: Descriptor): CommandHandler {
           format: "table",
           line: (text: string) => terminal.note(text),
         } as const;
-        await print(mustConfirm ? stderrTerminal : terminal, { result: json }, affected ?? false);
+        await print(
+          mustConfirm ? stderrTerminal : terminal,
+          { result: json },
+          affected ?? false,
+          missing,
+        );
         const call = [object, ...values].join(" ");
         if (isDryRun) {
           terminal.note(`dry run: nothing was changed; ${call} would ${method.summary}`);
@@ -84,9 +94,12 @@ export function createHandler(descriptor: Descriptor): CommandHandler {
       }
       const result = await handle[methodName]?.(...first, {
         ...part((each) => !isHandleOption(each)),
-        ...callOptions(context),
+        // The `watch` of a primitive with sessions takes no timeout.
+        ...(method.streams === true && descriptor.session === true
+          ? { signal: context.interrupt }
+          : callOptions(context)),
       });
-      return await print(context.terminal, method, result, given["limit"]);
+      return await print(context.terminal, method, result, missing, given["limit"]);
     });
   };
 }
@@ -154,12 +167,13 @@ async function confirm(object: string, summary: string, signal: AbortSignal): Pr
   }
 }
 
-type ResultSpec = Pick<Method, "result" | "streams">;
+type ResultSpec = Pick<Method, "result" | "streams" | "positional">;
 
 async function print(
   terminal: Terminal,
   method: ResultSpec,
   result: unknown,
+  missing: string,
   limit?: unknown,
 ): Promise<ExitCode> {
   if (isIterable(result) && method.streams === true) {
@@ -167,9 +181,11 @@ async function print(
     for await (const each of result) {
       isEmpty = false;
       if (terminal.format === "json") terminal.json(each);
-      else terminal.line(formatResult(method, each));
+      else for (const item of [each].flat()) terminal.line(formatResult(method, item));
     }
-    return isEmpty ? await print(terminal, method, false) : EXIT.ok;
+    // An object without holders has no events, so only an item can be missing.
+    const isMissing = isEmpty && method.positional !== undefined;
+    return isMissing ? await print(terminal, method, false, missing) : EXIT.ok;
   }
   if (isIterable(result)) {
     const found: Fields[] = [];
@@ -193,13 +209,14 @@ async function print(
   }
   const isDone =
     result === undefined &&
+    "fields" in method.result &&
     Object.keys(fieldsOf(method.result)).length === 0 &&
     method.result.optional !== true;
   const isNegative = (result === undefined && !isDone) || result === false || isRefused(result);
   if (terminal.format === "json")
     terminal.json(typeof result === "object" ? result : { result: result ?? isDone });
   else if (isRefused(result)) terminal.note(escapeText(result.why));
-  else if (isNegative) terminal.note("there is nothing of that name");
+  else if (isNegative) terminal.note(missing);
   else terminal.line(isDone ? "done" : formatResult(method, result));
   return isNegative ? EXIT.no : EXIT.ok;
 }

@@ -12,6 +12,7 @@ import { startServer } from "../../server/index.ts";
 import { type Context, report } from "../context.ts";
 import { EXIT, type ExitCode, exitCodeOf } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
+import { quoteForShell } from "../output.ts";
 import { notifyManager } from "../service-manager.ts";
 import { prepareProcess } from "../process-tuning.ts";
 import { serverLog } from "../server-log.ts";
@@ -131,7 +132,7 @@ function printBanner(context: Context, settings: ServeSettings, url: string): vo
   // In a source checkout, `quorate` is not on the PATH.
   const program =
     context.environment["npm_lifecycle_event"] === "start" ? "npx quorate" : "quorate";
-  const at = `--url ${url}`;
+  const at = `--url ${quoteForShell(url)}`;
   terminal.line(`quorate serves ${url}, data in ${settings.dataDir}`);
   terminal.line("");
   terminal.line("Try next, in another terminal:");

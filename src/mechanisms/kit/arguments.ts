@@ -1,4 +1,7 @@
-/** Validates arguments that become part of a key. Each function throws INVALID (definite). */
+/**
+ * Validates arguments that become part of a key. Each function throws INVALID if its argument is
+ * invalid.
+ */
 import { formatValue } from "../../contract/call-options.ts";
 import type { PrimitiveObject } from "./object.ts";
 

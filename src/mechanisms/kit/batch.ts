@@ -92,8 +92,9 @@ class Batcher<S, R> {
   }
 
   /**
-   * Runs `step` in the next batch. Throws the step's error, ABORTED or TIMEOUT. After ABORTED or
-   * TIMEOUT, the step may have run only if its batch was already sent.
+   * Runs `step` in the next batch, and rethrows its error. Throws ABORTED if the signal aborts, and
+   * TIMEOUT if the timeout elapses. In those two cases, the step might still take effect if its
+   * batch was already sent.
    */
   async call(step: S, options: CallOptions): Promise<R> {
     const { keyspace, prefix } = this.#layer;
@@ -215,7 +216,9 @@ function shouldSplit(error: unknown): boolean {
 type AnyBatcher = Batcher<never, unknown>;
 const BATCHERS = new WeakMap<Keyspace, Map<string, AnyBatcher>>();
 
-/** Returns the batcher for `procedure` that all callers on this connection and namespace share. */
+/**
+ * Returns the batcher for `procedure`. All callers on the same connection and namespace share it.
+ */
 export function batcherFor<S, R>(
   layer: CommitmentLayer,
   procedure: BatchProcedure<S, R>,

@@ -6,7 +6,17 @@ import type { CallOptions } from "../../contract/keyspace.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
 import type { Name } from "./name.ts";
 import type { Kind } from "./object.ts";
-import { flag, integer, withHelp, oneOf, optional, type Schema, shape, text } from "./schema.ts";
+import {
+  flag,
+  integer,
+  json,
+  withHelp,
+  oneOf,
+  optional,
+  type Schema,
+  shape,
+  text,
+} from "./schema.ts";
 
 export type Mechanism =
   | "membership"
@@ -74,6 +84,11 @@ export function writeMethod(...given: Parameters<typeof readMethod>): Method {
   return { ...readMethod(...given), cost: "1 round trip, 1 flush", ...given[3] };
 }
 
+/** Describes a method that streams changes. By default, it watches the backend. */
+export function streamMethod(summary: string, cost = "1 round trip, 1 watch"): Method {
+  return readMethod(summary, json, {}, { streams: true, cost });
+}
+
 /** The result schema of a write that returns no data. */
 export const changeResult: Fields = shape({ ok: flag, duplicate: optional(flag) });
 
@@ -124,8 +139,8 @@ export interface Descriptor extends Kind {
   /** Creates a handle that implements `methods`. */
   readonly handle: (on: OnCommitment, name: never, options: never) => object;
   /**
-   * Placeholder options with which `explain` creates a handle to inspect an object. A primitive
-   * omits them if another primitive covers the same keys, and `explain` then skips it.
+   * Placeholder options that `explain` uses to create a handle. If they are omitted, `explain`
+   * skips this primitive. Omit them if another primitive already explains the same keys.
    */
   readonly inspectOptions?: object | undefined;
   /**

@@ -28,8 +28,8 @@ export interface Change {
 
 export interface FollowOptions extends CallOptions {
   /**
-   * The revision at which the caller has already read the key. Skips the initial read and yields
-   * only later changes.
+   * The revision at which the caller has already read the key. If set, `follow` skips the initial
+   * read and yields only later changes.
    */
   readonly after?: number | undefined;
 }
@@ -107,7 +107,8 @@ const POLL_MS = 1_000;
 
 /**
  * Polls `read` once a second until `signal` aborts. Yields the first value, and then each value
- * whose `fingerprint` has changed. Polling continues after retryable errors.
+ * whose `fingerprint` has changed. Throws any error of the first read. After that read, polling
+ * continues after retryable errors.
  */
 export async function* pollChanges<T>(
   on: PrimitiveObject,
@@ -117,8 +118,10 @@ export async function* pollChanges<T>(
 ): AsyncGenerator<T, void> {
   const isAborted = (): boolean => signal?.aborted === true;
   for (let last: string | undefined; !isAborted(); await sleep(on.layer.clock, POLL_MS, signal)) {
+    const isFirst = last === undefined;
     const found = await read().catch((error: unknown) => {
-      if (isAborted() || (QuorateError.is(error) && error.retry !== "never")) return undefined;
+      const isRetryable = QuorateError.is(error) && error.retry !== "never";
+      if (isAborted() || (isRetryable && !isFirst)) return undefined;
       throw error;
     });
     if (isAborted()) return;

@@ -15,7 +15,10 @@ export interface ListOptions<S extends string = string> extends CallOptions {
   readonly after?: string | undefined;
 }
 
-/** An item of a listing. Its `cursor` is opaque, and stays valid after the item is deleted. */
+/**
+ * An item of a listing. Its `cursor` is opaque, needs no quoting in a shell or URL, and stays valid
+ * after the item is deleted.
+ */
 export type Listed<T> = T & { readonly cursor: string };
 
 interface Source<T> {
@@ -53,22 +56,37 @@ export async function* listItems<T extends { readonly state: string }>(
 ): AsyncGenerator<Listed<T>, void> {
   const { states, part, paging } = source;
   requireListOptions(on, options, states);
-  const { state, limit, after = part, signal, timeoutMs } = options;
+  const { state, limit, after, signal, timeoutMs } = options;
   const call = { signal, timeoutMs };
-  if (typeof after !== "string" || !after.startsWith(part))
+  const afterPart = after === undefined ? part : decodeCursor(after);
+  if (afterPart === undefined || !afterPart.startsWith(part))
     throw on.invalid(
       `after is ${formatValue(after)}`,
       "Give the cursor of an item of the same listing.",
     );
   const { length } = on.withNamespace(on.prefix);
   let count = 0;
-  for await (const { kvs } of readPages(on, part, call, paging, after)) {
+  for await (const { kvs } of readPages(on, part, call, paging, afterPart)) {
     const items = await source.read(kvs, call);
     for (const [index, { key }] of kvs.entries()) {
       const item = items[index];
       if (item === undefined || item.state !== (state ?? item.state)) continue;
-      yield { ...item, cursor: text(key.slice(length) as Bytes) };
+      yield { ...item, cursor: encodeCursor(key.slice(length) as Bytes) };
       if (++count === limit) return;
     }
   }
+}
+
+/** Encodes a key as hexadecimal between two markers. The last marker exposes a truncated cursor. */
+function encodeCursor(key: Bytes): string {
+  return `c1_${key.replaceAll(/./gs, (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0"))}z`;
+}
+
+/** Returns the key in a cursor, or undefined if `cursor` is not a cursor. */
+function decodeCursor(cursor: unknown): string | undefined {
+  const hex = typeof cursor === "string" ? /^c1_((?:[0-9a-f]{2})*)z$/.exec(cursor)?.[1] : undefined;
+  if (hex === undefined) return undefined;
+  return text(
+    hex.replaceAll(/../g, (pair) => String.fromCharCode(Number.parseInt(pair, 16))) as Bytes,
+  );
 }

@@ -20,10 +20,22 @@ export function nameText(name: Name, kind: string): string {
   const invalidIndex = Array.isArray(name) ? parts.findIndex((part) => !isPart(part)) : 0;
   if (invalidIndex < 0 && parts.length > 0)
     return parts.map((part) => encodeURIComponent(String(part))).join("/");
-  const what =
-    parts.length === 0 ? "has no name" : `has ${formatValue(parts[invalidIndex])} in its name`;
+  const part = parts[invalidIndex];
+  const isObject = formatValue(part) === "[object Object]";
+  const given = isObject ? describeObject(part as object) : formatValue(part);
+  const problem =
+    isObject && part === name ? `was given ${given} as its name` : `has ${given} in its name`;
+  const what = parts.length === 0 ? "has no name" : problem;
   const remedy = 'Give non-empty text or finite numbers, such as "orders/42" or ["orders", 42].';
   throw fail("INVALID", { object: kind, what, remedy });
+}
+
+/** Describes an object that was passed as a name, which is usually a handle or a definition. */
+function describeObject(given: object): string {
+  const { kind, name, explain } = given as Readonly<Record<string, unknown>>;
+  if (typeof name !== "string") return "an object";
+  if (typeof explain === "function") return `the handle of ${formatValue(name)}`;
+  return typeof kind === "string" ? `the definition of ${kind} ${formatValue(name)}` : "an object";
 }
 
 function isPart(part: unknown): boolean {

@@ -28,6 +28,8 @@ export interface Kind {
    * single letter.
    */
   readonly keyPrefix?: string | undefined;
+  /** The word for one of the primitive's items in messages, such as `job`. Default: `item`. */
+  readonly itemName?: string | undefined;
   readonly requires: Requirement;
 }
 
@@ -51,13 +53,20 @@ export class PrimitiveObject {
   readonly name: string;
   /** The kind and name for use in messages, such as `latch deploy`. */
   readonly object: string;
+  /** See `Kind.itemName`. */
+  readonly itemName: string;
   readonly layer: CommitmentLayer;
   /** The prefix of the object's keys, without the namespace. */
   readonly prefix: Bytes;
 
-  constructor(on: OnCommitment, { name: kind, keyPrefix = kind, requires }: Kind, name: Name) {
+  constructor(
+    on: OnCommitment,
+    { name: kind, keyPrefix = kind, itemName = "item", requires }: Kind,
+    name: Name,
+  ) {
     this.name = nameText(name, kind);
     this.object = `${kind} ${this.name}`;
+    this.itemName = itemName;
     this.layer = requireGuarantee(on.commitment, requires, this.object);
     this.prefix = prefixOf(keyPrefix, this.name);
   }
@@ -166,9 +175,8 @@ export function attachObjectName({ object }: Named, error: unknown): unknown {
 }
 
 /**
- * Returns `layer` if its backend meets `requires`, and throws GUARANTEE (definite) otherwise. The
- * `accept` option of `connect` can relax the consistency requirement, but not the fencing
- * requirement.
+ * Returns `layer`. Throws GUARANTEE if its backend does not meet `requires`. The `accept` option of
+ * `connect` can relax the consistency requirement, but not the fencing requirement.
  */
 export function requireGuarantee(
   layer: CommitmentLayer,

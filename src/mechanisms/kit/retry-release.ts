@@ -9,8 +9,8 @@ const WAIT_MS_MAX = 1_000;
 /** The delay before the first retry. It doubles after each failure. */
 const RETRY_MS = 50;
 /**
- * How long a backend may still apply a request that got no reply. etcd drops a request after 5 s
- * plus two election timeouts, which is 7 s by default.
+ * The longest time after which a backend might still apply an unanswered request. etcd drops a
+ * request after 5 s plus two election timeouts, which is 7 s by default.
  */
 const IN_FLIGHT_MS_MAX = 10_000;
 
@@ -27,8 +27,8 @@ function sessionPolicy({ clock }: CommitmentLayer, { signal, ttlMs }: Session): 
 }
 
 /**
- * Retries a release until the backend confirms it or the session has ended. Waits only for the
- * first attempt, and for at most 1 s. Never throws.
+ * Retries a release in the background until the backend confirms it or the session ends. The
+ * returned promise resolves after the first attempt, or after 1 s if that is sooner. Never throws.
  */
 export function retryRelease(
   layer: CommitmentLayer,
@@ -70,9 +70,9 @@ export function undoLateJoin(
 }
 
 /**
- * Undoes a request that may still be in flight. Runs `attempt` now, and again once the backend can
- * no longer apply the request. Both runs are retried until they succeed or the policy's signal
- * aborts. Never rejects.
+ * Undoes a request that may still be in flight. Runs `attempt` twice: now, and when it is too late
+ * for the backend to apply the request. Each run is retried until it succeeds or the policy's
+ * signal aborts. Never rejects.
  */
 export async function undoLateRequest(
   policy: RetryPolicy,

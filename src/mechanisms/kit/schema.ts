@@ -55,9 +55,13 @@ const ISO_8601 = /^\d{4}-\d\d-\d\d(T\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d))?
 export const date: Schema<Date> = {
   accepts: "an instant, such as 2026-03-01 (00:00 UTC) or 2026-03-01T02:00+01:00",
   read: (value) => {
+    if (typeof value !== "string" || !ISO_8601.test(value)) return undefined;
+    const day = value.slice(0, 10);
     // oxlint-disable-next-line no-restricted-globals -- this parses a given date and reads no clock
-    const ms = typeof value === "string" && ISO_8601.test(value) ? Date.parse(value) : NaN;
-    return Number.isNaN(ms) ? undefined : dateOf(ms);
+    const [ms, dayMs] = [Date.parse(value), Date.parse(day)];
+    if (Number.isNaN(ms) || Number.isNaN(dayMs)) return undefined;
+    // The parser moves a day that does not exist, such as 30 February, into the next month.
+    return dateOf(dayMs).toISOString().startsWith(day) ? dateOf(ms) : undefined;
   },
 };
 

@@ -44,7 +44,10 @@ export class Held implements AsyncDisposable {
   #linked: LinkedSignal | undefined;
   /** Set once the hold has been released or handed over. */
   #endReason: string | undefined;
-  /** True while it is unknown whether a request, such as a hand-over, has given the lock away. */
+  /**
+   * True while a request that could give the lock away, such as a hand-over, has an unknown
+   * outcome.
+   */
   #inDoubt = false;
   /** Set when the holder was asked to stop its work. The lock is still held. */
   #stopReason: QuorateError | undefined;
@@ -85,8 +88,8 @@ export class Held implements AsyncDisposable {
     const { signal } = this;
     if (!signal.aborted) return;
     if (signal.reason !== this.#stopReason) throw signal.reason;
-    // The lock stays held after a request to stop. Check whether it was released since, or the
-    // session was lost.
+    // The signal aborted only to ask the holder to stop, which does not release the lock. Check
+    // whether the lock has since been released or the session lost.
     const session = this.#init.session.signal;
     if (this.#endReason !== undefined) throw this.#endedError(this.#endReason);
     if (session.aborted) throw this.#lostError(session.reason);
@@ -211,7 +214,7 @@ export class Held implements AsyncDisposable {
 }
 
 /**
- * Reports whether aborting `signal` caused `error`: the error or one of its causes is the abort
+ * Reports whether aborting `signal` caused `error`. Searches the error and its causes for the abort
  * reason or an AbortError.
  */
 export function isCausedByAbort(error: unknown, signal: AbortSignal): boolean {

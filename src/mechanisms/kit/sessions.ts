@@ -14,23 +14,24 @@ export interface QueueingOptions {
    */
   readonly waitMs?: number | undefined;
   /**
-   * Aborting leaves the queue and rejects with ABORTED. The error is indefinite until the backend's
-   * first reply, then definite.
+   * When this signal aborts, the call leaves the queue and rejects with ABORTED. The error is
+   * definite if the backend has already replied to the call, and indefinite otherwise.
    */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Limits the whole call except the callback of `run`, in ms. Default: 10 s if the call does not
-   * wait, otherwise no limit.
+   * The timeout of the whole call, in ms. It does not cover the callback of `run`. Default: 10 s if
+   * the call does not wait, otherwise no limit.
    *
-   * At the limit, the call throws TIMEOUT and leaves the queue in the background. If the backend
-   * has replied before, the error is definite and names the holder. Otherwise it is indefinite.
+   * On timeout, the call throws TIMEOUT and leaves the queue in the background. If the backend has
+   * already replied to the call, the error is definite and names the holder. Otherwise it is
+   * indefinite.
    */
   readonly timeoutMs?: number | undefined;
 }
 
 /**
- * Reports whether a failed call should join the wait queue again. It should if it lost its session
- * and has wait time left.
+ * Reports whether a failed call should join the wait queue again. Returns true if the call lost its
+ * session and has wait time left.
  */
 export function shouldRejoin(
   layer: CommitmentLayer,

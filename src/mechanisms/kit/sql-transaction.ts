@@ -43,8 +43,8 @@ export async function joinTransaction(
 }
 
 /**
- * Waits until the calls deferred by committed SQL transactions have run. Returns the options
- * `call`, with the timeout reduced by the time spent.
+ * Waits for the calls that committed SQL transactions have deferred. Returns the options in `call`,
+ * with the waiting time subtracted from the timeout.
  */
 export async function waitForStaged(on: PrimitiveObject, call: CallOptions): Promise<CallOptions> {
   const { keyspace, clock } = on.layer;

@@ -27,8 +27,8 @@ interface SweepState {
 const PAGE = 64;
 const PAUSE_MS_MIN = 1_000;
 /**
- * The delay before the next sweep, if new entries appeared in the key range that the current sweep
- * had already passed.
+ * A sweep misses entries that are added to keys it has already passed. If only such entries remain,
+ * the next sweep starts after this delay.
  */
 const PAUSE_MS = 60_000;
 

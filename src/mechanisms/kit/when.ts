@@ -3,11 +3,14 @@ import { fail } from "../../base/errors.ts";
 import { formatValue } from "../../contract/call-options.ts";
 import { isDuration } from "../../contract/retry-options.ts";
 
+/** The limit for `at`. A queue's keys cannot encode a time after the year 5188. */
+const YEAR_5000_MS = 95_617_584_000_000;
+
 /**
  * A start time. Set at most one of `at` and `delayMs`. Both are measured by the backend's clock.
  */
 export interface When {
-  /** Do not start before this instant. An instant in the past means now. */
+  /** Do not start before this instant, which must precede the year 5000. The past means now. */
   readonly at?: Date | undefined;
   /** Do not start before this many milliseconds have passed. */
   readonly delayMs?: number | undefined;
@@ -30,7 +33,12 @@ export function parseWhen(object: string, { at, delayMs }: When): Start {
       what: "was given both at and delayMs",
       remedy: "Give one of them.",
     });
-  if (at !== undefined) return { atMs: instantMs(object, "at", at), delayMs: 0 };
+  if (at !== undefined) {
+    const atMs = instantMs(object, "at", at);
+    if (atMs < YEAR_5000_MS) return { atMs, delayMs: 0 };
+    const remedy = "Give a Date before the year 5000.";
+    throw fail("INVALID", { object, what: `at is ${at.toISOString()}`, remedy });
+  }
   if (delayMs === undefined || isDuration(delayMs)) return { delayMs: delayMs ?? 0 };
   const remedy = "Give milliseconds, up to 100 years.";
   throw fail("INVALID", { object, what: `delayMs is ${formatValue(delayMs)}`, remedy });

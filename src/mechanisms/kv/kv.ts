@@ -9,7 +9,11 @@
 import type { Bytes } from "../../base/bytes.ts";
 import { after, text, utf8 } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
-import { requireCallOptions, requireKnownOptions } from "../../contract/call-options.ts";
+import {
+  formatValue,
+  requireCallOptions,
+  requireKnownOptions,
+} from "../../contract/call-options.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type {
@@ -116,6 +120,7 @@ export function kv(on: OnCommitment): Kv {
     const { key, end, object } = toRange(layer, keys);
     requireCallOptions(object, given, { limit: true, after: true });
     const { limit, after: last, ...options } = given;
+    requireWholeNumber(object, "limit", limit);
     const next = last === undefined ? key : after((layer.prefix + utf8(last)) as Bytes);
     const request = { kind: "range", key: next > key ? next : key, end, limit } as const;
     const { kvs, revision, more } = await withObjectName(
@@ -195,6 +200,7 @@ async function* watchKeys(
   const { key, end, object } = toRange(layer, keys);
   requireKnownOptions(object, options, { fromRevision: true, signal: true });
   const { signal } = options;
+  requireWholeNumber(object, "fromRevision", options.fromRevision);
   let startRevision = options.fromRevision;
   if (startRevision === undefined) {
     const reading = layer.keyspace.call({ kind: "range", key, end }, { signal });
@@ -240,4 +246,10 @@ function entryOf({ prefix }: CommitmentLayer, { key, value, modRevision }: KeyVa
 
 function invalid(what: string, given: string, remedy: string): Error {
   return fail("INVALID", { object: "kv", what: `${what} is ${given}`, remedy });
+}
+
+function requireWholeNumber(object: string, name: string, given: number | undefined): void {
+  if (given === undefined || (Number.isSafeInteger(given) && given >= 0)) return;
+  const remedy = "Give a whole number, 0 or more.";
+  throw fail("INVALID", { object, what: `${name} is ${formatValue(given)}`, remedy });
 }

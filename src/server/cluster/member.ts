@@ -55,7 +55,8 @@ export class Member {
 
   /**
    * Determines the server's cluster membership and opens its peer listener, if any. Throws CONFIG
-   * or ADDRESS_IN_USE (definite), or the error of a failed attempt to join a cluster.
+   * if the options are invalid, and ADDRESS_IN_USE if the peer port is taken. Errors from joining a
+   * cluster pass through.
    */
   static async prepare(options: MemberOptions, context: MemberContext): Promise<Member> {
     const { insecureBind, scheduler, warn, dataDir } = context;
@@ -160,8 +161,8 @@ export class Member {
   }
 
   /**
-   * Logs a warning if this member is restoring corrupt data from other members, and a second
-   * warning when it has finished.
+   * Logs a warning if this member's data is corrupt and is being restored from other members. Logs
+   * a second warning when the repair has finished.
    */
   #reportRepair(driver: Driver): void {
     const { warn, name, dataDir } = this.#context;
@@ -199,9 +200,9 @@ export class Member {
 
   /**
    * Asks the leader to update this member's entry in the member list, and retries until the entry
-   * is correct. The entry must list the current peer URLs, which may change across restarts. If the
-   * member joined as a voter but is still a learner, it also requests promotion, because the leader
-   * that should have promoted it may have failed.
+   * is correct. The entry must list the current peer URLs, which may change across restarts. Also
+   * requests promotion if the member asked to join as a voter but is still a learner. That happens
+   * if the leader fails before it promotes the member.
    */
   #reconcileRecord(cluster: Cluster, id: number, peerUrls: readonly string[]): void {
     const wantsVote = this.#options.join !== undefined && this.#options.learner !== true;
@@ -269,7 +270,8 @@ function rejectWildcard(urls: readonly string[], flag: string): void {
 }
 
 /**
- * Throws CONFIG if peers cannot safely use the client port, which does not check peer certificates.
+ * Throws CONFIG if it is unsafe for peers to share the client port. The risk is that this port does
+ * not check peer certificates.
  */
 function checkSharedPort({ bound, insecureBind, isSecure }: MemberContext): void {
   const isLocal = bound.every(({ authority }) =>

@@ -5,8 +5,8 @@
  * Invariants:
  * - I1 An existing data directory keeps its member id, regardless of the bootstrap options.
  * - I2 All members of a new cluster derive the same ids from the same options.
- * - I3 A member that was added but never started is identified by its URLs, so a repeated join
- *   reuses its id.
+ * - I3 Until a newly added member first starts, its URLs identify it. A repeated join therefore
+ *   gets the same member id.
  */
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
@@ -98,8 +98,8 @@ export async function isMember(
 }
 
 /**
- * Determines the member's ids and peers. Throws CONFIG (definite), or the error of a failed request
- * to the cluster.
+ * Determines the member's ids and peers. Throws CONFIG if the cluster options are invalid. Errors
+ * from requests to the cluster pass through.
  */
 export async function resolveMembership(
   options: MemberOptions,

@@ -2,8 +2,8 @@
  * Dials and accepts the sockets between members.
  *
  * Invariants:
- * - I1 On an address that other machines can reach, peers must present a certificate from the
- *   trusted CA, unless `insecureBind` is set. This is required because a peer can change any data.
+ * - I1 A peer can change any data. On a non-loopback address, peers must therefore present a
+ *   certificate from the trusted CA. `insecureBind` disables this requirement.
  * - I2 A peer listener serves only the peer protocol.
  */
 import type { Server, Socket } from "node:net";
@@ -48,7 +48,7 @@ export function peerDialler(tls: PeerTlsOptions): DialPeer {
   };
 }
 
-/** Parses a URL such as `https://HOST:PORT`. Throws CONFIG (definite). */
+/** Parses a URL such as `https://HOST:PORT`. Throws CONFIG if the URL is invalid. */
 export function parsePeerUrl(url: string): Address & { readonly isSecure: boolean } {
   const found = /^(https?|quorates?):\/\/(\[[^\]]+\]|[^:/]+):(\d{1,5})\/?$/.exec(url);
   const [, scheme = "", host = "", port] = found ?? [];
@@ -75,7 +75,10 @@ export class PeerListener {
   readonly authorities: readonly string[];
   #links: PeerLinks | undefined;
 
-  /** Throws ADDRESS_IN_USE, CONFIG (definite). */
+  /**
+   * Listens on `addresses`. Throws ADDRESS_IN_USE if a port is taken. Throws CONFIG if the TLS
+   * options are invalid, or if an address is unprotected or cannot be bound.
+   */
   static async open(
     addresses: readonly Address[],
     tls: PeerTlsOptions,

@@ -57,7 +57,7 @@ export function clusterMethods(context: EtcdContext): readonly (readonly [string
   ];
 }
 
-/** Runs a cluster command on the leader. Rejects with `QuorateError`. */
+/** Runs a cluster command on the leader. Rejects with `QuorateError` if the command fails. */
 function runCommand({ cluster }: EtcdContext, command: ClusterCommand): Promise<ClusterResponse> {
   return new Promise((resolve, reject) => {
     cluster.submitCommand(command, (reply) => {
@@ -68,8 +68,8 @@ function runCommand({ cluster }: EtcdContext, command: ClusterCommand): Promise<
 }
 
 /**
- * Converts an etcd member id. Returns 0, which matches no member, unless the id is a positive safe
- * integer.
+ * Converts an etcd member id to a number. An id that is not a positive safe integer becomes 0,
+ * which matches no member.
  */
 function toMemberId(id: bigint): number {
   return id > 0n && id <= BigInt(Number.MAX_SAFE_INTEGER) ? Number(id) : 0;

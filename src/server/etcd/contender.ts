@@ -4,8 +4,8 @@
  *
  * Invariants:
  * - I1 A contender wins only if its key was the oldest under the prefix at some revision.
- * - I2 A wait ends if the call ends or the contender's own key is deleted. In etcd, such a
- *   contender keeps waiting.
+ * - I2 A wait ends if the call ends or the contender's own key is deleted. In etcd, a contender
+ *   keeps waiting after its key is deleted.
  *
  * Source: etcd `client/v3/concurrency/{mutex,election,key}.go`.
  */
@@ -19,7 +19,7 @@ import { GRPC, RpcStatus } from "../grpc/status.ts";
 import type { Call } from "../grpc/method.ts";
 import type { EtcdContext } from "./context.ts";
 
-/** TTL of the lease granted to a caller that passes none. The server does not renew it. */
+/** If a caller passes no lease, the server grants a lease with this TTL and never renews it. */
 const SESSION_TTL_MS = 60_000;
 
 export interface Contender {

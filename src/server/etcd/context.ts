@@ -61,7 +61,7 @@ export class EtcdContext implements EtcdParts {
     if (refused !== undefined) throw new QuorateError(refused);
   }
 
-  /** Submits a request to the replica. Rejects with `QuorateError`. */
+  /** Submits a request to the replica. Rejects with `QuorateError` if the request fails. */
   submit<R extends Request>(request: R): Promise<ResponseOf[R["kind"]]> {
     return new Promise((resolve, reject) => {
       this.driver.submit(request, undefined, (reply) => {

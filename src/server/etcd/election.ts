@@ -4,7 +4,7 @@
  *
  * Differences from etcd:
  * - A waiting candidate whose key is deleted gets "not leader". etcd makes it the leader.
- * - An observer continues after compaction has removed events that it has not seen.
+ * - An observer keeps running even if a compaction makes it miss events.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";

@@ -78,8 +78,8 @@ export function toJson(message: Message<object>, value: object): object {
 }
 
 /**
- * Yields the JSON text of `value` in chunks. The repeated field that is split into chunks is
- * written last, since field order does not matter in JSON.
+ * Yields the JSON text of `value` in chunks, by splitting one repeated field. That field is written
+ * last, which is safe because field order does not matter in JSON.
  */
 export function* jsonChunks(
   message: Message<object>,
@@ -130,7 +130,10 @@ function invalidJson(what: string): RpcStatus {
   return new RpcStatus(GRPC.invalidArgument, `json: ${what}`);
 }
 
-/** Parses `text` as a message. Throws `RpcStatus`. */
+/**
+ * Parses `text` as a message. Throws `RpcStatus` if the JSON is malformed or a field has the wrong
+ * type.
+ */
 export function parseJson<T extends object>(message: Message<T>, text: string): T {
   let value: unknown;
   try {

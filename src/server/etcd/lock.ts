@@ -1,8 +1,8 @@
 /**
  * `v3lockpb.Lock`: the oldest contender under a name holds the lock for as long as its lease lives.
  *
- * The key layout matches etcd's concurrency package, so users of that package and callers of this
- * service exclude each other.
+ * The key layout matches etcd's concurrency package. A lock taken through that package therefore
+ * also blocks callers of this service, and vice versa.
  */
 import { EMPTY } from "../../base/bytes.ts";
 import { LOCK } from "../../wire/etcd/concurrency.ts";

@@ -2,8 +2,8 @@
  * `etcdserverpb.Maintenance`: member status, alarms and data hashes.
  *
  * Differences from etcd:
- * - Alarms are cluster-wide. They are reported under this member's id, and any member id clears
- *   them.
+ * - Alarms are cluster-wide. They are reported under this member's id. A request to clear an alarm
+ *   can name any member id.
  * - Hashes are comparable only between Quorate servers.
  * - Defragment does nothing, because compaction already frees the space.
  * - Downgrade rejects every target, because no older version could serve the data. etcd accepts its

@@ -3,8 +3,8 @@
  * notifications for idle watches.
  *
  * Invariants:
- * - I1 A progress response reports a revision up to which every watch on the stream has received
- *   all its events.
+ * - I1 If a progress response reports revision R, every watch on the stream has received all its
+ *   events up to R.
  * - I2 A watch that received events during the last interval gets no notification.
  */
 

@@ -5,8 +5,8 @@
  * - I1 A watch's `created` response precedes its first event. Nothing follows its cancellation.
  * - I2 All events of a revision are in one message, unless the watch allows fragments.
  * - I3 For a client that stops reading, the server keeps each watch's position instead of buffering
- *   events. If compaction passes that position, the watch is cancelled with the revision from which
- *   it can resume.
+ *   events. If compaction passes that position, the watch is cancelled. The response tells the
+ *   client from which revision it can resume.
  *
  * Source: etcd `api/v3rpc/watch.go`.
  */
@@ -41,7 +41,10 @@ import { Progress } from "./watch-progress.ts";
  * another while the buffer has space.
  */
 const RESUME_BATCH = 64;
-/** The watch id in a response to a rejected create request or to a progress request. */
+/**
+ * The watch id for responses that belong to no watch: progress responses and rejections of create
+ * requests.
+ */
 const NO_WATCH = -1;
 const NO_PUT = 0;
 const NO_DELETE = 1;
@@ -215,7 +218,9 @@ class WatchStream implements Incoming<WatchRequest> {
     return request.startRevision < 0 ? REFUSED.past : undefined;
   }
 
-  /** Returns etcd's cancel reason if the caller may not watch the range. */
+  /**
+   * Checks that the caller has permission to watch the range. If not, returns etcd's cancel reason.
+   */
   #checkPermission(key: Bytes, end: Bytes | undefined): string | undefined {
     const refused = this.#context.driver.authorize({ kind: "watch", key, end });
     return refused === undefined ? undefined : formatStatus(statusOf(new QuorateError(refused)));

@@ -34,8 +34,7 @@ const SLICE_BYTES: number = 2 << 10;
 /** Resets the stream if the client is still sending after the response has ended. */
 export function stopReceiving(stream: Http2Stream): void {
   if (stream.remoteEnded || stream.closed) return;
-  // Delay the reset, because input that has arrived but is not processed yet may contain
-  // END_STREAM.
+  // Delay the reset. The client's END_STREAM might already be waiting in the unprocessed input.
   setImmediate(() => {
     if (!stream.remoteEnded) stream.reset(CODE.noError);
   });
@@ -51,8 +50,8 @@ export interface CallOwner {
    */
   isTurnOver(): boolean;
   /**
-   * Counts `ms` against the connection's share of CPU time, for costs that arise later, such as
-   * garbage collection.
+   * Counts `ms` against the connection's share of CPU time. Use it for work that a request causes
+   * indirectly, such as garbage collection.
    */
   charge(ms: number): void;
   /** Schedules `call.resume()` for a later time slice of the connection. */

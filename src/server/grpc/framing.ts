@@ -3,7 +3,7 @@
  * Compressed messages are rejected.
  *
  * Invariants:
- * - I1 An oversized message is rejected by its header, before its body is buffered.
+ * - I1 An oversized message is rejected as soon as its header arrives, before its body is buffered.
  * - I2 A message that arrives in a single chunk is not copied.
  * - I3 The buffer for an incomplete message grows with the bytes received, not with the declared
  *   length.
@@ -52,8 +52,8 @@ export class MessageReader {
   #compressed = 0;
   #messageLength = 0;
   /**
-   * The bytes received so far of an incomplete message. One array is used instead of a list of
-   * chunks, which would be costly if the message arrived byte by byte.
+   * Buffers an incomplete message in one array. A list of chunks would be costly if the message
+   * arrived byte by byte.
    */
   #partial: Uint8Array = NOTHING;
   #filled = 0;
@@ -72,7 +72,10 @@ export class MessageReader {
     return this.#filled;
   }
 
-  /** Calls `each` for every message that `chunk` completes. Throws `RpcStatus`. */
+  /**
+   * Calls `each` for every message that `chunk` completes. Throws `RpcStatus` if a message is
+   * compressed or too large.
+   */
   push(chunk: Uint8Array, each: (message: Uint8Array) => void): void {
     let at = 0;
     while (at < chunk.length) {

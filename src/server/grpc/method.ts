@@ -23,8 +23,8 @@ export interface Outgoing<S extends object> {
   /** Ends the call. The default status is OK. */
   end(status?: RpcStatus): void;
   /**
-   * Counts `ms` against the connection's share of CPU time, for costs that arise later. Undefined
-   * if the transport does not track CPU time.
+   * Counts `ms` against the connection's share of CPU time. Use it for work that a request causes
+   * indirectly, such as garbage collection. Undefined if the transport does not track CPU time.
    */
   charge?(ms: number): void;
 }

@@ -5,8 +5,8 @@
  *
  * Invariants:
  * - I1 Each request gets one response, in order, even if the lookup finds nothing.
- * - I2 While a client is not reading, the server queues its small requests instead of the large
- *   responses.
+ * - I2 While a client is not reading, the server queues that client's requests without processing
+ *   them. Requests take less memory than responses.
  */
 import { fromArray } from "../../base/bytes.ts";
 import type { Bytes } from "../../base/bytes.ts";

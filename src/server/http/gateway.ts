@@ -128,8 +128,9 @@ class UnaryCall implements JsonCall, Call {
   }
 
   /**
-   * Returns the request size to check against the limits, which apply to the protobuf encoding.
-   * Protobuf is never longer than JSON, so the request is encoded only if its JSON is too large.
+   * Returns the request size to check against the limits. The limits apply to the protobuf
+   * encoding, which is never longer than the JSON. So the protobuf size is computed only if the
+   * JSON size exceeds the limit.
    */
   #measure(message: object, bytes: number): number {
     if (bytes <= REQUEST_BYTES_MAX) return bytes;

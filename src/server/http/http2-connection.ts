@@ -39,8 +39,8 @@ const PING_STRIKES_MAX = 2;
 /** Maximum bytes buffered for incomplete messages, across all calls. */
 const BUFFERED_BYTES_MAX: number = 64 << 20;
 /**
- * Enough bytes for a ping acknowledgement and a window update. If the server wrote more than this
- * between two pings, it was sending data.
+ * An upper bound on the size of a ping acknowledgement plus a window update. If the server wrote
+ * more than this between two pings, it must also have sent data.
  */
 const ACKNOWLEDGING_BYTES = 40;
 
@@ -61,8 +61,8 @@ export class GrpcConnection implements CallOwner {
   readonly #deferred = new Set<GrpcCall>();
   readonly #methodsFor: (token: string | undefined) => Methods;
   /**
-   * The methods bound to the auth token of the last call. Cached because most clients use a single
-   * token.
+   * The method table for the auth token of the last call. It is cached because most clients use a
+   * single token.
    */
   #methods: { readonly token: string | undefined; readonly of: Methods } | undefined;
   #route: { readonly head: RequestHead; readonly of: Route } | undefined;
@@ -174,8 +174,8 @@ export class GrpcConnection implements CallOwner {
   }
 
   /**
-   * Enforces the ping policy. Frequent pings are allowed only while data is flowing, when clients
-   * use them to measure latency.
+   * Enforces the ping policy. Frequent pings are allowed only while data is flowing, because
+   * clients then use pings to measure latency.
    */
   #ping(): void {
     const now = performance.now();

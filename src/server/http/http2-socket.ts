@@ -36,8 +36,8 @@ export class Http2Socket {
   readonly #settingsTimer: ReturnType<typeof setTimeout>;
 
   /**
-   * Takes over `socket`. Pass any bytes already read to `received`. `events.resume` is called
-   * whenever the scheduler lets the connection continue after it had to yield.
+   * Takes over `socket`. Pass any bytes already read to `received`. If the scheduler suspends the
+   * connection, `events.resume` is called when the connection can continue.
    */
   constructor(
     socket: Socket,

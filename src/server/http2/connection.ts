@@ -3,8 +3,8 @@
  * input and the current time, takes the output, and receives stream events.
  *
  * Invariants:
- * - I1 No input causes an exception. It results in a response, a stream error, or GOAWAY with the
- *   code that RFC 9113 requires.
+ * - I1 Input never causes an exception. Input results in a response, a stream error, or GOAWAY with
+ *   the code that RFC 9113 requires.
  * - I2 Memory per connection is bounded: streams, header blocks, unread input, and unsent data and
  *   frames.
  * - I3 When the connection ends, the handlers of all open streams are notified.

@@ -25,8 +25,8 @@ const NOOPS_PER_SECOND = 100;
 /** Maximum size of the encoded frames that the peer has not read. */
 const OUTPUT_BYTES_MAX: number = 4 << 20;
 /**
- * Limits for queued response data. Above this limit, new calls are refused. Above the next, higher
- * limit, the connection is closed.
+ * New calls are refused while more than this much response data is queued. Above
+ * `QUEUED_BYTES_MAX`, the connection is closed.
  */
 const QUEUED_BYTES_FULL: number = 64 << 20;
 const QUEUED_BYTES_MAX: number = 256 << 20;

@@ -57,8 +57,8 @@ export class FrameReader {
   #filled = 0;
 
   /**
-   * Passes complete frames to `sink` until it is full. Returns the offset reached in `chunk`.
-   * Throws `ConnectionError`.
+   * Passes complete frames to `sink` until the sink is full. Returns the offset reached in `chunk`.
+   * Throws `ConnectionError` if a frame is too large.
    */
   push(chunk: Uint8Array, from: number, sink: FrameSink): number {
     let at = from;

@@ -5,8 +5,8 @@
  * block's bytes.
  *
  * Invariants:
- * - I1 A cached block was decoded with the current dynamic table and did not modify it. Decoding it
- *   again would give the same head.
+ * - I1 A cached block was decoded with the current dynamic table and did not modify that table.
+ *   Decoding the block again would give the same head.
  * - I2 The cache holds only a few short blocks.
  */
 import { assert } from "../../base/assert.ts";
@@ -32,7 +32,10 @@ export class HeadReader {
   #cache: CacheEntry[] = [];
   #next = 0;
 
-  /** Decodes the request head in `array[start, end)`. Throws `ConnectionError`. */
+  /**
+   * Decodes the request head in `array[start, end)`. Throws `ConnectionError` if the block is not
+   * valid HPACK.
+   */
   head(array: Uint8Array, start: number, end: number): RequestHead | HeadError {
     for (const each of this.#cache) if (bytesEqual(each.block, array, start, end)) return each.head;
     const version = this.#decoder.version;
@@ -45,7 +48,10 @@ export class HeadReader {
     return head;
   }
 
-  /** Decodes a block and returns whether it holds valid trailers. Throws `ConnectionError`. */
+  /**
+   * Decodes a block and returns whether it holds valid trailers. Throws `ConnectionError` if the
+   * block is not valid HPACK.
+   */
   trailers(array: Uint8Array, start: number, end: number): boolean {
     const fields = this.#read(array, start, end);
     return fields !== undefined && areValidTrailers(fields);

@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - I1 No other frame comes between HEADERS and the last CONTINUATION.
- * - I2 A block is limited in frames and bytes, regardless of its decoded size.
+ * - I2 A block has a maximum number of frames and of encoded bytes, regardless of its decoded size.
  *
  * Source: RFC 9113, §4.3 and §6.10.
  */

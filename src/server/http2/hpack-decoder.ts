@@ -4,11 +4,11 @@
  * Invariants:
  * - I1 The dynamic table's entries fit within its size, and the size never exceeds the advertised
  *   limit.
- * - I2 Every block is decoded completely, even if its list is too long, because later blocks depend
- *   on its table updates.
+ * - I2 Every block is decoded completely, because later blocks depend on its table updates. This
+ *   holds even if its header list is too long.
  * - I3 Fields beyond the list size limit are discarded.
- * - I4 Every insertion or resize changes the version, so equal blocks at the same version decode to
- *   equal lists.
+ * - I4 Every insertion or resize changes the table's version. While the version is unchanged, the
+ *   same block always decodes to the same list.
  *
  * Source: RFC 7541.
  */
@@ -42,7 +42,7 @@ export class HpackDecoder {
 
   /**
    * Returns the block's fields, or undefined if their size exceeds `listBytesMax`. Throws
-   * `ConnectionError`.
+   * `ConnectionError` if the block is not valid HPACK.
    */
   decode(
     array: Uint8Array,

@@ -188,7 +188,7 @@ describe("HPACK", () => {
     assert.throws(() => decode(decoder, hex("be")), ConnectionError);
   });
 
-  test("[H2-1] an entry has 32 bytes of overhead and is evicted when the table shrinks below its size", () => {
+  test("[H2-1] an entry is evicted when the table shrinks below the entry's length plus 32 bytes of overhead", () => {
     const decoder = new HpackDecoder();
     assert.deepEqual(decode(decoder, hex("40 01 61 01 62")), [["a", "b"]]);
     assert.deepEqual(decode(decoder, hex("3f 03 be")), [["a", "b"]]);

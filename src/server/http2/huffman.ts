@@ -1,6 +1,6 @@
 /**
- * The Huffman code of HPACK. The code is canonical, so the lengths determine it: codes of equal
- * length are consecutive, in symbol order.
+ * The Huffman code of HPACK. The code is canonical, so it can be rebuilt from the code lengths
+ * alone. Codes of equal length are consecutive, in symbol order.
  *
  * Invariants:
  * - I1 The decoder accepts only one encoding of each string. Padding must be all ones and shorter
@@ -83,7 +83,10 @@ function buildTree(): Int16Array {
 
 let scratch = new Uint8Array(256);
 
-/** Decodes the string in `array[start, end)`. Throws `ConnectionError`. */
+/**
+ * Decodes the string in `array[start, end)`. Throws `ConnectionError` if the Huffman encoding is
+ * invalid.
+ */
 export function decodeHuffman(array: Uint8Array, start: number, end: number): string {
   // The shortest code has five bits.
   const most = Math.ceil(((end - start) * 8) / 5);

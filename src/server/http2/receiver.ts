@@ -26,8 +26,8 @@ export class Receiver {
   readonly #window = new ReceiveWindow(CONNECTION_WINDOW);
   #heldBytes = 0;
   /**
-   * Received bytes for which the connection's WINDOW_UPDATE is withheld, because paused streams
-   * have buffered too much.
+   * The number of received bytes that have not been returned to the connection's window. They
+   * accumulate while paused streams have buffered too much.
    */
   #uncreditedBytes = 0;
 
@@ -37,7 +37,7 @@ export class Receiver {
 
   /**
    * Counts a DATA frame, including its padding, against the connection's window. Throws
-   * `ConnectionError`.
+   * `ConnectionError` if the frame exceeds the window.
    */
   arrived(bytes: number): void {
     const allowed = this.#window.take(bytes);

@@ -23,8 +23,8 @@ const BUFFERED_BYTES: number = 128 << 10;
 /** The queue size at which a stream's `write` returns false. */
 const STREAM_BYTES: number = 64 << 10;
 /**
- * Processed entries are removed from the front of the `#ready` queue only once there are at least
- * this many.
+ * The number of processed entries that must accumulate at the front of `#ready` before they are
+ * removed.
  */
 const COMPACT_AFTER = 64;
 

@@ -43,8 +43,9 @@ export const INITIAL_SETTINGS: PeerSettings = {
 };
 
 /**
- * Returns the settings `before`, updated with the SETTINGS payload in `array[start, end)`. Also
- * returns the smallest HPACK table size seen. Throws `ConnectionError`.
+ * Applies the SETTINGS payload in `array[start, end)` to `before`, and returns the new settings.
+ * Also returns the smallest HPACK table size seen. Throws `ConnectionError` if a setting is
+ * truncated or out of range.
  */
 export function readSettings(
   before: PeerSettings,

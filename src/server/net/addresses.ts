@@ -17,7 +17,7 @@ export interface Bound {
   readonly authority: string;
 }
 
-/** Parses `HOST:PORT`. Throws CONFIG (definite). */
+/** Parses `HOST:PORT`. Throws CONFIG if the address is malformed. */
 export function parseListen(listen: string): Address {
   const cut = listen.lastIndexOf(":");
   const host = listen.slice(0, cut).replace(/^\[(.*)\]$/, "$1");
@@ -37,9 +37,9 @@ export interface TlsPolicy {
 }
 
 /**
- * Returns the first non-loopback address, which must be protected by user authentication. Returns
- * undefined if there is none, if client certificates are required, or if the network is `trusted`.
- * Throws CONFIG (definite) if the address needs protection but has no TLS.
+ * Returns the first address that needs user authentication, if any. A non-loopback address needs it
+ * unless client certificates are required or the network is `trusted`. Throws CONFIG if such an
+ * address has no TLS.
  */
 export function addressNeedingAuth(
   addresses: readonly Address[],
@@ -67,7 +67,10 @@ export function authRequiredError({ host, port }: Address): QuorateError {
   });
 }
 
-/** Binds all addresses or none. Throws ADDRESS_IN_USE or CONFIG (definite). */
+/**
+ * Binds all addresses or none. Throws ADDRESS_IN_USE if a port is taken, and CONFIG if binding
+ * fails for another reason.
+ */
 export async function bindAll(addresses: readonly Address[]): Promise<readonly Bound[]> {
   const bound: Bound[] = [];
   try {

@@ -1,6 +1,6 @@
 /**
- * Buffers a connection's ClientHello, so that no TLS state is allocated until it has arrived. Only
- * the first record is awaited, and its content is not parsed.
+ * Buffers a connection's ClientHello, so that no TLS state is allocated until the ClientHello has
+ * arrived. Only the first record is awaited, and its content is not parsed.
  *
  * Source: RFC 8446, §5.1 (records).
  */

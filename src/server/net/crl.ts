@@ -2,8 +2,8 @@
  * Certificate revocation lists (CRLs), in PEM or DER.
  *
  * As in etcd, a certificate is revoked if a list contains its serial number. The operator supplies
- * the file, so its signatures are not checked. An expired list still applies, whereas OpenSSL would
- * reject every client.
+ * the file, so its signatures are not checked. An expired list stays in use. This differs from
+ * OpenSSL, which rejects every client once the list has expired.
  *
  * Source: RFC 5280, §5.1.
  */

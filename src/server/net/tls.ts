@@ -6,7 +6,7 @@
  * - I1 Pending handshakes are limited in duration and number. At the limit, the oldest is dropped,
  *   so a flood cannot lock out new clients. The fair scheduler starts each handshake after its
  *   ClientHello arrives.
- * - I2 The files are checked before each handshake and reloaded if they changed. If they are
+ * - I2 The TLS files are checked before each handshake and reloaded if they changed. If they are
  *   invalid, the previous files stay in use and one warning is logged.
  */
 import { X509Certificate } from "node:crypto";
@@ -28,7 +28,10 @@ export interface TlsOptions {
   readonly keyFile?: string | undefined;
   /** Clients must present a certificate signed by this CA. */
   readonly trustedCaFile?: string | undefined;
-  /** Requires client certificates. Needs `trustedCaFile`, which already implies this option. */
+  /**
+   * Requires client certificates. Valid only with `trustedCaFile`. Setting `trustedCaFile` alone
+   * has the same effect.
+   */
   readonly clientCertAuth?: boolean | undefined;
   /** The CA's certificate revocation list, in PEM or DER. Needs `trustedCaFile`. */
   readonly clientCrlFile?: string | undefined;
@@ -44,8 +47,8 @@ const HANDSHAKES_MAX = 1_024;
 const PROTOCOLS = ["h2", "http/1.1", "quorate"];
 
 /**
- * Returns a `TlsGate`, or undefined if TLS is not configured. Throws CONFIG (definite) for invalid
- * options or files.
+ * Returns a `TlsGate`, or undefined if TLS is not configured. Throws CONFIG if an option or a file
+ * is invalid.
  */
 export function tlsGate(
   options: TlsOptions,

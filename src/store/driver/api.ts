@@ -35,25 +35,28 @@ export interface MemberState {
 export interface Driver {
   readonly label: string;
   /**
-   * Evaluates `request` and calls `done` once, when no later leader can contradict the reply
-   * (REP-1). If `caller` is given, a retry with the same sequence number gets the original reply. A
-   * write costs one flush, which concurrent writes share.
+   * Evaluates `request` and calls `done` once with the reply. The reply is held back until no later
+   * leader can contradict it (REP-1). If `caller` is given, a retry with the same sequence number
+   * gets the original reply. A write costs one flush, which concurrent writes share.
    */
   submit(
     request: Request,
     caller: CallerStamp | undefined,
     done: (reply: Reply) => void,
     /**
-     * The client's identity. The default is anonymous, which is denied everything while
-     * authentication is enabled.
+     * The client's identity. Defaults to anonymous. While authentication is enabled, all anonymous
+     * requests are denied.
      */
     identity?: Identity,
   ): void;
-  /** Opens a watch. It ends with PERMISSION_DENIED once `identity` may no longer read the range. */
+  /**
+   * Opens a watch. The watch ends with PERMISSION_DENIED if `identity` loses permission to read the
+   * range.
+   */
   watch(request: WatchRequest, sink: WatchSink, identity?: Identity): HubHandle;
   /**
-   * Returns an error if `identity` may not perform `operation`. Use it for operations that do not
-   * go through `submit`, which checks permissions itself.
+   * Returns an error if `identity` may not perform `operation`. `submit` checks permissions itself,
+   * so only other operations need this method.
    */
   authorize(operation: Operation, identity?: Identity): Failure | undefined;
   /** The committed users, roles and issued tokens. */

@@ -19,7 +19,10 @@ export class Compaction {
   #base: Base;
   #running = false;
   #compactedTo = 0;
-  /** Replies that are delayed until their compaction is physically complete. */
+  /**
+   * Replies to compaction requests. Each reply waits until the compacted versions are removed from
+   * memory.
+   */
   #waiting: { readonly revision: number; readonly finish: (error?: Failure) => void }[] = [];
 
   constructor(base: Base, clock: Clock, onReplied: () => void, failed: (error: unknown) => void) {

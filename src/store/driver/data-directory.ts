@@ -4,8 +4,8 @@
  *
  * Invariants:
  * - I1 Only one process has the directory open.
- * - I2 Recovery applies each committed entry after the snapshot once and in order, with the normal
- *   apply code.
+ * - I2 Recovery replays the committed entries that follow the snapshot. It applies each entry once,
+ *   in order, with the same code as a running replica.
  * - I3 A gap between the snapshot and the log is corruption.
  * - I4 A corrupt directory is refused, unless other members can restore the lost data
  *   (`repair.ts`).
@@ -34,15 +34,15 @@ import { yieldToEventLoop } from "./slices.ts";
 import { readSnapshot, snapshotIndex, snapshotNames, writeSnapshot } from "./snapshot-files.ts";
 
 /**
- * The initial log index of a cluster. It is above 0, so that an empty new member gets a snapshot
- * that lists the members.
+ * The initial log index of a cluster. Because it is above 0, an empty new member cannot catch up
+ * from the log alone. The member gets a snapshot instead, which contains the member list.
  */
 const BOOTSTRAP_INDEX = 1;
 
 /**
- * The remedy for a member that lost its vote or the end of its log. It must not start, because it
- * may have acknowledged entries that it can no longer read. Under a new id it can safely copy the
- * data from the other members.
+ * The remedy for a member that lost its vote or the end of its log. Such a member must not start,
+ * because it may have acknowledged entries that it can no longer read. Under a new id it can safely
+ * copy the data from the other members.
  */
 const REPLACE =
   "Remove this member from the cluster and add one with another id and an empty directory; nothing here was changed.";
@@ -72,8 +72,8 @@ export interface OpenedDirectory extends Recovered {
 }
 
 /**
- * Locks the directory. Throws DATA_DIR_IN_USE, which names the holder, or DISK if the directory is
- * unusable.
+ * Locks the directory. Throws DATA_DIR_IN_USE with the holder's details if it is already locked.
+ * Throws DISK if the directory is unusable.
  */
 export async function lockDirectory(disk: Disk): Promise<DirectoryLock> {
   const lock = await disk
@@ -112,8 +112,8 @@ export async function openDirectory(
 }
 
 /**
- * Loads the directory. If other members can restore a corrupt file, quarantines that file and
- * retries.
+ * Loads the directory. If a file is corrupt and other members can restore its data, the file is
+ * quarantined and loading starts again.
  */
 async function loadOrRepair(
   disk: Disk,
@@ -180,8 +180,8 @@ async function load(
 }
 
 /**
- * Adds the term, vote and last log position that were saved from a corrupt log to the recovered
- * Raft state.
+ * Completes the recovered Raft state with the values saved from a corrupt log: the term, the vote
+ * and the last log position.
  */
 function withRepairMark(durable: Durable, { hardState, end }: RepairMark): Durable {
   return { ...durable, hardState: laterOf(durable.hardState, hardState), lost: end };

@@ -15,8 +15,8 @@ import type { Clock } from "../../base/ports/clock.ts";
 /** Interval between progress notifications while the store is changing. */
 const PROGRESS_MS = 60_000;
 /**
- * Interval between progress notifications when the revision in the last notification has been
- * compacted.
+ * A shorter interval between progress notifications. It applies once the last reported revision has
+ * been compacted.
  */
 const PROGRESS_AFTER_COMPACTION_MS = 1_000;
 
@@ -49,14 +49,14 @@ export class Deliveries {
     this.#isScheduled = true;
     this.#clock.soon(() => {
       this.#isScheduled = false;
-      // Yield an extra turn, so that pending writes and replies run first.
+      // Wait one more event-loop turn, so that pending writes and replies run first.
       if (this.#hub.deliver()) this.#clock.soon(() => this.schedule());
     });
   }
 
   /**
-   * Periodically reports the current revision to watches. A watch that gets no events can then
-   * still resume from a revision that is not compacted.
+   * Periodically reports the current revision to watches. Otherwise a watch without events would
+   * know only an old revision, and could not resume after a compaction.
    */
   tick(nowMs: number): void {
     const { revision, compactRevision } = this.#hub.base;

@@ -32,8 +32,8 @@ export class DirectoryMaintenance {
   }
 
   /**
-   * Removes the file that marks a repair as unfinished, and returns true if there was one. Call
-   * once the log is complete again and holds the term and vote.
+   * Removes the file that marks a repair as unfinished, and returns true if there was one. Call it
+   * after the log is complete again and holds the term and vote.
    */
   finishRepair(): boolean {
     if (!this.#isMarked) return false;

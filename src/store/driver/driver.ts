@@ -54,8 +54,8 @@ export interface DriverOptions {
   /** How long history stays readable and watchable, by the store's clock. Default ten minutes. */
   readonly historyMs?: number | undefined;
   /**
-   * Bytes that history may occupy; default a quarter of the quota. Unbounded if `historyMs` is
-   * Infinity.
+   * Bytes that history may occupy. Defaults to a quarter of the quota. This limit is ignored if
+   * `historyMs` is Infinity.
    */
   readonly historyBytes?: number | undefined;
   /**
@@ -64,7 +64,7 @@ export interface DriverOptions {
    */
   readonly historyRevisions?: number | undefined;
   /**
-   * How long the store keeps the state that deduplicates an idle client's retries. Default five
+   * How long a client may be idle before the store stops deduplicating its retries. Default five
    * minutes.
    */
   readonly callerIdleMs?: number | undefined;
@@ -82,9 +82,9 @@ export interface DriverOptions {
    * Delays a snapshot until the log also exceeds this fraction of the last snapshot's size. Default
    * 0.
    *
-   * This limits write amplification. With 0.5, snapshots write at most three bytes per byte of log,
-   * or two once the state stops growing. With 0, the amplification grows with the size of the
-   * state.
+   * This limits write amplification. With 0.5, snapshots write at most three bytes per byte of log.
+   * That drops to two bytes when the state stops growing. With 0, the amplification grows with the
+   * size of the state.
    */
   readonly snapshotLogShare?: number | undefined;
   /**
@@ -104,8 +104,8 @@ export interface DriverOptions {
 }
 
 /**
- * Opens a driver. Throws the errors of `openDirectory`, or CONFIG if the directory belongs to
- * another member or cannot run standalone.
+ * Opens a driver. Throws CONFIG if the directory belongs to another member or cannot be used by a
+ * standalone replica. Errors from `openDirectory` are passed on.
  */
 export function openDriver(options: DriverOptions): Promise<Driver> {
   return openDriverWith(FACTORIES, options);

@@ -1,6 +1,5 @@
 /**
- * Wakes the leader when a scheduled procedure call (a due record) must run, and runs such calls in
- * time slices.
+ * Wakes the leader when scheduled procedure calls are due, and runs them in time slices.
  *
  * Invariants:
  * - I1 A slice lasts at most a few milliseconds. Requests and ticks are served between slices.
@@ -13,7 +12,7 @@ import { SLICE_MS } from "./slices.ts";
 import { MAINTAIN_MS } from "./ticker.ts";
 
 /**
- * Maximum number of scheduled procedure calls to run before yielding. A time limit is not enough,
+ * Maximum number of scheduled procedure calls in one time slice. A time limit is not enough,
  * because a simulated clock does not advance during work.
  */
 const SLICE_RECORDS_MAX = 256;

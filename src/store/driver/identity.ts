@@ -25,8 +25,8 @@ const IDENTITY = "identity.json";
 /** The contents of the identity file. */
 export interface DirectoryIdentity {
   /**
-   * The data format that a release of Quorate must support to open the directory. It is raised when
-   * the cluster's format is raised.
+   * The directory's data format. Only a release that supports this format can open the directory.
+   * The value is raised together with the cluster's format.
    */
   readonly format: number;
   /** The log's initial format, if it differs from `format`. */
@@ -54,7 +54,8 @@ export function freshMemberId(entropy: Entropy): MemberId {
 
 /**
  * Reads the identity of an existing directory without opening it. Returns undefined if there is no
- * identity file. Throws DAMAGED, LAYOUT or DISK, all definite.
+ * identity file. Throws DAMAGED if the file is corrupt, LAYOUT if its format is unsupported, and
+ * DISK if it cannot be read.
  */
 export async function peekIdentity(disk: Disk): Promise<DirectoryIdentity | undefined> {
   try {

@@ -23,7 +23,8 @@ const CHUNK_BYTES: number = 4 << 20;
 const READ_BACK_BYTES: number = 64 << 10;
 /**
  * Size of each write that zeroes a new segment. Smaller writes need more flushes, and larger ones
- * delay appends. Zeroing a whole segment in one flush cut throughput by a third with 256 writers.
+ * delay appends. With 256 concurrent writers, zeroing a whole segment in one flush cut throughput
+ * by a third.
  */
 const ZEROES_BYTES: number = 512 << 10;
 /** The first segment is small, so that a new directory is ready quickly. */
@@ -79,7 +80,10 @@ export class Log {
   /** The segment file that recovery is reading. */
   #reading: DiskFile | undefined;
   #spare: Promise<Segment> | undefined;
-  /** The retained segments, each with its highest entry index and whether it contains a batch. */
+  /**
+   * The retained segments. Each item records the segment's highest entry index and whether the
+   * segment contains a batch.
+   */
   #segments: { readonly number: number; lastIndex: number; holdsBatch: boolean }[] = [];
   #sector = 0;
   #nextNumber = 1;
@@ -192,7 +196,8 @@ export class Log {
 
   /**
    * Rewrites a recovered batch to make it durable. After a kill or a failed flush, the last batch
-   * may exist only in the page cache. Flushing again is not enough after a failed flush.
+   * may exist only in the page cache. A second flush is not enough, because the kernel may treat
+   * the pages of a failed flush as written.
    */
   async #rewrite(number: number, at: number, bytes: Uint8Array): Promise<void> {
     const { disk } = this.#options;

@@ -63,8 +63,8 @@ export interface Peers {
   /** Sets the configured members and their addresses. Called at startup and after every change. */
   members(members: readonly PeerAddress[], admission: AdmissionState): void;
   /**
-   * Sets the peers to use until a configuration arrives. A peer that is missing from the first
-   * configuration does not count as removed.
+   * Sets the peers to use until the first configuration arrives. If that configuration omits one of
+   * these peers, the peer is not treated as removed.
    */
   setSeedPeers(members: readonly PeerAddress[]): void;
   close(): Promise<void>;
@@ -85,8 +85,8 @@ export interface ClusterOptions {
   readonly peers: Peers;
   /**
    * The initial voters of a new cluster, including this member. All of them must use the same list.
-   * Omit it to join an existing cluster that has added this member as a learner. It is used only
-   * while the directory is empty.
+   * The list is used only while the data directory is empty. Omit it if this member joins an
+   * existing cluster as a learner.
    */
   readonly initial?: readonly PeerAddress[] | undefined;
   /** The peers that a joining member contacts until it receives the configuration. */

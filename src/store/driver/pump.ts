@@ -148,8 +148,8 @@ export class Pump implements Driver {
   }
 
   /**
-   * Starts the replica and resolves when it accepts requests. If it is the only voter, it is the
-   * leader by then.
+   * Starts the replica and resolves when it accepts requests. A replica that is the only voter
+   * becomes leader before the promise resolves.
    */
   start(isAlone: boolean): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -362,8 +362,8 @@ export class Pump implements Driver {
     const count = this.#ticker.due(now.monotonicMs);
     if (count > 0) this.#run({ kind: "tick", count }, now);
     if (this.#stopped !== undefined || this.#left) return;
-    // Read the clock again. A callback that ran during the ticks may have given the replica a later
-    // time, and its time must never decrease.
+    // Read the clock again, because the time passed to the replica must never decrease. During the
+    // ticks, a callback may already have passed a time later than `now`.
     this.#run(input, count > 0 ? this.#now() : now);
     while (this.#replica.hasUnapplied && this.#stopped === undefined)
       this.#run({ kind: "apply" }, this.#now());

@@ -4,11 +4,11 @@
  *
  * Invariants:
  * - I1 Before any file is quarantined, a durable repair mark records the term, the vote and the end
- *   of the log. The member votes based on the mark until it has caught up.
- * - I2 The mark is removed once the new log reaches the old end and durably records the term and
- *   vote.
- * - I3 A sole voter is not repaired, and neither is a member whose last record is corrupt. Neither
- *   can recover its votes and acknowledgements.
+ *   of the log. Until the member has caught up, it uses these saved values to decide its votes.
+ * - I2 The mark is removed once the new log is as up to date as the old log was. The term and vote
+ *   must also be durable in the new log.
+ * - I3 A member is not repaired if it is the only voter or if its last record is corrupt. In both
+ *   cases, its votes and acknowledgements cannot be recovered.
  * - I4 Quarantined files are renamed, never deleted.
  */
 import { fromArray, text, toArray, utf8 } from "../../base/bytes.ts";
@@ -39,8 +39,8 @@ export interface RepairMark {
 }
 
 /**
- * Returns the saved state of an unfinished repair, if any. First quarantines the corrupt files that
- * this state lists.
+ * Continues an unfinished repair, if there is one. Quarantines the remaining corrupt files, then
+ * returns the Raft state that the repair saved.
  */
 export async function resumeRepair(disk: Disk): Promise<RepairMark | undefined> {
   const names = await disk.list();
@@ -56,8 +56,8 @@ export async function resumeRepair(disk: Disk): Promise<RepairMark | undefined> 
 }
 
 /**
- * Starts repairing the corruption that `damage` reports, by saving the Raft state in a marker file.
- * Returns false if the directory cannot be repaired.
+ * Starts a repair by saving the Raft state in a marker file. `damage` is the error that reported
+ * the corruption. Returns false if the directory cannot be repaired.
  */
 export async function beginRepair(
   disk: Disk,
@@ -92,8 +92,8 @@ export async function endRepair(disk: Disk): Promise<void> {
 }
 
 /**
- * Merges the Raft state read from the corrupt log with the state that an unfinished repair saved.
- * The more recent values win.
+ * Merges two Raft states, keeping the more recent values. One state was saved by an unfinished
+ * repair, and the other was just read from the corrupt log.
  */
 function mergeMarks(
   before: RepairMark | undefined,

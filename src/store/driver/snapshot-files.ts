@@ -40,7 +40,10 @@ export function trailerPadding(length: number): Uint8Array {
   return new Uint8Array(least < FRAME_BYTES ? least + PAGE_BYTES : least);
 }
 
-/** Whether `rest` may follow the last record of a file of `size` bytes. */
+/**
+ * Reports whether `rest`, the bytes after the last record, is a valid ending for a file of `size`
+ * bytes.
+ */
 function isTrailer(rest: Uint8Array, size: number): boolean {
   const zeros = rest.length - HASH_BYTES;
   if (size % PAGE_BYTES !== HASH_BYTES) return false;

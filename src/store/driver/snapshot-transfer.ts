@@ -3,8 +3,8 @@
  * incoming chunks to disk.
  *
  * Invariants:
- * - I1 If a requested snapshot does not exist, the transfer restarts with a newer one, which is
- *   written if necessary.
+ * - I1 If a requested snapshot does not exist, the transfer restarts with a newer snapshot. If
+ *   there is none, this member writes one.
  * - I2 An incoming snapshot keeps a temporary name until it is complete, flushed and verified.
  */
 import { QuorateError } from "../../base/errors.ts";
@@ -124,7 +124,8 @@ export class SnapshotTransfer {
   }
 
   /**
-   * Loads the received snapshot and gives it its final name. Returns undefined if it is invalid.
+   * Loads the received snapshot and gives it its final name. Returns undefined if the snapshot is
+   * invalid.
    */
   async #finishIncoming(index: number): Promise<Base | undefined> {
     const { disk, storage } = this.#options;
@@ -136,7 +137,8 @@ export class SnapshotTransfer {
       throw error;
     }
     if (base.appliedIndex !== index || this.#isClosed) return undefined;
-    // A local snapshot is at least as new, so this member has already caught up through the log.
+    // If a local snapshot is at least as new as the received one, this member has already caught up
+    // through the log.
     if (index <= storage.snapshotIndex) return base;
     await disk.rename(INCOMING, snapshotName(index));
     await disk.syncDirectory();

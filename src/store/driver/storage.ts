@@ -2,8 +2,9 @@
  * A replica's durable storage, which consists of the log and the snapshots.
  *
  * Invariants:
- * - I1 A record is completely on stable storage once its `write` resolves. An interrupted write
- *   leaves a prefix, with the term and vote before any entry.
+ * - I1 A record is completely on stable storage once its `write` resolves. An interrupted write may
+ *   store only the first few of the record's entries. No entry is ever stored without the record's
+ *   term and vote.
  * - I2 The log is trimmed only up to an existing snapshot.
  * - I3 The newest snapshot is kept, and so is a snapshot that is being sent to another member.
  */
@@ -25,7 +26,10 @@ export class Storage {
   readonly #opened: OpenedDirectory;
   readonly #writer = new ByteWriter(64 << 10);
   readonly #batchBytesMax: number;
-  /** If set, the next record declares that the log restarts from the snapshot at this position. */
+  /**
+   * The position of a snapshot that has replaced the log. The next record stores this position.
+   * Undefined if there is no replacement to record.
+   */
   #install: LogPosition | undefined;
   #snapshotIndex: number;
   /** Size of the last snapshot written since the directory was opened, or 0 if there was none. */
@@ -52,8 +56,8 @@ export class Storage {
   }
 
   /**
-   * Reports whether the log exceeds both `leastBytes` and `share` times the size of the last
-   * snapshot.
+   * Reports whether the log is large enough to need a snapshot. It must exceed `leastBytes`. It
+   * must also exceed the last snapshot's size multiplied by `share`.
    */
   needsSnapshot(leastBytes: number, share: number): boolean {
     return this.logBytes > Math.max(leastBytes, this.#snapshotBytes * share);

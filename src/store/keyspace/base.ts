@@ -59,10 +59,7 @@ export class Base {
   readonly alarms: Set<AlarmKind> = new Set();
   readonly timeline: Timeline = new Timeline();
   readonly #pins = new Map<number, number>();
-  /**
-   * Called when the last reader releases a revision that it kept with `pin`, so that compaction can
-   * continue.
-   */
+  /** Called when the last reader of a pinned revision releases it. Compaction can then continue. */
   onReleased: () => void = () => {};
   appliedIndex = 0;
   term = 0;
@@ -93,7 +90,7 @@ export class Base {
     return this.versions.get(key);
   }
 
-  /** Visits the live keys of [from, end) in order. An undefined `end` means no upper bound. */
+  /** Visits the live keys in [from, end) in order. An undefined `end` means no upper bound. */
   scan(from: Bytes, end: Bytes | undefined, visit: (kv: KeyValue) => boolean): boolean {
     return this.versions.scanLive(from, end, (entry) => visit(entry.newest));
   }
@@ -196,8 +193,8 @@ export class Base {
   }
 
   /**
-   * Returns a generator that reads the range in steps, all at the same revision. Returns an error
-   * if that revision is unreadable.
+   * Returns a generator that reads the range in steps. All steps read the same revision. Returns an
+   * error if that revision is unreadable.
    */
   range(request: RangeRequest): Generator<undefined, RangeResponse> | Failure {
     const refused = checkRevision(request.key, request.revision, this);
@@ -312,9 +309,9 @@ export class Base {
   }
 
   /**
-   * Returns the revision to compact to, or undefined if there is nothing to trim. That compaction
-   * removes history older than `keepMs`. If the history exceeds `keepBytes`, it removes at least
-   * half of the changes.
+   * Returns the revision to compact to, or undefined if there is nothing to trim. The revision is
+   * chosen to remove the history older than `keepMs`. If the history exceeds `keepBytes`, the
+   * revision is also high enough to remove half of the changes.
    */
   trimTarget(keepMs: number, keepBytes: number): number | undefined {
     let target = this.timeline.dropBefore(this.time - keepMs) ?? 0;

@@ -1,10 +1,9 @@
 /**
- * A caller is a client identity used to deduplicate commands. It stores the replies that a retry
- * may still need.
+ * A caller is a client identity used to deduplicate commands. For each caller, this module stores
+ * the replies that a retry may still need.
  *
  * Invariants:
- * - I1 A caller exists from its logged open to its logged close. Using an id never creates a
- *   caller.
+ * - I1 Only a log entry can open or close a caller. Using an id never creates a caller.
  * - I2 A reply is logged in the same entry as the writes of its command.
  * - I3 Replies below `firstUnacked` are dropped, because the client never requests them again.
  *

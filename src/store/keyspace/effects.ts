@@ -38,8 +38,8 @@ export type MetaChange =
     }
   | { readonly kind: "compacted"; readonly revision: number }
   /**
-   * The store was restored from a snapshot. Revisions and fencing tokens jump far ahead, past any
-   * that the original store issued after taking that snapshot.
+   * The store was restored from a snapshot. The original store may have issued more revisions and
+   * fencing tokens after that snapshot. Both therefore jump far ahead, so that no value is reused.
    */
   | { readonly kind: "restored"; readonly revision: number }
   | { readonly kind: "alarmed"; readonly alarm: AlarmKind; readonly on: boolean }
@@ -60,7 +60,10 @@ export type MetaChange =
   | { readonly kind: "tokensBegun"; readonly base: number }
   /** Marks a learner for promotion. Any leader promotes it once it has caught up. */
   | { readonly kind: "voteDue"; readonly id: number }
-  /** A token with the SHA-256 `digest` was issued to the user at auth revision `revision`. */
+  /**
+   * Records that a token was issued to the user. `digest` is the token's SHA-256 hash, and
+   * `revision` is the auth revision at that time.
+   */
   | {
       readonly kind: "tokenGiven";
       readonly name: string;

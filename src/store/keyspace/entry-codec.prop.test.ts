@@ -156,7 +156,7 @@ test("[ENTRY-2] a truncated entry and an entry with trailing bytes are malformed
   );
 });
 
-test("[ENTRY-3] decoding corrupt bytes returns an entry or throws only Malformed", () => {
+test("[ENTRY-3] decoding corrupt bytes throws no error other than Malformed", () => {
   fc.assert(
     fc.property(
       entry,

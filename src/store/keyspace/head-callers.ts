@@ -1,6 +1,6 @@
 /**
- * Deduplicates commands on the leader by their stamp, which holds a caller id and a sequence
- * number. A retried command gets its original reply.
+ * Deduplicates commands on the leader by caller id and sequence number. A retried command gets its
+ * original reply.
  *
  * Invariants:
  * - I1 A sequence number is evaluated at most once. A retry gets the first reply, or an error if
@@ -24,8 +24,9 @@ import type { Overlay } from "./overlay.ts";
 /** Maximum number of unacknowledged commands per caller. */
 const CALLER_WINDOW_MAX = 4_096;
 /**
- * If nothing was logged for a caller for this long, its next command is logged even if it changes
- * nothing. This keeps the caller from being closed as idle.
+ * The interval at which a caller's activity is logged. After this long without a logged command,
+ * the caller's next command is logged even if it changes nothing. This keeps the caller from being
+ * closed as idle.
  */
 const ACTIVITY_RECORD_MS = 30_000;
 
@@ -42,8 +43,9 @@ export class HeadCallers {
   }
 
   /**
-   * Looks up a command by its caller id and sequence number. Returns the stored reply for a retry,
-   * an error if the command is refused, or undefined if it must be evaluated.
+   * Looks up a command by its caller id and sequence number. Returns the stored reply if the
+   * command is a retry, or an error if it is refused. Returns undefined if the command is new and
+   * must be evaluated.
    */
   recall(stamp: CallerStamp, identity: Identity): Reply | undefined {
     if (!this.#isOwner(stamp.id, identity)) return { ok: false, failure: callerUnknown(stamp) };

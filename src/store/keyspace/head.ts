@@ -6,7 +6,7 @@
  * - I1 A command's effects are added atomically. A command that throws loses only its own effects.
  * - I2 If a command has a caller id and changes something, its reply is logged with its effects. A
  *   retry gets that reply.
- * - I3 The base, the overlay and the request together stay within the quota.
+ * - I3 The combined size of the base, the overlay and the request stays within the quota.
  * - I4 A command is authorized against the same state that it is evaluated on.
  *
  * The replica decides when to finish (seal) an entry, commit it and reply. Deduplication is in
@@ -46,8 +46,8 @@ import { evaluateDelete, evaluatePut, evaluateTxn } from "./transaction.ts";
 import { leaseNotFound, validateRequest } from "../../contract/validate.ts";
 
 /**
- * Maximum bytes of quota reserved so that clients can still register with a full store. Enough for
- * about 250 caller ids.
+ * Maximum bytes of quota to reserve for new caller ids, enough for about 250. The reserve lets
+ * clients register even when the store is full.
  */
 const CALLER_RESERVE_BYTES: number = 64 << 10;
 /** Limit on uncommitted bytes. Further commands wait, or are refused if too many are waiting. */
@@ -107,7 +107,7 @@ export class Head {
     return this.#overlay.revision;
   }
 
-  /** Visits the keys of [from, end), including uncommitted changes, until `visit` returns false. */
+  /** Visits the keys in [from, end), including uncommitted changes, until `visit` returns false. */
   scan(from: Bytes, end: Bytes, visit: (kv: KeyValue) => boolean): boolean {
     return this.#overlay.layer.scan(from, end, visit);
   }
@@ -249,8 +249,8 @@ export class Head {
     const { quotaBytes } = this.#options;
     const alarmed = this.#overlay.alarm("NOSPACE");
     const total = this.#base.bytes + this.#overlay.bytes + bytes;
-    // A client must register a caller id before it can free space in a full store, so registration
-    // may use the reserved part of the quota.
+    // Registering a caller id may use the reserved part of the quota. Otherwise a new client could
+    // not register with a full store, and so could not free any space.
     if (command.kind === "callerOpen" && total <= quotaBytes) return undefined;
     if (!alarmed && total <= quotaBytes - callerReserve(quotaBytes)) return undefined;
     if (!alarmed) this.propose([{ kind: "alarmed", alarm: "NOSPACE", on: true }]);
@@ -307,7 +307,8 @@ export class Head {
       case "auth":
         return this.#auth(command.order);
       default:
-        // Untyped JavaScript can send any kind. That must not stop the replica.
+        // A caller in plain JavaScript can send an unknown command kind. That must not stop the
+        // replica.
         throw fail("INVALID", {
           object: "request",
           what: `has the unknown kind ${String((command as { readonly kind: unknown }).kind)}`,
@@ -368,8 +369,8 @@ export class Head {
 }
 
 /**
- * Creates an empty layer for uncommitted changes on top of `base`, with the permission checker and
- * the command deduplicator that read it.
+ * Creates an empty layer for uncommitted changes on top of `base`. Also creates a permission
+ * checker and a command deduplicator, which both read that layer.
  */
 function createHeadState(base: Base): [Overlay, Authority, HeadCallers] {
   const overlay = new Overlay(base);

@@ -3,14 +3,14 @@
  *
  * Invariants:
  * - I1 Time never decreases and never stops.
- * - I2 Time follows the monotonic clock, and runs up to 10% faster or slower to approach the wall
- *   clock. A wall clock jump therefore expires nothing. A cluster uses the median of the voters'
- *   wall clocks.
+ * - I2 Time follows the monotonic clock. It runs up to 10% faster or slower to approach the wall
+ *   clock. A jump of the wall clock therefore makes nothing expire. A cluster uses the median of
+ *   the voters' wall clocks.
  * - I3 Time jumps (steps) only when a standalone replica starts, when a cluster is new, or after
  *   all members were down. It jumps only forward, to the time that a majority of the wall clocks
  *   agree on.
- * - I4 A member continues from the last committed time using its monotonic clock, so a new leader's
- *   wall clock expires nothing.
+ * - I4 A member continues from the last committed time, using its monotonic clock. A new leader
+ *   with a different wall clock therefore makes nothing expire.
  * - I5 A jump of more than a day raises an alarm for an hour. Either the store was down that long
  *   or the clock is wrong.
  */
@@ -27,7 +27,7 @@ export class KeyspaceTime {
   #time: number;
   #monotonicMs: number;
   #wallMs: number;
-  /** How far the median of the voters' wall clocks is ahead of this member's wall clock. */
+  /** The median of the voters' wall clocks minus this member's wall clock. */
   #aheadMs = 0;
   /** The monotonic clock reading when the store's clock last jumped by more than `LONG_STEP_MS`. */
   #longStepMs = -Infinity;
@@ -78,7 +78,7 @@ export class KeyspaceTime {
     this.#time = wallMs;
   }
 
-  /** Sets how far the median of the voters' wall clocks is ahead of this member's wall clock. */
+  /** Sets the offset from this member's wall clock to the median of the voters' wall clocks. */
   setWallOffset(aheadMs: number): void {
     this.#aheadMs = aheadMs;
   }
@@ -96,7 +96,7 @@ export class KeyspaceTime {
   }
 
   /**
-   * Whether to raise the CLOCK alarm, because this clock differs from the wall clock or recently
+   * Whether to raise the CLOCK alarm. True if this clock differs from the wall clock or recently
    * made a large jump.
    */
   get needsAlarm(): boolean {

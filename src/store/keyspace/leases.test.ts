@@ -121,7 +121,7 @@ test("[LEASE-4] a TTL is rounded down to whole milliseconds", () => {
   assert.equal(leases.get(1n)?.ttlMs, 1_500);
 });
 
-test("[CALLER-1] a caller's replies are kept until acknowledged, and its idle time is measured by the store's clock", () => {
+test("[CALLER-1] replies are kept until the caller acknowledges them, and idle time follows the store's clock", () => {
   const callers = new Callers();
   const kept = (revision: number): Parameters<Callers["record"]>[3] => ({
     request: "put",

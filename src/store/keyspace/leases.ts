@@ -3,8 +3,9 @@
  *
  * Invariants:
  * - I1 A key is attached only to the lease of its newest version, if any.
- * - I2 Remaining time uses only this process's monotonic clock. It resets to the full TTL when a
- *   replica starts or becomes leader, so a leader change never shortens a lease.
+ * - I2 A lease's remaining time is measured only by this process's monotonic clock. Every lease
+ *   gets its full TTL again when a replica starts or becomes leader. A leader change therefore
+ *   never shortens a lease.
  * - I3 This module only reports expired leases. A logged revoke deletes their keys.
  *
  * Source: etcd's lessor; Gray and Cheriton, "Leases" (SOSP 1989).
@@ -36,8 +37,8 @@ const STALE_MAX = 1_024;
 export class Leases {
   readonly #byId = new Map<bigint, Lease>();
   /**
-   * A min-heap ordered by `at`. Entries of renewed or revoked leases are updated or dropped when
-   * they reach the top.
+   * A min-heap ordered by `at`. When an entry reaches the top, it is updated if its lease was
+   * renewed, or dropped if its lease was revoked.
    */
   #heap: Expiry[] = [];
   readonly #fenced = new Set<bigint>();
@@ -51,10 +52,7 @@ export class Leases {
   all(): Iterable<Lease> {
     return this.#byId.values();
   }
-  /**
-   * Returns the leases that are being revoked and whose keys are deleted in batches. There are few
-   * of them.
-   */
+  /** Returns the leases that are being revoked in batches of keys. There are few such leases. */
   fenced(): Iterable<bigint> {
     return this.#fenced;
   }
@@ -133,10 +131,11 @@ export class Leases {
       if (found.length === limit) break;
       this.#pop();
       const lease = top.lease;
-      // Skip stale heap entries. A lease that was granted again or is being revoked has a newer
-      // entry.
+      // Skip stale heap entries. If the lease was granted again or is being revoked, the heap has a
+      // newer entry for it.
       if (this.#byId.get(lease.id) !== lease || top.at > lease.endsAt) continue;
-      // Starting to revoke the lease gave it an earlier expiry time and a new heap entry.
+      // The lease is being revoked, so it already has another heap entry with an earlier expiry
+      // time.
       if (lease.endsAt < top.at) continue;
       if (lease.endsAt > nowMs) {
         this.#push({ at: lease.endsAt, lease });

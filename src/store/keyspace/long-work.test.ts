@@ -158,7 +158,7 @@ test("[STEP-5] the results of a range query are sorted incrementally", () => {
   );
 });
 
-test("[STEP-6] hashing the store yields after at most 512 keys, or 128 KiB plus one value", () => {
+test("[STEP-6] a step of hashing the store covers at most 512 keys or about 128 KiB", () => {
   const base = baseWithDeletedKeys();
   const work = base.hash(base.revision - 1);
   assert.ok(!("code" in work));

@@ -47,8 +47,8 @@ function freshId(overlay: Overlay, leaseId: () => bigint): bigint {
 }
 
 /**
- * Deletes the lease's keys. If they do not fit in one transaction, deletes the first batch and
- * closes the lease to new keys.
+ * Deletes the lease's keys. If there are too many for one transaction, only the first batch is
+ * deleted. The lease then accepts no new keys.
  */
 export function revokeLease(overlay: Overlay, id: bigint, scratch: Scratch): Outcome {
   if (overlay.lease(id) === undefined) throw new QuorateError(leaseNotFound(id));

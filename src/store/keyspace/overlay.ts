@@ -32,8 +32,8 @@ interface PendingEntry {
 }
 
 /**
- * The latest uncommitted value for each key. Each value remembers the change that set it, so that
- * committing an older change does not drop it.
+ * The latest uncommitted value for each key. Each value is stored with the change that set it. The
+ * value is dropped only when that same change is committed.
  */
 class Latest<K, V> {
   readonly #values = new Map<K, { readonly value: V; readonly by: object }>();
@@ -295,8 +295,8 @@ type AuthMeta = Extract<
 export const TRANSACTION_BYTES = 64;
 
 /**
- * Returns the bytes of quota to charge for an uncommitted metadata change. The change never takes
- * more than this once it is committed.
+ * Returns the bytes of quota to charge for an uncommitted metadata change. This is an upper bound
+ * on the space that the change uses after it is committed.
  */
 export function metaBytes(meta: MetaChange): number {
   switch (meta.kind) {

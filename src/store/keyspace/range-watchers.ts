@@ -1,6 +1,6 @@
 /**
- * An index that finds the ranges containing a key. Ranges are sorted by start, and each position
- * stores the largest end so far.
+ * An index that finds the ranges containing a key. Ranges are sorted by their start key. For each
+ * position, `#reach` stores the largest end key up to that position.
  *
  * Invariants:
  * - I1 A lookup sees every range that was added and not deleted.
@@ -8,11 +8,12 @@
  *
  * A lookup finds the last range that starts at or before the key. It then walks back until no
  * earlier range can contain the key. This costs O(log n + matches) for disjoint or nested ranges,
- * such as prefixes. A chain of overlapping ranges costs the length of the chain.
+ * such as prefixes. For a chain of overlapping ranges, the cost is linear in the length of the
+ * chain.
  *
  * There is no tree to balance. New ranges go to an unsorted list that every lookup scans, and
- * deleted ranges stay in place. When there are many of either, the next lookup rebuilds the index
- * in O(n).
+ * deleted ranges stay in place. After many additions or deletions, the next lookup rebuilds the
+ * index in O(n).
  */
 import type { Bytes } from "../../base/bytes.ts";
 

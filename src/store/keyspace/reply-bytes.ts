@@ -6,8 +6,8 @@ import { utf8 } from "../../base/bytes.ts";
 import type { Reply } from "../../contract/requests.ts";
 
 /**
- * Maximum size of a reply that is stored for retries. A command with a larger reply must be sent
- * without a caller id, so it is not deduplicated.
+ * Maximum size of a reply that is stored for retries. To get a larger reply, the client must send
+ * the command without a caller id. The command is then not deduplicated.
  */
 export const REPLY_BYTES_MAX: number = 4 << 20;
 /** Upper bound on the encoded size of a number, length or flag. */

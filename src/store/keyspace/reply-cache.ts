@@ -1,17 +1,18 @@
 /**
- * Caches replies for deduplicating commands that were not logged, because they failed or changed
- * nothing.
+ * Caches the replies of commands that failed or changed nothing. Such commands are not logged, but
+ * they must still be deduplicated.
  *
- * A client can retry over a new connection and act on such a reply. The original command, delayed
- * on the old connection, must not take effect afterwards. Memory is enough for this, because the
- * old connection ends with this process. Logging the reply would waste a flush.
+ * Suppose that a command is delayed on an old connection. The client retries over a new connection
+ * and acts on the reply. The original command must not take effect when it finally arrives. An
+ * in-memory cache is enough to prevent that, because the old connection ends with this process.
+ * Logging the reply would waste a flush.
  *
  * Invariants:
  * - I1 A sequence number with a cached reply is not evaluated again.
  * - I2 Acknowledged replies are dropped, and their sequence numbers are refused.
  * - I3 The limit on a caller's unacknowledged commands also limits its cached replies.
  *
- * This does not cover commands that another member forwards after a leader change.
+ * The cache does not cover commands that another member forwards after a leader change.
  */
 import { SlidingWindow } from "../../base/sliding-window.ts";
 import type { CallerStamp, Reply } from "../../contract/requests.ts";

@@ -1,9 +1,9 @@
 /**
  * Runs a procedure against the leader's latest state, including uncommitted changes.
  *
- * Strict mode imitates external backends, which have to re-run procedures. It first suspends one
- * attempt at a random read and discards it. Then it runs the procedure twice and requires the same
- * outcome.
+ * Strict mode imitates external backends, which have to re-run procedures. It first starts the
+ * procedure, suspends it at a random read and discards that attempt. Then it runs the procedure
+ * twice and requires the same outcome.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -85,8 +85,8 @@ export class GuardedReads implements ReadSource {
   /** Checks permission for the run's writes. Throws if any read or write was denied. */
   approve({ writes, deadlines }: Run): void {
     for (const { key, ...write } of writes) {
-      // A procedure needs no permission to set a deadline, which is stored under `due/`. Its direct
-      // writes to that prefix are still checked.
+      // Deadlines are stored under `due/`, and a procedure needs no permission to set one. If the
+      // procedure writes to that prefix directly, the write is still checked.
       if (deadlines.has(key)) continue;
       this.refused ??= this.#authorize(
         write.kind === "delete"
@@ -99,8 +99,8 @@ export class GuardedReads implements ReadSource {
 }
 
 /**
- * Calls `run` and checks its permissions. A permission error replaces any error that `run` throws
- * afterwards.
+ * Calls `run` and checks its permissions. If an access was denied, throws the permission error,
+ * even if `run` later throws a different error.
  */
 export function runGuarded(reads: GuardedReads, run: () => Run): Run {
   try {

@@ -1,6 +1,6 @@
 /**
- * A transaction in progress. It collects its changes in order, with the resulting key versions, in
- * a private layer over the leader's latest state.
+ * A transaction in progress. It collects its changes in order. The resulting key versions go into a
+ * private layer over the leader's latest state.
  *
  * Invariants:
  * - I1 Other transactions see the changes only after `Head` accepts them. Dropping this object

@@ -1,5 +1,6 @@
 /**
- * Samples the current revision over keyspace time, so that history can be trimmed by age.
+ * Periodically records the current revision with a timestamp, so that history can be trimmed by
+ * age.
  *
  * Invariants:
  * - I1 Times and revisions ascend.
@@ -38,8 +39,8 @@ export class Timeline {
   }
 
   /**
-   * Drops all samples older than the last sample taken at or before `time`. Returns the newest
-   * dropped revision, if any.
+   * Finds the last sample taken at or before `time`, and drops all older samples. Returns the
+   * revision of the newest dropped sample, if any.
    */
   dropBefore(time: number): number | undefined {
     let gone = 0;

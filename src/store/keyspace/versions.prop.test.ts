@@ -288,7 +288,7 @@ test("[BASE-6] the hash of a revision depends only on the state at that revision
   );
 });
 
-test("[BASE-7] history is trimmed by age and by size, but not by size while a reader holds up compaction", () => {
+test("[BASE-7] history is trimmed by age and size, but the size limit is ignored while a reader blocks compaction", () => {
   const base = new Base();
   const put = (time: number): void =>
     base.apply(

@@ -6,8 +6,8 @@
  * - I2 `history` holds every change since `watchableFrom`, ordered by revision and position in the
  *   transaction. It shares its objects with the version chains. After a compaction, `watchableFrom`
  *   ≤ `compactRevision`, so a watch can start at the compacted revision.
- * - I3 A key stays in the index until no readable revision can see it and compaction has removed
- *   it.
+ * - I3 Only compaction removes a key from the index. It does so once the key is absent from every
+ *   readable revision.
  * - I4 Live and deleted keys are in separate maps. Locks and queues leave thousands of deleted
  *   keys, and reads of the current revision must not scan them.
  *
@@ -66,11 +66,11 @@ export interface KeyEntry {
   readonly slot: number;
 }
 
-/** Number of entries and versions that a walk visits between yields. */
+/** Number of entries and versions that `walk` visits in one step. */
 const WORK_PER_STEP = 512;
 /**
- * Number of changes that compaction visits between yields. Each may delete a key from both the hash
- * index and the sorted index.
+ * Number of changes that compaction visits in one step. Each change may require deleting a key from
+ * both the hash index and the sorted index.
  */
 const COMPACTED_PER_STEP = 256;
 
@@ -106,8 +106,8 @@ export class Versions {
   /** The log of changes. */
   readonly #history = new Sequence<Version>();
   /**
-   * The position in `#history` at which compaction continues. Changes before it have had their
-   * previous versions removed. Never less than `#history.start`.
+   * The position in `#history` at which compaction continues. Compaction has already removed the
+   * versions that earlier changes replaced. Never less than `#history.start`.
    */
   #compactPosition = 0;
   readonly #freeSlots = new Sequence<number>();
@@ -153,7 +153,7 @@ export class Versions {
     return this.#index.get(key);
   }
 
-  /** Visits the live entries of [from, end) in key order. */
+  /** Visits the entries of the live keys in [from, end), in key order. */
   scanLive(from: Bytes, end: Bytes | undefined, visit: (entry: KeyEntry) => boolean): boolean {
     return this.#live.scan(from, end, (_key, entry) => visit(entry));
   }
@@ -173,8 +173,8 @@ export class Versions {
   }
 
   /**
-   * Returns the first entries of [from, end) in key order, up to the given count. The next page
-   * starts after the last key.
+   * Returns the entries of the first `limit` keys in [from, end), in key order. To get the next
+   * page, start after the last key returned.
    */
   page(from: Bytes, end: Bytes | undefined, limit: number): readonly KeyEntry[] {
     const entries: KeyEntry[] = [];
@@ -189,11 +189,11 @@ export class Versions {
   }
 
   /**
-   * Visits the versions of [from, end) that are visible at `revision`, in key order. The caller
-   * must protect the revision from compaction with `Base.pin`.
+   * Visits each key in [from, end) in order, and passes its version at `revision` to `visit`. The
+   * caller must protect the revision from compaction with `Base.pin`.
    *
-   * Yields after about 512 units of work. Each entry and each skipped version is one unit, and
-   * `visit` returns the extra units that it used.
+   * Work is counted in units. Each key and each skipped version costs one unit, and `visit` returns
+   * the cost of its own work. The generator pauses about every 512 units.
    */
   *walk(
     from: Bytes,
@@ -313,9 +313,11 @@ export class Versions {
   }
 
   /**
-   * Removes the changes before `limit` and the versions that no revision ≥ `limit` can see. Yields
-   * every 256 changes. `limit` must not exceed any revision that is still being read, and only one
-   * compaction may run at a time.
+   * Removes the changes before revision `limit`. Also removes the versions that are not visible at
+   * `limit` or later. The generator pauses after every 256 changes.
+   *
+   * `limit` must not exceed any revision that is still being read. Only one compaction may run at a
+   * time.
    */
   *compactWork(limit: number): Generator<undefined, undefined> {
     assert(limit <= this.compactRevision, "compaction past the compacted revision");
@@ -341,8 +343,8 @@ export class Versions {
   }
 
   /**
-   * Removes the version before `change`. If `change` is a deletion and the key's newest version,
-   * also removes the key.
+   * Removes the version that `change` replaced. Also removes the key itself if `change` deleted it
+   * and there is no newer version.
    */
   #dropOlder(change: Version): void {
     if (change.older !== undefined) {
@@ -359,8 +361,9 @@ export class Versions {
   }
 
   /**
-   * Loads the next key of a snapshot, in key order, with its version at the compacted revision. A
-   * key without such a version gets its first one from `loadChange`.
+   * Loads one key of a snapshot. Keys must be loaded in order. `version` is the key's version at
+   * the compacted revision. If the key did not exist then, `loadChange` supplies its first version
+   * later.
    */
   loadKey(key: Bytes, version: Version | undefined): KeyEntry {
     this.#loading ??= OrderedMap.ascending();
@@ -397,13 +400,14 @@ export class Versions {
     this.#liveKeys += (version.deleted ? 0 : 1) - (wasLive ? 1 : 0);
     this.#account(version, before);
     this.#history.push(version);
-    // `loadKey` puts keys without a version in the live map, because most first versions are puts.
+    // If the key had no version yet, it is in the live map. `loadKey` placed it there because a
+    // key's first change is usually a put.
     this.#setNewest(entry, version, before?.deleted === true);
   }
 
   /**
-   * Reports whether a loaded entry has no version yet. If one remains after the import, the
-   * snapshot is corrupt.
+   * Reports whether a loaded entry has no version yet. If such an entry remains after the import,
+   * the snapshot is corrupt.
    */
   static hasNoVersion(entry: KeyEntry): boolean {
     return entry.newest === NO_VERSION;

@@ -386,7 +386,7 @@ test("[WATCH-6] progress is sent only after all earlier events have been deliver
   );
 });
 
-test("[WATCH-12] progressAll sends one notification to each watch that requested progress and is out of date", () => {
+test("[WATCH-12] progressAll notifies a watch once if it requested progress and has not seen the current revision", () => {
   const base = new Base();
   const hub = new WatchHub(base, () => {});
   const idle = openWatch(hub, { key: "a" as Bytes, progress: true });

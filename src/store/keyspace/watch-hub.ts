@@ -2,11 +2,11 @@
  * Delivers committed changes to watches.
  *
  * Invariants:
- * - I1 A watch gets every change in its range from its start revision, once and in order. A
- *   revision is split only if the watch allows fragments.
+ * - I1 From its start revision on, a watch gets every change in its range. Changes arrive in order
+ *   and without duplicates. A revision is split only if the watch allows fragments.
  * - I2 A paused watch keeps only a position in the history. It buffers no events.
- * - I3 A watch never skips changes. If compaction passes its position, it ends and reports a resume
- *   revision.
+ * - I3 A watch never skips changes. If compaction removes undelivered changes, the watch ends and
+ *   reports the revision to resume from.
  *
  * Source: the watch guarantees of etcd v3 (ordered, unique, reliable, atomic, resumable,
  * bookmarkable).
@@ -24,8 +24,8 @@ import { emptyRange, eventOf, compactedError, matchesWatch, Watcher } from "./wa
 /** Number of changes scanned for one watch before the next watch gets a turn. */
 const TURN_CHANGES = 2_048;
 /**
- * Work budget of one `deliver` call, for all watches together. One unit is a scanned change or 512
- * delivered bytes.
+ * Work budget of one `deliver` call, for all watches together. Scanning a change costs one unit,
+ * and so does delivering 512 bytes.
  */
 const DELIVERY_WORK = 4_096;
 /** Work units charged for starting and for removing a watch. */
@@ -33,11 +33,14 @@ const START_WORK = 8;
 const END_WORK = 4;
 const WORK_BYTES_BITS = 9;
 /**
- * Maximum number of changes for which one `deliver` call looks up the affected watches. The call
- * may exceed it to finish a revision.
+ * Maximum number of changes that one `deliver` call matches against the watches. The call may
+ * exceed this limit to finish a revision.
  */
 const DELIVERY_MARKED = 4_096;
-/** A batch ends at this size. If the watch allows fragments, it may end inside a revision. */
+/**
+ * A batch ends at this size. It can end in the middle of a revision only if the watch allows
+ * fragments.
+ */
 const BATCH_BYTES = 1.5 * (1 << 20);
 
 /** Maximum size of a batch that is cached for reuse by watches with an identical request. */
@@ -57,13 +60,19 @@ export class WatchHub {
    */
   readonly #ended: Watcher[] = [];
   readonly #groups = new Map<string, WatchGroup>();
-  /** The watches affected by changes up to this revision have been queued for delivery. */
+  /**
+   * The last revision whose changes were matched against the watches. The affected watches have
+   * been queued for delivery.
+   */
   #marked: number;
   /** `compactRevision + watchableFrom` when the paused watches were last checked. */
   #checkedCompaction = 0;
   #work = 0;
   #count = 0;
-  /** Schedules a `deliver` call for work that no new entry triggers, such as starting a watch. */
+  /**
+   * Schedules a `deliver` call. This is needed when work arises without a new log entry, such as
+   * when a watch starts.
+   */
   readonly #wake: () => void;
 
   constructor(base: Base, wake: () => void) {
@@ -147,7 +156,7 @@ export class WatchHub {
   }
 
   /**
-   * Cleans up ended watches with the work budget that `deliver` has left. Cleanup always gets at
+   * Cleans up ended watches, using the rest of this delivery's work budget. Cleanup always gets at
    * least a quarter of the full budget.
    */
   #cleanUp(): void {
@@ -162,8 +171,8 @@ export class WatchHub {
    */
   #endCompacted(): void {
     const { compactRevision, watchableFrom } = this.#base.versions;
-    // Both values only increase, so an equal sum means no change. A watch that pauses later is
-    // checked when it pauses.
+    // Neither value ever decreases, so an unchanged sum means that nothing more was compacted.
+    // Watches that paused since the last call were checked when they paused.
     if (compactRevision + watchableFrom === this.#checkedCompaction) return;
     this.#checkedCompaction = compactRevision + watchableFrom;
     for (const watcher of this.#paused) {
@@ -173,8 +182,8 @@ export class WatchHub {
   }
 
   /**
-   * Reports whether the watch needs changes that were removed. A new watch must also start at or
-   * above the compacted revision.
+   * Reports whether the watch needs changes that were removed. Also returns true for a new watch
+   * that starts below the compacted revision.
    */
   #hasMissedChanges(watcher: Watcher): boolean {
     const { compactRevision, watchableFrom } = this.#base.versions;

@@ -15,7 +15,7 @@ import type { Version } from "./versions.ts";
 export interface HubHandle extends WatchHandle {
   /** Requests an empty batch, sent once all current changes have been delivered. */
   progress(): void;
-  /** Reports whether the watch has received every change that the hub has found for it so far. */
+  /** Reports whether all changes matched to this watch so far have been delivered. */
   complete(): boolean;
 }
 
@@ -61,8 +61,8 @@ export class Watcher implements HubHandle {
   /** The next revision to scan. */
   next: number;
   /**
-   * If revision `next` was split across batches, the number of its changes that were already
-   * handled.
+   * The number of changes of revision `next` that were already handled. It is 0 unless that
+   * revision was split across batches.
    */
   sentOfNext = 0;
   started = false;

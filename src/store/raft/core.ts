@@ -45,7 +45,7 @@ export interface Durable {
    * snapshot's index.
    */
   readonly applied?: number | undefined;
-  /** If part of the log was lost, the position at which the log used to end. */
+  /** The position at which the log used to end. Undefined unless part of the log was lost. */
   readonly lost?: LogEnd | undefined;
 }
 
@@ -84,7 +84,8 @@ export class Core {
    */
   byTransfer = false;
   /**
-   * The first term with a split vote since the last contact with a leader, or 0 if there was none.
+   * The term of the first split vote since this member last heard from a leader. It is 0 if no vote
+   * was split.
    */
   firstSplitTerm = 0;
   /**
@@ -107,9 +108,12 @@ export class Core {
   leaseBroken = false;
 
   /**
-   * If corruption destroyed part of the log, the position at which the log used to end. The member
-   * may have acknowledged the lost entries, which other members still have. Until the log is
-   * repaired, it votes as if it still had them, and does not campaign.
+   * The position at which the log used to end. Undefined unless corruption destroyed part of the
+   * log.
+   *
+   * This member may have acknowledged the lost entries, and other members still have them. Until
+   * the log is repaired, this member does not campaign, and it votes as if its log still ended
+   * here.
    */
   lost: LogEnd | undefined;
 
@@ -140,7 +144,8 @@ export class Core {
     this.applied = this.handedToApply = durable.applied ?? durable.snapshot.index;
     this.log.commitTo(this.applied);
     this.lost = durable.lost;
-    // A leader may still hold a lease that this member confirmed before it restarted.
+    // Do not vote right after a restart. This member may have confirmed a leader's read lease
+    // earlier, and that lease may still be valid.
     this.noVoteUntil = options.leaseTicks > 0 ? options.electionTicks : 0;
     assert(
       this.term >= this.log.end.term,
@@ -166,8 +171,8 @@ export class Core {
     return this.lost === undefined || this.rules.upToDate(end, this.lost) ? end : this.lost;
   }
   /**
-   * Ends the repair of a corrupt log once the log is as up to date as it was before. Only entries
-   * that are durable and known to match the leader's log count.
+   * Ends the repair of a corrupt log once the log is as up to date as it was before the corruption.
+   * An entry counts only if it is durable and known to match the leader's log.
    */
   finishRepair(): void {
     if (this.lost === undefined) return;

@@ -5,15 +5,16 @@
  * - I1 A candidate counts its own vote only once the vote is durable, unless it is the only voter.
  * - I2 A member in contact with a leader grants no votes, except for a leadership transfer.
  * - I3 A pre-vote changes neither the term nor the vote.
- * - I4 A member that lost part of its log votes by the former end of its log. It does not campaign
- *   until the log is repaired.
+ * - I4 A member that lost part of its log votes as if it still had the lost entries. It does not
+ *   campaign until the log is repaired.
  *
  * Source: Raft §5.2, §5.4.1; Ongaro's dissertation §4.2.3, §9.6.
  *
  * Deviation: when its connection to the leader breaks, a follower grants pre-votes immediately and
  * campaigns within half an election timeout. Read leases disable this shortcut. Followers campaign
  * in order of id, and use the same order after a first split vote. With random delays, two
- * survivors would collide one time in six, which costs another election timeout.
+ * remaining followers would split the vote one time in six. Each split costs another election
+ * timeout.
  */
 import { assert } from "../../base/assert.ts";
 import { votersOf } from "./configuration.ts";
@@ -23,9 +24,9 @@ import type { MemberId, MessageOf } from "./messages.ts";
 import { NOBODY } from "./messages.ts";
 
 /**
- * Returns the members that may campaign, in priority order. Current voters come first, then voters
- * whose removal is not known to be committed. Such a voter may be the only member that can win
- * (dissertation §4.2.2).
+ * Returns the members that may campaign, in priority order. Current voters come first. Removed
+ * voters follow, unless their removal is known to be committed. They are included because a removed
+ * voter might be the only member that can win (dissertation §4.2.2).
  */
 function eligibleCandidates({
   config,
@@ -44,8 +45,8 @@ export function mayCampaign(core: Core): boolean {
 }
 
 /**
- * Starts a pre-vote, which tests whether this member could win an election without changing its
- * term.
+ * Starts a pre-vote, which tests whether this member could win an election. A pre-vote does not
+ * change the term.
  */
 export function startPreVote(core: Core): void {
   if (core.role === "leader" || !mayCampaign(core) || core.isStalled) return;
@@ -149,7 +150,8 @@ export function onVoteReply(core: Core, reply: MessageOf<"voteReply">): void {
 
 /**
  * Schedules an early election after this candidate's vote request is rejected. The rival candidate
- * either does the same, or wins and sends a heartbeat first.
+ * also schedules one, unless it wins. If it wins, its heartbeat arrives before the early election
+ * starts.
  *
  * Only the first split vote gets an early retry. Members with different configurations may compute
  * the same delay, so later splits use random timeouts.

@@ -47,8 +47,8 @@ export function fingerprint(core: Core): string {
 }
 
 /**
- * Formats an entry as `index/term`, followed by `*` for a configuration or by the quoted content
- * for data.
+ * Formats an entry as `index/term`. Appends `*` for a configuration entry, and the quoted content
+ * for a data entry.
  */
 export function entryText({ index, term, kind, data }: Entry): string {
   const content = kind === "data" ? `"${String.fromCharCode(...data)}"` : "";

@@ -5,8 +5,8 @@
  * Invariants:
  * - I1 Entries are contiguous from `first` to `last`, and their terms never decrease.
  * - I2 No entry at or below `commit` is ever truncated.
- * - I3 `written` ≤ `last`, and the log on disk equals this log up to `written`. If an entry is
- *   replaced, its index counts as written only once the replacement is durable.
+ * - I3 `written` ≤ `last`, and the log on disk equals this log up to `written`. When an entry is
+ *   replaced, `written` stays below its index until the new entry is durable.
  * - I4 At most one write is in progress.
  * - I5 A configuration takes effect as soon as its entry is appended.
  *
@@ -27,7 +27,10 @@ interface IndexedConfig {
 export interface LogWrite {
   /** A snapshot that replaces the entire log. */
   readonly install: SnapshotMeta | undefined;
-  /** Entries to append. They replace all stored entries from the first new index on. */
+  /**
+   * Entries to append. They replace all stored entries at or after the index of the first new
+   * entry.
+   */
   readonly entries: readonly Entry[];
 }
 
@@ -135,8 +138,8 @@ export class RaftLog {
   }
 
   /**
-   * Returns the last position at or before `index` whose term is at most `term`. Two conflicting
-   * logs may match there.
+   * Returns the last position at or before `index` whose term is at most `term`. After a conflict,
+   * this is the next position at which the leader's and follower's logs might match.
    */
   findTerm(index: number, term: number): LogEnd {
     let at = Math.min(index, this.last);

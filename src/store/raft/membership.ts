@@ -3,8 +3,9 @@
  *
  * Invariants:
  * - I1 A configuration takes effect as soon as it is in the log, even before it is committed.
- * - I2 A change starts only after the previous change and an entry of the leader's term are
- *   committed. Otherwise, single-server changes by two leaders could produce disjoint majorities.
+ * - I2 A change starts only after the previous change is committed. The leader must also have
+ *   committed an entry in its own term. Otherwise, single-server changes by two leaders could
+ *   produce disjoint majorities.
  * - I3 A change of more than one voter goes through a joint configuration. Once that is committed,
  *   the leader appends the final configuration.
  * - I4 A learner is promoted only if it is at most one election timeout behind the leader.

@@ -23,7 +23,7 @@ export interface Entry {
   readonly data: Uint8Array;
 }
 
-/** State that must be durable before any message that depends on it is sent. */
+/** The term and vote. A message that depends on them is sent only after they are durable. */
 export interface HardState {
   readonly term: number;
   readonly vote: MemberId;
@@ -83,9 +83,9 @@ export type MessageBody =
   /** The sender has the leader's log up to `index` on stable storage. */
   | { readonly kind: "appendReply"; readonly index: number }
   /**
-   * The follower's log does not match at `prevIndex`. It may match at `hintIndex`, where its term
-   * is `hintTerm`. A `prevIndex` of 0 means that the follower lost acknowledged entries and its log
-   * now ends at `hintIndex`.
+   * The follower's log does not match at `prevIndex`. It might match at `hintIndex`, where the
+   * follower's term is `hintTerm`. A `prevIndex` of 0 means that the follower lost acknowledged
+   * entries and its log now ends at `hintIndex`.
    */
   | {
       readonly kind: "appendRefused";

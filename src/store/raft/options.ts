@@ -50,7 +50,7 @@ export type ResolvedOptions = {
   readonly leaseTicks: number;
 };
 
-/** Fills in the defaults. Throws CONFIG (definite) if the options are invalid. */
+/** Fills in the defaults. Throws CONFIG if the options are invalid. */
 export function resolveRaftOptions(options: RaftOptions): ResolvedOptions {
   const electionTicks = options.electionTicks ?? 10;
   const heartbeatTicks = options.heartbeatTicks ?? 1;

@@ -24,8 +24,10 @@ export interface Transmission {
   readonly snapshot: SnapshotMeta;
   readonly offset: number;
   /**
-   * The current chunk is waiting to be read (`due`), being read by the host (`reading`), or
-   * awaiting a reply (`sent`).
+   * The state of the current chunk:
+   * - `due`: It is waiting to be read.
+   * - `reading`: The host is reading it.
+   * - `sent`: The leader is waiting for the follower's reply.
    */
   readonly state: "due" | "reading" | "sent";
   /** The tick at which `state` was last set. */
@@ -112,7 +114,7 @@ export class Progress {
   }
 
   /**
-   * Stops counting one message as in flight, so that sending continues even if messages or their
+   * Frees the slot of one in-flight message. This lets sending continue even if messages or their
    * replies were lost.
    */
   freeOne(): void {
@@ -160,8 +162,8 @@ export class Progress {
   }
 
   /**
-   * Starts a new catch-up round if the follower has finished the current one. In each round, the
-   * follower must reach the index that was the leader's `last` when the round began.
+   * Starts a new catch-up round if the follower has finished the current one. The new round ends
+   * when the follower reaches `last`, the current end of the leader's log.
    */
   updateCatchUp(last: number, ticks: number, roundTicksMax: number): void {
     if (this.match < this.#roundEnd) return;

@@ -21,8 +21,8 @@ import type { Configuration, Entry } from "./messages.ts";
 const NO_DATA = new Uint8Array(0);
 const STATES_MAX = 200_000;
 /**
- * Models with more states than this are searched exhaustively only in long test runs. Their
- * injected bugs are tested in every run.
+ * Models with more states than this are searched exhaustively only in long test runs. Every run
+ * still tests these models with injected bugs.
  */
 const SHORT_STATES_MAX = 7_000;
 

@@ -93,7 +93,7 @@ describe("§4 Cluster membership changes", () => {
     assert.deepEqual(cluster.member(1).raft.config.voters, [1, 2, 3]);
   });
 
-  test("[RAFT-MEMBER-2] a membership change is rejected until the previous one and the term's first entry are committed", () => {
+  test("[RAFT-MEMBER-2] a membership change is rejected while the previous change or the term's first entry is uncommitted", () => {
     const cluster = electedCluster(THREE);
     assert.equal(change(cluster, { kind: "addLearner", member: 4 }), "ok");
     assert.equal(change(cluster, { kind: "addLearner", member: 5 }), "CONTENTION");
@@ -201,7 +201,7 @@ describe("§4 Cluster membership changes", () => {
     assert.equal(cluster.member(2).state, "x;");
   });
 
-  test("[RAFT-MEMBER-8] a voter with an uncommitted removal may campaign, but a learner may not (§4.2.2)", () => {
+  test("[RAFT-MEMBER-8] a voter can campaign while its removal is uncommitted, but a learner never can (§4.2.2)", () => {
     const cluster = electedCluster(THREE);
     add(cluster, 4);
     change(cluster, { kind: "remove", member: 2 });
@@ -348,7 +348,7 @@ describe("§9.6 Preventing disruptions", () => {
     );
   });
 
-  test("[RAFT-PREVOTE-2] a member that is partitioned only from the leader cannot force a new term", () => {
+  test("[RAFT-PREVOTE-2] a member that can reach every member except the leader cannot force a new term", () => {
     const run = (rules?: Rules): number => {
       const cluster = electedCluster([1, 2, 3, 4, 5], {
         electionTicks: 5,
@@ -436,7 +436,7 @@ describe("§9.6 Preventing disruptions", () => {
     assert.equal(cluster.member(2).raft.term, 3);
   });
 
-  test("[RAFT-PREVOTE-7] a voter with an uncommitted removal campaigns last, so split votes do not repeat", () => {
+  test("[RAFT-PREVOTE-7] a voter that is being removed campaigns last, so split votes do not repeat", () => {
     const cluster = electedCluster(THREE, { electionTicks: 10 });
     cluster.step(1, { kind: "change", changes: [{ kind: "remove", member: 1 }] });
     cluster.flushAll();

@@ -130,7 +130,7 @@ describe("§5.2 Leader election", () => {
     assert.equal(member.raft.role, "leader");
   });
 
-  test("[RAFT-5.2-8] a sole voter becomes leader immediately, but sends and commits nothing before its first flush", () => {
+  test("[RAFT-5.2-8] a sole voter becomes leader immediately, but waits for its first flush before it sends or commits", () => {
     const config = { voters: [1], outgoing: [], learners: [2] };
     const disk = emptyDisk([1]);
     const member = startAlone({ ...disk, snapshot: { ...disk.snapshot, config } });
@@ -212,7 +212,7 @@ describe("§5.3 Log replication", () => {
     assert.equal(cluster.member(1).state, "x;");
   });
 
-  test("[RAFT-5.3-2] an entry flushed by both followers commits before the leader's flush (dissertation §10.2.1)", () => {
+  test("[RAFT-5.3-2] an entry commits once both followers flush it, even if the leader has not (dissertation §10.2.1)", () => {
     const cluster = new ManualCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.propose(1, "x");
@@ -238,7 +238,7 @@ describe("§5.3 Log replication", () => {
     assert.equal(write?.entries.length, 64);
   });
 
-  test("[RAFT-5.3-4] a follower rejects a mismatched append with a hint at where the logs may match", () => {
+  test("[RAFT-5.3-4] a follower that rejects an append tells the leader where their logs might match", () => {
     const member = startAlone(disk([1, 2, 3], 4, 0, 1, 1, 2, 2, 2));
     const append = (prevIndex: number, prevTerm: number): unknown => {
       deliverTo(member, 2, 5, { kind: "append", prevIndex, prevTerm, entries: [], commit: 0 });
@@ -329,7 +329,7 @@ describe("§5.3 Log replication", () => {
     assert.equal(commits(buggy), 3, "the test must detect the injected bug");
   });
 
-  test("[RAFT-5.3-9] if an entry is replaced while being written, its index is durable only once the new entry is flushed", () => {
+  test("[RAFT-5.3-9] finishing the write of a replaced entry does not mark its replacement as durable", () => {
     const member = startAlone(emptyDisk([1, 2, 3]));
     const [old] = entries(1) as readonly [Entry];
     const [, ...replaced] = entries(1, 2, 2);

@@ -65,7 +65,7 @@ test("[RAFT-LEASE-1] without clock drift, lease reads are never stale, despite p
   assert.ok(sum.reads > 5 * runs, JSON.stringify(sum));
 });
 
-test("[RAFT-SIM-1] a sole voter can safely reuse a term if a crash loses the term's first write", () => {
+test("[RAFT-SIM-1] a sole voter can safely reuse a term if the term's first write was lost in a crash", () => {
   for (const seed of [2_113, 4_383]) simulate({ seed, targeted: NO_TARGETED_FAULTS });
 });
 

@@ -22,7 +22,7 @@ for (const [lastIndex, lastTerm, granted] of [
   [9, 1, false],
   [3, 3, true],
 ] as const)
-  test(`[RAFT-LOST-1] a member whose lost log ended at index/term 4/2 ${granted ? "grants" : "refuses"} a vote to a candidate at ${lastIndex}/${lastTerm}`, () => {
+  test(`[RAFT-LOST-1] after losing entries up to index/term 4/2, a member ${granted ? "grants" : "refuses"} a vote to a candidate at ${lastIndex}/${lastTerm}`, () => {
     for (const kind of ["vote", "preVote"] as const) {
       const member = startAlone(LOST);
       deliverTo(member, 2, 4, { kind, lastIndex, lastTerm, transfer: false } as MessageBody);

@@ -106,7 +106,7 @@ describe("§7 Log compaction", () => {
     assert.deepEqual([raft.log.last, raft.log.written, raft.log.commit], [4, 4, 2]);
   });
 
-  test("[RAFT-7-5] a snapshot stores the configuration at its own index, not the newest configuration", () => {
+  test("[RAFT-7-5] a snapshot stores the configuration that was in force at its index, not the newest one", () => {
     const cluster = new ManualCluster([1, 2, 3]);
     cluster.elect(1);
     const first = cluster.member(1);

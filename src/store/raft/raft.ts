@@ -8,8 +8,8 @@
  * The invariants are listed in `core`, `log`, `election`, `replication`, `reads`, `membership` and
  * `snapshot`. Assertions stay on in production, and a member must stop if an assertion fails.
  *
- * The host provides storage, the network, time and the state machine. It must also reject a member
- * that rejoins under its old id without its storage.
+ * The host provides storage, the network, time and the state machine. If a member loses its
+ * storage, the host must not let it rejoin under its old id.
  *
  * Source: Ongaro and Ousterhout (2014), and Ongaro's dissertation (2014). Deviations:
  * - The leader writes to its disk in parallel with the followers (§10.2.1).
@@ -45,8 +45,8 @@ export function startRaft(options: RaftOptions, durable: Durable, rules: Rules =
 const NONE: readonly never[] = [];
 
 /**
- * Returns `list` in a form that is safe to keep. An empty list is replaced with the constant
- * `NONE`, because the core will append to it later.
+ * Returns `list` in a form that is safe to keep. The core reuses an empty list and appends to it
+ * later, so the constant `NONE` is returned in its place.
  */
 function detach<T>(list: readonly T[]): readonly T[] {
   return list.length === 0 ? NONE : list;
@@ -91,7 +91,7 @@ export class Raft {
     return this.#core.termStart;
   }
   /**
-   * Whether this member is an established leader and the only voter, so that reads need no
+   * Whether this member is an established leader and the only voter. If so, reads need no
    * confirmation.
    */
   get leadsAlone(): boolean {
@@ -111,15 +111,15 @@ export class Raft {
     return this.#core.transfer !== undefined;
   }
   /**
-   * The error for proposals while this member is not the leader or is transferring leadership.
-   * Otherwise undefined.
+   * The error that a proposal would get now. Undefined if this member is the leader and is not
+   * transferring leadership.
    */
   get refusal(): Failure | undefined {
     return refusal(this.#core)?.failure;
   }
   /**
-   * Returns the configuration that `changes` would produce, or the error with which the leader
-   * would reject them.
+   * Returns the configuration that `changes` would produce. Returns an error if the leader would
+   * reject them.
    */
   configAfter(changes: readonly Change[]): Configuration | Failure {
     const config = configAfter(this.#core, changes);
@@ -181,8 +181,8 @@ export class Raft {
   }
 
   /**
-   * Returns the next bounded batch of committed entries, once the host has applied the previous
-   * batch.
+   * Returns the next batch of committed entries, limited in size. Returns no entries until the host
+   * has applied the previous batch.
    */
   #apply(): readonly Entry[] {
     const { log, applied, handedToApply, options } = this.#core;

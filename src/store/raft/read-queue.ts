@@ -25,7 +25,7 @@ export class ReadQueue {
   #isOpen = false;
   /** The highest heartbeat round that each member has replied to. */
   #replied = new Map<MemberId, number>();
-  /** The tick at which the leader began the last heartbeat round that a quorum acknowledged. */
+  /** The start tick of the last heartbeat round that a quorum acknowledged. */
   confirmedAt: number = -Infinity;
 
   get size(): number {

@@ -7,11 +7,13 @@
  *   only after committing in its own term.
  * - I2 Leadership is confirmed by a lease, or by a quorum's replies to a heartbeat sent after the
  *   read began.
- * - I3 A lease starts at the send time of a heartbeat that a quorum acknowledged. It expires before
- *   those followers will vote again. It also ends when the leader steps down or sends `timeoutNow`.
+ * - I3 The leader gets a lease when a quorum acknowledges a heartbeat. The lease counts from the
+ *   time that heartbeat was sent, and expires before the members of that quorum can vote again. It
+ *   also ends when the leader steps down or sends `timeoutNow`.
  *
- * Source: Ongaro's dissertation §6.4, §6.4.1. The rule for `timeoutNow` is an addition. Followers
- * vote for a transfer target even during a lease, and the message may arrive arbitrarily late.
+ * Source: Ongaro's dissertation §6.4, §6.4.1. The rule for `timeoutNow` is Quorate's addition. It
+ * is needed because followers vote for a transfer target even during a lease, and `timeoutNow` can
+ * arrive arbitrarily late.
  */
 import { assert } from "../../base/assert.ts";
 import type { Core } from "./core.ts";
@@ -66,7 +68,8 @@ function release(
   core: Core,
   reads: readonly { readonly id: number; readonly index: number }[],
 ): void {
-  // A read that waited for the term's first entry must get an index that includes that entry.
+  // A read may have waited for the term's first entry to commit. The read's index must then include
+  // that entry.
   const least = core.rules.readNeedsOwnTerm ? core.termStart : 0;
   for (const { id, index } of reads) core.readsDone.push({ id, index: Math.max(index, least) });
 }

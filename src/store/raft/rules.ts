@@ -33,8 +33,8 @@ export interface Rules {
   /** §5.3: a follower commits only entries that are known to match the leader's log. */
   followerCommit(leaderCommit: number, verified: number, last: number): number;
   /**
-   * §7: a follower keeps a log that contains the snapshot's last entry, because it may have
-   * acknowledged later entries.
+   * §7: a follower keeps its log if the log contains the snapshot's last entry. The follower might
+   * already have acknowledged the entries after that one.
    */
   readonly keepsLogThatHoldsSnapshot: boolean;
   /** A follower accepts a chunk only after it has stored the previous chunk. */

@@ -102,8 +102,8 @@ export function onChunk(core: Core, chunk: MessageOf<"chunk">): void {
 }
 
 /**
- * If the log contains the snapshot's last entry, commits up to that entry and returns true. The log
- * must then be kept, because later entries may have been acknowledged.
+ * Reports whether the log contains the snapshot's last entry, and if so commits up to that entry.
+ * The follower must then keep its log, because it might have acknowledged later entries.
  */
 function commitIfInLog(core: Core, snapshot: SnapshotMeta): boolean {
   if (core.log.term(snapshot.index) !== snapshot.term) return false;

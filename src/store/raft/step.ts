@@ -97,8 +97,8 @@ const PAUSE_FRACTION_MAX = 0.25;
 function tick(core: Core, count: number): void {
   assert(count >= 0, "the tick count must not be negative");
   core.ticks += count;
-  // Cap the elapsed time. After a pause, messages and disk completions may still be queued behind
-  // this tick.
+  // Cap the elapsed time, so that a process pause does not look like a timeout. Messages and disk
+  // completions from the pause may still be waiting to be processed.
   const elapsed = Math.min(count, Math.ceil(core.options.electionTicks * PAUSE_FRACTION_MAX));
   core.sinceContact += elapsed;
   core.sinceWrite += elapsed;
@@ -192,7 +192,8 @@ function connectionLost(core: Core, member: MemberId): void {
 function snapshotTaken(core: Core, index: number, dropTo: number): void {
   assert(index <= core.applied, "the snapshot index must be applied");
   const { log } = core;
-  // The log already has a snapshot that is at least as new, so it covers the dropped entries.
+  // If the log's snapshot is at least as new as the reported one, keep it. It also covers the
+  // entries to drop.
   if (index <= log.snapshot.index) return log.compact(log.snapshot, dropTo);
   const term = must(log.term(index), "the last entry of a new snapshot is in the log");
   log.compact({ index, term, source: core.id, config: log.configAt(index) }, dropTo);

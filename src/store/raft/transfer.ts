@@ -3,7 +3,8 @@
  * tells it to start an election.
  *
  * Invariants:
- * - I1 The leader accepts no proposals until a new term begins or the transfer times out.
+ * - I1 Once a transfer starts, the leader accepts no proposals until a new term begins or the
+ *   transfer times out.
  * - I2 The leader sends `timeoutNow` only when the target has the entire log.
  *
  * Source: Ongaro's dissertation §3.10.

@@ -1,6 +1,7 @@
 /**
  * Tracks the members' wall clocks, which arrive in vote replies and heartbeat replies. Keyspace
- * time is adjusted toward them. Network delay makes a remote clock appear behind by that delay.
+ * time is adjusted toward them. A remote clock appears to lag by the time that its reading spent on
+ * the network.
  *
  * Invariants:
  * - I1 One wrong clock has no effect while a majority of the voters agree.
@@ -43,8 +44,8 @@ export class Clocks {
   }
 
   /**
-   * Returns how far the voters' median clock is ahead of this member's clock. An even count uses
-   * the lower median.
+   * Returns how far the voters' median clock is ahead of this member's clock. With an even number
+   * of clocks, the median is the lower of the two middle values.
    */
   aheadMs({ voters }: Membership, self: MemberId, now: Now): number {
     const walls = this.#walls(voters, self, now);

@@ -6,7 +6,7 @@
  * Invariants:
  * - I1 Each record fires in its own transaction, which also deletes it. A new leader therefore
  *   fires exactly the records whose transaction was not committed.
- * - I2 A record that fails is kept. Later passes skip it until it is retried after a second.
+ * - I2 A record that fails is kept. Later passes skip it for one second and then retry it.
  * - I3 A pass sees uncommitted changes, so it also fires records that became due during the pass.
  *   Work that is split into a chain of calls does not wait for a flush after each call.
  * - I4 The uncommitted writes of these calls are limited in size, so they leave room for client
@@ -64,16 +64,16 @@ export class DueRecords {
    */
   nextAt(base: Base, head: Head): number {
     if (this.isFiring) return 0;
-    // The committed state (`base`) is cheaper to scan, but it still lists a call that has run until
-    // that run is committed.
+    // Scan the committed state (`base`) if possible, because that is cheaper. While a call's writes
+    // are uncommitted, `base` still lists the call, so scan `head` instead.
     const first = firstRecord(this.uncommittedBytes(base) > 0 ? head : base, this.#start);
     return Math.min(this.#retryAt, first === undefined ? Infinity : dueTime(first.key));
   }
 
   /** Runs the next scheduled call that is due at `time`. Ends the current scan if there is none. */
   fireNext(base: Base, head: Head, time: number): void {
-    // Restart the scan once it has passed all calls that were due when it began. New calls may have
-    // been inserted before the cursor.
+    // New calls may have been inserted before the cursor. To find them, restart the scan once the
+    // cursor passes the scan's start time.
     const caughtUp = this.#cursor !== undefined && dueTime(this.#cursor) > this.#beganAt;
     if (caughtUp) this.#endPass(time);
     if (!this.isFiring) this.#beginPass(time);
@@ -106,8 +106,8 @@ export class DueRecords {
 }
 
 /**
- * Returns the first scheduled call at or after the key `from`. Skips keys without a valid time,
- * which another program must have written.
+ * Returns the first scheduled call at or after the key `from`. Skips keys without a valid time.
+ * Only another program could have written such keys.
  */
 function firstRecord(source: Base | Head, from: Bytes): KeyValue | undefined {
   let first: KeyValue | undefined;

@@ -31,8 +31,8 @@ export function keyspaceEntry({ index, term, kind, data }: RaftEntry, base: Base
 const NOTHING: EntryPayload = { time: 0, transactions: [] };
 
 /**
- * Encodes the record of a new member, to be stored in the configuration entry that adds it. With
- * `toVote`, the member is also marked for promotion to voter.
+ * Encodes a new member's record for the configuration entry that adds the member. With `toVote`,
+ * the member is also marked for promotion to voter.
  */
 export function memberContext(member: MemberRecord, toVote: boolean): Uint8Array {
   const writer = new ByteWriter(256);

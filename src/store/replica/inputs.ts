@@ -92,13 +92,16 @@ export type ReplicaOutput =
   | ({ readonly kind: "chunkRead" } & ChunkRead)
   | ({ readonly kind: "chunkWrite" } & ChunkWrite);
 
-/** How long the replica keeps history, and the deduplication state of idle clients. */
+/**
+ * How long the replica keeps history, and how long it keeps the deduplication state of idle
+ * clients.
+ */
 export interface Retention {
   readonly historyMs: number;
   readonly historyBytes: number;
   /**
-   * Number of revisions to keep. It may be exceeded by 10%, so that not every write triggers a
-   * compaction.
+   * Number of revisions to keep. The history is allowed to grow 10% beyond this, so that not every
+   * write triggers a compaction.
    */
   readonly historyRevisions: number;
   readonly callerIdleMs: number;
@@ -115,8 +118,8 @@ export interface ReplicaParts {
   /** Bytes of applied entries kept in memory for lagging members. */
   readonly tailBytes: number;
   /**
-   * The leader stops running scheduled procedure calls while this many bytes of their writes are
-   * uncommitted. If this is unset, only the overall limit on uncommitted bytes applies.
+   * Limit on the uncommitted bytes written by scheduled procedure calls. At the limit, the leader
+   * pauses these calls. If this is unset, only the overall limit on uncommitted bytes applies.
    */
   readonly dueBytesMax?: number | undefined;
   /**

@@ -7,8 +7,8 @@
  * batch starts at a sector boundary, and holds its length and the checksum of the previous batch.
  *
  * Rules:
- * - LOG-1 The last batch is *torn* if and only if each of its sectors is valid or zero, and at
- *   least one is zero. A torn batch is discarded.
+ * - LOG-1 The last batch is *torn* if and only if at least one of its sectors is zero and all
+ *   nonzero sectors are valid. A torn batch is discarded.
  * - LOG-2 Any other invalid data or a wrong file length is corruption. It is reported with its
  *   location and never discarded.
  *
@@ -28,7 +28,10 @@ export const PAYLOAD_BYTES: number = SECTOR_BYTES - HEADER_BYTES;
 const BATCH_HEADER_BYTES = 8;
 export const SECTORS_MAX = 0xffff;
 
-/** Identifies a segment. Sector checksums include it, which detects misdirected writes. */
+/**
+ * Identifies a segment. Each sector's checksum covers this id, so a write to the wrong segment is
+ * detected.
+ */
 export interface SegmentId {
   readonly logId: number;
   readonly segment: number;
@@ -197,8 +200,8 @@ function extentOf(
 }
 
 /**
- * Examines the sectors after an all-zero sector, to tell the end of the log from a partially
- * written batch whose start is missing.
+ * Examines the sectors after an all-zero sector. They show whether the log ends here, or whether a
+ * partially written batch is missing its start.
  */
 function hiddenExtent(
   segment: Uint8Array,

@@ -6,7 +6,8 @@
  * - I1 Every record holds the term and vote, so the last record is enough to recover them.
  * - I2 A record's first entry replaces all entries at or after its index. With `install`, a
  *   snapshot replaces the whole earlier log.
- * - I3 The commit index never exceeds the end of the log as of that record.
+ * - I3 A record's commit index never points past the entries written so far, including the record's
+ *   own.
  */
 import type { ByteWriter } from "../../base/codec.ts";
 import { ByteReader, Malformed } from "../../base/codec.ts";
@@ -22,7 +23,10 @@ export interface LogRecord {
   readonly hardState: HardState;
   /** The highest index known to be committed. */
   readonly commit: number;
-  /** If set, the snapshot at this position replaces the whole earlier log. */
+  /**
+   * The position of a snapshot that replaces the whole earlier log. Undefined unless this record
+   * installs a snapshot.
+   */
   readonly install: LogPosition | undefined;
   readonly entries: readonly Entry[];
   /**

@@ -2,10 +2,11 @@
  * Recovers the term, the vote and the last position from a corrupt log. It recovers no entries.
  *
  * Invariants:
- * - I1 There is a result only if the last batch is intact, because that batch holds the current
+ * - I1 Recovery succeeds only if the last batch is intact, because that batch holds the current
  *   term and vote.
  * - I2 The reported end is at least as up to date as the true end, by Raft's voting rule. If the
- *   last entry's term is lost, the member's term is used, which is never lower.
+ *   last entry's term is lost, the member's current term is used instead. The current term is never
+ *   lower than any entry's term.
  *
  * Source: Alagappan et al., "Protocol-Aware Recovery" (FAST 2018). Until its log is repaired, a
  * member must not act as if it never had the lost entries.
@@ -33,7 +34,8 @@ const ANYWHERE = { nextNumber: undefined, checksum: undefined };
 export class LogSalvage {
   #hardState: HardState | undefined;
   /**
-   * The end of the log so far. Undefined after a gap, because the lost batches may have changed it.
+   * The end of the log as read so far. Undefined after a gap, because the missing batches may have
+   * appended or truncated entries.
    */
   #end: LogPosition | undefined;
   #configs: { readonly index: number; readonly config: Configuration }[] = [];
@@ -43,7 +45,7 @@ export class LogSalvage {
 
   /**
    * Scans the next segment. `hasFullLength` says whether its file has the expected size. Throws
-   * `Malformed`.
+   * `Malformed` if an intact batch holds a record that cannot be decoded.
    */
   addSegment(bytes: Uint8Array, place: SegmentId, hasFullLength: boolean): void {
     const sectors = bytes.length / SECTOR_BYTES;

@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - I1 A replica without other members keeps no applied entries.
- * - I2 The limit is higher during a snapshot transfer. Otherwise the receiver would need another
+ * - I2 More entries are kept during a snapshot transfer. Otherwise the receiver would need another
  *   snapshot right afterwards.
  */
 import type { Entry } from "../raft/messages.ts";

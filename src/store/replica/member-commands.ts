@@ -127,8 +127,8 @@ export function executeMemberCommand(
 }
 
 /**
- * Returns the extra payload of the configuration entry that adds a member. It marks the member for
- * promotion only if the cluster's data format supports that.
+ * Returns the extra payload of the configuration entry that adds a member. The payload marks the
+ * member for promotion only if the cluster's data format supports that.
  */
 function contextOf(
   { member, toVote = false }: Extract<MemberCommand, { readonly kind: "add" }>,

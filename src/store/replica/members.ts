@@ -3,8 +3,8 @@
  *
  * Invariants:
  * - I1 A new member and its addresses are added in the same entry.
- * - I2 The leader records changes in the details that members report. It records a directory
- *   identity only once.
+ * - I2 When a member reports new details, the leader updates the member's record. A recorded
+ *   directory identity is never overwritten.
  * - I3 The format is raised once every member in the configuration has reported that it can read
  *   the new format.
  */
@@ -22,7 +22,7 @@ export type MemberCommand =
    * has caught up.
    */
   | { readonly kind: "add"; readonly member: MemberRecord; readonly toVote?: boolean | undefined }
-  /** Promotes a learner that has caught up to a voter. */
+  /** Makes a learner a voter. The learner must have caught up. */
   | { readonly kind: "promote"; readonly id: MemberId }
   | { readonly kind: "remove"; readonly id: MemberId }
   /** Changes a member's peer addresses. */
@@ -36,8 +36,8 @@ export interface MemberInfo {
   readonly name: string;
   readonly clientUrls: readonly string[];
   /**
-   * The member's addresses for peers. If the member started standalone, no `add` command has
-   * recorded them.
+   * The addresses at which peers reach the member. A member that started standalone must report
+   * them, because no `add` command has recorded them.
    */
   readonly peerUrls?: readonly string[] | undefined;
   /** The newest format that the member can read. */
@@ -73,7 +73,9 @@ export function commonFormat(
   return Math.min(own, ...others.map((id) => reported.get(id)?.newest ?? 0));
 }
 
-/** Returns record updates for the members whose reported details differ from their records. */
+/**
+ * Compares the details that each member reported with its record, and returns the updates needed.
+ */
 export function memberRecordUpdates(
   base: Base,
   reported: ReadonlyMap<MemberId, MemberInfo>,

@@ -4,8 +4,8 @@
  * Invariants:
  * - I1 A reply is released once its entry is applied. If the command wrote nothing, leadership must
  *   also be confirmed after the evaluation.
- * - I2 A reply may depend on the log entry that is still being built. It learns that entry's index
- *   when the entry is proposed to Raft.
+ * - I2 A reply may depend on the log entry that is still being built. The index to wait for is
+ *   filled in when that entry is proposed to Raft.
  * - I3 Replies that are ready are released in evaluation order.
  * - I4 Losing leadership fails all pending requests. The outcome is indefinite for writes and
  *   definite for the rest.
@@ -30,7 +30,10 @@ interface Waiting {
    * write, because committing the write proves leadership.
    */
   readonly read: number;
-  /** Set for a write or a retry of one. Its outcome is indefinite if leadership is lost. */
+  /**
+   * Set if the command is a write or a retried write. The command's outcome is then indefinite if
+   * leadership is lost.
+   */
   readonly mayHappen: boolean;
 }
 

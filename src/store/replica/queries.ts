@@ -24,8 +24,9 @@ export function isQuery(request: Request): request is Query {
 }
 
 /**
- * Reports whether the query may use this member's possibly stale state. Serializable range queries
- * always may. Hash and status queries may if this member is not the leader.
+ * Reports whether the query can be served from this member's state, which might be stale. This is
+ * always true for serializable range queries. For hash and status queries, it is true unless this
+ * member is the leader.
  */
 export function isLocal(query: Query, leads: boolean): boolean {
   if (query.kind === "range") return query.consistency === "serializable";
@@ -33,8 +34,9 @@ export function isLocal(query: Query, leads: boolean): boolean {
 }
 
 /**
- * Returns the query's response, a generator that computes it in steps, or an error. The caller must
- * authorize the query first. The driver handles `status` itself.
+ * Runs a query and returns its response or an error. For a long query, returns a generator that
+ * computes the response in steps. The caller must authorize the query first. The driver handles
+ * `status` itself.
  */
 export function runQuery(
   base: Base,

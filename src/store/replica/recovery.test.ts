@@ -90,7 +90,7 @@ test("[REC-3] the newest configuration in the log applies until its entry is rep
   );
 });
 
-test("[REC-4] a log that lacks the snapshot's last entry is discarded and must restart from the snapshot", () => {
+test("[REC-4] recovery discards a log that lacks the snapshot's last entry, and starts a new log at the snapshot", () => {
   const other = recover(state(3, 5), [
     record(entriesFrom(1, 1, 1, 1, 1, 1), 1, { hardState: { term: 1, vote: 3 } }),
   ]);
@@ -103,7 +103,7 @@ test("[REC-4] a log that lacks the snapshot's last entry is discarded and must r
   assert.deepEqual([same.last, same.install], [4, undefined]);
 });
 
-test("[REC-4] entries logged after a snapshot was installed are recovered, starting from that snapshot or a newer one", () => {
+test("[REC-4] recovery finds the entries that follow an installed snapshot, even if it starts from a newer snapshot", () => {
   const records = [
     record(entriesFrom(1, 1, 1, 1, 1, 1), 1),
     record(entriesFrom(4, 5), 3, { install: { index: 3, term: 5 } }),
@@ -126,7 +126,7 @@ test("[REC-5] recovery rejects gaps, decreasing terms, replaced committed entrie
   for (const records of wrong) assert.throws(() => recover(new Base(), records), Contradiction);
 });
 
-test("[REC-6] recovery keeps a limited number of recent applied entries, with the configuration in force before them", () => {
+test("[REC-6] recovery keeps only the most recent applied entries, and the configuration that preceded them", () => {
   const entries = [
     ...entriesFrom(2, 1, 1, 1),
     config(5, 1, { ...THREE, learners: [4] }),

@@ -25,8 +25,8 @@ export class Contradiction extends Error {
 export interface Recovered {
   readonly durable: Durable;
   /**
-   * Set if the log was discarded. The next record must declare that the log restarts from this
-   * position.
+   * The snapshot position at which the log restarts. The next record must store this position.
+   * Undefined unless recovery discarded the log.
    */
   readonly install: LogPosition | undefined;
 }
@@ -62,7 +62,7 @@ export class Recovery {
     this.#before = { ...this.#start, config: this.#config };
   }
 
-  /** Replays the next record and returns the last log index after it. */
+  /** Replays the next record and returns the log's new last index. */
   add(record: LogRecord): number {
     const { hardState } = record;
     if (hardState.term < this.#recordedTerm) throw new Contradiction("has a decreasing term");

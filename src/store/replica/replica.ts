@@ -4,9 +4,10 @@
  * provides I/O and time, and Raft handles elections.
  *
  * Invariants (I1 to I4 are the reply rule, which ensures that no later leader contradicts a reply):
- * - I1 A reply is released only after every entry that the command could have read is committed.
- * - I2 If the command wrote nothing, a leadership check that started after the evaluation must also
- *   succeed.
+ * - I1 A command can read uncommitted entries. Its reply is released only after all of those
+ *   entries are committed.
+ * - I2 If the command wrote nothing, its reply also waits for a successful leadership check. The
+ *   check must start after the command was evaluated.
  * - I3 A leader evaluates nothing until the first entry of its own term is applied.
  * - I4 Losing leadership rolls back uncommitted effects. Pending commands fail with LEADER_CHANGED
  *   if they may still commit, and otherwise with NOT_LEADER.
@@ -51,8 +52,8 @@ import { WaitingCommands } from "./waiting-commands.ts";
 
 const NO_DATA = new Uint8Array(0);
 /**
- * Maximum number of scheduled procedure calls that run ahead of queued client commands, each time
- * there is room for more uncommitted changes.
+ * When the leader has room for more uncommitted changes, it runs up to this many scheduled
+ * procedure calls before the queued client commands.
  */
 const FIRED_AHEAD_MAX = 64;
 
@@ -118,8 +119,8 @@ export class Replica {
     return this.#base.appliedIndex >= this.#raft.termStart || !this.#rules.waitsForOwnTerm;
   }
   /**
-   * Whether this member is the leader and has evaluated transactions that it has not yet proposed
-   * to Raft.
+   * Whether evaluated transactions are waiting to be proposed to Raft. Always false unless this
+   * member is the leader.
    */
   get open(): boolean {
     return this.#head.openCount > 0 && this.#roleState.role === "leader";
@@ -129,8 +130,8 @@ export class Replica {
     return this.#committed.length > 0;
   }
   /**
-   * The best target for a leadership transfer: the other active voter with the longest matching
-   * log.
+   * The best target for a leadership transfer. Of the other active voters, it is the one that has
+   * replicated the most entries.
    */
   get successor(): MemberId | undefined {
     const { id, config, progress } = this.#raft;
@@ -152,8 +153,8 @@ export class Replica {
   }
 
   /**
-   * Whether the leader is working through scheduled procedure calls, and a `fire` input can
-   * continue that work.
+   * Whether the leader is in the middle of running scheduled procedure calls and is ready for the
+   * next `fire` input.
    */
   get isFiring(): boolean {
     return this.#due.isFiring && this.#mayFire();
@@ -343,8 +344,8 @@ export class Replica {
   }
 
   /**
-   * Reports whether commands may be evaluated now. Raft must be certain to accept their entry
-   * later.
+   * Reports whether commands may be evaluated now. This is allowed only if Raft is certain to
+   * accept the resulting log entry.
    */
   #acceptsCommands(): boolean {
     if (!this.leading) return false;
@@ -373,8 +374,8 @@ export class Replica {
     const evaluation = head.evaluate(command, caller, this.#advance(), identity);
     const { reply, wrote, recalled } = evaluation;
     if (!this.#rules.waitsForCommit) return this.#sink.reply(id, reply);
-    // Even a command that wrote nothing may have read uncommitted changes, so its reply must wait
-    // for them.
+    // Even a command that wrote nothing may have read uncommitted changes. Its reply must wait
+    // until those changes are committed.
     const index = head.openCount > 0 ? this.#openIndex() : this.#newest;
     if (wrote) return this.#replies.add(id, reply, index, 0, true);
     const read = this.#rules.confirmsLeadership ? this.#confirm() : 0;
@@ -388,8 +389,9 @@ export class Replica {
   }
 
   /**
-   * Returns undefined, meaning that the log entry being built has no index yet. Raft may still
-   * append a configuration entry ahead of it. Only an injected bug predicts the index.
+   * Returns undefined, because the log entry being built has no index yet. The index cannot be
+   * predicted, since Raft might append a configuration entry first. Returns a predicted index only
+   * when a test injects that bug.
    */
   #openIndex(): number | undefined {
     return this.#rules.indexWhenSealed ? undefined : this.#raft.log.last + 1;
@@ -491,8 +493,9 @@ export class Replica {
     if (isOwn) this.#sealed.shift();
     const entry = isOwn ? own : keyspaceEntry(raw, this.#base);
     const { monotonicMs, wallMs } = this.#now;
-    // A new leader applies the old leader's last entries after the election. Resetting the clock to
-    // their time would delay every deadline.
+    // A new leader applies the old leader's last entries after the election, so the timestamps in
+    // those entries are out of date. Setting the clock back to such a timestamp would delay every
+    // deadline.
     const hasCounted = !isOwn && this.#roleState.role === "leader" && this.#base.time > 0;
     const time = hasCounted ? Math.max(entry.time, this.#advance()) : entry.time;
     this.#base.apply(entry, monotonicMs);
@@ -514,8 +517,8 @@ export class Replica {
   }
 
   /**
-   * After the whole cluster was down, moves the store's clock forward to the wall-clock time that a
-   * majority agrees on. This happens at most once after startup.
+   * Moves the store's clock forward if the whole cluster was down. The new time is the wall-clock
+   * time that a majority of the voters agree on. This happens at most once after startup.
    */
   #stepTime(): void {
     if (!this.#isColdStart) return;
@@ -540,8 +543,8 @@ export class Replica {
     this.#base = base;
     this.#head = new Head(base, this.#parts.head);
     this.#newest = index;
-    // The snapshot's state counts membership versions separately, so the old number is meaningless.
-    // Force a membership notification.
+    // Force a membership notification. The new state has its own membership version counter, which
+    // cannot be compared with the version last notified.
     this.#notifiedMembersVersion = -1;
     this.#tail.installed();
     this.#parts.time.follow(base.time, this.#now.monotonicMs);

@@ -49,10 +49,11 @@ const AGAIN: Bounds = {
   slow: [],
   links: ["1>3", "3>1"],
 };
-/** The new leader has an acknowledged entry in its log but has not applied it. */
+/** The new leader has not yet applied an entry that was already acknowledged. */
 const NEXT: Bounds = { ...AGAIN, asks: { 1: ["put"], 3: ["compare"] } };
 /**
- * The old leader's messages are lost. The new leader can reconnect to it and overwrite its entry.
+ * The old leader's messages are lost. The new leader can reconnect and overwrite the entry in the
+ * old leader's log.
  */
 const REPLACED: Bounds = {
   voters: THREE,

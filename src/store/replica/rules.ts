@@ -3,7 +3,7 @@
  * one off to prove that it detects the resulting bug. All other code uses `REPLICA_RULES`.
  */
 export interface ReplicaRules {
-  /** A reply waits until every entry that the command could have read is committed. */
+  /** A reply waits for the commit of every entry that the command could have read. */
   readonly waitsForCommit: boolean;
   /**
    * If the command wrote nothing, its reply waits for a leadership check that started after the
@@ -24,8 +24,8 @@ export interface ReplicaRules {
   /** A new leader resets every lease to its full TTL, because renewals are not replicated. */
   readonly extendsLeases: boolean;
   /**
-   * A reply that waits for a log index is not sent if that index commits in a later term. The entry
-   * there may be another leader's.
+   * A waiting reply is not sent if its log index commits in a later term. The entry at that index
+   * might come from another leader.
    */
   readonly answersOwnTerm: boolean;
   /** Uncommitted effects are dropped when leadership is lost. */

@@ -3,9 +3,9 @@
  * driver, and encodes the replies.
  *
  * Invariants:
- * - I1 Reading pauses at `IN_FLIGHT_MAX` requests or when the send buffer is full, even in the
- *   middle of a chunk. Input is processed in turns (`fair-scheduler.ts`), so a burst does not delay
- *   other clients.
+ * - I1 Reading pauses when `IN_FLIGHT_MAX` requests are in flight or the send buffer is full. It
+ *   can pause in the middle of a received chunk. Input is processed in turns (`fair-scheduler.ts`),
+ *   so a burst does not delay other clients.
  * - I2 If a client stops acknowledging a watch, the server keeps the watch's position instead of
  *   buffering events.
  * - I3 The replies of one event-loop turn are batched into a few writes.
@@ -270,7 +270,10 @@ export class ServiceConnection implements StreamHandler {
     }
   }
 
-  /** Sends the member list to a client of version 2 or later, now and after every change. */
+  /**
+   * Sends the member list now and after every change, if the client uses protocol version 2 or
+   * later.
+   */
   #handleHello(version: string): void {
     const { cluster } = this.#context;
     if (cluster === undefined || !(Number(version) >= 2)) return;
@@ -427,8 +430,8 @@ export class ServiceConnection implements StreamHandler {
   }
 
   /**
-   * Replaces an oversized reply with TOO_LARGE. An oversized watch batch ends its watch, which must
-   * not skip events.
+   * Replaces an oversized reply with TOO_LARGE. If a batch of watch events is too large, the watch
+   * is ended, because a watch must not skip events.
    */
   #tooLong(message: ServerMessage): void {
     const reason = failure("TOO_LARGE", {
@@ -457,7 +460,8 @@ export class ServiceConnection implements StreamHandler {
     this.#paused = pause;
     if (pause) return this.#stream.pause();
     this.#stream.resume();
-    // Process the input buffered before the pause, since no new input may arrive to trigger that.
+    // Process the input that was buffered before the pause. Otherwise it would wait for new input,
+    // which might never arrive.
     this.#context.clock.soon(() => this.#catchMalformed(() => this.#processInput()));
   }
 

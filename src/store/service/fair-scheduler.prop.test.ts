@@ -12,7 +12,7 @@ import { SerialQueue, TURN_MS, FairScheduler } from "./fair-scheduler.ts";
 const PIECE_MS = 0.05;
 const CLOCK_CHECK_INTERVAL = 16;
 /**
- * The fraction of the thread's time that a task may use and still count as light (high priority).
+ * A task counts as light (high priority) while it uses at most this fraction of the thread's time.
  */
 const LIGHT_SHARE = 0.05;
 /** The longest that a task can run without yielding. */
@@ -52,7 +52,9 @@ class Task {
   readonly #loop: Loop;
   readonly turn: Turn;
   readonly #pieces: number[] = [];
-  /** Milliseconds of later work, such as GC, that each millisecond of this task's work causes. */
+  /**
+   * Each millisecond that this task runs causes this many milliseconds of later work, such as GC.
+   */
   readonly #costFactor: number;
   submitted = 0;
   done = 0;
@@ -111,8 +113,8 @@ test("[TRN-1] with any number of busy tasks, event-loop turns stay short and no 
         loop.turn(() => {
           for (const each of floods) if (random.chance(2, 3)) each.submit(randomWork(random));
         });
-        // One turn can spend four time budgets. Light and heavy tasks each have one budget for new
-        // input and one for queued work.
+        // One turn can spend four time budgets. Light tasks share one budget for new input and one
+        // for queued work. Heavy tasks have two more.
         assert.ok(
           totalWorkMs(floods) - before <= 4 * RUN_MAX_MS,
           `${totalWorkMs(floods) - before} ms`,
@@ -205,8 +207,8 @@ test("[TRN-5] tasks that cause later work, such as GC, are slowed down while oth
         while (loop.nowMs - fromMs < 2_000) loop.turn(flood);
         const alone = totalWorkMs(floods) - before;
         const passed = loop.nowMs - fromMs;
-        // Each task may also use the fraction of time that any light task is allowed
-        // (`LIGHT_SHARE`).
+        // Add `LIGHT_SHARE` of the elapsed time per task, because any task is allowed to use that
+        // much.
         const share = (passed + count * LIGHT_SHARE * passed) / (1 + costFactor);
         const trace = `${count} tasks with cost factor ${costFactor} ran for ${alone} ms of a ${share} ms share`;
         assert.ok(alone < 1.1 * share + count * RUN_MAX_MS, trace);

@@ -10,10 +10,11 @@
  * - I2 A task is queued if it has work left or the budget is spent. Light tasks go first. A heavy
  *   task never overtakes queued heavy tasks.
  * - I3 After a turn that serves queued heavy tasks, the next turn serves only light tasks. This
- *   gives their requests time to reach the disk and complete.
+ *   gives the light tasks' requests time to reach the disk and complete.
  * - I4 No task starves. While heavy tasks are queued, at least one runs in every second turn.
- * - I5 Deferred costs (`DEFERRED_COST_MS`) add up to a shared debt. Heavy tasks that incurred such
- *   costs wait until that much time has passed, but at most `DEBT_MAX_MS`.
+ * - I5 Tasks report the later work that they cause, such as GC (`DEFERRED_COST_MS`). These deferred
+ *   costs add up to a shared delay of at most `DEBT_MAX_MS`. Heavy tasks that added to the delay
+ *   wait until it has passed.
  *
  * Deferred costs that a task does not report are not counted.
  *
@@ -32,8 +33,8 @@ export const TURN_MS = 1;
 /** Number of small work items between clock checks. */
 const CLOCK_CHECK_INTERVAL = 16;
 /**
- * How much time a task may use, in a burst and on average, and still count as light (high
- * priority). This allows about 300 requests per second.
+ * Limits on a task's run time, in a burst and on average. A task within both limits counts as light
+ * (high priority). The limits allow about 300 requests per second.
  */
 const LIGHT_BURST_MS = 2;
 const LIGHT_MS_PER_SECOND = 50;
@@ -54,13 +55,13 @@ export const DEFERRED_COST_MS = {
   reset: 0.02,
 } as const;
 /**
- * Once a connection or stream has this many watches, it may open only 5,000 more per second instead
- * of 20,000. Each watch retains memory, which lengthens GC pauses for all clients.
+ * Once a connection or stream has this many watches, its rate limit for new watches drops from
+ * 20,000/s to 5,000/s. Each watch retains memory, which lengthens GC pauses for all clients.
  */
 const MANY_WATCHES = 10_000;
 /**
- * The longest that a task is delayed for causing later work, such as GC. Clients abandon a server
- * that is silent for one second (REM-12).
+ * The maximum delay for a task that causes later work, such as GC. It must stay below one second,
+ * because clients abandon a server that is silent for that long (REM-12).
  */
 const DEBT_MAX_MS = 250;
 /**
@@ -70,8 +71,8 @@ const DEBT_MAX_MS = 250;
 const CHARGED_MS: number = TURN_MS;
 
 /**
- * Estimates the later work, mostly GC, that a new watch causes if the client already has `open`
- * watches.
+ * Estimates how much later work, mostly GC, a new watch causes. `open` is the number of watches
+ * that the client already has.
  */
 export function watchCostMs(open: number): number {
   return open < MANY_WATCHES ? DEFERRED_COST_MS.watch : DEFERRED_COST_MS.watchOfMany;
@@ -144,8 +145,8 @@ export class FairScheduler {
   }
 
   /**
-   * Records work that took `ms` and ended at `nowMs`. `deferredMs` estimates the later work, such
-   * as GC, that it causes. Used only by `Turn`.
+   * Records that a task ran for `ms`, ending at `nowMs`. `deferredMs` estimates the later work that
+   * the task caused, such as GC. Used only by `Turn`.
    */
   spend(isLight: boolean, ms: number, deferredMs: number, nowMs: number): void {
     if (ms + deferredMs === 0) return;
@@ -210,7 +211,10 @@ interface Priority {
   readonly hasDebt: boolean;
 }
 
-/** A FIFO queue of tasks of one priority, with the time they have used in this event-loop turn. */
+/**
+ * A FIFO queue of tasks with the same priority. It also tracks how much time these tasks have used
+ * in this event-loop turn.
+ */
 class RunQueue {
   readonly waiting: Set<Turn> = new Set();
   spentMs = 0;
@@ -219,7 +223,7 @@ class RunQueue {
     return this.spentMs < TURN_MS;
   }
 
-  /** Resets the budget, then runs queued tasks until it is spent. */
+  /** Resets the time budget, then runs queued tasks until the budget is spent. */
   serve(): void {
     this.spentMs = 0;
     // A task with work left queues itself again.
@@ -259,8 +263,8 @@ export class Turn {
   }
 
   /**
-   * Returns true if the task may run now, in which case it must call `end` afterwards. Otherwise
-   * queues the task.
+   * Returns true if the task is allowed to run now. The task must then call `end` when it stops.
+   * Otherwise queues the task and returns false.
    */
   begin(): boolean {
     assert(this.#state !== "working", "a turn begins once");
@@ -280,7 +284,10 @@ export class Turn {
     return true;
   }
 
-  /** Call after each work item. If the task must yield, queues it and returns true. */
+  /**
+   * Call after each work item. Returns true if the task must pause, in which case the task has been
+   * queued.
+   */
   isOver(piece: "small" | "large" = "small"): boolean {
     if (this.#waits) return true;
     if (this.#state === "working") {

@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - I1 If the replay and a watch both have a change for the same key and revision, the index keeps
- *   the replay's.
+ *   the change from the replay.
  * - I2 The changes of a key are in ascending order of revision.
  */
 import type { Bytes } from "../../base/bytes.ts";
@@ -70,8 +70,8 @@ export class ChangeIndex {
   }
 
   /**
-   * Returns the earliest change in `range` between `from` and `to` for which `delivered` returns
-   * false.
+   * Returns the earliest undelivered change to a key in `range`, between the revisions `from` and
+   * `to`. The callback `delivered` reports whether a change was delivered.
    */
   firstMissing(
     range: KeyRange,

@@ -390,7 +390,7 @@ const RULES: readonly (readonly [string, readonly object[], readonly object[]])[
   ],
 ];
 
-test("[HIST-LOCK-OBSERVED] a token below the one a campaign returns may be observed once that campaign has begun", () => {
+test("[HIST-LOCK-OBSERVED] once a campaign has begun, an observer is allowed to see a lower token than the campaign returns", () => {
   const observed = { type: "observed", process: "o", stream: "s", name: "e", token: 4 };
   const call = { kind: "campaign", name: "e" };
   const begun = { type: "invoke", process: "p", op: 1, call };
@@ -431,7 +431,7 @@ test("[HIST-UNKNOWN] the verdict is unknown if the search reaches the step limit
   );
 });
 
-test("[HIST-GAP] a lease expiry that no watch saw can explain a gap in the revisions", () => {
+test("[HIST-GAP] a lease expiry can explain a gap in the revisions, even if no watch saw the expiry", () => {
   const scope = [{ key: "a", end: "b" }];
   const lines = [
     ...completedCall({ kind: "leaseGrant", id: "7", ttlMs: 1 }, { revision: 1, id: "7", ttlMs: 1 }),
@@ -444,7 +444,7 @@ test("[HIST-GAP] a lease expiry that no watch saw can explain a gap in the revis
   assert.equal(checkEvents({ scope }, alive).result, "invalid");
 });
 
-test("[HIST-LEASE-EARLY] a lease may be reported missing while the outcome of its grant is unknown", () => {
+test("[HIST-LEASE-EARLY] a missing lease is not a violation while the outcome of its grant is unknown", () => {
   const renewed = (ttlMs: number): readonly object[] =>
     completedCall({ kind: "leaseKeepAlive", id: "8" }, { revision: 1, ttlMs });
   const grant = { kind: "leaseGrant", id: "8", ttlMs: 50 };
@@ -471,14 +471,14 @@ test("[HIST-SCOPE] an unrecorded write is allowed only outside the key ranges th
   );
 });
 
-test("[HIST-SINCE] a history may begin at any revision", () => {
+test("[HIST-SINCE] the checker accepts a history that begins at any revision", () => {
   const lines = completedCall(put("a", "1"), { revision: 42 });
   assert.equal(checkEvents({}, lines).result, "invalid");
   assert.equal(checkEvents({ since: 41 }, lines).result, "valid");
   assert.equal(checkEvents({ since: 42 }, lines).result, "invalid");
 });
 
-test("[HIST-LEASE-EARLY] a lease may expire up to `marginMs` early, to allow for clock drift", () => {
+test("[HIST-LEASE-EARLY] the checker accepts a lease that expires up to `marginMs` early, to allow for clock drift", () => {
   const renewed = completedCall({ kind: "leaseKeepAlive", id: "7" }, { revision: 1, ttlMs: 0 });
   const lines = [...GRANT, ...renewed.map((each) => ({ ...each, at: 45 }))];
   assert.equal(checkEvents({}, lines).result, "invalid");

@@ -12,7 +12,10 @@ import { check } from "./check.ts";
 
 const NUMBERS = [0, 1, 2, 5, 12, 1e6, Number.MAX_SAFE_INTEGER, -3];
 const TEXTS = ["", "k0", "k1", "v1", "\0", "zz"];
-/** Fields that are never corrupted, because the parser needs them to identify and match events. */
+/**
+ * The fuzzer leaves these fields intact, because the parser needs them to identify and match
+ * events.
+ */
 const PRESERVED_FIELDS = new Set(["at", "op", "type", "kind", "watch", "id", "lease"]);
 
 function corrupt(value: unknown, chance: Prng, name = ""): unknown {

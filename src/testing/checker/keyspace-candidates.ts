@@ -1,7 +1,7 @@
 /**
  * Finds candidate explanations for a gap, that is, a revision that no acknowledged write produced.
- * A candidate is a lease revocation that returned that revision, an indefinite operation, a lease
- * expiry, or a change outside the scope.
+ * A candidate is an indefinite operation, a lease expiry, or a change outside the scope. A lease
+ * revocation is also a candidate if it returned the gap's revision.
  *
  * Invariants:
  * - I1 A candidate agrees with all observations of the revision.
@@ -28,10 +28,13 @@ export interface Candidate {
 
 export interface ReplayOptions {
   readonly since: number;
-  /** Whether clients that are not in the history may write to keys outside the recorded ranges. */
+  /** True if unrecorded clients might have written to keys outside the recorded ranges. */
   readonly others: boolean;
   readonly stepsMax: number;
-  /** If set, a lease may expire only after its deadline. */
+  /**
+   * The deadlines of the leases. If set, the replay assumes that no lease expires before its
+   * deadline.
+   */
   readonly times: LeaseTimes | undefined;
 }
 

@@ -101,8 +101,8 @@ export class Evidence {
   }
 
   /**
-   * Records the changes that a watch reported. The full events are kept only if some writes have an
-   * unknown outcome, to help decide which of those writes took effect.
+   * Records the changes that a watch reported. If some writes have an unknown outcome, also keeps
+   * the full events. They help to decide which of those writes took effect.
    */
   #addWatch({ requested, confirmed, batches }: WatchStream, guesses: boolean): void {
     let to = 0;
@@ -134,8 +134,8 @@ export class Evidence {
   }
 
   /**
-   * Returns the watch events at `revision`. Events are kept only if some write has an unknown
-   * outcome, so the list is otherwise empty.
+   * Returns the watch events at `revision`. The list is empty if all writes have a known outcome,
+   * because events are then not kept.
    */
   watchEventsAt(revision: number): readonly WatchEvent[] {
     return this.#watchEvents.get(revision) ?? [];

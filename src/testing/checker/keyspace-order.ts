@@ -3,14 +3,14 @@
  *
  * Every write has its own revision, and every result includes the store's revision. So only one
  * order can explain the results: by revision, with each write before the reads at its revision.
- * That order respects real time if and only if no operation returns a revision lower than any
- * client had seen before the invocation.
+ * That order violates real time only when an operation returns a stale revision. A revision is
+ * stale if some client saw a higher one before the operation was invoked.
  *
  * Invariants:
  * - I1 No two writes have the same revision.
  * - I2 Let R be the highest revision seen before an invocation. A write returns a revision above R,
- *   and a read at least R.
- * - I3 Serializable reads and lease renewals may return a stale revision.
+ *   and a read returns at least R.
+ * - I3 Serializable reads and lease renewals are allowed to return a stale revision.
  *
  * Source: etcd's robustness tests, which also check by revision. Gibbons and Korach, "Testing
  * Shared Memories" (1997), show that checking is polynomial if the order of writes is known.

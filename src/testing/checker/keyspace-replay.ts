@@ -8,7 +8,7 @@
  *
  * Invariants:
  * - I1 An operation explains at most one revision.
- * - I2 An operation never explains a revision that was seen before its invocation.
+ * - I2 An operation never explains a revision that a client saw before the operation was invoked.
  * - I3 Every result is compared with the model's result at that revision.
  * - I4 The number of steps is limited. Beyond the limit the result is unknown.
  */
@@ -95,8 +95,8 @@ export class Replayer {
     for (const revision of this.#evidence.revisions()) marks.add(revision);
     const sorted = Float64Array.from(marks).sort();
     const slots: number[] = [];
-    // A gap between two observed revisions can be huge. Replay only as many of its revisions as the
-    // recorded operations and lease expiries could have produced.
+    // A gap between two observed revisions can be huge. The recorded operations and lease expiries
+    // can explain only a limited number of revisions, so replay no more than that number.
     const { operations } = this.#history;
     const leases = operations.filter(({ call }) => call.kind === "leaseGrant").length;
     const guesses = this.#order.guesses.length + leases;
@@ -329,9 +329,9 @@ export class Replayer {
   }
 
   /**
-   * Undoes the replay back to the latest choice that could have caused the contradiction and still
-   * has an untried alternative. Returns the index in `#slots` to resume from, or undefined if there
-   * is no such choice.
+   * Rolls the replay back to the latest choice that could have caused the contradiction. Skips
+   * choices that have no untried alternative. Returns the index in `#slots` to resume from, or
+   * undefined if there is no such choice.
    */
   #backtrack({ groups }: Contradiction): number | undefined {
     let concerned = groups === undefined ? undefined : new Set(groups);

@@ -2,9 +2,9 @@
  * Checks that the keyspace is linearizable by replaying its operations in revision order.
  *
  * If every write has a known revision, the check takes O(n log n) time. To explain gaps, the first
- * replay assumes that watches are correct and that no lease expires early. If it fails, further
- * replays drop these assumptions. The outcome shows whether a watch, a lease or the keyspace is at
- * fault.
+ * replay assumes that watches are correct and that no lease expires early. If that replay fails,
+ * further replays drop these assumptions. The outcome shows whether a watch, a lease or the
+ * keyspace is at fault.
  *
  * Not checked: whether definite errors were justified, which revisions a compaction makes
  * unreadable, and leases with more keys than one transaction can delete.

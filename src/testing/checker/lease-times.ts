@@ -1,5 +1,5 @@
 /**
- * Computes the earliest time at which each lease may expire, as seen by its client.
+ * Computes the earliest time at which each lease is allowed to expire, as seen by its client.
  *
  * Invariants:
  * - I1 A confirmed renewal took effect after it was sent. So the lease lasts at least its TTL from
@@ -13,7 +13,7 @@ import type { History, Operation } from "./history/history.ts";
 /** A grant or renewal that extended the lease's deadline. */
 interface Renewal {
   readonly operation: Operation;
-  /** The lease must not expire before this time, in ms. It may still be revoked. */
+  /** The lease must not expire before this time, in ms. A revocation can still end it sooner. */
   readonly deadline: number;
 }
 

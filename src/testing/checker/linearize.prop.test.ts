@@ -85,7 +85,8 @@ test("[HIST-LINEAR] the search reports the shortest prefix that is not lineariza
     const upTo = (place: number): readonly Operation[] =>
       operations
         .filter(({ invoked }) => invoked < place)
-        // A pending operation may be omitted. If it is included, it keeps its recorded result.
+        // The search is free to omit a pending operation. An included operation keeps its recorded
+        // result.
         .map((each) => (each.returned < place ? each : { ...each, returned: Infinity }));
     assert.ok(
       hasOrder(REGISTER.initial, upTo(returned)),

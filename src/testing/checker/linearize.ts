@@ -15,8 +15,8 @@
  * Differences from the sources:
  * - Indefinite operations have no return entry and are tried last. Equivalent ones are placed
  *   oldest first.
- * - The set of placed operations is encoded as the index of its first gap plus a bitmap of the
- *   rest.
+ * - The set of placed operations is encoded as an index and a bitmap. The index is that of the
+ *   first unplaced operation, and the bitmap covers the operations after it.
  */
 import { must } from "../../base/assert.ts";
 import type { Operation } from "./history/history.ts";
@@ -29,7 +29,10 @@ export interface SequentialModel {
   readonly initial: string;
   /** Returns the state after `operation`, or undefined if its result is impossible in `state`. */
   step(state: string, operation: Operation): string | undefined;
-  /** Returns a key that is equal for operations with the same call and the same result. */
+  /**
+   * Returns a key for grouping operations. Operations with the same call and the same result get
+   * the same key.
+   */
   classOf(operation: Operation): string;
 }
 
@@ -60,8 +63,8 @@ export class Linearization {
   readonly #returned: number;
   readonly #classes: Int32Array;
   /**
-   * For each operation with an unknown outcome, the index of the previous such operation with the
-   * same call, or END if there is none.
+   * Links operations that have the same call and an unknown outcome. Each entry is the index of the
+   * previous such operation, or END if there is none.
    */
   readonly #previousInClass: Int32Array;
   /**
@@ -199,8 +202,8 @@ export class Linearization {
   }
 
   /**
-   * Appends the operation to the order being built, unless the search has already tried the
-   * resulting set of operations with the same state.
+   * Appends the operation to the order being built. Does nothing if the search has already reached
+   * the resulting state with the same set of operations.
    */
   #place(at: number, state: number): void {
     const high = at < this.#returned ? Math.max(this.#high, at) : this.#high;

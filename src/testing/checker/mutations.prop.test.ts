@@ -30,8 +30,8 @@ for (const mutation of MUTATIONS)
       const { result, verdicts } = check(historyOf(mutant));
       assert.equal(result, "invalid", `seed ${at + 1}`);
       const named = verdicts.find((each) => each.check === mutation.check);
-      // Do not require a specific check for an unrecorded write. Sometimes only the watch check can
-      // detect it.
+      // Accept a violation from any check here, because sometimes only the watch check can detect
+      // an unrecorded write.
       if (mutation.name.startsWith("a write that is missing")) continue;
       assert.equal(named?.result, "invalid", `seed ${at + 1}`);
       assert.ok((named?.violations.length ?? 0) > 0);

@@ -254,8 +254,8 @@ test("[HIST-LOCK] the lock check gives the same verdict as the linearizability s
   assertAgreement(
     "lock",
     2_000,
-    // Remove queue positions from the history, and acquisitions that were refused or have an
-    // unknown outcome. Separate rules check those.
+    // Keep only the acquisitions that succeeded, and remove their queue positions. Separate rules
+    // check the other acquisitions and the queue order.
     (seed) => {
       const events = filteredHistory(seed, ["acquire", "release"], /orders/);
       const owned = new Set(

@@ -9,7 +9,8 @@
  *
  * Invariants:
  * - I1 If a release returned `held`, the hold lasted at least until the release was invoked.
- *   Otherwise, as after a loss or a crash, the hold may have ended immediately.
+ *   Without such a release, the hold might have ended as soon as it began. This applies after a
+ *   loss or a crash, for example.
  * - I2 An observation of a token proves that its hold had begun.
  *
  * Source: Burrows, "The Chubby Lock Service" (OSDI 2006), §2.4 for sequencers;
@@ -281,8 +282,9 @@ function checkObservations(
   const first = Math.min(
     ...waiting.flatMap(({ outcome, invoked }) => (outcome.kind === "indefinite" ? invoked : [])),
   );
-  // An observer may see a token that no call returned. A waiter that loses its session queues
-  // again, but its old key can still win with a lower token until the old lease expires.
+  // An observer may see a token that no call returned. This happens when a waiter loses its session
+  // and queues again. Its old key stays queued until the old lease expires, and can win with a
+  // lower token.
   const hadBefore = (token: number, place: number): boolean =>
     [...begun].some(([later, { invoked }]) => later > token && invoked <= place);
   for (const { stream, token, place, process } of observed) {

@@ -2,15 +2,15 @@
  * Checks fencing at a resource. The tokens of accepted writes never decrease, and each token
  * belongs to one holder.
  *
- * The state of such a resource is the last token and its holder. Accepted writes are linearizable
- * if and only if no write returned before a write with a lower token was invoked. They are then
- * ordered by token, and within a token by time.
+ * The state of such a resource is the last token and its holder. Accepted writes are ordered by
+ * token, and within a token by time. They are linearizable unless one write returned and a write
+ * with a lower token was invoked afterwards.
  *
  * Invariants:
- * - I1 Every refusal has a cause: a possibly accepted write with a higher token, or with the same
- *   token from another holder.
- * - I2 After a refusal, the resource accepts no token below the lowest token that could have caused
- *   the refusal.
+ * - I1 Every refusal is caused by a competing write that might have been accepted. That write has a
+ *   higher token, or the same token and another holder.
+ * - I2 Let T be the lowest token that could have caused a refusal. After that refusal, the resource
+ *   accepts no token below T.
  *
  * Source: Kleppmann, "How to do distributed locking" (2016), for fencing;
  * docs/internals/spec/selection.md GRD-1 to GRD-3.

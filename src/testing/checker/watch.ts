@@ -6,8 +6,8 @@
  * Invariants:
  * - I1 A watch must deliver every change in its range, from its start to the last revision it
  *   reported as complete.
- * - I2 An event may lack its previous value only if the key is new or a compaction may have dropped
- *   the value.
+ * - I2 An event must include the key's previous value, unless the key is new or a compaction might
+ *   have dropped that value.
  *
  * Not checked: how soon events arrive.
  *
@@ -78,8 +78,8 @@ class WatchCheck {
   readonly #watch: WatchStream;
   readonly #context: Context;
   /**
-   * If this watch resumes an earlier watch, the revision up to which that watch delivered all
-   * changes.
+   * The revision up to which the previous watch delivered all changes. Undefined unless this watch
+   * resumes a previous watch.
    */
   readonly #resumedAt: number | undefined;
   readonly #delivered = new Set<string>();

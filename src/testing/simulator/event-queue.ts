@@ -91,7 +91,7 @@ export class EventQueue {
     }
   }
 
-  /** Advances time to `atMs`. No event may be due before then. */
+  /** Advances time to `atMs`. The caller must ensure that no event is due before then. */
   advanceTo(atMs: number): void {
     this.#nowMs = Math.max(this.#nowMs, atMs);
   }

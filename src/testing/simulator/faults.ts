@@ -248,8 +248,8 @@ export function drift(world: SimWorld, machine: Machine, rate: number): void {
 }
 
 /**
- * Asks the leader to transfer leadership to the server `to`. Does nothing unless another server is
- * the leader.
+ * Asks the leader to transfer leadership to the server `to`. Does nothing if there is no leader, or
+ * if `to` is already the leader.
  */
 export function transfer(world: SimWorld, to: SimServer): void {
   const { leader } = world;

@@ -26,7 +26,7 @@ const CLUSTER_ID = 99n;
 export interface ClusterSettings {
   readonly electionMs: number;
   /**
-   * The size of the recent log that is kept so that a lagging member can catch up without a
+   * How many bytes of recent log entries to keep. They let a lagging member catch up without a
    * snapshot.
    */
   readonly tailBytes: number;
@@ -51,7 +51,10 @@ export function randomSettings(random: Prng): ClusterSettings {
 /** The cluster configuration that a server starts with. */
 export interface Membership extends ClusterSettings {
   readonly id: number;
-  /** The initial members or, if `joins` is set, the members at the time of joining. */
+  /**
+   * The initial members of the cluster. If `joins` is set, these are instead the members at the
+   * time this server joins.
+   */
   readonly members: readonly PeerAddress[];
   readonly joins?: boolean | undefined;
 }

@@ -1,6 +1,6 @@
 /**
- * Minimises a failing plan. Removes faults, servers, clients and time as long as the plan still
- * fails in the same way.
+ * Minimises a failing plan. Removes faults, servers and clients, and shortens the fault phase.
+ * Keeps each reduction only if the plan still fails in the same way.
  *
  * Source: the faults are reduced with ddmin from Zeller and Hildebrandt, "Simplifying and Isolating
  * Failure-Inducing Input" (IEEE TSE 2002). Here the number of runs is limited, so the result is not

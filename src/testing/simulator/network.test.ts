@@ -121,7 +121,7 @@ test("[SIM-NET-1] a paused reader causes backpressure until it resumes", async (
   assert.deepEqual(fixture.received, { client: ["connected", "drained"], server: ["7"] });
 });
 
-test("[SIM-NET-2] peers see a connection reset at once after a kill, but only at restart after a power loss", async () => {
+test("[SIM-NET-2] a killed machine resets its connections at once, but a machine that lost power does so only at restart", async () => {
   const killed = await new Fixture().connected();
   killed.server.turnOff();
   killed.network.machineDown(killed.server, false);
@@ -145,7 +145,7 @@ test("[SIM-NET-2] peers see a connection reset at once after a kill, but only at
   assert.deepEqual(unpowered.received.server, [], "bytes sent to a dead machine must be lost");
 });
 
-test("[SIM-LIFE-1] a connection attempt made before a machine is killed does not complete after it restarts", async () => {
+test("[SIM-LIFE-1] a killed machine's pending connection attempt does not complete after the machine restarts", async () => {
   const fixture = new Fixture();
   fixture.network.block(fixture.client, fixture.server);
   fixture.dial();

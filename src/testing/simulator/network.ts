@@ -102,8 +102,8 @@ export class SimNetwork implements Transport {
   }
 
   /**
-   * Sends a message without a connection, for services outside Quorate. Retries until it gets
-   * through or the sender dies.
+   * Sends a message without a connection. Used for services outside Quorate. Retries until the
+   * message arrives or the sender dies.
    */
   send(from: MachineIncarnation, to: MachineIncarnation, arrive: () => void): void {
     if (from.isOver) return;

@@ -1,6 +1,7 @@
 /**
  * A plan holds the random choices that are made before a run starts. It can be reduced by removing
- * faults, clients or time. A short seed string identifies the reduced plan.
+ * faults or clients, or by shortening the fault phase. A short seed string identifies the reduced
+ * plan.
  *
  * Invariants:
  * - I1 The seed and the reductions determine the plan.
@@ -193,7 +194,10 @@ export const SERVERS_MAX = 7;
 /** The maximum number of clients in a seed string. */
 const CLIENTS_MAX = 999;
 
-/** Parses a seed string into a plan. Throws INVALID. */
+/**
+ * Parses a seed string into a plan. Throws INVALID if the string is malformed or a number is out of
+ * range.
+ */
 export function parsePlan(text: string, space: PlanSpace): Plan {
   const found = /^(\d{1,10})(?:-s(\d))?(?:-c(\d{1,3}))?(?:-t(\d{1,9}))?(?:-f([\d.]*))?$/.exec(text);
   if (found === null || Number(found[1]) > 0xffff_ffff) {

@@ -3,8 +3,8 @@
  * one. The new member starts with the same name and addresses and an empty disk.
  *
  * Invariants:
- * - I1 A server is destroyed only if all members are up, are voters and know each other. So a
- *   majority still has all data.
+ * - I1 A server is destroyed only if all members are up, are voters and know each other. This
+ *   ensures that the remaining servers form a majority and have all committed data.
  * - I2 A replacement always completes, despite other faults and even after the fault phase ends.
  */
 import { must } from "../../base/assert.ts";

@@ -30,8 +30,8 @@ const STEPS_MAX = 200_000;
 type Untimed<E> = E extends unknown ? Omit<E, "at"> : never;
 
 /**
- * How far a process's latest watch on a key range has got. Used to detect whether the next watch
- * continues from that point.
+ * The progress of a process's latest watch on a key range. Used to detect whether the next watch
+ * resumes from that point.
  */
 interface WatchProgress {
   readonly name: string;

@@ -4,8 +4,8 @@
  *
  * Invariants:
  * - I1 A server incarnation ends with its machine and does nothing after a restart.
- * - I2 The server can open its data after any crash. Failing to open, stopping on a broken
- *   invariant and being rejected by the other members are all violations.
+ * - I2 The server can open its data after any crash. It is a violation if the server cannot open
+ *   its data, stops on a broken invariant, or is rejected by the other members.
  */
 import { assert } from "../../base/assert.ts";
 import { QuorateError } from "../../base/errors.ts";

@@ -3,8 +3,8 @@
  *
  * Model:
  * - A 512-byte sector is written atomically.
- * - A crash keeps a random subset of the unflushed sectors and a random prefix of the unsynced
- *   directory changes.
+ * - A crash keeps a random subset of the unflushed sectors. It keeps the unsynced directory changes
+ *   up to a random point, and loses the later ones.
  * - If only the process exits, its writes stay in the page cache. The next process reads them even
  *   if they are not durable.
  * - Tests can inject failed writes and flushes, a full disk and flipped bits.
@@ -198,7 +198,7 @@ export class SimDisk {
   #file(content: Content, durable: boolean, soon: Soon): DiskFile {
     return {
       write: (offset, data) => {
-        // The caller may reuse its buffer once the promise has resolved, not before.
+        // The caller must not reuse its buffer until the promise has resolved.
         const given = data.slice();
         return soon(() => {
           if (this.#fails()) {

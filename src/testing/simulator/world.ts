@@ -129,7 +129,10 @@ export class SimWorld {
     );
   }
 
-  /** The server that considers itself leader. If several do, the one with the highest term. */
+  /**
+   * The server that considers itself leader. If several do, this is the server with the highest
+   * term.
+   */
   get leader(): SimServer | undefined {
     const term = ({ driver }: SimServer): number => driver?.memberState().term ?? 0;
     return this.servers

@@ -36,7 +36,7 @@ export function counterConformance(variant: Variant): void {
       assert.equal((await Promise.all(race)).filter((each) => each.ok).length, 4);
     });
 
-    test("[CNT-3] each call uses its own min and max, and a counter outside that range may move towards it", async ({
+    test("[CNT-3] min and max apply per call, and a counter that is out of range can move towards the range", async ({
       a,
       b,
     }) => {

@@ -67,7 +67,7 @@ for (const variant of variants)
       assert.equal(late.ok || late.reason, "expired");
     });
 
-    test("[DIS-7] when cancel() races with accept(), both report the same outcome and the candidate is left without a job", async ({
+    test("[DIS-7] racing cancel() and accept() calls agree on the outcome and leave the candidate without a job", async ({
       a,
       b,
     }) => {
@@ -105,7 +105,7 @@ for (const variant of variants)
       assert.equal((await a.dispatch("orphan").explain()).taken, 0);
     });
 
-    test("[DIS-3] when an offer expires, one commit skips 62 busy candidates and offers the job to the last", async ({
+    test("[DIS-3] an expired offer moves past 62 busy candidates in a single commit", async ({
       a,
     }) => {
       const rides = a.dispatch("long");

@@ -79,8 +79,8 @@ export async function untilWaiting(
 }
 
 /**
- * Calls `change` until a newly started watch has added an event to `seen`. Then calls `change` once
- * more, so that the watch sees all events of at least one call.
+ * Waits until a new watch is active, by calling `change` until an event appears in `seen`. The
+ * watch may have missed part of that change, so `change` is then called once more.
  */
 export async function untilWatching(
   seen: readonly unknown[],

@@ -102,7 +102,8 @@ export function latchBarrierConformance(variant: Variant): void {
       const one = a.latch("deleted", { count: 2 });
       await one.countDown();
       const waiting = b.latch("deleted", { count: 2 }).wait();
-      // Replies on one connection arrive in order, so after this call `wait` has read the latch.
+      // Make sure that `wait()` has read the latch. Replies on one connection arrive in order, so
+      // one more round trip is enough.
       assert.equal(await b.latch("deleted", { count: 2 }).count(), 1);
       assert.equal((await one.delete()).ok, true);
       const ended = await waiting;

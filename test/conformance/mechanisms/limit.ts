@@ -172,8 +172,8 @@ export function limitConformance(variant: Variant): void {
     });
 
     test("[LIM-8] the keys of an idle limit are deleted", async ({ a }) => {
-      // Open a session. On backends that cannot expire keys themselves, a client with a session
-      // does it.
+      // Open a session. If the backend cannot expire keys, it relies on a client with a session to
+      // delete them.
       await a.commitment.session();
       const api = limitOf(a, "idle", { rate: "100/s", onOutage: "closed" });
       await Promise.all(Array.from({ length: 100 }, (_, user) => api.allow(`user ${user}`)));

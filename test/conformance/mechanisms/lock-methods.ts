@@ -226,7 +226,7 @@ export function lockMethodConformance(variant: Variant): void {
       );
     });
 
-    test("[SEL-29] given a holder's record in a newer format, a semaphore throws LAYOUT and a lock counts as held", async ({
+    test("[SEL-29] if a holder's record has a newer format, a semaphore throws LAYOUT, while a lock counts as held", async ({
       a,
     }) => {
       await put(a, "semaphore/later/feed", { layout: 2, shares: 5 });

@@ -117,8 +117,8 @@ export function lockCases(test: Test): void {
     const controller = new AbortController();
     const waiting = b.lock("abort").acquire({ signal: controller.signal });
     await untilWaiting(a.lock("abort"), 1);
-    // `a` can see the waiter before `b` has received its reply. Replies arrive in order, so after
-    // this call `b` knows that it is queued.
+    // Make sure that `b` has received the reply saying that it is queued. Replies arrive in order,
+    // so one more round trip is enough.
     await b.lock("abort/after").run(() => {});
     const reason = new Error("enough");
     controller.abort(reason);
@@ -244,7 +244,7 @@ export function lockCases(test: Test): void {
     await (await waiting).release();
   });
 
-  test("[SEL-18] tryRun refuses a held lock, and releases whether the callback returns or throws", async ({
+  test("[SEL-18] tryRun() is refused while the lock is held, and releases the lock even if the callback throws", async ({
     a,
     b,
   }) => {
@@ -264,7 +264,7 @@ export function lockCases(test: Test): void {
     expectHeld(await b.lock("run").tryAcquire());
   });
 
-  test("[SEL-19] a lock taken with lease() outlives its session, until it expires or is released by id", async ({
+  test("[SEL-19] a lock taken with lease() outlives its session and stays held until it expires or is released by id", async ({
     a,
     b,
     open,

@@ -253,7 +253,7 @@ export function grantedConformance(variant: Variant): void {
       await expectHeld(await b.lock("work").tryAcquire()).release();
     });
 
-    test("[SEL-28] [SEL-30] revocation and priorities tolerate invalid fields in a third-party record and preserve them", async ({
+    test("[SEL-28] [SEL-30] invalid fields in a third-party record are preserved and do not break revoke() or priorities", async ({
       a,
       b,
     }) => {
@@ -280,8 +280,8 @@ export function grantedConformance(variant: Variant): void {
       await untilWaiting(a.lock("odd"), 1);
       await a.commitment.keyspace.call({ kind: "deleteRange", key: utf8("lock/odd/feed") });
       await (await waiting).release();
-      // The `grant` key names the lock's holder. The client must throw if its value is malformed or
-      // in a newer format.
+      // The `grant` key names the lock's holder. If the key's value is malformed or in a newer
+      // format, the client must throw.
       for (const grant of [{ layout: 2 }, { layout: 1, key: 7 }, "x"]) {
         await put("lock/newer/policy/grant", grant);
         await assert.rejects(a.lock("newer").tryAcquire(), (error: unknown) => {

@@ -32,8 +32,8 @@ let lastId = 0;
 export function withQueues(test: Test): QueueTest {
   return (title, body) =>
     test(title, async (sessions) => {
-      // Open a session. On backends that cannot process job deadlines themselves, a client with a
-      // session does it.
+      // Open a session. If the backend cannot process job deadlines, it relies on a client with a
+      // session to do so.
       await sessions.a.commitment.session();
       const all: { end(): Promise<void> }[] = [];
       try {
@@ -61,8 +61,8 @@ export class TestQueue<T> {
 
   constructor(sessions: Sessions, options: QueueOptions<T> = {}) {
     // The long `claimMs` keeps workers from losing their jobs on a slow machine. It also makes
-    // heartbeats rare. Otherwise a worker that missed a wake-up would find the job on its next
-    // heartbeat and hide the bug.
+    // heartbeats rare. Frequent heartbeats would hide a missed wake-up, because a heartbeat also
+    // finds new jobs.
     const defaults = { claimMs: HOUR_MS, keepResultMs: HOUR_MS, retry: { attempts: 1 } };
     this.definition = define.queue<T>(`queue-${++lastId}`, { ...defaults, ...options });
     this.jobs = sessions.a.queue(this.definition);
@@ -84,9 +84,8 @@ export class TestQueue<T> {
   }
 
   /**
-   * Claims a job for a worker that then stops responding, as if it were killed or paused. The
-   * returned function reports the job as done. It resolves to true if the backend still knows the
-   * worker.
+   * Simulates a worker that claims a job and then stops responding. Returns a function that reports
+   * the job as done. That function resolves to true if the backend still knows the worker.
    */
   async claimAndGoSilent(): Promise<() => Promise<boolean>> {
     const turn = async (

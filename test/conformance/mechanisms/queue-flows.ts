@@ -46,7 +46,7 @@ function policyCases(test: QueueTest): void {
       await Promise.all(CHILD_POLICIES.map(check));
     });
 
-  test("[QUE-41] of the onFailure policies, only `start-parent` starts a parent job while a child is still pending", async (make) => {
+  test("[QUE-41] `start-parent` is the only onFailure policy that starts a parent job while a child is pending", async (make) => {
     const [parents, idle] = [make(), make()];
     const queue = idle.definition;
     for (const onFailure of ["ignore", "remove", "start-parent"] as const)
@@ -107,7 +107,7 @@ function treeCases(test: QueueTest): void {
     assert.equal(parts.started.length, 44);
   });
 
-  test("[QUE-40] a delayed parent job lets a child with the same key run, and stays delayed afterwards", async (make) => {
+  test("[QUE-40] a delayed parent job does not block a child with the same key, and keeps its delay", async (make) => {
     const queue = make({ key: () => "one", concurrency: 1 });
     await queue.jobs.add("parent", { delayMs: HOUR_MS, children: [{ payload: "child" }] });
     queue.work();

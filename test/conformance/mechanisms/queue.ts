@@ -24,7 +24,7 @@ export function claimCases(test: QueueTest): void {
     ["key", { key: () => "one" }],
     ["queue", { concurrency: 1 }],
   ] as const)
-    test(`[QUE-5] a paused worker's late result is ignored and frees no concurrency slot of the ${what}`, async (make) => {
+    test(`[QUE-5] a late result from a paused worker is ignored and frees no concurrency slot (limit per ${what})`, async (make) => {
       const queue = make<string>({ ...limit, retry: { attempts: 9 } });
       await queue.add("A");
       const paused = [await queue.claimAndGoSilent(), await queue.claimAndGoSilent()];
@@ -359,7 +359,7 @@ export function orderCases(test: QueueTest): void {
     assert.deepEqual(await queue.waitForStarts(5), ["kA", "kA", "kA", "kB", "kC"]);
   });
 
-  test("[QUE-8] a job waiting for a retry blocks jobs of any priority that share its key, but no other jobs", async (make) => {
+  test("[QUE-8] a job that awaits a retry blocks only jobs with the same key, whatever their priority", async (make) => {
     const queue = make({ key: firstLetter, retry: { minMs: HOUR_MS, maxMs: HOUR_MS } });
     queue.work(({ payload }) => payload === "kA" && failing(), 4);
     await queue.add("kA");
@@ -418,7 +418,7 @@ export function limitCases(test: QueueTest): void {
       if (rule === "22") await queue.waitForStarts(6);
     });
 
-  test("[QUE-30] a worker reaches a ready job even if skipping rate-limited jobs takes several transactions", async (make) => {
+  test("[QUE-30] a worker finds a ready job behind more rate-limited jobs than one transaction can skip", async (make) => {
     const queue = make<string>({ key: String, perKey: { concurrency: 99, rate: "1/d" } });
     await queue.add(...upTo(46).map(() => "limited"), "free");
     queue.work();

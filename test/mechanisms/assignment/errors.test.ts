@@ -46,7 +46,7 @@ test("[QUE-36] any value that a handler throws is stored as readable text and lo
     assert.deepEqual(await jobs.result(id), { ok: false, reason: "failed", why });
   }
   assert.equal(warned.length, 3);
-  assert.match(warned[0] ?? "", /^queue j: job #1, attempt 1: .*refused\n.*failures\.test/);
+  assert.match(warned[0] ?? "", /^queue j: job #1, attempt 1: .*refused\n.*errors\.test/);
 });
 
 test("[QUE-36] a job that times out and a scheduled run that throws are logged once each", async () => {

@@ -10,7 +10,7 @@ import {
   rmSync,
   writeFileSync,
 } from "node:fs";
-import { isBuiltin } from "node:module";
+import { createRequire, isBuiltin } from "node:module";
 import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -239,6 +239,32 @@ describe("the package", { timeout: 480_000 }, () => {
       /^[^/*]*\bimport\(/m.test(readFileSync(join(built, name), "utf8")),
     );
     assert.deepEqual(importing, []);
+  });
+
+  test("[PKG-10] `instanceof QuorateError` works between the ESM and CommonJS builds", () => {
+    const program = `import("quorate").then(async (esm) => {
+      const cjs = require("quorate");
+      for (const [from, { QuorateError }] of [[esm, cjs], [cjs, esm]]) {
+        const error = await from.connect("nonsense:").catch((e) => e);
+        class Own extends QuorateError {}
+        console.log(error instanceof QuorateError, error instanceof Own, Error() instanceof QuorateError);
+      }
+    })`;
+    const output = execFileSync(process.execPath, ["--input-type=commonjs", "-e", program], {
+      cwd: folder,
+      encoding: "utf8",
+    });
+    assert.equal(output, "true false false\n".repeat(2));
+  });
+
+  test("[PKG-5] package.json is exported, and gives an unknown path no fallback types", () => {
+    const { typesVersions } = createRequire(import.meta.url)("quorate/package.json") as {
+      readonly typesVersions: Readonly<Record<string, unknown>>;
+    };
+    assert.deepEqual(typesVersions["*"], {
+      "dist/package/types/index.d.ts": ["./dist/package/types/index.d.ts"],
+      "*": ["./dist/package/types/*.d.ts"],
+    });
   });
 
   test("[PKG-5] internal modules cannot be imported", async () => {

@@ -1,9 +1,10 @@
 /**
  * A temporary directory for programs under test, with cleanup of every process that runs in it.
  *
- * A watchdog process runs in its own session and waits for its pipe from the test to close. It then
- * ends the processes and removes the directory. It finds processes by their working directory,
- * because PostgreSQL detaches from its parent and its process group.
+ * A watchdog process does the cleanup. It runs in its own Unix session, connected to the test by a
+ * pipe. When the pipe closes, the watchdog ends the processes and removes the directory. It finds
+ * processes by their working directory, because PostgreSQL detaches from its parent and its process
+ * group.
  *
  * Invariants:
  * - I1 No process in the directory outlives the test, even if the test is killed.
@@ -28,8 +29,8 @@ const QUIT_MS = 5_000;
 
 export interface Fixture {
   /**
-   * The temporary directory. Other users can access it, so that a program that refuses to run as
-   * root can have a subdirectory.
+   * The temporary directory. It is accessible to other users, because some programs refuse to run
+   * as root.
    */
   readonly directory: string;
   close(): Promise<void>;
@@ -75,9 +76,9 @@ export async function kill(directory: string): Promise<void> {
 }
 
 /**
- * Sends SIGQUIT to the top-level processes only, and waits for all processes to exit. PostgreSQL
- * frees its shared memory when its main process gets the signal. The server that initdb starts
- * frees it only if left to exit by itself.
+ * Sends SIGQUIT to the top-level processes, then waits for all processes to exit. The signal makes
+ * PostgreSQL free its shared memory. Child processes are not signalled, because initdb's temporary
+ * server frees its shared memory only on a normal exit.
  */
 async function quit(directory: string): Promise<void> {
   const all = runningIn(directory);

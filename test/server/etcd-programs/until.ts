@@ -2,8 +2,8 @@
 import { until } from "../../support/until.ts";
 
 /**
- * Polls until `condition` returns a value, and returns that value. Errors are ignored, but a
- * timeout reports the last one.
+ * Polls until `condition` returns a value, and returns that value. Polling continues if `condition`
+ * throws. On a timeout, the failure includes the last error.
  */
 export function pollUntil<T>(
   what: string,

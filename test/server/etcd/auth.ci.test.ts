@@ -16,9 +16,9 @@ const b = (text: string): Bytes => text as Bytes;
 const [READ, WRITE, BOTH] = [0, 1, 2];
 
 /**
- * Returns the call's reply or error, normalized across etcd versions. Drops the header, which has a
- * revision only in some versions. Translates the raw permission error that the Maintenance service
- * of etcd 3.4 returns.
+ * Returns the call's reply or error, normalized across etcd versions. The header is dropped,
+ * because only some versions put a revision in it. The raw permission error from etcd 3.4's
+ * Maintenance service is replaced with the standard error.
  */
 async function normalize(call: Promise<unknown>): Promise<unknown> {
   const { header, ...rest } = (await outcome(call)) as Record<string, unknown>;
@@ -139,7 +139,7 @@ describe("Auth compared with etcd", { timeout: 480_000, skip: etcdMissing }, () 
     });
   });
 
-  test("[AUTH-11] requests with a missing, invalid or valid token get the same replies as from etcd", async () => {
+  test("[AUTH-11] Quorate handles missing, invalid and valid tokens as etcd does", async () => {
     await compare("tokens", async ({ client, endpoint }) => {
       const seen: unknown[] = [];
       const get = (): Promise<unknown> => outcome(client.call(METHODS.range, { key: b("a/1") }));
@@ -249,7 +249,7 @@ describe("Auth compared with etcd", { timeout: 480_000, skip: etcdMissing }, () 
     });
   });
 
-  test("[AUTH-3] requests that etcd left unchecked before its security advisories need a permission", async () => {
+  test("[AUTH-3] permissions are checked for the requests named in etcd's security advisories", async () => {
     const { client } = two.sides[1];
     await setUpAuth(client);
     await login(client, "root", "rp");
@@ -333,7 +333,7 @@ describe("Auth compared with etcd", { timeout: 480_000, skip: etcdMissing }, () 
     root.close();
   });
 
-  test("[AUTH-10] logins by passwordless users and invalid permission grants fail with etcd's errors", async () => {
+  test("[AUTH-10] granting an invalid permission or logging in as a passwordless user fails with etcd's error", async () => {
     const { client } = two.sides[1];
     await setUpAuth(client);
     await login(client, "root", "rp");

@@ -10,7 +10,10 @@ import { LOCK } from "../../../src/wire/etcd/concurrency.ts";
 import { GRPC } from "../../../src/server/grpc/status.ts";
 import { SimMachine } from "../../store/rules/sim-machine.ts";
 
-/** Wraps `driver` so that `reads` is called just before each read of a lock's queue returns. */
+/**
+ * Wraps `driver` with a hook on reads of a lock's queue. The hook, `reads`, runs just before the
+ * read returns.
+ */
 function withReadHook(driver: Driver, reads: () => void): Driver {
   const submit: Driver["submit"] = (request, caller, done, as) => {
     const isRead = request.kind === "txn" && request.compare.length === 0;

@@ -116,7 +116,8 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
   });
 
   /**
-   * Returns the path and message of a watch call if `at` is even, or of a lock call if it is odd.
+   * Returns the path and message of a gRPC call. The call is a watch if `at` is even, and a lock
+   * request otherwise.
    */
   function callFor(at: number): readonly [path: string, message: Uint8Array] {
     const key = `reset/${at}` as Bytes;
@@ -267,7 +268,7 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
     ["HTTP/2", Buffer.concat([by.PREFACE, by.settings(), by.data(0, [1])])],
     ["native", Buffer.concat([toArray(MAGIC), Buffer.alloc(8, 0xff)])],
   ] as const)
-    test(`[HST-8] the server stops reading and drops a client that keeps sending after a protocol error (${protocol})`, async () => {
+    test(`[HST-8] if a client keeps sending after a protocol error, the server stops reading and disconnects (${protocol})`, async () => {
       const port = Number(endpoint.split(":")[1]);
       const socket = dial({ port, host: "127.0.0.1", allowHalfOpen: true });
       socket.on("error", () => {});

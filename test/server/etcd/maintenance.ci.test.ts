@@ -78,7 +78,7 @@ describe("Maintenance compared with etcd", { timeout: 240_000, skip: etcdMissing
     });
   });
 
-  test("[MNT-3] the hash changes with the data and fails for compacted or future revisions", async () => {
+  test("[MNT-3] the hash changes with the data, and hashing a compacted or future revision fails", async () => {
     await two.compare("hashes", async ({ client }) => {
       const seen: unknown[] = [];
       const hash = async (revision = 0): Promise<number> => {

@@ -63,8 +63,8 @@ export function randomSteps(seed: number, count: number): readonly Step[] {
       { target: 3, value: value() },
     ][below(4)],
   });
-  // Nested transactions get no deletes, because etcd does not detect their overlap with a put in an
-  // earlier nested transaction.
+  // Generate no deletes in nested transactions. If such a delete overlaps a put in an earlier
+  // nested transaction, etcd does not detect the conflict.
   const operation = (depth: number): object => {
     const kind = below(depth > 0 ? 4 : 2);
     if (kind === 0) return { put: putRequest() };

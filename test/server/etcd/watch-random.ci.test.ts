@@ -1,6 +1,6 @@
 /**
- * Runs random watches during random changes. Compares their events with a real etcd and with the
- * full event history.
+ * Runs random watches while keys change at random. The delivered events must match both a real
+ * etcd's events and the full event history.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";

@@ -41,7 +41,7 @@ describe("Watch compared with etcd", { timeout: 480_000, skip: etcdMissing }, ()
     await two.stop();
   });
 
-  /** Compares `conversation` on both servers, giving it a new watch stream on each. */
+  /** Runs `conversation` with a new watch stream on each server, and compares the results. */
   async function compare(
     what: string,
     conversation: (stream: WatchStream, side: Side) => Promise<readonly unknown[]>,

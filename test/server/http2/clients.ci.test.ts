@@ -60,8 +60,8 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
 
   const everything = { key: "long/" as Bytes, rangeEnd: "long0" as Bytes };
   /**
-   * Decodes a range reply. Returns each key with "whole" if its value is intact, or else the
-   * value's length.
+   * Decodes a range reply into one string per key. The key is followed by "whole" if its value is
+   * intact, and by the value's length otherwise.
    */
   function longKeys(answer: Buffer): readonly string[] {
     const keys: string[] = [];

@@ -12,8 +12,8 @@ const block = encodeBlock(POST);
 const request = (id: number, flags: number): Buffer => frame(FRAME.headers, flags, id, block);
 
 /**
- * Sends the frames from `each`, `perMs` times per millisecond, until the server sends
- * ENHANCE_YOUR_CALM. Returns the number of accepted sends, up to `most`.
+ * Floods the server with frames from `each`, at `perMs` sends per millisecond. Stops after `most`
+ * sends, or when the server replies with ENHANCE_YOUR_CALM. Returns the number of accepted sends.
  */
 function countUntilGoAway(
   served: TestConnection,
@@ -40,7 +40,7 @@ describe("HTTP/2 floods", () => {
     assert.equal(served.connection.ended, false);
   });
 
-  test("[H2-7] Rapid Reset: the connection closes when resets exceed a burst of 10,000 plus 1,000/s", () => {
+  test("[H2-7] Rapid Reset: the connection closes when stream resets exceed the rate limit (1,000/s, burst of 10,000)", () => {
     const reset = (at: number): Buffer =>
       Buffer.concat([request(id(at), FLAG.endHeaders), by.rstStream(id(at), 8)]);
     const fast = countUntilGoAway(TestConnection.established(), 20_000, 10, reset);
@@ -75,7 +75,7 @@ describe("HTTP/2 floods", () => {
     assert.equal(served.connection.hasPendingInput, false);
   });
 
-  test("[H2-7] MadeYouReset: server resets that the client provokes count toward the reset limit", () => {
+  test("[H2-7] MadeYouReset: provoking the server into resetting a stream counts toward the client's reset limit", () => {
     for (const invalidFrame of [
       (at: number) => by.windowUpdate(id(at), 0),
       (at: number) => by.windowUpdate(id(at), 0x7fff_ffff),
@@ -114,7 +114,7 @@ describe("HTTP/2 floods", () => {
     ["padded empty DATA", () => frame(FRAME.data, FLAG.padded, 1, [4, 0, 0, 0, 0])],
     ["unknown frames", () => frame(0xee, 0, 0)],
   ] as const)
-    test(`[H2-7] the server closes the connection when a flood of ${what} exceeds a burst of 1,000 plus 100/s`, () => {
+    test(`[H2-7] the server closes the connection when a flood of ${what} exceeds the rate limit (100/s, burst of 1,000)`, () => {
       const begun = (): TestConnection => {
         const served = TestConnection.established();
         served.send(request(1, FLAG.endHeaders));
@@ -163,7 +163,7 @@ describe("HTTP/2 floods", () => {
     assert.equal(served.stream(1).closed, 1);
   });
 
-  test("[H2-7] 100,000 changes of the initial window with 10,000 open streams take under 5 s of CPU", () => {
+  test("[H2-7] with 10,000 open streams, changing the initial window 100,000 times takes under 5 s of CPU", () => {
     const served = TestConnection.established();
     for (let at = 0; at < 10_000; at++) served.send(request(id(at), FLAG.endHeaders));
     const changes = Array.from({ length: 1_000 }, (_, at) => [4, at % 2] as const);

@@ -5,8 +5,8 @@
 import type { Message } from "../../../src/wire/protobuf.ts";
 
 /**
- * Matches the protobuf fields that hold bytes or an id but name no key: values, compare operands
- * and member ids.
+ * Matches the protobuf fields that have the type of a key or an id, but do not refer to a key.
+ * These are values, compare operands and member ids.
  */
 const NON_KEY_FIELDS = /(^|\.)value$|(^|\.)compare\.lease$|(^|\.)(memberId|targetId)$/;
 /** Maximum nesting depth. Deeper transactions behave like those at the second level. */

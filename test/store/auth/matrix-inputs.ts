@@ -1,10 +1,10 @@
 /**
- * The inputs of the authorisation matrix: ranges with every kind of boundary, and permission sets
- * that cover or narrowly miss them. An oracle computes the expected decision by checking keys one
- * by one.
+ * The inputs of the authorisation matrix: key ranges and permission sets. The ranges have every
+ * kind of boundary. The permission sets cover the ranges or narrowly miss them. An oracle computes
+ * the expected decision by checking keys one by one.
  *
- * The oracle is exact although it checks only a few keys. A gap in a union of ranges always starts
- * at a range boundary or at the key just above a boundary.
+ * The oracle checks only each range boundary and the key just above it. That is enough, because any
+ * gap in the permissions starts at one of those keys.
  */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { KeyRange, Permission } from "../../../src/contract/auth.ts";
@@ -82,8 +82,8 @@ export const GRANTS: readonly Grant[] = [
 ];
 
 /**
- * Returns the keys whose permissions decide whether `range` may be accessed. For an empty range,
- * returns its start key.
+ * Returns the keys that a user needs permission for in order to access `range`. For an empty range,
+ * that is the start key.
  */
 export function keysOf(range: KeyRange): readonly Bytes[] {
   const found = KEYS.filter((key) => contains(range, key));

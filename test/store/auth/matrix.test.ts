@@ -1,7 +1,7 @@
 /**
- * Tests authorisation at the replica, for every combination of kind of key access, key range and
- * permission set. The replica must deny exactly the requests that a key-by-key check denies. A
- * denied request must change nothing.
+ * Tests authorisation at the replica. Each way of accessing keys is tried with every key range and
+ * every permission set. The replica must deny exactly the requests that a key-by-key check denies.
+ * A denied request must change nothing.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";

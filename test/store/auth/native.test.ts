@@ -95,7 +95,7 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
     );
   });
 
-  test("[SCH-23] a schedule adds jobs only to a queue that its user may write to", async () => {
+  test("[SCH-23] a schedule adds jobs only if its user has write permission on the queue", async () => {
     const q = await connectAs(ann);
     const mine = q.schedule("mine", { at: new Date(0) });
     assert.equal(await code(mine.addTo("bobs", null)), "PERMISSION_DENIED definite");
@@ -112,7 +112,7 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
     assert.equal(await code(mine.backfill(new Date(0), new Date(0))), "PERMISSION_DENIED definite");
   });
 
-  test("[AUTH-17] a URL can carry credentials, and labels and errors omit the password", async () => {
+  test("[AUTH-17] a URL can carry credentials, but the password never appears in labels or errors", async () => {
     const url = server.url.replace("//", "//ann:a%3Ap%2F%40@");
     const q = await connect(url);
     open.push(q);

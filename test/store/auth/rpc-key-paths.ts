@@ -87,7 +87,7 @@ const requestPaths: readonly RpcKeyPath[] = KEY_PATHS.flatMap((keyPath): readonl
   ];
 });
 
-/** Returns the range that contains the keys of the holder and the waiters of a lock or election. */
+/** Returns the key range in which a lock or election stores its holder and waiters. */
 const contenderRange = ({ key }: KeyRange): KeyRange => ({
   key: `${key}/` as Bytes,
   end: `${key}0` as Bytes,
@@ -95,7 +95,7 @@ const contenderRange = ({ key }: KeyRange): KeyRange => ({
 const contenderKey = ({ key }: KeyRange, lease: bigint): Bytes =>
   `${key}/${lease.toString(16)}` as Bytes;
 
-/** Describes how an RPC that acquires a lock or campaigns in an election accesses keys. */
+/** Describes the key access of an RPC that acquires a lock or campaigns in an election. */
 function contenderPath(method: object, leased: boolean): RpcKeyPath {
   const path = (method as AnyMethod).path;
   return {
@@ -115,7 +115,7 @@ function contenderPath(method: object, leased: boolean): RpcKeyPath {
   };
 }
 
-/** Describes how an RPC that only an election's leader calls accesses keys. */
+/** Describes the key access of an RPC that is called by an election's leader. */
 function leaderPath(method: object, leased: boolean): RpcKeyPath {
   const path = (method as AnyMethod).path;
   return {

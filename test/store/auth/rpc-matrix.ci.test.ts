@@ -240,8 +240,8 @@ describe("authorisation over gRPC", { timeout: 300_000 }, () => {
         ),
       );
       const seen = { allowed: 0, denied: 0 };
-      // Cases with a lease or a lock run one at a time, because a key has only one lease and a lock
-      // only one holder.
+      // Cases with a lease or a lock run one at a time. A key can have only one lease, and a lock
+      // can have only one holder.
       if (keyPath.createdKeys === undefined && !keyPath.leased)
         for (const one of await Promise.all(cells.map((each) => each()))) seen[one]++;
       else for (const each of cells) seen[await each()]++;

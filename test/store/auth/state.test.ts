@@ -184,7 +184,7 @@ const forged = proc("test/store/auth/forged@1", (tx, key: string) => {
   tx.put(b("due/0000000000000005/x"), b("forged"));
 });
 
-test("[AUTH-8] a procedure can set deadlines on keys that its user may write, but cannot write deadline records directly", async () => {
+test("[AUTH-8] a procedure can set deadlines on its user's writable keys, but cannot edit deadline records directly", async () => {
   const all = [deadline, cancelDeadline, forged, later as Procedure<never, unknown>];
   const replica = await Replica.open(all);
   const ann = await replica.addUser([

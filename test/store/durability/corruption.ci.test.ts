@@ -123,7 +123,7 @@ test("[LOG-1] recovery truncates a last batch with zeroed sectors and keeps all 
   assert.equal(await tryReopen(disk.clone(prng(1))), WRITES, "an intact log must have every write");
 });
 
-test("[LOG-2] opening fails with DAMAGED for a zeroed sector before the last batch or a wrong file length", async () => {
+test("[LOG-2] opening fails with DAMAGED if a file has the wrong length or a sector before the last batch is zeroed", async () => {
   const { disk, used } = await writeLog();
   for (let sector = 0; sector < used - 3; sector++) {
     const copy = disk.clone(prng(1));

@@ -39,8 +39,8 @@ function assertDiskError(error: unknown): boolean {
 }
 
 /**
- * Makes the creation of the named files fail, by putting directories in their place. Returns a
- * function that undoes this.
+ * Prevents the named files from being created, by putting directories in their place. Returns a
+ * function that removes those directories.
  */
 function obstruct(
   path: string,
@@ -144,7 +144,7 @@ test("[DRV-13] close() releases a deleted directory, and throws no error other t
   remove();
 });
 
-test("[DRV-13] writes to a deleted directory fail at the latest when the log needs a new file (file:)", async () => {
+test("[DRV-13] after the directory is deleted, writes start to fail by the time the log needs a new file (file:)", async () => {
   const { path, remove } = tempDirectory();
   const q = await connect(`file:${path}`);
   const held = await q.lock("held").acquire();
@@ -165,7 +165,7 @@ test("[DRV-13] writes to a deleted directory fail at the latest when the log nee
   remove();
 });
 
-test("[DRV-13] an error during a close triggered by a signal is logged (file:)", async () => {
+test("[DRV-13] if a signal closes the connection and closing fails, the error is logged (file:)", async () => {
   const { path, remove } = tempDirectory();
   const warnings: string[] = [];
   const logger = { warn: (message: string) => void warnings.push(message) };

@@ -102,7 +102,7 @@ test("[DRV-5] a node that restarts more than a day later adopts the wall clock a
   assert.deepEqual(driver.status().alarms, ["CLOCK"]);
 });
 
-test("[DRV-6] a client's caller id expires after callerIdleMs without requests, but not while it is in use", async () => {
+test("[DRV-6] a client's caller id expires only after callerIdleMs without requests", async () => {
   const machine = new Machine();
   const driver = await machine.open({ callerIdleMs: 10_000 });
   await machine.send(driver, { kind: "callerOpen", id: 1n });
@@ -217,7 +217,7 @@ test("[DRV-8] close() completes pending requests, rejects new requests and write
 /** The stored size of one version with a 3-byte key and a 4-byte value. */
 const ONE_VERSION_BYTES = 3 + 4 + VERSION_OVERHEAD_BYTES;
 
-test("[DRV-12] a physical compaction replies only after old versions are freed, even if a snapshot delays it", async () => {
+test("[DRV-12] a physical compaction does not reply until old versions are freed, even if it must wait for a snapshot", async () => {
   const machine = new Machine();
   const driver = await machine.open({ snapshotLogBytes: 2 * SEGMENT_BYTES });
   let heldBack = 0;
@@ -341,7 +341,7 @@ async function openError(machine: Machine): Promise<QuorateError> {
   throw new Error("expected opening to fail");
 }
 
-test("[LOG-2] opening fails for a corrupt snapshot, or a missing snapshot, segment or identity file", async () => {
+test("[LOG-2] opening fails if the snapshot is corrupt, or if the snapshot, a segment or the identity file is missing", async () => {
   const remove =
     (...gone: readonly string[]) =>
     async (machine: Machine): Promise<void> => {
@@ -391,7 +391,7 @@ test("[FMT-1] an unsupported format fails with LAYOUT, and the error names the f
   }
 });
 
-test("[FMT-2] a directory in the previous format is upgraded despite power cuts, and the old version rejects it", async () => {
+test("[FMT-2] a format upgrade survives power cuts, and the old software rejects the upgraded directory", async () => {
   const before = { oldest: FORMATS.newest - 1, newest: FORMATS.newest - 1 };
   const isUpgraded = ({ disk }: Machine): boolean =>
     Buffer.from(disk.stable("identity.json")).toString().includes(`"format": ${FORMATS.newest}`);

@@ -66,8 +66,8 @@ async function increment(driver: Driver, sequence: number): Promise<void> {
 }
 
 /**
- * Retries the command that was in flight when the previous process was killed, then reports the
- * recovered state. Writes are numbered, and the result is the highest number that survived.
+ * Retries the command that was in flight when the previous process was killed. Then reports the
+ * recovered state. Returns the number of the latest write that survived.
  */
 async function report(driver: Driver, repeat: number): Promise<number> {
   await send(driver, { kind: "callerOpen", id: CALLER });

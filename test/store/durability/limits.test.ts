@@ -121,7 +121,7 @@ test("[HEAD-OVERLAY] concurrent large writes queue in order, and are rejected be
   assert.deepEqual([kv?.version, kv?.value.trimEnd()], [taken, `v${taken - 1}`]);
 });
 
-test("[HEAD-LEASE] [DRV-10] leases that expire together are removed in batches if their keys do not fit in one log entry", async () => {
+test("[HEAD-LEASE] [DRV-10] if expiring leases have too many keys for one log entry, they are removed in batches", async () => {
   const node = await start();
   const [leases, keys] = [40, 500];
   // Grant all leases at the same instant, so that they expire together.

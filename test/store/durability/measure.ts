@@ -2,8 +2,10 @@
  * Benchmarks writes and recovery on the local disk:
  * `node dist/test/store/durability/measure.js [keys]` (default 1e6).
  *
- * It prints the throughput with 1, 64 and 256 puts in flight, the time to open after SIGKILL and
- * after a clean stop, and the event-loop delay. It asserts nothing.
+ * It asserts nothing, and prints:
+ * - the throughput with 1, 64 and 256 puts in flight
+ * - the time to open the store after SIGKILL and after a clean stop
+ * - the event-loop delay
  */
 import { spawn } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";

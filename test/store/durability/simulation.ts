@@ -95,8 +95,8 @@ export class World {
   }
 
   /**
-   * Opens the store. Sometimes returns before it is open, so that the power cut interrupts
-   * recovery.
+   * Opens the store. Sometimes returns without waiting for recovery to finish, so that the power
+   * cut interrupts the recovery.
    */
   async #open(): Promise<void> {
     const interrupted = this.#random.chance(1, 8) ? this.#random.below(12) : Infinity;
@@ -148,7 +148,8 @@ export class World {
     assert.ok(leases !== undefined && "ids" in leases);
     for (const id of this.#leases)
       assert.ok(leases.ids.includes(id), `DUR-1 lease ${id} was acknowledged`);
-    // Only the latest command can be retried, because each command acknowledges the previous reply.
+    // Only the latest command can be retried. Sending a command allows the store to discard the
+    // cached reply to the previous command.
     if (this.#lastReply === undefined || this.#inFlight !== undefined) return;
     const { stamp, reply } = this.#lastReply;
     assert.deepEqual(

@@ -25,8 +25,8 @@ test("[REP-11] a transfer restarts if its snapshot is deleted just before it is 
   const opened = await openDirectory(disk, hostClock, prng(2), { segmentBytes: 16 * 512 });
   await writeSnapshot(disk, hostClock, baseAt(3));
   await writeSnapshot(disk, hostClock, baseAt(5));
-  // Simulate a concurrent cleanup that chose this snapshot for deletion before the transfer marked
-  // it as in use.
+  // Simulate a race: a cleanup decides to delete the snapshot just before the transfer marks the
+  // snapshot as in use.
   const replacing: Disk = {
     ...disk,
     open: async (name, options) => {
@@ -52,8 +52,9 @@ test("[REP-11] a transfer restarts if its snapshot is deleted just before it is 
 });
 
 /**
- * Closes a member while it writes the last chunk of a snapshot or reads the snapshot back. Returns
- * the reported events and errors, plus "renamed" for any rename after the close.
+ * Closes a member that is receiving a snapshot. `during` selects the moment: while the last chunk
+ * is written, or while the file is read back. Returns the reported events and errors. The list
+ * includes "renamed" if a file was renamed after the close.
  */
 async function closeDuring(during: "write" | "read"): Promise<readonly string[]> {
   const [from, to] = [1, 2].map((seed) => new SimDisk({ random: prng(seed) }).mount(hostClock));
@@ -102,7 +103,8 @@ async function closeDuring(during: "write" | "read"): Promise<readonly string[]>
     () => events.join(),
   );
   const closed = transfer.close().then(() => (isClosed = true));
-  // Give `close()` enough time to finish if it wrongly does not wait.
+  // `close()` must wait for the blocked disk operation. Give it time to return early, so that the
+  // test would catch that bug.
   for (let turn = 0; turn < 20; turn++) await new Promise((done) => setImmediate(done));
   resume();
   await closed;

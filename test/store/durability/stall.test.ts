@@ -74,7 +74,7 @@ test("[REP-12] [FWD-2] a single-member cluster recovers from a disk stall and ru
   assert.equal(reply?.ok, true);
 });
 
-test("[DRV-10] expiring idle clients during a long disk stall never produces an oversized log entry", async () => {
+test("[DRV-10] log entries stay within the size limit when idle clients expire during a long disk stall", async () => {
   const machine = new Machine();
   const driver = await machine.open({ segmentBytes: 16 << 20, callerIdleMs: 5_000 });
   let stopped: Failure | undefined;

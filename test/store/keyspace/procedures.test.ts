@@ -164,7 +164,7 @@ test("[PROC-STRICT] strict mode rejects a stateful procedure by name and accepts
   assert.equal(strict.base.get(b("n"))?.version, 20);
 });
 
-test("[PROC-STRICT] a procedure run that is interrupted to fetch data is discarded, even if it catches the Suspension", () => {
+test("[PROC-STRICT] a run that is suspended to fetch data is discarded, even if the procedure catches the Suspension", () => {
   const fixture = new HeadFixture({ strict: prng(1) }, [
     proc("t/swallows@1", (tx) => {
       for (let at = 0; at < 6; at++) {

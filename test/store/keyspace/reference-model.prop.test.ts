@@ -180,8 +180,8 @@ class Pair {
   }
 
   /**
-   * Delivers pending events. Each watch must get exactly the model's events, unless they were
-   * compacted before delivery.
+   * Delivers pending events. Each watch must get exactly the model's events, except for events that
+   * were compacted before delivery.
    */
   deliver(): void {
     while (this.hub.deliver());

@@ -162,7 +162,7 @@ test("[FWD-3] on a leader change, a pending command fails with an indefinite err
   });
 });
 
-test("[FWD-3] on close, a pending command fails with an indefinite error and a read with a definite error", async () => {
+test("[FWD-3] when the forwarder closes, the error is indefinite for a pending command and definite for a read", async () => {
   await inWorld(async (world) => {
     world.setLeader(1);
     const sent = [world.submit(PUT), world.submit(GET)];

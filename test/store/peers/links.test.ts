@@ -247,7 +247,7 @@ function connectTo(port: number): Socket {
   return connectNet({ host: "127.0.0.1", port });
 }
 
-test("[PEER-13] a joining member does not treat a peer as removed just because an old snapshot lacks it", async () => {
+test("[PEER-13] a joining member does not assume that a peer missing from an old snapshot was removed", async () => {
   const opened = await Promise.all([1, 2, 3].map((id) => SocketMember.open(id, [])));
   const [joining, old, recent] = opened as [SocketMember, SocketMember, SocketMember];
   const addresses = opened.map(({ address }) => address);

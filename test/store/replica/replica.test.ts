@@ -23,7 +23,7 @@ function deliver(hosts: ReadonlyMap<number, Host>, arrives: (message: Message) =
   }
 }
 
-test("[REP-1] [REP-3] an old leader does not acknowledge a write that the new leader's first message overwrites", () => {
+test("[REP-1] [REP-3] if the new leader's first message overwrites a write, the old leader does not acknowledge that write", () => {
   const hosts = new Map(THREE.voters.map((id) => [id, new Host({ id, config: THREE })]));
   const [one, two, three] = [...hosts.values()] as [Host, Host, Host];
   one.step({ kind: "start" });
@@ -132,7 +132,7 @@ test("[REP-10] when the read queue is full, the retry of an uncommitted command 
   assert.deepEqual([reply.failure.code, reply.failure.outcome], ["OVERLOADED", "indefinite"]);
 });
 
-test("[RAFT-7-1] a follower keeps the snapshot that it is about to install when it receives a second, redundant one", () => {
+test("[RAFT-7-1] a redundant second snapshot does not make a follower discard the snapshot that it is about to install", () => {
   let ticket = 0;
   const onOutput = (output: ReplicaOutput): readonly ReplicaInput[] => {
     if (output.kind === "write") ({ ticket } = output);

@@ -13,7 +13,10 @@ interface Work {
   readonly name: string;
   /** How many times the procedure runs. Each run schedules the next one without a delay. */
   readonly pages?: number;
-  /** While this key is missing, the procedure throws after its write. */
+  /**
+   * The name of a required key. If the key is missing, the procedure makes its write and then
+   * throws.
+   */
   readonly needs?: string;
 }
 
@@ -59,7 +62,7 @@ test("[DUE-1] a scheduled procedure call runs on time, even between two clock ti
   }
 });
 
-test("[DUE-1] 1,000 scheduled calls and a chain of 500 more run once each, in at most 8 log entries", async () => {
+test("[DUE-1] 1,000 scheduled calls and 500 chained calls each run once, and together need at most 8 log entries", async () => {
   const { machine, driver, planIn, done } = await startNode();
   const many = Array.from({ length: 1_000 }, (_, at) => ({ name: `n${at}` }));
   await planIn(1_000, [...many, { name: "paged", pages: 500 }]);

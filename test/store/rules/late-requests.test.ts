@@ -1,7 +1,7 @@
 /**
- * Tests requests that the backend applies after the client has timed out, as etcd can. Such a
- * request may add a holder or waiter after the client's first cleanup. The client must still remove
- * it.
+ * Tests requests that the backend applies after the client has timed out. This can happen with
+ * etcd. A late request can add a holder or waiter after the client has already cleaned up. The
+ * client must remove that holder or waiter too.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -133,7 +133,7 @@ const LATE_HAND_OVER = {
   },
 } as const;
 
-/** Counts the holders that are certain that they still have the lock. */
+/** Counts the holders that still consider their lock valid. */
 function countHolders(holds: readonly (HeldExclusive | undefined)[]): number {
   return holds.filter((each) => each !== undefined && each.remainingMs() > 0).length;
 }

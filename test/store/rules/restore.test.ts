@@ -1,6 +1,6 @@
 /**
- * Tests that fencing tokens keep increasing across a restore, even past tokens issued after the
- * snapshot was taken.
+ * Tests that fencing tokens keep increasing across a restore. New tokens must also exceed those
+ * issued between the snapshot and the restore.
  */
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, test } from "node:test";

@@ -75,7 +75,7 @@ for (const [name, jumpMs] of [
   ["a year ahead", 365 * DAY_MS],
   ["two days back", -2 * DAY_MS],
 ] as const) {
-  test(`[DRV-11] a wall clock that jumps ${name} expires no session or deadline early`, async () => {
+  test(`[DRV-11] no session or deadline expires early when the wall clock jumps ${name}`, async () => {
     const machine = new SimMachine();
     const { driver, keyspace } = await machine.start();
     const client = machine.client(keyspace, "ann");
@@ -198,7 +198,7 @@ test("[SEL-32] a call that still waits after timeoutMs fails with a definite TIM
 });
 
 for (const primitive of ["barrier", "latch"] as const)
-  test(`[SEL-32] when a compaction ends its watch, a waiter rereads the ${primitive} with the remaining timeoutMs`, async () => {
+  test(`[SEL-32] if a compaction ends a waiter's watch, the waiter rereads the ${primitive} with its remaining timeoutMs`, async () => {
     const machine = new SimMachine();
     const { keyspace } = await machine.start();
     const timeouts: (number | undefined)[] = [];
@@ -239,7 +239,7 @@ for (const primitive of ["barrier", "latch"] as const)
     assert.equal((await machine.until<{ readonly ok: boolean }>(waits)).ok, true);
   });
 
-test("[GNT-9] if a handover overlooks a locks() call far back in the queue, that call fails and never holds the lock", async () => {
+test("[GNT-9] a queued locks() call fails after a handover, even if it was too far back for the handover to see", async () => {
   const machine = new SimMachine();
   const { keyspace } = await machine.start();
   const [ann, bob, cat] = ["ann", "bob", "cat"].map((each) => machine.client(keyspace, each));
@@ -275,7 +275,7 @@ test("[GNT-9] if a handover overlooks a locks() call far back in the queue, that
   );
 });
 
-test("[ELE-3] lead() returns if its signal aborts in any of the 60 microtasks after it is elected", async () => {
+test("[ELE-3] lead() returns if it is aborted right after winning the election (within 60 microtasks)", async () => {
   const machine = new SimMachine();
   const { keyspace } = await machine.start();
   for (let turns = 0; turns < 60; turns++) {

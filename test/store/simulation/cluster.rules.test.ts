@@ -193,7 +193,8 @@ test("[REP-12] a leader whose disk stalls steps down, and no acknowledged write 
   const next = await run.waitForLeader(leader);
   await run.ok(next, put("goes-on"));
   const reply = early as Reply | undefined;
-  // The write may succeed only if the followers flushed it, so the next leader must have it.
+  // If the write succeeded, the followers must have flushed it. The next leader must then have it
+  // too.
   if (reply?.ok === true) assert.equal(keyCount(await run.ok(next, range("stuck"))), 1);
 });
 
@@ -340,7 +341,7 @@ class LoadedCluster extends FaultFreeCluster {
   }
 }
 
-test("[REP-16] a leader transfers leadership when asked, and also within one election timeout when it shuts down", async () => {
+test("[REP-16] a leader transfers leadership on request, and on shutdown it does so within one election timeout", async () => {
   const run = new FaultFreeCluster();
   const leader = await run.waitForLeader();
   const [to] = run.others(leader) as [Node];

@@ -106,8 +106,8 @@ test("[REP-22] no leader is elected if every copy of an acknowledged entry is co
   behind.crash();
   for (let at = 0; at < 20; at++)
     await run.ok(await run.waitForLeader(behind), put(`late-${at}`, "v".repeat(300)));
-  // Restart both members to begin a new term. Their newest log records stay intact and show how
-  // long the logs were before the corruption.
+  // Restart both members, so that each logs a record for a new term. Those records will not be
+  // corrupted, so each member can still tell how long its log was.
   for (const node of [leader, other]) node.crash();
   for (const node of [leader, other]) node.start();
   await run.ok(await run.waitForLeader(behind), put("last"));

@@ -10,7 +10,7 @@ const HOUR = 3_600_000;
 
 /**
  * Stops the cluster for `offMs`, then restarts it with the wall clocks offset by `wrongMs`. Returns
- * how far the store's clock advanced, and the alarms.
+ * the active alarms and how far the store's clock advanced.
  */
 async function restartAfter(
   offMs: number,

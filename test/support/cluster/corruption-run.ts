@@ -10,8 +10,8 @@ import { ClusterRun } from "./run.ts";
 /** The chance of a corruption per tick, out of 10,000. */
 const RATE = 400;
 /**
- * A member is corrupted only in a cluster with at least this many voters. With two, the intact
- * member has no quorum, and may lack entries that the leader had.
+ * The minimum number of voters for injecting corruption. With only two voters, the intact member
+ * would have no quorum, and might lack some of the leader's entries.
  */
 const VOTERS_MIN = 3;
 

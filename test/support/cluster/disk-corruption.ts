@@ -2,9 +2,9 @@
  * Simulates silent disk corruption: flipped bits, zeroed sectors and misdirected writes. It
  * corrupts only files that recovery is certain to read.
  *
- * The last batch of the log is a separate case, because a member needs it to know how it voted.
- * That batch gets only bit flips. A zeroed last batch looks as if it was never written, which is a
- * documented limitation.
+ * The last batch of the log is a separate case, because a member learns its latest vote from that
+ * batch. The last batch gets only bit flips. If it were zeroed, recovery would assume that it was
+ * never written. That is a documented limitation.
  */
 import { must } from "../../../src/base/assert.ts";
 import type { Prng } from "../../../src/base/prng.ts";
@@ -13,7 +13,10 @@ import { snapshotNames } from "../../../src/store/driver/snapshot-files.ts";
 import { isZero, SECTOR_BYTES } from "../../../src/store/replica/log-format.ts";
 import type { SimDisk } from "../../../src/testing/simulator/sim-disk.ts";
 
-/** Corrupts the log before its last two batches, where the other members can repair it. */
+/**
+ * Corrupts the log, but spares the last two batches so that the other members can repair the
+ * damage.
+ */
 export function corruptLog(disk: SimDisk, random: Prng): void {
   const older = withoutLastBatch(disk, withoutLastBatch(disk, writtenSectors(disk)));
   if (older.length < 2) return;

@@ -22,10 +22,7 @@ import type { Recording } from "./recording.ts";
 
 /** Revision of an empty store. */
 const SINCE = 1;
-/**
- * The checker lets a lease expire this much too early, to allow for one clock tick and one disk
- * write.
- */
+/** How early a lease is allowed to expire. The margin covers one clock tick and one disk write. */
 const MARGIN_MS = 5;
 
 type Send = (request: Request) => Promise<Reply>;

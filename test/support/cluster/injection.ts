@@ -2,8 +2,8 @@
  * The hooks that inject a bug into every member or client of a simulated cluster. The bugs
  * themselves are in `../injected-bugs/`.
  *
- * A bug wraps a port (disk, network or clock) where possible. Otherwise it overrides a Raft or
- * replica rule through `driver/factories.ts`. Production code can do neither.
+ * Where possible, a bug is a wrapper around the disk, the network or the clock. Other bugs override
+ * a Raft or replica rule through `driver/factories.ts`. Production code cannot enable either kind.
  */
 import type { Prng } from "../../../src/base/prng.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";

@@ -16,7 +16,10 @@ import type { Node } from "./node.ts";
 import type { ClusterRun } from "./run.ts";
 
 const WATCHED_MS: number = 4 * ELECTION_MS;
-/** A member may be part of the healthy majority if it lags by at most this many entries. */
+/**
+ * The simulation picks the healthy majority from members that are at most this many log entries
+ * behind the leader.
+ */
 const NEAR_ENTRIES = 20;
 /** The latency of a stalled disk. */
 const STALL_MS = 1e7;
@@ -56,8 +59,8 @@ export class LivenessPhase {
     const run = this.#run;
     const members = run.leader()?.driver?.members() ?? [];
     const voters = members.filter(({ learner }) => !learner);
-    // Exclude members that lag far behind, because their catch-up time does not depend on the
-    // election timeout.
+    // Exclude members that lag far behind. The time limit is counted in election timeouts, and
+    // catching up could take longer.
     const least = (run.leader()?.raft?.log.last ?? 0) - NEAR_ENTRIES;
     const usable = run.nodes.filter(
       ({ corruption, id: own, raft }) =>

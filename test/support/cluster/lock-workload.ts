@@ -1,11 +1,12 @@
 /**
  * A lock workload for a simulated cluster, built on the `selection` procedures. A client waits for
- * a lock, writes to a resource and releases the lock, or sometimes abandons it. Each lock is held
- * with a renewed lease or a fixed deadline.
+ * a lock and writes to a resource. It then releases the lock, or sometimes abandons it. Each lock
+ * is held with a renewed lease or a fixed deadline.
  *
- * The workload asserts that a client that is certain of its lock by its own clock is the only
- * holder. A client relies on only part of the TTL, because clocks may drift by 10% either way, and
- * keyspace time by another 10%.
+ * Each client uses its own clock to decide whether its lock is still valid. While the lock is
+ * valid, the workload asserts that there is no other holder. A client relies on only part of the
+ * TTL, to allow for drift. Machine clocks can drift by 10% either way, and the store's clock can
+ * drift by another 10%.
  */
 import { assert } from "../../../src/base/assert.ts";
 import { decodeData } from "../../../src/contract/json-data.ts";
@@ -57,7 +58,7 @@ class Ownership {
   readonly #round: number;
   readonly #byDeadline: boolean;
   #lease = 0n;
-  /** The time in ms until which the client's lock key is certain to exist. */
+  /** The client's lock key is certain to exist until this time, in ms. */
   #sureUntil = 0;
 
   constructor(client: RetryingClient, lock: string, resource: Resource, round: number) {
@@ -170,7 +171,8 @@ class Ownership {
   }
 
   /**
-   * Writes to the resource while the lock is certainly held, and sometimes once more afterwards.
+   * Writes to the resource as long as the client is certain that it holds the lock. Sometimes makes
+   * one late write after that.
    */
   async #hold(token: number): Promise<void> {
     const { random } = this.#client;

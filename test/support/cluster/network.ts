@@ -114,8 +114,9 @@ export class SimNetwork {
   }
 
   /**
-   * Reports whether the member at `port` accepts `member` as the peer `id`. It refuses a peer that
-   * was removed or whose data directory has changed, and the refusal is recorded.
+   * Reports whether the member at `port` accepts a connection from `member`, whose id is `id`. A
+   * peer is refused if it was removed or its data directory has changed. Refused ids are added to
+   * `refused`.
    */
   #isKnown(port: Port, id: MemberId, member: Port): boolean {
     const known = port.members.find((each) => each.id === id)?.identity ?? "";

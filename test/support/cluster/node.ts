@@ -65,8 +65,8 @@ export class Node {
   /** The error that stopped the node's store or kept it from opening. */
   failure: string | undefined;
   /**
-   * A disk fault that may be beyond repair. While this is set, the node may refuse to start without
-   * failing the test.
+   * Set after a disk fault that might be beyond repair. The test then tolerates the node refusing
+   * to start.
    */
   corruption: "damaged" | "gone" | undefined;
   /** True if the node was shut down permanently. */
@@ -101,8 +101,8 @@ export class Node {
   }
 
   /**
-   * Returns how long the current log write has been pending, or 0 if there is none. The time counts
-   * from the first call that saw the write. It is in ms of the node's clock and excludes pauses.
+   * Returns how many ms the current log write has been pending, or 0 if there is none. Timing
+   * starts when this method first sees the write. It uses the node's clock and excludes pauses.
    */
   pendingWriteMs(): number {
     const { raft, incarnation } = this;

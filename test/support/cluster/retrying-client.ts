@@ -37,7 +37,8 @@ export class Facts {
   uncertain = 0;
   acknowledged = 0;
   /**
-   * For each lock, the highest token that a client has used while certain that it held the lock.
+   * The highest token used for each lock. A use counts only if the client was certain that it held
+   * the lock.
    */
   readonly acted: Map<string, number> = new Map();
 }

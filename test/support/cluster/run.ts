@@ -1,6 +1,6 @@
 /**
- * The randomized cluster simulation. It runs real drivers in simulated time, with seeded faults and
- * clients that check their results.
+ * The randomized cluster simulation. It runs real drivers in simulated time and injects seeded
+ * faults. The clients check the results that they get.
  *
  * Each seed enables some of these faults:
  * - Network: dropped, duplicated and reordered messages, and one-way partitions.
@@ -10,8 +10,10 @@
  * - Cluster: membership changes and leadership transfers.
  *
  * Then the faults end. Some runs add a liveness phase in which only a minority has faults
- * (`liveness-phase.ts`). The run ends with `final-checks.ts`. At all times, no member may stop with BUG
- * or reject intact data, and a leader with a stalled disk must step down.
+ * (`liveness-phase.ts`). The run ends with `final-checks.ts`.
+ *
+ * Two rules are checked throughout. A member must never stop with BUG or reject intact data. A
+ * leader with a stalled disk must step down.
  *
  * Sources: TigerBeetle for the two phases, and Groce's swarm testing (ISSTA 2012) for disabling
  * faults at random.
@@ -51,7 +53,7 @@ import { Scheduler } from "./scheduler.ts";
 import { watchKeyspace } from "./watcher.ts";
 
 const procedures = procedureSet([count as Procedure<never, unknown>, ...allProcedures]);
-/** The interval between chances to inject a fault. */
+/** How often the simulation decides whether to inject a fault. */
 const TICK_MS = 10;
 /** A healed cluster must acknowledge a write within ten election timeouts. */
 export const HEALED_MS: number = 10 * ELECTION_MS;

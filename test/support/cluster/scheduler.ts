@@ -28,8 +28,8 @@ export class Incarnation implements Clock {
   isOver = false;
   pausedUntil = 0;
   /**
-   * The value that `ranMs()` has at the process's latest start or resume (`ms`), and the simulated
-   * time of that event (`atMs`).
+   * When the process last started or resumed. `atMs` is the simulated time, and `ms` is the value
+   * of `ranMs()` at that time.
    */
   #ran: { readonly ms: number; readonly atMs: number };
   /** Messages to this node are dropped until this time. */

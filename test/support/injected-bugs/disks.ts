@@ -158,7 +158,8 @@ export const endsAtZeros: SegmentFilter = (bytes, place) => {
 };
 
 /**
- * Treats a misdirected sector, whose checksum is valid for another position, as the end of the log.
+ * Treats a misdirected sector as the end of the log. Such a sector has a checksum that is valid for
+ * another position.
  */
 export const endsAtMisplaced: SegmentFilter = (bytes, place) => {
   const wrong = findBadBatch(bytes, place);

@@ -56,8 +56,8 @@ export function sendsFirstConfiguration(peers: Peers): Peers {
 }
 
 /**
- * Hides the ids of the members' data directories from the network layer, so that it cannot detect a
- * replaced disk.
+ * Prevents the network layer from detecting a replaced disk, by hiding the ids of the members' data
+ * directories.
  */
 export function hidesIdentities(peers: Peers): Peers {
   return {

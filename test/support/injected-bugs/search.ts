@@ -13,8 +13,8 @@ export interface Finding {
 }
 
 /**
- * Returns the first seed that fails with the bug. Throws if that seed also fails without the bug,
- * because the simulation has then found a real one.
+ * Returns the first seed that fails with the injected bug. Throws if that seed also fails without
+ * the injection, which indicates a real bug.
  */
 export async function searchForBug(
   bug: InjectedBug,

@@ -32,8 +32,8 @@ export interface TargetedFaults {
   /** The percentage of new leaders that immediately receive a membership change. */
   readonly earlyChange: number;
   /**
-   * The percentage of a new leader's links that drop messages carrying log entries. Other messages
-   * still arrive.
+   * The chance, in percent, that a link from a new leader drops all messages with log entries.
+   * Other messages still arrive.
    */
   readonly dropEntries: number;
   /**
@@ -49,9 +49,9 @@ export interface TargetedFaults {
    */
   readonly chunk: number;
   /**
-   * Extra snapshot attempts per 10,000 simulation steps, by members with `isEager` set. An extra
-   * snapshot discards all log entries that it covers. If this rate is above 0, regular snapshots
-   * keep more log entries than usual.
+   * The number of extra snapshot attempts per 10,000 simulation steps. Only members with `isEager`
+   * set take extra snapshots. An extra snapshot discards all log entries that it covers. If this
+   * rate is above 0, regular snapshots keep more log entries than usual.
    */
   readonly snapshots: number;
 }

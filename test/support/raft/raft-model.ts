@@ -3,10 +3,10 @@
  * campaigns, crashes and flushes within the bounds. It checks `Safety` and the core's own
  * assertions.
  *
- * The model has no clock, so a member may campaign at any point. Members vote even while a leader
- * is active, and pre-votes are off unless `preVotes` is set. Both of those mechanisms only make
- * elections rarer. Message loss needs no action, because a lost message looks the same as an
- * undelivered message.
+ * The model has no clock, so a member can campaign at any point. It leaves out two mechanisms that
+ * only make elections rarer: pre-votes, and refusing to vote while a leader is active. Set
+ * `preVotes` to include pre-votes. Message loss is not modelled separately, because a lost message
+ * looks the same as an undelivered message.
  */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { toArray } from "../../../src/base/bytes.ts";

@@ -30,7 +30,7 @@ export class Safety implements Observer {
   /** The committed entry at each index, recorded when it was first applied. */
   private committed = new Map<number, string>();
   private terms = new Map<number, number>();
-  /** For each index, the term in which it was first seen to be committed. */
+  /** For each log index, the term in which the checker first saw that index committed. */
   private since = new Map<number, number>();
   private pendingReads: readonly PendingRead[] = [];
   /** The highest log index that a leader has acknowledged to a client. */

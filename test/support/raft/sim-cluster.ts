@@ -37,11 +37,14 @@ const TICK = 4;
 const SPARES = 4;
 const TARGETED_SEED = 0x1a7e;
 /**
- * A regular snapshot keeps a random number of log entries below this limit. It applies only to runs
- * in which some members take extra snapshots.
+ * The upper bound on how many log entries a regular snapshot keeps. The actual number is random.
+ * This bound applies only to runs with extra snapshots.
  */
 const LONG_LOG_ENTRIES = 60;
-/** A leader that is chosen to fail does so within this many ticks of its election. */
+/**
+ * When the simulation makes a new leader fail, the failure comes within this many ticks of the
+ * election.
+ */
 const LEADER_FAILURE_TICKS = 4;
 
 export interface SimOptions {

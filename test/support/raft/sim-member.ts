@@ -1,10 +1,12 @@
 /**
- * A Raft core with a simulated host. The host has a disk that loses unflushed writes in a crash, a
- * state machine that records applied entries, and chunked snapshots.
+ * A Raft core with a simulated host. The host provides a disk, chunked snapshots and a state
+ * machine that records applied entries.
  *
- * A write is pending until `flush`. A crash keeps only a prefix of the pending write: the term and
- * vote first, then the entries in order. Applying takes no time. `copy` returns an independent
- * member for the model checker.
+ * A disk write is pending until `flush` is called. It stores the term and vote first, then the
+ * entries in order. A crash can interrupt that sequence at any point, and the rest of the write is
+ * lost.
+ *
+ * Applying an entry takes no time. `copy` returns an independent member for the model checker.
  */
 import { assert, must } from "../../../src/base/assert.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
@@ -52,8 +54,8 @@ export interface SimMemberOptions extends RaftOptions {
 }
 
 /**
- * Returns the storage of a new member. Pass the voters to found a cluster, or an empty list to join
- * one.
+ * Returns the storage of a new member. To start a new cluster, pass its voters. To join an existing
+ * cluster, pass an empty list.
  */
 export function emptyDisk(voters: readonly number[]): Durable {
   const config: Configuration = { voters, outgoing: [], learners: [] };
@@ -161,8 +163,8 @@ export class SimMember {
   }
 
   /**
-   * Reports whether this member is the only voter and the write starts a new term. No other member
-   * sees the entries of such a write before they are durable.
+   * Reports whether the write's entries stay hidden from other members until they are flushed. That
+   * is the case if this member is the only voter and the write starts a new term.
    */
   private isPrivateUntilFlush({ hardState }: Write): boolean {
     const { voters, outgoing } = this.machine.config;
@@ -277,7 +279,10 @@ export class SimMember {
     return copied;
   }
 
-  /** Returns a string that is equal for members with the same state in memory and on disk. */
+  /**
+   * Returns a fingerprint of the member's state in memory and on disk. Equal states have equal
+   * fingerprints.
+   */
   fingerprint(): string {
     const { disk, pending } = this;
     const stored = disk.entries.map(entryText).join("");

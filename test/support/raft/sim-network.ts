@@ -60,7 +60,9 @@ export class SimWire {
     if (now >= this.#cutUntil) this.#cut.clear();
   }
 
-  /** Randomly chooses which outgoing links of member `from` drop messages carrying log entries. */
+  /**
+   * Picks random outgoing links of member `from`, and makes them drop messages with log entries.
+   */
   chooseDroppingLinks(from: number, others: readonly number[]): void {
     if (this.#targeted.dropEntries === 0) return;
     for (const to of others) {
@@ -79,8 +81,8 @@ export class SimWire {
   }
 
   /**
-   * Randomly lowers a message's commit index, or the retry index that a follower suggests when it
-   * refuses an append. This may slow Raft down but must not break it.
+   * Randomly lowers an index in the message: either the commit index or a follower's suggested
+   * retry index. This can slow Raft down but must not break it.
    */
   #degrade(message: Message): Message {
     const { hint, hideCommit } = this.#targeted;

@@ -41,8 +41,8 @@ const FOREVER = {
 };
 
 /**
- * The kinds of request: a put of a unique value, a compare that fails only if the key exists, and a
- * read.
+ * The kinds of request. `put` writes a unique value. `compare` fails only if the key exists.
+ * `range` reads the key.
  */
 export type RequestKind = "put" | "compare" | "range";
 
@@ -61,7 +61,10 @@ export interface Bounds {
   readonly voters: readonly number[];
   /** For each member, the requests that it receives, in order. */
   readonly asks: Readonly<Record<number, readonly RequestKind[]>>;
-  /** The members that start an election, in order, after the first voter has become leader. */
+  /**
+   * The members that start an election, in order. These elections happen after the first voter has
+   * become leader.
+   */
   readonly candidates: readonly number[];
   readonly adds?: number | undefined;
   /** The connections that break, in order. Each pair is the notified member and its peer. */

@@ -49,8 +49,8 @@ export function withResult(
 }
 
 /**
- * Moves the events at the indices `moved` to just after the event at `behind`, and gives them that
- * event's time.
+ * Moves the events whose indices are in `moved`. They are placed right after the event at index
+ * `behind`, and take its timestamp.
  */
 export function moveAfter(
   events: readonly HistoryEvent[],
@@ -64,7 +64,10 @@ export function moveAfter(
   return [...out.slice(0, place + 1), ...rest, ...out.slice(place + 1)];
 }
 
-/** Picks a random pair of `items` that satisfies `fit`. The pair keeps its order. */
+/**
+ * Picks a random pair of `items` that satisfies `fit`. The two items are returned in their original
+ * order.
+ */
 export function pickPair<T>(
   items: readonly T[],
   chance: Prng,

@@ -166,8 +166,8 @@ export const KEYSPACE_MUTATIONS: readonly Mutation[] = [
 ];
 
 /**
- * Reports whether the history proves that the first key returned by a read exists. This requires
- * that every operation has a known outcome.
+ * Reports whether the history proves the existence of the first key in a read's result. A proof
+ * requires that every operation has a known outcome.
  */
 function isKnown(events: readonly HistoryEvent[], { answer }: Pair<"range">): boolean {
   const { modRevision } = answer.kvs[0] as (typeof answer.kvs)[number];

@@ -30,8 +30,8 @@ function isLossy(events: readonly HistoryEvent[]): boolean {
 }
 
 /**
- * Finds the lease expiries in a history. An expiry is a delete event that a watch delivered but no
- * completed operation caused. Returns the deleted keys and their leases by revision.
+ * Finds the lease expiries in a history. A watch's delete event counts as an expiry if no completed
+ * operation caused it. Returns the deleted keys and their leases by revision.
  */
 function findExpiries(
   events: readonly HistoryEvent[],

@@ -82,7 +82,8 @@ export class Watcher {
   }
 
   /**
-   * Puts each event except the last into its own partial batch, paired with the event's revision.
+   * Returns a partial batch for each event except the last. Each batch is paired with the revision
+   * of its event.
    */
   #split(events: readonly WatchEvent[]): readonly (readonly [readonly WatchEvent[], number])[] {
     return events.slice(0, -1).map((event) => [[event], event.kv.modRevision] as const);

@@ -1,10 +1,11 @@
 /**
- * Guard operations outside a user's transaction. They use the same rows as operations inside a
- * transaction.
+ * Implements guard operations that run outside a user's transaction. They use the same rows as
+ * operations inside a transaction.
  *
  * Invariants:
- * - I1 A guard does not change while a transaction that it admitted is open.
- * - I2 The client waits for that transaction here, never while holding the commit lock.
+ * - I1 After a transaction passes a guard's check, the guard does not change until that transaction
+ *   ends.
+ * - I2 The client never holds the commit lock while it waits for such a transaction.
  *
  * Cost: one read. Raising the token or deleting the guard takes a commit, which is retried while
  * the guard is in use.

@@ -1,7 +1,7 @@
 /**
  * The statements that run inside a user's transaction. All parameters and results are text, and
- * each result begins with a word or a number. This keeps the type mappings and plugins of the
- * user's SQL library from altering them.
+ * each result begins with a word or a number. The user's SQL library therefore leaves them
+ * unchanged, whatever type mappings and plugins it has.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { text } from "../../../base/bytes.ts";
@@ -29,8 +29,8 @@ const NAME_BYTES_MAX = 1_500;
 const WAIT_MS_MIN = 20;
 const WAIT_MS_MAX = 0x7fff_ffff;
 /**
- * The SQLSTATEs that show that the transaction is on the wrong database: it has a different Quorate
- * store, or lacks the schema or function.
+ * These SQLSTATEs mean that the transaction is on the wrong database. That database has a different
+ * Quorate store, or lacks Quorate's schema or function.
  */
 const WRONG_DATABASE_STATES = [ELSEWHERE, "3F000", "42883"];
 

@@ -3,16 +3,17 @@
  * these calls on the keyspace and deletes their rows. Every client has a mover.
  *
  * Invariants:
- * - I1 The mover always reads the oldest rows and keeps no cursor, because a lower id may commit
- *   later.
+ * - I1 The mover always reads the oldest rows and keeps no cursor, because rows can be committed
+ *   out of id order.
  * - I2 Concurrent movers are safe, because only one can delete a row. The loser pauses, so one
  *   mover usually does all the work.
  * - I3 A row is set aside (marked as failed) only if the row itself causes the error, never because
  *   PostgreSQL is failing.
- * - I4 A change that was prepared for a user's transaction is rolled back only if a single snapshot
- *   shows that the transaction has ended and left no staged row.
+ * - I4 The mover rolls back a prepared change only if the user's transaction has ended and left no
+ *   staged row. Both facts must come from the same snapshot.
  * - I5 Waiting for new rows does not keep the process alive.
- * - I6 `awaitMoved` calls resolve in order, each after a read that began after the call.
+ * - I6 `awaitMoved` calls resolve in order. Each call waits for a new read of the table, not one
+ *   already in flight.
  *
  * Cost: one read every 50 ms while this client stages or moves calls, otherwise two per second.
  */
@@ -33,7 +34,7 @@ const BUSY_POLL_MS = 50;
 const IDLE_POLL_MS = 500;
 const BUSY_MS = 5_000;
 const FIRST_POLL_MS = 4;
-/** A persistent error is logged once per interval. */
+/** The minimum interval between warnings about a persistent error. */
 const WARN_MS = 60_000;
 const ROWS_MAX = 96;
 /** No more rows are added to a page once it reaches this size. */
@@ -108,8 +109,8 @@ export class Mover {
   }
 
   /**
-   * Waits until every call committed to the table `staged` so far has run or been marked as failed.
-   * Stops waiting if `closing` aborts.
+   * Waits for the calls that are already committed to the table `staged`. Resolves when each has
+   * either run or been marked as failed. Stops waiting if `closing` aborts.
    */
   async awaitMoved(options: CallOptions, closing: AbortSignal): Promise<void> {
     const { signal, timeoutMs = TIMEOUT_MS } = options;

@@ -82,8 +82,8 @@ end $$;
 }
 
 function guardsSql(schema: string, requireStore: string): string {
-  // Use an advisory lock. Other sessions cannot test a row lock while the row's insert is
-  // uncommitted.
+  // Use an advisory lock instead of a row lock. Other sessions cannot see a new row, or test its
+  // lock, until the insert commits.
   const inUse = `hashtextextended('quorate ${schema} ' || name, 0)`;
   return `
 -- The highest token that each guard has admitted.

@@ -1,5 +1,5 @@
 /** Describes the counter for the docs, the CLI and `explain`. */
-import { type Descriptor, readMethod, writeMethod } from "../../kit/descriptor.ts";
+import { type Descriptor, readMethod, writeMethod, streamMethod } from "../../kit/descriptor.ts";
 import { flag, integer, withHelp, oneOf, optional, shape, text } from "../../kit/schema.ts";
 import { counter, COUNTER } from "./counter.ts";
 
@@ -47,6 +47,7 @@ export const counterDescriptor: Descriptor = {
       {},
       { deletes: true },
     ),
+    watch: streamMethod("show the value, then each change"),
   },
   examples: ["seats add 5 --max 100", "seats get", "seats add -2 --min 0 --output json"],
   handle: counter,

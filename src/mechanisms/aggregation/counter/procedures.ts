@@ -46,8 +46,8 @@ export const add: BatchProcedure<AddStep, AddReply> = batchProcedure(
       return { before, value: 0 };
     }
     const value = before + by;
-    // A call with different bounds may have left the value out of range, so a change towards the
-    // range is always allowed.
+    // The value may already be out of range, if an earlier call used different bounds. Always allow
+    // a change that moves it towards the range.
     if (value > before && value > max) return { refused: "max", before, value: before };
     if (value < before && value < min) return { refused: "min", before, value: before };
     if (value === 0 && kv !== undefined) tx.delete(kv.key);

@@ -3,8 +3,8 @@
  *
  * Invariants:
  * - I1 A caller that retries at the returned time is admitted, unless other callers came first.
- * - I2 A refund never frees capacity twice. It excludes capacity that has already refilled, and
- *   slots that are ahead of a waiter.
+ * - I2 A refund never frees capacity twice. Capacity that has already refilled is not refunded.
+ *   Neither is a reserved slot that has another caller waiting behind it.
  *
  * Source: GCRA (ITU-T I.371). The state is a bucket level with a timestamp, so that a new rate also
  * applies to earlier usage.
@@ -41,7 +41,9 @@ interface Rules {
   refund(state: State, now: number, policy: Policy, cost: number, mark: State): State;
 }
 
-/** Ignores rounding errors: a call does not wait if it lacks less than this much capacity. */
+/**
+ * The allowance for rounding errors. A capacity shortfall below this value does not delay a call.
+ */
 const TOLERANCE = 1e-9;
 
 function level([, time = 0, taken = 0]: State, now: number, { count, periodMs }: Policy): number {

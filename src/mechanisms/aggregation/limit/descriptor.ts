@@ -1,5 +1,5 @@
 /** Describes the rate limit for the docs, the CLI and `explain`. */
-import { changeResult, type Descriptor, writeMethod } from "../../kit/descriptor.ts";
+import { changeResult, type Descriptor, writeMethod, streamMethod } from "../../kit/descriptor.ts";
 import {
   flag,
   integer,
@@ -81,6 +81,13 @@ export const limitDescriptor: Descriptor = {
       { key: name },
       { positional: ["key"], deletes: true },
     ),
+    watch: streamMethod("show the totals, then each change", "1 poll a second"),
+    follow: {
+      ...streamMethod("show the usage of a key, then each change", "1 poll a second"),
+      input: shape({ key: name }),
+      positional: ["key"],
+      needs: ["rate"],
+    },
   },
   examples: [
     "api allow ann --rate 100/min",

@@ -43,8 +43,8 @@ export interface Reservation extends Admitted {
   /** How long the caller must wait before it proceeds. Always 0 unless `waitMs` was given. */
   readonly delayMs: number;
   /**
-   * Returns the capacity of an unused reservation, minus what the limit has already regained over
-   * time. Never throws.
+   * Cancels an unused reservation and refunds its capacity. Capacity that has already refilled is
+   * not refunded again. Never throws.
    */
   cancel(): Promise<Accepted | Refused<"outage">>;
 }

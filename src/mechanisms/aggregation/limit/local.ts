@@ -40,8 +40,9 @@ class Share {
   }
 
   /**
-   * Returns a copy of the request `step` that also refunds unused capacity and takes new capacity
-   * in advance. A busy process takes more, and an idle process takes none.
+   * Returns a copy of the request `step` with two additions: a refund of unused capacity, and a
+   * request for new capacity in advance. The busier the process, the more it requests. An idle
+   * process requests none.
    */
   next<S extends TakeRequest>(step: S, now: number): S {
     const maxShare = Math.floor(

@@ -32,7 +32,8 @@ export interface LimitOptions {
    */
   readonly algorithm?: Algorithm | undefined;
   /**
-   * A combined limit for all keys that differ only in their last part. A call must fit both limits.
+   * A second limit that a group of keys shares. Keys are in the same group if they differ only in
+   * their last part. A call must fit both its key's limit and the group's limit.
    */
   readonly within?: { readonly rate: Rate; readonly burst?: number | undefined } | undefined;
   /**
@@ -57,7 +58,8 @@ const NAMES: OptionNames<LimitOptions> = {
 };
 
 /**
- * Returns the per-key policy, followed by the `within` policy if any. Throws INVALID (definite).
+ * Returns the per-key policy, followed by the `within` policy if there is one. Throws INVALID if an
+ * option is invalid.
  */
 export function policiesOf(on: PrimitiveObject, options: LimitOptions): readonly RatedPolicy[] {
   const { algorithm = "token-bucket", onOutage, within, share = false } = { ...options };

@@ -28,9 +28,15 @@ export interface TakeRequest {
 
 export interface Reply {
   readonly ok: boolean;
-  /** How long the caller must wait before it proceeds or, if refused, before it retries. */
+  /**
+   * How long the caller must wait. After this delay, an admitted call proceeds and a refused call
+   * can retry.
+   */
   readonly delayMs: number;
-  /** If the call was refused, the index of the policy with the longest wait. */
+  /**
+   * The index of the policy that requires the longest wait. Meaningful only if the call was
+   * refused.
+   */
   readonly refusedBy: number;
   readonly taken: number;
   /**
@@ -113,8 +119,8 @@ export const take: BatchProcedure<TakeStep, Reply> = batchProcedure(
 );
 
 /**
- * Entries with a timestamp further in the future than this are ignored. They come from a faulty
- * clock and would block the key until that time.
+ * An entry is ignored if its timestamp is more than this far in the future. Such a timestamp comes
+ * from a faulty clock, and would block the key until that time.
  */
 const CLOCK_SKEW_MS_MAX = 60_000;
 

@@ -3,8 +3,8 @@ import type { Clock } from "../../../base/ports/clock.ts";
 import type { Handler, RunningJob } from "./worker.ts";
 
 /**
- * Handles a batch. It may return an array with one result per job. An Error in the array fails the
- * attempt of that job only.
+ * Handles a batch of jobs. It may return an array with one result per job. If a result is an Error,
+ * only that job's attempt fails.
  */
 export type BatchHandler<T> = (
   jobs: readonly RunningJob<T>[],

@@ -15,14 +15,15 @@ import { isDefinition } from "../../kit/definition.ts";
 export const QUEUE: Kind = {
   name: "queue",
   keyPrefix: "q",
+  itemName: "job",
   requires: { consistency: "linearizable" },
 };
 
 /** `T` is the payload type that the handler receives. */
 export interface QueueOptions<T> {
   /**
-   * Returns the ordering key of a job. Jobs with the same key start in the order they were added. A
-   * job that waits for a delay or for its children joins that order only when the wait ends.
+   * Returns the ordering key of a job. Jobs with the same key start in the order they were added.
+   * If a job first waits for a delay or for its children, it counts as added when that wait ends.
    */
   readonly key?: ((payload: T) => string) | undefined;
   /** Limits for each key: the number of concurrent jobs (default 1), and the rate of job starts. */

@@ -22,16 +22,16 @@ export interface Family {
   added: number;
   pending: number;
   /**
-   * The number of failed or cancelled children with `onFailure: "fail-parent"`. `starting` counts
-   * those with `"start-parent"`.
+   * `failing` counts the children with `onFailure: "fail-parent"` that failed or were cancelled.
+   * `starting` is the same count for `onFailure: "start-parent"`.
    */
   failing: number;
   starting: number;
   /** The error to fail the parent with. */
   error?: string | undefined;
   /**
-   * Set while the job's descendants are still being added. The root job fails if its tree is still
-   * incomplete at this time, in ms.
+   * The deadline for adding all of the job's descendants, in ms. Undefined once they are all added.
+   * The root job fails if its tree is still incomplete at the deadline.
    */
   openUntil?: number | undefined;
   /** The earliest start time of the parent, in ms. */

@@ -1,11 +1,12 @@
 /**
- * The state transitions of a queue's jobs within a transaction.
+ * The state transitions of a queue's jobs within a transaction. Each ordering key has a number of
+ * slots, which limits how many of its jobs run at once.
  *
  * Invariants:
  * - I1 Each job has a record and exactly one state entry.
- * - I2 A job holds a slot of its ordering key exactly while it is ready, claimed, or waiting for a
- *   retry or for the key's rate limit.
- * - I3 Jobs are parked only while every slot of their key is taken.
+ * - I2 A job holds a slot while it is ready or claimed. It keeps the slot while it waits for a
+ *   retry or for the key's rate limit. It holds no slot at any other time.
+ * - I3 A job is in the `parked` state only while every slot of its key is taken.
  * - I4 A tenant is in the tenant queue if and only if it has ready jobs.
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
@@ -34,11 +35,13 @@ const DELAYED_STEP_MS = 100;
 const KEPT_STEP_MS = 1_000;
 /** An ended job may be deleted late, by up to this fraction of its retention period. */
 const LATE_SHARE = 1 / 64;
-/** When a job ends, at most this many jobs that wait for its ordering key become ready. */
+/**
+ * The maximum number of waiting jobs that become ready when a job with the same ordering key ends.
+ */
 const UNPARK_MAX = 2;
 /**
- * The tenant with the lowest ticket number is served next. Each job served raises that number by
- * this amount divided by the tenant's weight.
+ * The tenant with the lowest ticket number is served next. Serving one job adds
+ * `TICKETS_PER_JOB / weight` to the tenant's ticket number.
  */
 const TICKETS_PER_JOB = 1_000_000;
 const TICKET_DIGITS = 10;
@@ -50,7 +53,9 @@ export interface Entry {
   readonly modRevision: number;
 }
 
-/** How much of its concurrency limit (`slots`) and its rate limit an ordering key is using. */
+/**
+ * The current usage of an ordering key: its occupied concurrency slots and its rate-limit state.
+ */
 interface KeyUsage {
   readonly slots: number;
   readonly rate: State;
@@ -62,8 +67,7 @@ type End = { readonly is: "done" | "failed" | "cancelled"; readonly result?: unk
 export type NewJob = Omit<Job, "addedAt">;
 
 /**
- * A job to add. A job added with `replace` is also stored in this form until the running job with
- * its id ends.
+ * A job to add. If it replaces a running job, it is stored in this form until the running job ends.
  */
 export interface JobToAdd extends Start {
   readonly job: NewJob;
@@ -150,8 +154,8 @@ export class Jobs {
   }
 
   /**
-   * Makes a job ready to run. If its ordering key is at its concurrency limit or has waiting jobs,
-   * the job waits in the `parked` state instead.
+   * Makes a job ready to run. The job waits in the `parked` state instead if its ordering key is at
+   * the concurrency limit, or if other jobs already wait for that key.
    */
   admit(name: string, job: Job, { slot, ...tries }: Tries): void {
     const { key } = job;

@@ -32,7 +32,9 @@ import { decodeKeyPart } from "../../kit/name.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
-/** For each job state, the first letter of the keys that index the jobs in that state. */
+/**
+ * Maps each job state to a one-letter key prefix. Jobs in that state are indexed under the prefix.
+ */
 export const STATE_LETTERS = {
   ready: "r",
   delayed: "d",

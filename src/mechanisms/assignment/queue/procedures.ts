@@ -132,7 +132,7 @@ export type QueueReply =
       readonly jobs: readonly ClaimedJob[];
       /** How long until the queue's rate limit allows another job to start. */
       readonly pauseMs?: number | undefined;
-      /** True if more jobs are ready than the worker requested or one reply can hold. */
+      /** True if ready jobs remain, because the worker requested fewer or the reply was full. */
       readonly more?: boolean | undefined;
     }
   /** The worker's claims have expired. */
@@ -159,8 +159,8 @@ const PAGE = 8;
  */
 const ENDED_PAGE = 3;
 /**
- * How many extra jobs a worker's request examines, to get past jobs whose ordering key is
- * rate-limited.
+ * A worker's request skips jobs whose ordering key is rate-limited. To make up for them, it
+ * examines up to this many extra jobs.
  */
 const REFUSED_MAX = 4;
 
@@ -477,8 +477,8 @@ interface ClaimResult {
   readonly taken: readonly ClaimedJob[];
   readonly pauseMs?: number | undefined;
   /**
-   * True if the request reached its limit on payload bytes or jobs examined, so more jobs may be
-   * ready.
+   * True if more jobs may be ready. The request stopped early, because it reached its limit on
+   * payload bytes or on the number of jobs examined.
    */
   readonly more: boolean;
 }

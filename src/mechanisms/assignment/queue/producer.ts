@@ -66,7 +66,7 @@ export async function prepareJob<Out>(
   if (typeof id === "string" && id.startsWith("#"))
     throw on.invalid(
       `id is ${formatValue(id)}`,
-      "Ids that begin with # are reserved for job numbers.",
+      `Ids that begin with # are reserved for ${on.itemName} numbers.`,
     );
   if (!Array.isArray(children))
     throw on.invalid(`children is ${formatValue(children)}`, "Give a list of { queue, payload }.");

@@ -147,8 +147,8 @@ export interface QueueHandle<In = unknown, Out = In> {
   /** Lists the jobs in `state`, cancels them and returns their count. Not atomic. */
   cancelAll(state: Exclude<JobState, "done">, options?: CallOptions): Promise<number>;
   /**
-   * Lists jobs. A job that changes state during the listing may be missed. Cost: two round trips
-   * per 32 jobs.
+   * Lists jobs as an async iterable. A job that changes state during the listing may be missed.
+   * Cost: two round trips per 32 jobs.
    */
   list(options?: ListOptions<JobState>): AsyncGenerator<Listed<JobInfo>, void>;
   /** Lists the children of a job. Yields nothing once the job has been deleted. */
@@ -156,7 +156,11 @@ export interface QueueHandle<In = unknown, Out = In> {
     id: string,
     options?: ListOptions<ChildInfo["state"]>,
   ): AsyncGenerator<Listed<ChildInfo>, void>;
-  /** Yields the job now and after each change, at most once a second, until the job ends. */
+  /**
+   * Yields the job now and after each change, at most once a second, until the job ends. If the
+   * job's record is deleted or replaced, the iteration ends without a final state or an error. Use
+   * `result` to learn how a job ended.
+   */
   follow(id: string, options?: CallOptions): AsyncGenerator<JobInfo, void>;
   /** Stops all workers from starting jobs until `resume` is called. */
   pause(options?: CallOptions): Promise<Accepted>;
@@ -256,7 +260,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   }
 
   async result(id: string, options: WaitOptions = {}): Promise<JobResult> {
-    const gone = notFound(`job ${id}`);
+    const gone = notFound(`${this.#on.itemName} ${id}`);
     requireCallOptions(this.#on.object, options, { waitMs: true });
     const call = { signal: options.signal, timeoutMs: options.timeoutMs };
     const found = await this.#find(id, call);
@@ -280,21 +284,21 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     const step = { do: "cancel", name: this.#nameOf(id), reason: errorText(reason) } as const;
     const reply = await this.#step(step, { signal, timeoutMs });
     if (reply.is !== "none") return toAccepted(reply);
-    if (reply.exists !== true) return notFound(`job ${id}`);
-    return { ok: false, reason: "done", why: `job ${id} is already done` };
+    if (reply.exists !== true) return notFound(`${this.#on.itemName} ${id}`);
+    return { ok: false, reason: "done", why: `${this.#on.itemName} ${id} is already done` };
   }
 
   async retry(id: string, options?: CallOptions): Promise<Retried> {
     const reply = await this.#step({ do: "retry", name: this.#nameOf(id) }, options);
     if (reply.is === "ok") return { ok: true };
     if (reply.is === "children") return { ok: false, reason: "children", why: reply.why };
-    if (reply.is === "none" && reply.exists !== true) return notFound(`job ${id}`);
+    if (reply.is === "none" && reply.exists !== true) return notFound(`${this.#on.itemName} ${id}`);
     if (reply.is !== "taken")
-      return { ok: false, reason: "not-failed", why: `job ${id} has not failed` };
+      return { ok: false, reason: "not-failed", why: `${this.#on.itemName} ${id} has not failed` };
     return {
       ok: false,
       reason: "taken",
-      why: `job ${formatJobNumber(reply.name)} now has the same id`,
+      why: `${this.#on.itemName} ${formatJobNumber(reply.name)} now has the same id`,
     };
   }
 
@@ -305,7 +309,8 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
       if (!retried.ok && retried.reason === "children") parents.push(Number(id.slice(1)));
       return retried.ok;
     });
-    // Children must be requeued before their parents, and have higher numbers, so sort descending.
+    // Children must be requeued before their parents. A child has a higher job number than its
+    // parent, so sort in descending order.
     for (const number of parents.toSorted((x, y) => y - x))
       if ((await this.retry(`#${number}`, options)).ok) count++;
     return count;

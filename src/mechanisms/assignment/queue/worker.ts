@@ -38,8 +38,8 @@ import { type ChildInfo, childrenOf } from "./job-info.ts";
 export interface RunningJob<T> {
   readonly payload: T;
   /**
-   * The id given to `add`, or else a number such as `#17` that is unique only within this queue. It
-   * is identical for all attempts.
+   * The job's id, which is the same for all attempts. If `add` was given no id, this is a number
+   * such as `#17`. Such a number is unique only within this queue.
    */
   readonly id: string;
   /** The attempt number, starting at 1. */
@@ -115,7 +115,10 @@ interface WorkerState<T> {
   readonly concurrency: number;
   /** Aborts when the worker must stop starting jobs. */
   readonly stop: AbortSignal;
-  /** The number of handlers that have not ended or timed out, even if their claim was lost. */
+  /**
+   * The number of handlers that are still running and have not timed out. This includes handlers
+   * whose claim on the job was lost.
+   */
   running: number;
   /** The current estimate of how many jobs and reports the backend accepts in one request. */
   turnLimit: number;
@@ -217,7 +220,8 @@ class Incarnation<T> {
           if (isSmaller) continue;
           if (retryMs === RETRY_MS) warn(on, "a worker is waiting for the backend", String(error));
           // Give up if the worker is stopped before any request has succeeded. Retries normally end
-          // when the worker's claims expire, but it has no claims yet.
+          // when the worker's claims expire. This worker has no claims yet, so it could retry
+          // forever.
           if (stop.aborted && this.#safeUntil === Infinity) return;
           await sleep(on.layer.clock, retryMs, this.#lost.signal);
           retryMs = Math.min(2 * retryMs, RETRY_MS_MAX);
@@ -254,8 +258,8 @@ class Incarnation<T> {
       if (is !== "progress" && this.#jobs.get(job)?.claim === claim) this.#jobs.delete(job);
     this.#setClaimDeadline(sentAt + claimMs * SAFE_SHARE);
     if (this.#isReplyLost) {
-      // Fetch the jobs that the unanswered request may have claimed. That request can claim no
-      // more, because the backend has now seen a newer request.
+      // Fetch the jobs that the unanswered request may have claimed. If that request is still in
+      // flight, the backend will ignore it, because a newer request has already arrived.
       const knows = Object.fromEntries([...this.#jobs].map(([name, { claim }]) => [name, claim]));
       reply = await on.step(queueSteps, { do: "claims", prefix, worker, knows }, call);
       [this.#isReplyLost, this.#pollAt] = [false, 0];
@@ -314,7 +318,7 @@ class Incarnation<T> {
 
   #checkClaims(): void {
     if (this.#worker.on.layer.clock.monotonicMs() >= this.#safeUntil)
-      this.#lose("the job's claim could not be extended in time");
+      this.#lose("the claim could not be extended in time");
   }
 
   #lose(what: string): void {
@@ -354,12 +358,12 @@ class Incarnation<T> {
       cancelTimeout?.();
       this.#worker.running--;
       if (this.#lost.signal.aborted) this.#worker.onCapacity?.();
-      if (update.is === "failed") warn(on, `job ${id}, attempt ${attempt}`, thrown);
+      if (update.is === "failed") warn(on, `${on.itemName} ${id}, attempt ${attempt}`, thrown);
     };
     const timeOut = (): void => {
       const what = `took longer than ${job.timeoutMs} ms`;
-      const remedy = "Raise timeoutMs, or do less in one job.";
-      own.abort(fail("TIMEOUT", { object: `job ${id} of ${on.object}`, what, remedy }));
+      const remedy = `Raise timeoutMs, or do less for one ${on.itemName}.`;
+      own.abort(fail("TIMEOUT", { object: `${on.itemName} ${id} of ${on.object}`, what, remedy }));
       // Report now, so that a hung handler blocks neither the next job nor shutdown.
       report({ is: "failed", error: what });
     };
@@ -459,7 +463,10 @@ class Incarnation<T> {
   #abortIfCancelled(name: string): void {
     const [reason, job] = [this.#cancelled.get(name), this.#jobs.get(name)];
     if (reason === undefined || job === undefined) return;
-    const [object, what] = [`job of ${this.#worker.on.object}`, `was cancelled: ${reason}`];
+    const [object, what] = [
+      `${this.#worker.on.itemName} of ${this.#worker.on.object}`,
+      `was cancelled: ${reason}`,
+    ];
     job.own.abort(fail("CANCELLED", { object, what, remedy: "Stop the work." }));
   }
 }

@@ -1,5 +1,11 @@
 /** Describes the schedule for the docs, the CLI and `explain`. */
-import { changeResult, type Descriptor, readMethod, writeMethod } from "../../kit/descriptor.ts";
+import {
+  changeResult,
+  type Descriptor,
+  readMethod,
+  writeMethod,
+  streamMethod,
+} from "../../kit/descriptor.ts";
 import {
   date,
   flag,
@@ -73,6 +79,7 @@ export const scheduleDescriptor: Descriptor = {
       {},
       { deletes: true },
     ),
+    watch: streamMethod("show the status, then each change"),
   },
   examples: [
     "list",

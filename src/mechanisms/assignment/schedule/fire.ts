@@ -26,9 +26,7 @@ import { decide, jobId, latestTime, markStarted, plannedTimes } from "./times.ts
 
 /** The maximum number of jobs added per transaction, which may read and write only 96 keys. */
 const PAGE = 6;
-/**
- * How often to check whether the schedule's previous job has ended, while the next job is overdue.
- */
+/** The polling interval while an overdue job waits for the schedule's previous job to end. */
 const OVERLAP_POLL_MS = 1_000;
 
 export const fire: Procedure<FireArgs, void> = {

@@ -14,13 +14,17 @@ export type ScheduleTimes =
       /** The time zone of the cron expression, such as "Europe/Berlin". Default: UTC. */
       readonly timeZone?: string | undefined;
     }
-  /** Runs at a fixed interval from when the schedule was first stored, regardless of restarts. */
+  /**
+   * Runs at a fixed interval. The first interval begins when the schedule is first stored. Restarts
+   * do not reset it.
+   */
   | { readonly everyMs: number }
   /** Runs once at this time. A time in the past counts as missed (see `misfire`). */
   | { readonly at: Date }
   /**
-   * Runs once, this long after the schedule was first stored, by the backend's clock. Storing the
-   * same delay again does not restart it, so any number of processes can declare the schedule.
+   * Runs once after this delay, measured by the backend's clock. The delay begins when the schedule
+   * is first stored. Storing the same delay again does not restart it, so any number of processes
+   * can declare the schedule. Storing a different delay plans a new run.
    */
   | { readonly delayMs: number };
 

@@ -2,12 +2,12 @@
  * The procedures of schedules. Each schedule has one record.
  *
  * Invariants:
- * - I1 A planned time is claimed once. All times up to `last` are claimed or skipped, and a claim
- *   succeeds only if the worker saw the current `last`.
+ * - I1 A planned time is claimed once. Every time up to the record's `last` field has been claimed
+ *   or skipped. A claim succeeds only if `last` has not changed since the worker read it.
  * - I2 Only the current claim can end a run. Another worker can take over the run only after that
  *   claim has expired or was released.
- * - I3 A schedule has one due record if it adds jobs, is not paused and has times left. Otherwise
- *   it has none.
+ * - I3 Only a schedule that adds jobs to a queue has a timer. It has exactly one, unless it is
+ *   paused or has no planned time left.
  *
  * Cost: each step reads one key and writes at most four.
  */
@@ -30,7 +30,10 @@ export type ScheduleStep = { readonly key: string } & (
       readonly do: "claim";
       readonly last: number;
       readonly at?: number | undefined;
-      /** Set if `at` belongs to a backfill. It is the `backfill.last` that the worker saw. */
+      /**
+       * The value of `backfill.last` that the worker read. Undefined unless `at` belongs to a
+       * backfill.
+       */
       readonly backfilled?: number | undefined;
       readonly claim: string;
       readonly by: string;
@@ -93,8 +96,8 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
     if (after !== undefined && after !== before) store(tx, key, after);
     const ok = after !== undefined && didClaim(step, after);
     const state = after ?? before;
-    // Only a claim needs the commit revision. Avoid it otherwise, because third-party backends
-    // cannot combine operations that use it into one commit.
+    // Only a claim needs the commit revision, so other operations do not ask for it. On third-party
+    // backends, operations that ask for it cannot share a commit.
     if (step.do !== "claim")
       return { now: tx.now, state, ok, duplicate: after === before, revision: 0, tokenBase: 0 };
     return { now: tx.now, state, ok, revision: tx.commitRevision, tokenBase: tokenBase(tx) };

@@ -86,8 +86,8 @@ export interface ScheduleHandle {
    */
   backfill(from: Date, to: Date, options?: CallOptions): Promise<Backfilled>;
   /**
-   * Yields the planned times that `backfill` would run, which excludes future times. Read-only.
-   * Cost: one round trip.
+   * Yields the planned times that `backfill` would run, without running them. Future times are
+   * excluded. Cost: one round trip.
    */
   pastTimes(
     from: Date,

@@ -194,8 +194,8 @@ export class Worker {
     } finally {
       stop();
     }
-    // Keep retrying, because another process may repeat the run until the outcome is stored. A late
-    // outcome is accepted if no other process has taken over.
+    // Retry until the outcome is stored, because otherwise another process may repeat the run. The
+    // backend accepts a late outcome if no other process has taken over.
     await this.#retry(() => this.#step({ do: "end", claim: this.#claim, ...end }), true);
     this.#claim = this.#newClaim();
   }

@@ -110,7 +110,7 @@ describe("session", { timeout: 120_000 }, () => {
     await keyspace.close();
   });
 
-  test("[SES-2] a session's remaining time counts from when its lease request was sent, not from the reply", async () => {
+  test("[SES-2] a session measures its TTL from sending the lease request, not from receiving the reply", async () => {
     const { clock, keyspace } = await setUp();
     const slow: Keyspace = {
       ...keyspace,

@@ -87,8 +87,8 @@ class Heartbeat implements OwnedSession {
     this.#endsAt = sentAt + ttlMs * (1 - MARGIN_SHARE);
     this.#scheduleRenewal(RENEW_SHARE);
     this.#startExpiryTimer();
-    // After a process pause, other timers may fire before the expiry timer. Check the deadline on
-    // every event-loop turn, so that signals derived from the session's signal abort before those
+    // After a process pause, other timers may fire before the expiry timer. So check the deadline
+    // on every event-loop turn. Signals derived from the session's signal then abort before those
     // timers run.
     this.#cancelTurns = clock.eachTurn?.(() => void this.#check());
   }

@@ -2,8 +2,8 @@
  * The client side of the barrier and the double barrier: arrive, then wait for the other parties.
  *
  * Invariants:
- * - I1 A party that stops waiting withdraws its arrival. If the generation completed first, the
- *   party passes instead.
+ * - I1 A party that stops waiting withdraws its arrival. If all parties have arrived by then, the
+ *   party passes the barrier instead.
  * - I2 All waiters watch the same key, so the last arrival wakes them with one write.
  */
 import type { Bytes } from "../../../base/bytes.ts";
@@ -34,8 +34,8 @@ import {
 } from "./procedures.ts";
 
 /**
- * After `timeoutMs`, a call gets this much extra time to find out whether all parties arrived after
- * all.
+ * A call that has timed out gets this much extra time for a final check of whether all parties have
+ * arrived.
  */
 const GRACE_MS = 250;
 
@@ -85,7 +85,7 @@ export interface BarrierChange {
   /** The first event is always `current`. */
   readonly kind: "current" | "arrived" | "gone" | "complete";
   readonly revision: number;
-  /** For `complete`: the generation that was completed. */
+  /** The number of the round in which all parties have just arrived. Set only for `complete`. */
   readonly generation: number | undefined;
   /** For `arrived` and `gone`: the name of the party. */
   readonly who: string | undefined;
@@ -168,7 +168,8 @@ export async function arriveAndWait(
 
 /**
  * Tells the backend that this party has arrived. Throws if the request certainly failed. If the
- * arrival may have been counted, returns the error instead, so that the request is not retried.
+ * outcome is unknown, the error is returned rather than thrown. This prevents a retry of an arrival
+ * that may already have been counted.
  */
 async function sendArrival(
   on: BarrierObject,
@@ -314,8 +315,8 @@ async function readBarrier(
 }
 
 /**
- * Yields the current state, then each arrival, departure and completed generation in commit order.
- * The limits of `Keyspace.watch` apply.
+ * Yields the current state, then each arrival, departure and completed round in commit order. The
+ * limits of `Keyspace.watch` apply.
  */
 export function watchBarrier(
   on: BarrierObject,
@@ -347,7 +348,8 @@ async function* follow(
       const revision = kv.modRevision;
       if (isState(event)) {
         const generation = kind === "put" ? barrierState.decode(kv).generation : 0;
-        // Skip the write with which the first arrival stores the number of parties.
+        // The first party to arrive also writes this key, to store the number of parties. That
+        // write completes no round, so skip it.
         if (generation > 0) yield { kind: "complete", revision, generation, who: undefined };
       } else if (kind === "put" || !completed.has(revision)) {
         const who = describe(decodeRecord(prevKv ?? kv), kv.key.slice(prefix.length));

@@ -1,10 +1,12 @@
 /**
- * The barrier: no party continues until all parties have arrived. The next generation then begins.
+ * The barrier: no party continues until all parties have arrived. The barrier then starts a new
+ * round, called a generation.
  *
  * Guarantee: the backend's consistency level applies. A party is not counted if its session ends
  * before the last party arrives. A party that dies later still counts.
  *
- * Limit: 90 parties, because the last party deletes all arrivals in one transaction.
+ * Limit: 90 parties. The last party deletes every party's key in one transaction, and a transaction
+ * can write only a limited number of keys.
  *
  * Source: the ZooKeeper barrier recipe. The barrier is reusable like `CyclicBarrier` (Lea,
  * JSR-166), but has no broken state. If a party stops waiting, the others keep waiting.
@@ -38,7 +40,7 @@ export interface BarrierHandle {
    * (definite) if `signal` aborts first.
    */
   arrive(options?: QueueingOptions): Promise<AllArrived | BarrierRefused>;
-  /** Yields the current state, then each arrival, departure and completed generation. */
+  /** Yields the current state, then each arrival, departure and completed round. */
   watch(options?: {
     readonly signal?: AbortSignal | undefined;
   }): AsyncGenerator<BarrierChange, void>;

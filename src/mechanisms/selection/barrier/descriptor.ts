@@ -1,5 +1,5 @@
 /** Describes the barrier for the docs, the CLI and `explain`. */
-import { type Descriptor, writeMethod } from "../../kit/descriptor.ts";
+import { type Descriptor, writeMethod, streamMethod } from "../../kit/descriptor.ts";
 import { flag, integer, withHelp, optional, shape, text } from "../../kit/schema.ts";
 import { barrier, BARRIER } from "./barrier.ts";
 
@@ -39,6 +39,7 @@ export const barrierDescriptor: Descriptor = {
       {},
       { needs: ["parties"], waits: true, cost: "1 round trip, 1 flush, 1 watch" },
     ),
+    watch: streamMethod("show the parties, then each change"),
   },
   examples: ["release arrive --parties 1", "release arrive --parties 1 --wait-ms 1000"],
   handle: barrier,

@@ -1,14 +1,15 @@
 /**
- * The backend side of the barrier and the double barrier. Parties arrive in a generation, and the
- * last party completes it.
+ * The backend side of the barrier and the double barrier. A barrier is used in rounds, called
+ * generations. A generation is complete when its last party arrives.
  *
  * Invariants:
  * - I1 The last arrival and the completion of its generation are one atomic step.
  * - I2 An arrival counts for only one generation, because each generation has its own key prefix.
  * - I3 An arrival is attached to its session's lease, so it stops counting when the lease expires.
  *
- * Cost: `arrive` reads the state and the arrivals of one generation, and writes one key. The last
- * party at a barrier also deletes all arrivals, which limits the number of parties.
+ * Cost: `arrive` reads the state and the arrivals of one generation, and writes one key. At a plain
+ * barrier, the last party also deletes the keys of all other parties. These deletes must fit in one
+ * transaction, so the number of parties is limited.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
@@ -26,7 +27,7 @@ export const PARTIES_MAX = 90;
 /** The value of the state key, which all waiters watch. */
 export interface BarrierState {
   readonly parties: number;
-  /** The last completed generation. */
+  /** The number of the last round in which all parties arrived. */
   readonly generation: number;
   /**
    * The ids of the arrivals that counted in the last completed round. A party whose session expired
@@ -39,7 +40,7 @@ export function stateKey(prefix: string): Bytes {
   return `${prefix}state` as Bytes;
 }
 
-/** Returns the key prefix of a generation's arrivals. */
+/** Returns the key prefix for the arrivals in one round of the barrier. */
 function generationPrefix(prefix: string, generation: number): Bytes {
   return `${prefix}at/${generation}/` as Bytes;
 }
@@ -76,7 +77,7 @@ function readArrivals(tx: Tx, prefix: string, generation: number): readonly KeyV
 
 export interface ArriveArgs {
   readonly prefix: string;
-  /** Identifies the arrival within its generation. */
+  /** Identifies the arrival within its round of the barrier. */
   readonly id: string;
   /** The session's lease id in decimal. */
   readonly lease: string;
@@ -87,7 +88,7 @@ export interface ArriveArgs {
 }
 
 export interface ArriveReply {
-  /** The generation that the party joined. */
+  /** The number of the barrier round that the party joined. */
   readonly generation: number;
   readonly complete: boolean;
   readonly arrived: number;
@@ -126,7 +127,7 @@ export const arrive: Procedure<ArriveArgs, ArriveReply> = procedure(
 export interface DepartArgs {
   readonly prefix: string;
   readonly id: string;
-  /** The generation of the arrival, or 0 if the caller does not know it. */
+  /** The round in which the party arrived, or 0 if the caller does not know it. */
   readonly generation: number;
 }
 
@@ -162,15 +163,17 @@ export interface LeaveArgs {
   readonly generation: number;
 }
 
-/** The number of parties that are still inside, and the key of the oldest. */
+/**
+ * The number of parties that are still inside the barrier, and the key of the earliest to arrive.
+ */
 export interface LeaveReply {
   readonly inside: number;
   readonly oldest?: string | undefined;
 }
 
 /**
- * Removes a party from inside a double barrier, and counts the parties of its round that remain.
- * Idempotent.
+ * Removes a party from a double barrier. Returns how many parties of the same round are still
+ * inside. Idempotent.
  */
 export const leaveGeneration: Procedure<LeaveArgs, LeaveReply> = procedure(
   "selection/barrier/leave@1",

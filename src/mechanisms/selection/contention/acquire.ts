@@ -193,8 +193,8 @@ async function joinAndWait<H extends Held, C>(
 }
 
 /**
- * Joins the queue. After an indefinite error the key may exist or appear later, so it is deleted in
- * the background (I3).
+ * Joins the lock's queue. If the request's outcome is unknown, the caller's key may exist already
+ * or appear later. In that case, deletes the key in the background (I3).
  */
 async function join(ticket: Ticket, { on, session }: Attempt): Promise<PositionReply> {
   try {

@@ -35,9 +35,9 @@ export interface Acquirable<H extends Held = Held, C = unknown> {
 
 export interface AcquireOptions extends QueueingOptions {
   /**
-   * The locks that the caller keeps while it waits. Naming them enables deadlock detection: the
-   * call that completes a cycle leaves the queue and throws DEADLOCK (definite). Cost: one key per
-   * named lock, and one more round trip if the call has to wait.
+   * The locks that the caller keeps while it waits. Listing them enables deadlock detection. If
+   * waiting would cause a deadlock, the call leaves the queue and throws DEADLOCK (definite). Cost:
+   * one key per listed lock, and one more round trip if the call has to wait.
    */
   readonly within?: Held | readonly Held[] | undefined;
 }

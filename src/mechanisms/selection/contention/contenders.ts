@@ -1,9 +1,9 @@
 /**
  * Reads a queue of contenders inside a procedure. A contender is a holder or a waiter.
  *
- * A call that joins to wait reads at most `READ_LIMIT` + 1 keys, so that it fits in one transaction
- * of any backend. If the queue is longer, the call joins without knowing its position. It then runs
- * `check`, which writes nothing and has no such limit.
+ * Joining the queue must fit in one transaction on every backend. So a call that is willing to wait
+ * reads at most `READ_LIMIT` + 1 keys. If the queue is longer, the call joins without knowing its
+ * position. It then gets the position from `check`, which writes nothing and has no such limit.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { CommitRevision, Tx } from "../../../contract/procedure.ts";
@@ -98,8 +98,8 @@ export function contenders(tx: Tx, prefix: Bytes): readonly KeyValue[] {
 }
 
 /**
- * Reads the front of the queue, and sets `all` to false if there are more than `limit` keys. Reads
- * the whole queue if `key` has already joined.
+ * Reads the front of the queue, and sets `all` to false if there are more than `limit` keys. If
+ * `key` is already in the queue, reads the whole queue instead.
  */
 export function readFront(tx: Tx, prefix: Bytes, key: Bytes, limit: number = READ_LIMIT): Queue {
   const kvs = tx.byAge(prefix, prefixEnd(prefix), { limit: limit + 1 });

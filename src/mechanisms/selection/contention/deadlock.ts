@@ -1,13 +1,14 @@
 /**
  * Detects deadlocks by reducing the wait graph at one revision.
  *
- * The reduction repeatedly removes each contender that could acquire and then release. The caller
- * is deadlocked if it remains blocked and its wait leads back to a key that it holds. This is also
- * exact for semaphores, where any holder can free a permit.
+ * The reduction repeatedly removes each contender that could get its locks and then release them.
+ * If the caller is still blocked afterwards, the search follows the chain of contenders that block
+ * it. The caller is deadlocked if that chain leads to a key that the caller holds. The result is
+ * also exact for semaphores, where any holder can free a permit.
  *
  * Invariants:
- * - I1 There are no false positives. Only declared waits count, and contenders that were not read
- *   are assumed to make progress.
+ * - I1 There are no false positives. The graph contains only waits that callers have declared. A
+ *   contender that the search did not read is assumed to make progress.
  * - I2 Only the youngest waiter in a cycle gets the error. Each waiter checks after joining, and
  *   ignores waiters that joined later.
  *
@@ -43,8 +44,8 @@ export interface Caller {
 }
 
 /**
- * Returns the rule that determines an object's holders, using a semaphore's stored number of
- * permits.
+ * Returns the rule that determines an object's holders. For a semaphore, the rule uses the stored
+ * number of permits.
  */
 export type ReadRule = (tx: Tx, prefix: Bytes, rule: Rule) => Rule;
 
@@ -109,8 +110,8 @@ class Graph {
   }
 
   /**
-   * Reads the lock queue that contains `place`. Then recursively reads every other queue in which
-   * its holders and waiters are waiting.
+   * Reads the lock queue that contains `place`. The contenders in that queue may be waiting for
+   * other locks, so also reads the queues of those locks, recursively.
    */
   visit(place: Place & { readonly rule: Rule }): void {
     const open = [place];
@@ -143,8 +144,8 @@ class Graph {
   }
 
   /**
-   * Marks each contender that is not deadlocked, because it could get its locks and then release
-   * them. Repeats until no more can be marked.
+   * Marks each contender that could get its locks and then release them. Such a contender is not
+   * deadlocked. Repeats until no more can be marked.
    */
   reduce(): void {
     for (let before = -1; before < this.#released.size;) {
@@ -214,7 +215,10 @@ function inGrantOrder(tx: Tx, grant: KeyValue, present: readonly KeyValue[]): re
   return holder === undefined ? waiters : [holder, ...waiters];
 }
 
-/** For a `q.locks` call, returns its entries in the queues of the other locks that it requested. */
+/**
+ * Returns the other queue entries of the `q.locks` call that wrote `kv`. Such a call has one entry
+ * per lock.
+ */
 function siblings(kv: KeyValue, prefix: string, rule: Rule): Node["after"] {
   const others = decodeRecord(kv).with ?? [];
   const suffix = kv.key.slice(prefix.length);

@@ -1,15 +1,14 @@
 /**
- * Procedures that pass a lock to its next holder, or ask the holder to release it. See `grant.ts`
- * for the grant.
+ * Procedures that pass a lock to its next holder, or ask the holder to release it. The grant is the
+ * record that names the holder (see `grant.ts`).
  *
  * Invariants:
- * - I1 A holder is never preempted. A grant changes only when its holder leaves or when it is
- *   stale.
- * - I2 Each change of holder wakes the new holder by touching its key.
+ * - I1 A holder is never preempted. A grant changes only when its holder leaves or is already gone.
+ * - I2 Each change of holder wakes the new holder by rewriting its key.
  * - I3 The next holder is chosen among the 64 oldest waiters, so that the choice fits in one
  *   transaction of any backend.
- * - I4 These procedures never share a commit with `check`. A waiter watches from the next revision,
- *   and would miss the change.
+ * - I4 These procedures never share a commit with `check`. A waiter watches from the revision after
+ *   its `check`, so it would miss a change in the same commit.
  *
  * Cost: reads one range, the grant and one key. Writes the grant and up to three keys.
  */
@@ -94,8 +93,8 @@ export const release: Procedure<ReleaseArgs, { readonly left: boolean }> = proce
 );
 
 /**
- * Reports whether the record that names the holder can be deleted. It can if arrival order alone
- * gives the same holder, token and order of waiters.
+ * Reports whether the `grant` record, which names the holder, can be deleted. Returns true if
+ * arrival order alone gives the same holder, the same token and the same order of waiters.
  */
 function isGrantRedundant(holder: CurrentHolder | undefined, rest: readonly KeyValue[]): boolean {
   if (holder === undefined) return rest.length === 0;
@@ -138,8 +137,8 @@ export const handOver: Procedure<HandOverArgs, HandOverResult> = procedure(
     if (next === undefined) return { state: "nobody" };
     tx.delete(own.key);
     grantTo(tx, prefix, next);
-    // The new holder may be watching only the waiter ahead of it, if it joined while the lock still
-    // used arrival order. Rewrite that waiter's key to wake the new holder.
+    // The new holder may have joined while the lock still used arrival order. In that case, it
+    // watches only the waiter ahead of it. Rewrite that waiter's key to wake the new holder.
     const predecessor = rest[rest.indexOf(next) - 1];
     if (predecessor !== undefined) touch(tx, predecessor);
     return { state: "done", to: describe(decodeRecord(next), next.key) };

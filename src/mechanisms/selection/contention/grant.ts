@@ -1,19 +1,19 @@
 /**
- * The grant: a record that names the holder when arrival order does not decide, because of a
- * priority or a hand-over.
+ * The grant: a record that names a lock's holder. It is needed when a priority or a hand-over
+ * overrides arrival order.
  *
- * The grant lies in the range that procedures read anyway, so a lock without a grant pays nothing
- * for it. It names a contender by key and create revision, and becomes stale when that key is
+ * The grant is stored in the key range that procedures read anyway, so looking for it costs no
+ * extra read. It names a contender by key and create revision, and becomes stale when that key is
  * deleted.
  *
- * Each waiter watches its own key, which is touched when it receives the grant. It also watches the
- * previous waiter, and the oldest waiter watches the holder. So one waiter always notices a dead
- * holder and runs `promote`.
+ * Each waiter watches two keys. The first is its own key, which is rewritten when the waiter gets
+ * the lock. The second is the key of the previous waiter. The oldest waiter watches the holder's
+ * key instead. So if the holder dies, one waiter always notices and runs `promote`.
  *
  * Invariants:
  * - I1 A new holder's token is the revision of its grant. So tokens grow even if a contender
  *   overtakes an older one.
- * - I2 A grant that is added to a held lock names the current holder, which keeps its token.
+ * - I2 Adding a grant to a held lock changes neither the holder nor its token.
  * - I3 A grant is deleted only if the queue is empty, or if arrival order gives the same holder and
  *   token.
  */
@@ -134,7 +134,7 @@ function summarize(
   };
 }
 
-/** Reports whether a contender may be served out of arrival order. */
+/** Reports whether a contender has a priority, which overrides arrival order. */
 export function needsGrant({ priority = 0 }: Pick<SeenRecord, "priority">): boolean {
   return priority !== 0;
 }
@@ -155,8 +155,8 @@ export function grantTo(tx: Tx, prefix: string, waiter: KeyValue): void {
 }
 
 /**
- * Rewrites a contender's key to wake its watchers. A value written by another program stays
- * unchanged.
+ * Rewrites a contender's key to wake its watchers. If another program wrote the value, the same
+ * value is written back.
  */
 export function touch(tx: Tx, kv: KeyValue): void {
   const { layout, bell = 0 } = decodeRecord(kv);

@@ -44,13 +44,15 @@ export class HeldExclusive extends Held {
   /**
    * Passes the lock to a waiter in one atomic step, then aborts `signal` with CANCELLED.
    *
-   * `remainingMs` returns 0 while the request is in flight. After an indefinite error, it returns 0
-   * until a background request has cancelled the hand-over. If the hand-over was applied instead,
-   * the hold ends.
+   * `remainingMs` returns 0 while the request is in flight. After an indefinite error, a background
+   * request tries to cancel the hand-over, and `remainingMs` stays 0 until that succeeds. If the
+   * hand-over has already happened, the caller no longer holds the lock.
    *
-   * Throws like `assertHeld` if the hold has ended. Throws INVALID with `etcdName`, or if a
-   * `q.locks` call is in the queue. Cost: one round trip and one flush. Later releases write one
-   * more key until the queue is empty.
+   * Throws like `assertHeld` if the hold has ended. Throws INVALID if the lock uses `etcdName`, or
+   * if a `q.locks` call is in the queue.
+   *
+   * Cost: one round trip and one flush. Until the queue is empty, each later release writes one
+   * extra key.
    */
   async handover(options: HandOverOptions = {}): Promise<HandedOver> {
     const { to, signal } = options;

@@ -29,7 +29,7 @@ test("[SEL-1] each part of a name is encoded, and an empty name is refused", () 
   );
 });
 
-test("[SEL-2] a lock key is the session's lease id in hexadecimal, with a numeric suffix after the first acquisition", () => {
+test("[SEL-2] a lock key is the session's lease id in hexadecimal, and later acquisitions add a numeric suffix", () => {
   const prefix = prefixOf("lock", "a");
   assert.equal(contenderKey(prefix, 0x694d_8a5dn, 0), "lock/a/694d8a5d");
   assert.equal(contenderKey(prefix, 255n, 2), "lock/a/ff-2");

@@ -133,8 +133,8 @@ function storeContender(tx: Tx, args: EnterArgs): number | undefined {
 }
 
 /**
- * Returns the rule that determines the holders. For an unused semaphore, stores the caller's number
- * of permits. Returns undefined if the semaphore is in use with a different number. The caller must
+ * Returns the rule that determines the holders. If a semaphore is unused, also stores the caller's
+ * number of permits. If it is in use with a different number, returns undefined. The caller must
  * then run `resize`, which wakes the waiters.
  */
 function resolveRule(tx: Tx, args: EnterArgs, isFree: boolean): Rule | undefined {

@@ -24,13 +24,15 @@ export type Rule =
    * of it.
    */
   | { readonly kind: "phase" }
-  /** Semaphore: the weights of this contender and all older contenders fit within the permits. */
+  /**
+   * Semaphore: a contender is a holder if there are enough permits for it and all older contenders.
+   */
   | {
       readonly kind: "permits";
       readonly permits: number;
       /**
-       * The create revision of the youngest holder at the last resize. Contenders up to this
-       * revision keep their permits.
+       * The create revision of the youngest holder at the last resize. Contenders that joined at or
+       * before this revision keep their permits.
        */
       readonly kept?: number | undefined;
     };

@@ -80,8 +80,9 @@ export class SingleTicket implements Ticket {
   readonly #on: LockObject;
   readonly #attempt: Attempt;
   /**
-   * True if this client knows that a grant record names the lock's holder. A holder that does not
-   * know leaves the record behind on release, and a waiter then repairs it with `promote`.
+   * True if this client knows that a grant record names the lock's holder. If this is false
+   * although the record exists, releasing the lock leaves the record stale. A waiter then repairs
+   * it with `promote`.
    */
   #hasGrant: boolean;
 

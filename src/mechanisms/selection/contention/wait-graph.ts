@@ -54,7 +54,10 @@ export function writeWaits(tx: Tx, within: Within, suffix: string, lease: bigint
   }
 }
 
-/** Returns the records that say which other locks this lock's holders are waiting for. */
+/**
+ * Returns the wait records of this lock's holders. Each record lists the other locks that a holder
+ * is waiting for.
+ */
 export function readWaits(tx: Tx, prefix: Bytes): readonly Wait[] {
   const from = (WAITS + prefix) as Bytes;
   return tx.range(from, prefixEnd(from)).flatMap((kv) => decodeWait(kv.value) ?? []);

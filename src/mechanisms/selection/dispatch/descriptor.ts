@@ -1,5 +1,11 @@
 /** Describes the dispatch for the docs, the CLI and `explain`. */
-import { type Descriptor, type Method, readMethod, writeMethod } from "../../kit/descriptor.ts";
+import {
+  type Descriptor,
+  type Method,
+  readMethod,
+  writeMethod,
+  streamMethod,
+} from "../../kit/descriptor.ts";
 import type { Schema } from "../../kit/schema.ts";
 import { flag, integer, json, list, withHelp, optional, shape, text } from "../../kit/schema.ts";
 import { DISPATCH, dispatch } from "./dispatch.ts";
@@ -114,6 +120,7 @@ export const dispatchDescriptor: Descriptor = {
       { job: text },
       { positional: ["job"], streams: true, cost: "1 round trip, 1 watch" },
     ),
+    watch: streamMethod("show the totals, then each change", "1 poll a second"),
   },
   examples: [
     `rides offer ride-1 --to ann,bob --respond-ms 60000 --wait-ms 0 || echo "no taker yet"`,

@@ -67,8 +67,10 @@ export interface DispatchExplanation {
 
 /**
  * Unless stated otherwise, a method costs 1 round trip and 1 flush, shared by all callers of this
- * process. It throws INVALID (definite), or TIMEOUT or UNAVAILABLE, which may be indefinite.
- * Repeating a call is safe.
+ * process.
+ *
+ * A method throws INVALID (definite) for an invalid argument. It throws TIMEOUT or UNAVAILABLE if
+ * the backend cannot serve the call, and these errors may be indefinite. Repeating a call is safe.
  */
 export interface DispatchHandle<T = unknown> {
   readonly name: string;
@@ -85,7 +87,8 @@ export interface DispatchHandle<T = unknown> {
    */
   offer(job: string, options: OfferOptions<T>): Promise<OfferResult>;
   /**
-   * Cancels the job permanently and frees its taker. A job can be cancelled before it is offered.
+   * Cancels the job permanently and frees its taker. Cancelling an unknown job is stored on
+   * purpose, so that an `offer` that arrives later does not start a search.
    */
   cancel(job: string, options?: CallOptions): Promise<DispatchCancelResult>;
   /**

@@ -93,8 +93,9 @@ export async function offerFor<T>(
 }
 
 /**
- * Yields each offer once. An offer is yielded a second time if it is accepted without this
- * consumer's knowledge, for example by another process or by a call whose reply was lost.
+ * Yields each offer, normally once. Yields an offer again if it was accepted without this
+ * consumer's knowledge. That happens, for example, if another process accepted it or the reply to
+ * `accept` was lost.
  */
 export async function* offersFor<T>(
   on: PrimitiveObject,

@@ -1,5 +1,5 @@
 /** Describes the double barrier for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import { type Descriptor, streamMethod } from "../../kit/descriptor.ts";
 import { integer, optional, shape, text } from "../../kit/schema.ts";
 import { doubleBarrier, DOUBLE_BARRIER } from "./double-barrier.ts";
 
@@ -40,6 +40,7 @@ export const doubleBarrierDescriptor: Descriptor = {
       waits: true,
       cost: "1 round trip, 1 flush, 1 watch; the same to leave",
     },
+    watch: streamMethod("show the parties, then each change"),
   },
   handle: doubleBarrier,
   inspectOptions: { parties: 1 },

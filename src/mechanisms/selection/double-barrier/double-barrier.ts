@@ -1,10 +1,10 @@
 /**
  * The double barrier: parties begin together and end together. `enter` waits until all parties have
- * arrived, and `leave` waits until all have left.
+ * arrived, and `leave` waits until all have left. Each such round is called a generation.
  *
- * Guarantee: the backend's consistency level applies. A party is removed when its session ends,
- * whether it is waiting or inside. Generations may overlap: a party that arrives while others are
- * inside joins the next generation.
+ * Guarantee: the backend's consistency level applies. A waiting or entered party is removed when
+ * its session ends. Generations can overlap: a party that arrives while others are inside joins the
+ * next generation.
  *
  * Source: the ZooKeeper double barrier recipe.
  */
@@ -44,7 +44,10 @@ export type AllLeft =
       readonly inside: number;
     };
 
-/** A party's place inside the barrier. Disposal leaves without waiting for the other parties. */
+/**
+ * A party's place inside the barrier. Disposing of this object leaves the barrier without waiting
+ * for the other parties.
+ */
 export interface BarrierEntry extends AsyncDisposable {
   readonly ok: true;
   readonly generation: number;
@@ -64,7 +67,7 @@ export interface DoubleBarrierHandle {
    * (definite) if `signal` aborts first.
    */
   enter(options?: QueueingOptions): Promise<BarrierEntry | BarrierRefused>;
-  /** Yields the current state, then each arrival, departure and completed generation. */
+  /** Yields the current state, then each arrival, departure and completed round. */
   watch(options?: {
     readonly signal?: AbortSignal | undefined;
   }): AsyncGenerator<BarrierChange, void>;

@@ -1,5 +1,5 @@
 /** Describes the election for the docs, the CLI and `explain`. */
-import { type Descriptor, readMethod } from "../../kit/descriptor.ts";
+import { type Descriptor, readMethod, streamMethod } from "../../kit/descriptor.ts";
 import { flag, integer, json, optional, shape, text } from "../../kit/schema.ts";
 import { LOCK_ANSWERS, HELD, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { election, ELECTION } from "./election.ts";
@@ -34,6 +34,7 @@ export const electionDescriptor: Descriptor = {
       cost: "1 round trip, 1 flush; 1 round trip more if it has to wait",
     },
     leader: readMethod("show who leads", json),
+    watch: streamMethod("show the candidates, then each change"),
   },
   handle: election,
   inspectOptions: {},

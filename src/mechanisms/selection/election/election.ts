@@ -88,7 +88,10 @@ export interface Leadership extends AsyncDisposable {
 }
 
 export interface LeadOptions extends Omit<CampaignOptions, "timeoutMs"> {
-  /** Ends `lead`: aborts the signal of the work, waits until it has ended, then resigns. */
+  /**
+   * Stops `lead`. When this signal aborts, `lead` aborts the work's signal, waits for the work to
+   * end, and then resigns.
+   */
   readonly signal: AbortSignal;
 }
 
@@ -277,7 +280,10 @@ function stopError(object: string, reason: unknown): QuorateError {
   return fail("CANCELLED", { object, what, remedy }, reason);
 }
 
-/** Reports whether another campaign can succeed, as after a lost session or an outage. */
+/**
+ * Reports whether a new campaign can succeed after this error. Examples are a lost session and an
+ * outage.
+ */
 function isRetryable({ code, retry }: QuorateError): boolean {
   return code === "LOST" || code === "EXPIRED" || retry !== "never";
 }

@@ -1,5 +1,11 @@
 /** Describes the guard for the docs, the CLI and `explain`. */
-import { changeResult, type Descriptor, readMethod, writeMethod } from "../../kit/descriptor.ts";
+import {
+  changeResult,
+  type Descriptor,
+  readMethod,
+  writeMethod,
+  streamMethod,
+} from "../../kit/descriptor.ts";
 import { integer, withHelp, shape, text } from "../../kit/schema.ts";
 import { GUARD, storedGuard } from "./stored-guard.ts";
 
@@ -31,6 +37,7 @@ export const guardDescriptor: Descriptor = {
     admit: writeMethod("admit a token, or refuse a lower one", shape({}), owner),
     last: readMethod("show the last admitted token and its holder", shape(owner)),
     delete: writeMethod("delete the stored token", changeResult, {}, { deletes: true }),
+    watch: streamMethod("show the last token, then each change", "1 poll a second"),
   },
   examples: ["report admit --token 7 --holder nightly", "report last"],
   handle: storedGuard,

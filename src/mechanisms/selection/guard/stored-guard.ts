@@ -10,7 +10,7 @@
  *
  * Rules: GRD-1 to GRD-4. Source: Burrows, Chubby (OSDI 2006) §2.4 (sequencers).
  */
-import { requireCallOptions } from "../../../contract/call-options.ts";
+import { requireKnownOptions, requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
@@ -34,13 +34,14 @@ export interface GuardExplanation extends Partial<Guarded> {
 export interface GuardHandle {
   readonly name: string;
   /**
-   * Admits and stores a higher token. Also admits the stored token from the same holder
-   * (`held.key`). Throws STALE_TOKEN (definite) if the holder has been replaced, and INVALID for an
-   * invalid token. Cost: one round trip, and a flush if the token is higher.
+   * Admits `owner` if its token is higher than the stored token, and stores the new token. An equal
+   * token is admitted only from the same holder (`held.key`). Throws STALE_TOKEN (definite) if the
+   * holder has been replaced, and INVALID for an invalid token. Cost: one round trip, and a flush
+   * if the token is higher.
    *
-   * With `tx`, a later holder waits until `tx` has ended, so the writes of `tx` cannot arrive late.
-   * After STALE_TOKEN, `tx` can only roll back. Calls without `tx` see the token once `tx` has
-   * committed.
+   * With `tx`, the next holder's `admit` waits until `tx` has ended. So the writes of `tx` cannot
+   * arrive after that holder is admitted. After STALE_TOKEN, `tx` can only roll back. Calls without
+   * `tx` see the token once `tx` has committed.
    */
   admit(owner: Owner, options?: TxOptions): Promise<void>;
   /** Returns the last admitted token and its holder. */
@@ -56,9 +57,14 @@ export interface GuardHandle {
  * Returns a handle for the guard `name`, without I/O. Throws INVALID for an invalid name, and
  * GUARANTEE if the backend lacks a required guarantee.
  */
-export function storedGuard(on: OnCommitment, name: Name): GuardHandle {
+export function storedGuard(
+  on: OnCommitment,
+  name: Name,
+  options: Readonly<Record<string, never>> = {},
+): GuardHandle {
   const target = objectOf(on, GUARD, name);
   const { object } = target;
+  requireKnownOptions(object, options, {});
   const key = target.key("last");
   const { keyspace } = target.layer;
   const last: GuardHandle["last"] = async (given) => {

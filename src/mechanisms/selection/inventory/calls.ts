@@ -94,8 +94,8 @@ export async function confirmInTransaction(
 }
 
 /**
- * Keeps trying to reserve stock until it succeeds, `waitMs` has passed, or the requested stock is
- * sold.
+ * Keeps trying to reserve stock. Gives up when `waitMs` has passed, or when the requested stock has
+ * been sold.
  */
 export async function holdOrWait(
   on: PrimitiveObject,

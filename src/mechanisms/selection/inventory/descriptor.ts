@@ -137,6 +137,12 @@ export const inventoryDescriptor: Descriptor = {
       { unit: text },
       { positional: ["unit"], cost: "2 round trips" },
     ),
+    watchUnits: readMethod(
+      "show the named units as they change",
+      json,
+      {},
+      { streams: true, cost: "1 listing, 1 watch" },
+    ),
     watch: readMethod(
       "show the totals as they change",
       json,

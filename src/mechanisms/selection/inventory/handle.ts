@@ -15,21 +15,24 @@ import type { HoldState, Units } from "./layout.ts";
 export interface InventoryHandle {
   readonly name: string;
   /**
-   * Adds stock. A list of names adds the units that were never stocked. A number creates the
-   * inventory with that total.
+   * Adds stock. If `units` is a list of names, adds those that were never stocked. If it is a
+   * number, creates the inventory with that total.
    *
    * It is safe to call at every start-up: withdrawn units stay withdrawn, and a changed total is
-   * kept. Without `overwrite`, a number that differs from both the initial and the current total is
-   * refused with "exists".
+   * kept. For an existing inventory, the number must equal the initial or the current total. Any
+   * other number is refused with "exists", unless `overwrite` is set.
    *
    * Cost: about one round trip and flush per 256 names, or per 32 names on etcd.
    */
   stock(units: Units, options?: StockOptions): Promise<Stocked>;
-  /** Takes up to 32 free named units out of the inventory, all or none. */
+  /**
+   * Takes up to 32 named units out of the inventory. If any of them is not free, none is withdrawn.
+   */
   withdraw(units: readonly string[], options?: CallOptions): Promise<Stocked>;
   /**
-   * Reserves named units or a quantity until a deadline, all or none. A quantity takes the free
-   * units that were stocked first. A hold has at most 32 named units.
+   * Reserves stock until a deadline. The call gets all requested units or none. `units` is a list
+   * of names or a quantity. For a quantity, the call picks the free units that were stocked first.
+   * A hold has at most 32 named units.
    *
    * If the customer already holds exactly these units or this quantity, returns that hold with
    * `duplicate: true` and takes no more stock. To get separate holds, as in a basket, give each its
@@ -37,8 +40,8 @@ export interface InventoryHandle {
    */
   hold(units: Units, options: HoldOptions): Promise<HoldResult>;
   /**
-   * Moves the deadline to `holdMs` from now, but not beyond `maxHoldMs` after the hold began. Never
-   * shortens a hold.
+   * Moves the deadline to `holdMs` from now. The hold's total duration is capped at `maxHoldMs`.
+   * Never shortens a hold.
    */
   extend(id: string, options?: ExtendOptions): Promise<Extended>;
   /**

@@ -87,12 +87,15 @@ export interface StoredHold extends Portion {
   /** The idempotency key of the confirmation. */
   readonly key?: string | undefined;
   /**
-   * In the state "confirming": the id of the SQL transaction. `unsettled` counts that transaction's
-   * `confirm` calls whose commit or rollback has not been applied yet.
+   * The id of the SQL transaction that is confirming the hold. Set only in the state "confirming".
+   * `unsettled` counts the transaction's `confirm` calls that still await their commit or rollback.
    */
   readonly transaction?: string | undefined;
   readonly unsettled?: number | undefined;
-  /** In the state "confirming": identifies which of the held units the SQL transaction sells. */
+  /**
+   * Identifies which of the held units the SQL transaction sells. Set only in the state
+   * "confirming".
+   */
   readonly selling?: string | undefined;
   /**
    * True if `confirm` or `void` was refused after the deadline. The payment may have been refunded,

@@ -3,11 +3,12 @@
  * between free, held and sold. See `layout.ts` for the keys.
  *
  * Invariants:
- * - I1 `held`, `sold` and each customer's unit count equal the sums over the holds in `h`.
- * - I2 A named unit is either withdrawn, in the index of free units, or linked to the only hold in
- *   `h` that lists it.
- * - I3 A hold has a deadline in `e` if and only if its state is "held".
- * - I4 `expire` is scheduled no later than the earliest deadline in `e`.
+ * - I1 The totals `held` and `sold` match the hold records (`h` keys). So does each customer's unit
+ *   count.
+ * - I2 A named unit is either withdrawn, in the index of free units, or linked to a hold. That hold
+ *   is the only `h` record that lists the unit.
+ * - I3 A hold has a deadline record (`e` key) if and only if its state is "held".
+ * - I4 `expire` is scheduled no later than the earliest of those deadlines.
  */
 import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";

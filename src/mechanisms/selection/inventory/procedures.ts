@@ -282,7 +282,7 @@ function catchUp(ledger: Ledger, { since = ledger.now }: Repeatable): Reply | un
 }
 
 function confirm(ledger: Ledger, step: ConfirmStep): Reply {
-  // Throw instead of returning `ok: false`, which makes callers refund the payment. A wrong
+  // Throw, because a result with `ok: false` would make the caller refund the payment. A wrong
   // inventory name or backend must not cause refunds of valid sales.
   if (!ledger.exists)
     throw invalid("does not exist", "Do not refund yet. Check the name, namespace and URL.");
@@ -323,8 +323,8 @@ function confirm(ledger: Ledger, step: ConfirmStep): Reply {
 }
 
 /**
- * Sells an open hold. In an SQL transaction, only suspends the hold's expiry until the transaction
- * ends.
+ * Sells an open hold. If the sale is part of an SQL transaction, the hold is not sold yet. It is
+ * only kept from expiring until that transaction ends.
  */
 function sellOrPin(
   ledger: Ledger,

@@ -1,5 +1,11 @@
 /** Describes the latch for the docs, the CLI and `explain`. */
-import { changeResult, type Descriptor, readMethod, writeMethod } from "../../kit/descriptor.ts";
+import {
+  changeResult,
+  type Descriptor,
+  readMethod,
+  writeMethod,
+  streamMethod,
+} from "../../kit/descriptor.ts";
 import { integer, withHelp, optional, shape } from "../../kit/schema.ts";
 import { latch, LATCH } from "./latch.ts";
 
@@ -29,6 +35,7 @@ export const latchDescriptor: Descriptor = {
     wait: readMethod("wait until it is open", shape({}), {}, { waits: true }),
     count: readMethod("show how many countdowns remain", integer),
     delete: writeMethod("delete it", changeResult, {}, { deletes: true }),
+    watch: streamMethod("show the count, then each change"),
   },
   examples: ["warm count-down --count 2", "warm count-down --count 2 --by 1", "warm wait"],
   handle: latch,

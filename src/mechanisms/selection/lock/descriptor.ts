@@ -1,5 +1,5 @@
 /** Describes the lock for the docs, the CLI and `explain`. */
-import { type Descriptor, writeMethod } from "../../kit/descriptor.ts";
+import { type Descriptor, writeMethod, streamMethod } from "../../kit/descriptor.ts";
 import { flag, integer, json, number, optional, shape, text } from "../../kit/schema.ts";
 import { acquireMethods, LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { lock, LOCK } from "./lock.ts";
@@ -45,6 +45,7 @@ export const lockDescriptor: Descriptor = {
       { positional: ["id", "ttlMs"] },
     ),
     releaseLease: writeMethod("end a lease", shape({}), { id: text }, { positional: ["id"] }),
+    watch: streamMethod("show the holder and waiters, then each change"),
   },
   handle: lock,
   inspectOptions: {},

@@ -5,7 +5,7 @@
 import { QuorateError } from "../../../base/errors.ts";
 import { idle } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
-import { requireKnownOptions } from "../../../contract/call-options.ts";
+import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import type { Refused } from "../../kit/object.ts";
@@ -92,8 +92,9 @@ export async function releaseLease(
 }
 
 /**
- * Releases a lease that may exist although the caller never got its id. Stops retrying after
- * `ttlMs` or when the connection closes.
+ * Releases a lease after a failed request that might still have created it. The caller never got
+ * the id, and cannot release the lease itself. Stops retrying after `ttlMs` or when the connection
+ * closes.
  */
 async function releaseOrphan(on: LockObject, id: string, ttlMs: number): Promise<void> {
   const clock = idle(on.layer.clock);
@@ -106,9 +107,9 @@ async function releaseOrphan(on: LockObject, id: string, ttlMs: number): Promise
 }
 
 function requireTtl(on: LockObject, ttlMs: number): void {
-  if (ttlMs > 0 && ttlMs <= TTL_MS_MAX) return;
+  if (typeof ttlMs === "number" && ttlMs > 0 && ttlMs <= TTL_MS_MAX) return;
   const remedy = `Give milliseconds above 0 and up to ${TTL_MS_MAX}.`;
-  throw on.invalid(`ttlMs is ${String(ttlMs)}`, remedy);
+  throw on.invalid(`ttlMs is ${formatValue(ttlMs)}`, remedy);
 }
 
 function notFound(id: string): Refused<"not-found"> {

@@ -38,7 +38,7 @@ export interface LocksOptions {
   readonly label?: string | undefined;
 }
 
-/** Acquires all of the named locks, or none. */
+/** Acquires all of the named locks, or none. It has no `watch`: watch each lock instead. */
 export interface LocksHandle extends Acquirable {
   readonly names: readonly string[];
   /**

@@ -1,5 +1,5 @@
 /** Describes the read/write lock for the docs, the CLI and `explain`. */
-import type { Descriptor } from "../../kit/descriptor.ts";
+import { type Descriptor, streamMethod } from "../../kit/descriptor.ts";
 import { oneOf, optional, shape, text } from "../../kit/schema.ts";
 import { acquireMethods, LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { rwlock, RWLOCK } from "./rwlock.ts";
@@ -23,7 +23,10 @@ export const rwlockDescriptor: Descriptor = {
     'value: JSON {"layout":1,"service","host","pid","label","since","mode"}',
   ],
   options: shape({ label: optional(text) }),
-  methods: acquireMethods(shape({ mode: optional(oneOf("read", "write")) }), "1 round trip more"),
+  methods: {
+    ...acquireMethods(shape({ mode: optional(oneOf("read", "write")) }), "1 round trip more"),
+    watch: streamMethod("show the holders and waiters, then each change"),
+  },
   handle: rwlock,
   inspectOptions: {},
 };

@@ -40,8 +40,8 @@ const PAGE = 15;
  */
 const PAUSE_MS_MIN = 50;
 /**
- * A renewal keeps a visitor's place for `RENEWAL * awayMs`. The extra time lets most polls skip the
- * write.
+ * A renewal keeps a visitor's place for `RENEWAL * awayMs`. Because this is longer than `awayMs`,
+ * most polls need not write a renewal.
  */
 const RENEWAL = 1.5;
 /**
@@ -78,7 +78,8 @@ export interface RoomState {
   /** The moving average of the time that visitors spend inside. */
   stayMs: number;
   /**
-   * The end of the grace period after an outage. Until then, no visitor is dropped for not polling.
+   * The end of the grace period after an outage. Until then, visitors keep their place even if they
+   * do not poll.
    */
   graceUntil: number;
   dueAt: number;
@@ -299,8 +300,8 @@ class Room {
       if (this.#hasExpired(place)) this.#remove(place);
       else this.#move(place, { ...place, until: this.#endOf(place) });
     }
-    // More visitors may have expired. Continue in 1 ms rather than now, or each remaining operation
-    // in this batch would also process a page of visitors.
+    // More visitors may have expired, so continue in 1 ms. If the timer were due now, each
+    // remaining operation in this batch would also process a page of visitors.
     if (page.length === PAGE) this.#wakeAt(this.#now + 1);
   }
 

@@ -57,8 +57,8 @@ export interface PlaceInside {
 
 export interface PlaceInLine extends Refused<"waiting"> {
   /**
-   * The position in the line, starting at 1. It never grows. Visitors ahead who have left still
-   * count until their turn would have come.
+   * The position in the line, starting at 1. It never grows. If a visitor further ahead leaves, the
+   * empty place still counts until it reaches the front.
    */
   readonly position: number;
   /** An estimate of the remaining wait. */
@@ -174,8 +174,8 @@ export function waitingRoom(
 }
 
 /**
- * Returns the poll interval: half the time that the admission rate needs to reach `position`,
- * clamped to a range. A visitor can miss three polls and keep their place.
+ * Returns the poll interval. It is half the time needed to admit `position` visitors, within a
+ * minimum and a maximum. The maximum lets a visitor miss three polls and keep their place.
  */
 function pollMs({ perDay, awayMs }: Policy, position: number): number {
   const halfWaitMs = (position * DAY_MS) / perDay / 2;

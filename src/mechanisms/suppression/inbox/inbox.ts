@@ -26,6 +26,7 @@ export interface InboxOptions {
   readonly keepMs?: number | undefined;
 }
 
+/** Applies each message once. An inbox has no `watch`. */
 export interface InboxHandle {
   readonly name: string;
   /**

@@ -5,6 +5,7 @@ import {
   listInput,
   readMethod,
   writeMethod,
+  streamMethod,
 } from "../../kit/descriptor.ts";
 import { json, list, number, oneOf, optional, shape, text } from "../../kit/schema.ts";
 import { once, ONCE } from "./once.ts";
@@ -50,6 +51,7 @@ export const onceDescriptor: Descriptor = {
       { key: text, decision: json },
       { positional: ["key", "decision"], cost: "2 round trips, 1 flush" },
     ),
+    watch: streamMethod("show the totals, then each change", "1 poll a second"),
   },
   examples: ["payments list", "payments list --state unknown --output json"],
   handle: once,

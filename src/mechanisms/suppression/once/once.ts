@@ -76,8 +76,8 @@ export interface OnceAttempt {
   readonly signal: AbortSignal;
   /**
    * Declares that this attempt definitely had no effect. The result is not stored, so the next call
-   * runs the work again. That call gets the same `effectKey` if the outcome of an earlier attempt
-   * is unknown.
+   * runs the work again. If an earlier attempt had an unknown outcome, the next call reuses the
+   * same `effectKey`.
    */
   readonly forget: () => void;
 }
@@ -132,11 +132,11 @@ export interface OnceHandle {
    * Runs `work`, or returns the stored result if `key` is already done. The result must be JSON
    * data. Rethrows any error from `work`.
    *
-   * If `work` calls `run` with its own key, the inner call blocks until `waitMs` has passed, or
-   * forever by default.
+   * If `work` calls `run` with the same key, the inner call blocks until `waitMs` has passed.
+   * Without `waitMs`, it blocks forever.
    *
-   * Cost: one round trip and flush before the work and one after it, shared by all callers in this
-   * process.
+   * Cost: two round trips and two flushes, one of each before the work and after it. All callers in
+   * this process share them.
    */
   run<T>(
     key: string,
@@ -404,7 +404,7 @@ function requireOptions(on: PrimitiveObject, options: OnceOptions): void {
   requireKnownOptions(on.object, options, names);
   const { keepMs, onUnknown, inFlight, claimMs = CLAIM_MS } = options;
   for (const [name, given] of Object.entries({ keepMs, claimMs }))
-    if (!(given > 0 && given <= Number.MAX_SAFE_INTEGER))
+    if (!(typeof given === "number" && given > 0 && given <= Number.MAX_SAFE_INTEGER))
       throw on.invalid(
         `${name} is ${formatValue(given)}`,
         "Give a positive number of milliseconds.",

@@ -6,7 +6,12 @@ import { type Name, nameText } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
 
-export const OUTBOX: Kind = { name: "outbox", keyPrefix: "outbox", requires: QUEUE.requires };
+export const OUTBOX: Kind = {
+  name: "outbox",
+  keyPrefix: "outbox",
+  itemName: "message",
+  requires: QUEUE.requires,
+};
 
 export interface OutboxOptions<T> {
   /**
@@ -15,9 +20,11 @@ export interface OutboxOptions<T> {
    */
   readonly key?: ((payload: T) => string) | undefined;
   /**
-   * By default, a message is retried until it is delivered, and later messages with its key wait.
-   * If `attempts` is set and exhausted, the message is kept as failed for 14 days and the next
-   * message is sent. The delay doubles from `minMs` (default 1,000) up to `maxMs` (default 60,000).
+   * The retry policy. By default, a message is retried until it is delivered. Later messages with
+   * the same key wait for it. If `attempts` is set and all attempts fail, the relay moves on to the
+   * next message. The failed message is kept for 14 days.
+   *
+   * The delay between attempts doubles from `minMs` (default 1,000) up to `maxMs` (default 60,000).
    */
   readonly retry?: QueueOptions<T>["retry"];
   /** The timeout of one attempt. Default: 30,000. */

@@ -5,8 +5,9 @@ import {
   listInput,
   readMethod,
   writeMethod,
+  streamMethod,
 } from "../../kit/descriptor.ts";
-import { json, list, withHelp, oneOf, optional, text } from "../../kit/schema.ts";
+import { json, list, withHelp, oneOf, optional, shape, text } from "../../kit/schema.ts";
 import { outbox } from "./outbox.ts";
 import { OUTBOX } from "./definition.ts";
 
@@ -52,6 +53,12 @@ export const outboxDescriptor: Descriptor = {
       { id: text },
       { ...one, deletes: true, preview: "get" },
     ),
+    watch: streamMethod("show the message counts, then each change", "1 poll a second"),
+    follow: {
+      ...streamMethod("show a message until its delivery has ended", "1 poll a second"),
+      input: shape({ id: text }),
+      ...one,
+    },
   },
   examples: ["hooks list", "hooks list --state delayed --output json"],
   handle: outbox,

@@ -6,8 +6,8 @@
  * Rules (etcd v3, `apply_auth.go`):
  * - A compare, a range, a watch and a request for previous values need read permission.
  * - A put and a delete need write permission.
- * - Attaching a key to a lease, revoking the lease or renewing it needs write permission on all
- *   keys of the lease.
+ * - A user needs write permission on all keys of a lease to renew it, revoke it or attach a key to
+ *   it.
  * - A transaction needs the permissions of both branches.
  * - Maintenance needs the root role.
  * - The union of the user's permissions must cover the requested range.
@@ -105,8 +105,8 @@ export class Authority {
   }
 
   /**
-   * Reports whether `identity` may use a caller id that the user `owner` registered. The id gives
-   * access to the replies stored for retries.
+   * Reports whether `identity` is allowed to use a caller id. `owner` is the user that registered
+   * the id. The id gives access to the replies stored for retries.
    */
   owns(identity: Identity, owner: string): boolean {
     return this.#isExempt(identity) || ownerOf(identity) === owner;

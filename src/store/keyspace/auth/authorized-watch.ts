@@ -1,5 +1,5 @@
 /**
- * A watch that runs only while its user may read its range.
+ * A watch that ends when its user loses permission to read the watched range.
  *
  * Invariants:
  * - I1 After users or roles change, permission is checked again before the next batch is delivered.

@@ -20,8 +20,9 @@ import { roleBytes, userBytes } from "./users.ts";
 const COMMAND_BYTES_MAX: number = 2 << 20;
 
 /**
- * Returns the records that the command writes, or none if it changes nothing. Throws AUTH_REFUSED,
- * INVALID or TOO_LARGE.
+ * Returns the records that the command writes, or none if it changes nothing. Throws INVALID if the
+ * command is malformed, TOO_LARGE if it writes too much, and AUTH_REFUSED if it fails another
+ * check.
  */
 export function evaluateAuthCommand(view: AuthView, command: AuthCommand): readonly MetaChange[] {
   const { enabled } = view.state;

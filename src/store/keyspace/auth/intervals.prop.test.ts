@@ -38,9 +38,9 @@ test("[AUTH-1] a range is covered if each of its keys is covered by some permiss
       const keys = KEYS.filter((key) => contains(requested, key));
       const each = keys.every((key) => granted.some((one) => contains(one, key)));
       const claimed = new Intervals(granted).covers(requested);
-      // `covers` may be false even if every requested key in KEYS is granted. The range may be
-      // empty, in which case its start key decides, or the uncovered keys may be longer than any in
-      // KEYS.
+      // `covers` can be false even if every requested key in KEYS is granted. This happens in two
+      // cases. Either the range is empty and its start key is not granted, or the range has
+      // uncovered keys that are too long to be in KEYS.
       if (claimed) {
         covered++;
         assert.ok(each, "a key that was not granted is covered");

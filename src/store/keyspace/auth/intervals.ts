@@ -44,8 +44,8 @@ export class Intervals {
   }
 
   /**
-   * Reports whether the set contains every key of the range. For an empty range, it must contain
-   * the start key.
+   * Reports whether the set contains every key of the range. An empty range counts as covered if
+   * the set contains its start key.
    */
   covers(range: KeyRange): boolean {
     const requested = intervalOf(range);

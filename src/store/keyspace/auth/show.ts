@@ -13,8 +13,8 @@ import type { AuthView } from "./users.ts";
 import { namesOf, roleCodec, userCodec } from "./users.ts";
 
 /**
- * Returns the response at keyspace revision `revision`, or an error if the user or role does not
- * exist.
+ * Runs a query about users or roles, and puts `revision` in the response. Returns an error if the
+ * user or role does not exist.
  */
 export function showAuth(
   view: AuthView,

@@ -86,8 +86,8 @@ export class Users implements TokenView {
   readonly #users = new Map<string, User>();
   readonly #roles = new Map<string, Role>();
   /**
-   * Tokens by digest. Snapshots omit them, so a member that starts from a snapshot knows only later
-   * tokens.
+   * Tokens by digest. Snapshots omit them. A member that starts from a snapshot therefore knows
+   * only the tokens issued after that snapshot.
    */
   readonly #tokens = new Map<Bytes, IssuedToken>();
   #bytes = 0;

@@ -32,8 +32,8 @@ import { encodeMeta, metaOf } from "./meta.ts";
 import { encodeKey, RECORD, USERS } from "./records.ts";
 
 /**
- * To keep steps short, a record ends at about this size or after visiting `RECORD_VISITS` keys or
- * changes.
+ * The approximate size limit of a record. A record also ends once the export has visited
+ * `RECORD_VISITS` keys or changes for it. Both limits keep steps short.
  */
 const RECORD_BYTES: number = 128 << 10;
 const RECORD_VISITS = 1_024;

@@ -17,8 +17,8 @@ import type { MemberRecord, Membership, ClusterMetadata } from "../members.ts";
 import type { Instant } from "../timeline.ts";
 
 /**
- * The format number in old snapshots, written before clusters recorded their data format. Newer
- * snapshots carry the cluster's format.
+ * The format number in old snapshots. These were written before clusters recorded their data
+ * format. Newer snapshots carry the cluster's format.
  */
 const LEGACY_FORMAT = 1;
 

@@ -160,7 +160,7 @@ function importRecords(records: readonly Uint8Array[]): Base {
   return importer.take();
 }
 
-test("[SNAP-1] [SNAP-2] [SNAP-3] an import restores the state from the start of the export, despite later writes and compactions", () => {
+test("[SNAP-1] [SNAP-2] [SNAP-3] a snapshot holds the state as it was when the export began, despite later writes and compactions", () => {
   fc.assert(
     fc.property(fc.integer(), (seed) => {
       const random = prng(seed);
@@ -209,7 +209,7 @@ function largeBase(): Base {
   return base;
 }
 
-test("[SNAP-4] a large state is exported in bounded records that exclude keys written during the export", () => {
+test("[SNAP-4] a large export uses records of bounded size and omits keys written after it began", () => {
   const base = largeBase();
   const before = observe(base);
   const records: Uint8Array[] = [];
@@ -235,7 +235,7 @@ test("[SNAP-5] a snapshot is rejected if it is truncated or a record is missing,
   attempt(records.toSpliced(1, 0, records[1] as Uint8Array));
 });
 
-test("[SNAP-6] importing corrupt bytes returns a state or throws only Malformed", () => {
+test("[SNAP-6] importing corrupt bytes throws no error other than Malformed", () => {
   const random = prng(11);
   const base = new Base();
   for (let step = 0; step < 60; step++) base.apply(someEntry(random, base), 0);

@@ -5,7 +5,8 @@ import { wrapDriver } from "../../driver/wrap.ts";
 import type { Driver } from "../../driver/api.ts";
 
 /**
- * Wraps `driver` so that each operation runs as the user that `identity` returns at that moment.
+ * Wraps `driver` so that operations run as a given user. `identity` is called for each operation to
+ * get that user.
  */
 export function asUser(driver: Driver, identity: () => Identity): Driver {
   return wrapDriver(driver, {

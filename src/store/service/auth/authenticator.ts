@@ -2,7 +2,7 @@
  * Identifies clients by password, token or certificate. The replica checks their permissions.
  *
  * Invariants:
- * - I1 A password check counts only if the user did not change while it ran.
+ * - I1 If the user's password changes during a password check, the check is repeated.
  * - I2 A token becomes invalid when its user's password changes.
  * - I3 While authentication is disabled, no credentials are required.
  */
@@ -55,8 +55,11 @@ export class Authenticator {
   }
 
   /**
-   * Checks the password and returns a token. Throws AUTH_REFUSED, UNAUTHENTICATED, OVERLOADED or
-   * CONFIG.
+   * Checks the password and returns a token. Throws:
+   * - AUTH_REFUSED if authentication is disabled.
+   * - UNAUTHENTICATED if the name or password is wrong.
+   * - OVERLOADED if too many password checks are queued.
+   * - CONFIG if this server cannot issue tokens.
    */
   async login(name: string, password: string): Promise<string> {
     const { state } = this.#driver.users;
@@ -77,7 +80,8 @@ export class Authenticator {
 
   /**
    * Checks the password, even if authentication is disabled. Pass the returned identity to
-   * `revalidate` before each use. Throws UNAUTHENTICATED or OVERLOADED.
+   * `revalidate` before each use. Throws UNAUTHENTICATED if the name or password is wrong, and
+   * OVERLOADED if too many checks are queued.
    */
   async authenticate(name: string, password: string): Promise<Identity> {
     const { since } = await this.#check(name, password);

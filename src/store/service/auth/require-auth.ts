@@ -3,7 +3,7 @@ import { wrapDriver } from "../../driver/wrap.ts";
 import type { Driver } from "../../driver/api.ts";
 import { authRefused } from "../../keyspace/auth/errors.ts";
 
-/** Wraps `driver` so that disabling authentication fails with AUTH_REFUSED (definite). */
+/** Wraps `driver` so that disabling authentication fails with AUTH_REFUSED. */
 export function requireAuth(driver: Driver): Driver {
   return wrapDriver(driver, {
     submit: (request, caller, done, identity) => {

@@ -4,8 +4,8 @@
  *
  * Invariants:
  * - I1 If replication fails, the token is still valid on the member that issued it.
- * - I2 Another member accepts the token for one TTL after it was issued. Each use on that member
- *   restarts the TTL there.
+ * - I2 On other members, the token expires one TTL after it was issued. Using the token on a member
+ *   restarts the TTL on that member only.
  * - I3 Tokens recovered from disk are not accepted, so a token does not survive a restart of all
  *   members.
  */
@@ -38,7 +38,10 @@ interface AcceptedToken {
 
 export function sharedTokens(parts: SharedTokensParts): Tokens {
   const { own, driver, submitCommand, clock, sha256, ttlMs } = parts;
-  /** Tokens from other members that were used here, least recently used first. */
+  /**
+   * Tokens that other members issued and that clients have used on this member. The least recently
+   * used token comes first.
+   */
   const accepted = new Map<Bytes, AcceptedToken>();
   const digestOf = (token: string): Bytes => {
     const digest = sha256();

@@ -1,12 +1,13 @@
 /**
  * A server's view of the members and the leader. Runs membership commands, or forwards them to the
- * leader. The server that the client is connected to checks permissions beforehand.
+ * leader. Permissions are checked beforehand, by the server that received the command from the
+ * client.
  *
  * Invariants:
  * - I1 The leader runs each command at most once. A command that may have run is not retried.
  * - I2 A new voter starts as a learner. The replica promotes it once it has caught up.
- * - I3 A member is not removed if that would leave too few started or reachable voters for a
- *   quorum.
+ * - I3 After a removal, enough voters for a quorum must be started and reachable. Otherwise the
+ *   removal is refused.
  */
 import type { Failure } from "../../../base/errors.ts";
 import { SYSTEM } from "../../../contract/auth.ts";
@@ -73,8 +74,8 @@ export class Cluster implements ClusterView {
   }
 
   /**
-   * Whether this member is a non-voting learner. Cached for one event-loop turn, because every call
-   * checks it.
+   * Whether this member is a non-voting learner. Every request checks this value, so it is cached
+   * for one event-loop turn.
    */
   get isLearner(): boolean {
     if (!this.isClustered) return false;
@@ -126,10 +127,7 @@ export class Cluster implements ClusterView {
     forwarder.submitCommand(command, done);
   }
 
-  /**
-   * Runs a command on this member. Fails with NOT_LEADER (definite) if this member is not the
-   * leader.
-   */
+  /** Runs a command on this member. Fails with NOT_LEADER if this member is not the leader. */
   runLocally(command: ClusterCommand, done: Done): void {
     const { driver, entropy, forwarder } = this.#parts;
     const members = this.#addresses();

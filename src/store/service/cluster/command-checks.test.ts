@@ -14,8 +14,9 @@ function members(count: number, others: Partial<PeerAddress> = {}): readonly Pee
 }
 
 /**
- * Returns why removing member `id` from a cluster of `count` members is refused, when only the
- * members in `reached` are reachable.
+ * Checks whether member `id` can be removed from a cluster of `count` members. Only the members in
+ * `reached` are reachable. Returns the reason for the refusal, or undefined if the removal is
+ * allowed.
  */
 function refusal(count: number, id: number, reached: readonly number[]): unknown {
   return checkRemove(id, members(count), (each) => reached.includes(each))?.details?.["reason"];

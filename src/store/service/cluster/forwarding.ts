@@ -1,6 +1,7 @@
 /**
- * Wraps a driver to forward requests to the leader, for clients that do not track the leader, such
- * as etcd clients. Status requests, watches and serializable reads are served locally.
+ * Wraps a driver to forward requests to the leader. Some clients, such as etcd clients, need this
+ * because they do not track the leader. Status requests, watches and serializable reads are served
+ * locally.
  */
 import type { Reply } from "../../../contract/requests.ts";
 import { wrapDriver } from "../../driver/wrap.ts";
@@ -20,7 +21,10 @@ export function withForwarding(driver: Driver, forwarder: Forwarder | undefined)
   });
 }
 
-/** Returns whether the request definitely did not run because this member is not the leader. */
+/**
+ * Reports whether the request was refused because this member is not the leader. Such a request
+ * definitely did not run.
+ */
 function shouldForward(reply: Reply): boolean {
   return !reply.ok && reply.failure.code === "NOT_LEADER" && reply.failure.outcome === "definite";
 }

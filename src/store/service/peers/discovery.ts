@@ -24,10 +24,7 @@ export interface DiscoveredCluster {
   readonly members: readonly ClusterMember[];
 }
 
-/**
- * Fetches the member list from `url`. Rejects with UNAVAILABLE (definite) if there is no valid
- * reply.
- */
+/** Fetches the member list from `url`. Rejects with UNAVAILABLE if there is no valid reply. */
 export function discoverCluster(
   url: string,
   dial: DialPeer,

@@ -3,7 +3,7 @@
  * batches the replies.
  *
  * Invariants:
- * - I1 Reading pauses at `IN_FLIGHT_MAX` requests or while the send buffer is full.
+ * - I1 Reading pauses while `IN_FLIGHT_MAX` requests are in flight or the send buffer is full.
  * - I2 Replies are discarded once the connection has closed.
  */
 import { failure } from "../../../base/errors.ts";

@@ -3,8 +3,8 @@
  *
  * Invariants:
  * - I1 A write that may have run is never resent. If its connection is lost, it fails with
- *   LEADER_CHANGED (indefinite). Reads, and writes that definitely did not run, are retried on the
- *   next leader.
+ *   LEADER_CHANGED (indefinite). Reads are retried on the next leader. So are writes that
+ *   definitely did not run.
  * - I2 Every request completes within the timeout. A request that was not sent by then definitely
  *   did not run.
  * - I3 The number of pending requests is bounded.

@@ -67,7 +67,7 @@ test("[PEER-3] a member of the same cluster is accepted if its data directory id
   );
 });
 
-test("[PEER-4] a wrong cluster, wrong target, duplicate id or removed member is rejected with its reason", () => {
+test("[PEER-4] a rejected peer is told the reason: wrong cluster, wrong target, duplicate id or removed member", () => {
   fc.assert(
     fc.property(pairs, identities, ids, (pair, cluster, id) => {
       fc.pre(cluster !== pair.self.cluster && id !== pair.self.id);

@@ -3,12 +3,12 @@
  * assumed to be honest. TLS controls who can connect.
  *
  * Invariants:
- * - I1 A known member with a different data directory is rejected. It may have lost a vote or
- *   acknowledged entries, which would allow conflicting majorities.
+ * - I1 A known member with a different data directory is rejected. It might have forgotten its vote
+ *   or lost entries that it acknowledged. Accepting it could allow conflicting majorities.
  * - I2 A peer is rejected if it belongs to another cluster, was removed, dialled the wrong member,
  *   or cannot read the cluster's data format.
  * - I3 An unknown peer is accepted, because a member that was offline may have to catch up from
- *   newer members.
+ *   members that joined in the meantime.
  */
 import type { Formats } from "../../../contract/formats.ts";
 import type { PeerAddress } from "../../driver/peers.ts";

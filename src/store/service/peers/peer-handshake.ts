@@ -138,15 +138,15 @@ export function withKeepalive<T>(codec: Codec<T>): Codec<T | undefined> {
 }
 
 /**
- * Returns the codec for the frames that the dialling member sends on a connection for Raft
- * messages.
+ * Returns the codec for a connection that carries Raft messages. It covers the frames that the
+ * dialling member sends.
  */
 export function laneCodec(from: MemberId, to: MemberId): Codec<Message | undefined> {
   return withKeepalive(peerCodec(from, to));
 }
 
 /**
- * The codec for the frames that the dialling member receives on a connection for Raft messages.
- * They are all keepalives.
+ * The codec for the return direction of a connection that carries Raft messages. The dialling
+ * member receives only keepalives there.
  */
 export const keepaliveCodec: Codec<undefined> = { encode: () => {}, decode: () => undefined };

@@ -84,7 +84,9 @@ export class PeerLinks implements Peers, KnownPeers {
    */
   readonly #removed = new Set<MemberId>();
   #remembered: AdmissionState = { format: 0, removed: [] };
-  /** Members that were assumed at startup and that the replicated state has not confirmed yet. */
+  /**
+   * Members from the list given at startup. The set is cleared when the replicated list arrives.
+   */
   readonly #provisional = new Set<MemberId>();
   /** Each member's directory identity, from a handshake or from the configuration. */
   readonly #identities = new Map<MemberId, string>();

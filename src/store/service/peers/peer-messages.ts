@@ -29,7 +29,10 @@ import type {
   SnapshotMeta,
 } from "../../raft/messages.ts";
 
-/** Maximum frame size between members. It must fit an append with the largest allowed entry. */
+/**
+ * Maximum frame size between members. An append message with the largest allowed entry must fit in
+ * one frame.
+ */
 export const PEER_FRAME_BYTES_MAX: number = 64 << 20;
 
 type BodyOf<K extends MessageBody["kind"]> = Omit<

@@ -3,7 +3,7 @@
  * watch.
  *
  * Invariants:
- * - I1 An operation is invoked once and returns at most once, after its invocation.
+ * - I1 An operation is invoked exactly once. After that, it returns at most once.
  * - I2 Timestamps never decrease.
  * - I3 A watch has no events before it was requested or after it has ended.
  */
@@ -66,7 +66,10 @@ export class HistoryBuilder {
     return this.#open.get(op)?.event.call;
   }
 
-  /** Appends an event. `where` identifies the event in error messages. Throws INVALID. */
+  /**
+   * Appends an event. `where` identifies the event in error messages. Throws INVALID if the event
+   * is inconsistent with the earlier events.
+   */
   add(event: HistoryEvent, where = `event ${this.#times.length + 1}`): void {
     const place = this.#times.length;
     const at = event.at * this.#header.unitMs;
@@ -197,7 +200,9 @@ export class HistoryBuilder {
   }
 }
 
-/** Builds a history from `events`. Throws INVALID. */
+/**
+ * Builds a history from `events`. Throws INVALID if the events are out of order or inconsistent.
+ */
 export function historyOf(
   events: Iterable<HistoryEvent>,
   header: Header = DEFAULT_HEADER,

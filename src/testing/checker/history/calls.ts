@@ -47,7 +47,10 @@ export type OwnershipCall =
   | { readonly kind: "acquire" | "campaign"; readonly name: string }
   | { readonly kind: "release" | "resign"; readonly name: string; readonly token: number };
 
-/** A write to a resource that rejects any token below the highest it has seen. */
+/**
+ * A write to a fenced resource. The resource rejects the write if it has already seen a higher
+ * token.
+ */
 export interface GuardedCall {
   readonly kind: "guarded";
   readonly resource: string;

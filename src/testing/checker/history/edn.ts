@@ -121,8 +121,8 @@ function parseAtom(word: string): Edn {
 }
 
 /**
- * Parses the value at the start of `text`, or returns undefined if there is none. Throws INVALID,
- * naming `where`, if the value is nested too deeply.
+ * Parses the value at the start of `text`, or returns undefined if there is none. Throws INVALID if
+ * the value is nested too deeply. `where` is the location to show in that error.
  */
 export function readEdn(text: string, where: string): Edn | undefined {
   try {

@@ -12,9 +12,9 @@ export type HistoryFormat = (typeof FORMATS)[number];
 
 /** Parses a history line by line. */
 export interface HistoryReader {
-  /** Parses the next line. Throws INVALID. */
+  /** Parses the next line. Throws INVALID if the line is malformed. */
   push(line: string): void;
-  /** Returns the parsed history. Throws INVALID. */
+  /** Returns the parsed history. Throws INVALID if the input contained no history. */
   end(): History;
 }
 

@@ -26,8 +26,8 @@ export interface Header {
   /** Milliseconds per unit of `at`. Default 1. */
   readonly unitMs: number;
   /**
-   * The store's revision when recording began. No key in `scope` may have existed at that revision.
-   * Default 1.
+   * The store's revision when recording began. The key ranges in `scope` must have been empty at
+   * that revision. Default 1.
    */
   readonly since?: number | undefined;
   /** The key ranges in which the history records every write. Default: all keys. */
@@ -159,8 +159,8 @@ export interface Operation {
   readonly returned: number;
   readonly returnedAt: number;
   /**
-   * The index of the error event, if any. Unlike `returned`, it is finite for indefinite errors, so
-   * the timeline can draw them.
+   * The index of the error event, if any. After an indefinite error, `returned` is Infinity, so the
+   * timeline uses this index to draw the operation.
    */
   readonly failed: number | undefined;
   readonly outcome: OperationOutcome;

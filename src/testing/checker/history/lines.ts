@@ -167,7 +167,7 @@ export class LineReader {
   #builder: HistoryBuilder | undefined;
   #line = 0;
 
-  /** Parses the next line. Throws INVALID. */
+  /** Parses the next line. Throws INVALID if the line is malformed. */
   push(line: string): void {
     this.#line++;
     if (line.trim() === "") return;
@@ -262,7 +262,10 @@ export function formatHistory(events: Iterable<HistoryEvent>, given: Header): st
   return out;
 }
 
-/** Parses a complete history from JSON lines. Throws INVALID. */
+/**
+ * Parses a complete history from JSON lines. Throws INVALID if a line is malformed or the header is
+ * missing.
+ */
 export function readLines(text: string): History {
   const reader = new LineReader();
   for (const line of text.split("\n")) reader.push(line);

@@ -51,8 +51,9 @@ export interface Layout {
 const TICKS = 8;
 
 /**
- * Lays out the part of the history around the event index `failure`, or its end by default. Each
- * process has a horizontal lane, and the lanes named in `first` go on top.
+ * Lays out the part of the history around the event index `failure`. Without `failure`, lays out
+ * the end of the history. Each process has a horizontal lane, and the lanes named in `first` go on
+ * top.
  */
 export function layout(
   history: History,
