@@ -398,8 +398,8 @@ class Remote implements Keyspace {
     }
     if (reason.code !== "CALLER_UNKNOWN" || stamp === undefined) return false;
     this.#callers.retire(stamp.caller);
-    // If the server refused to register the deduplication identity (`stamp.caller`), fail the
-    // request instead of retrying with a new identity.
+    // Normally the request is retried with a new caller id. If the server refused to register the
+    // old id, the request fails instead.
     if (waiting.sends !== 1 || !waiting.wanted || stamp.caller.refused !== undefined) return false;
     stamp.caller.acknowledge(stamp.sequence);
     waiting.sends = 0;

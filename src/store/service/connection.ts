@@ -4,12 +4,12 @@
  *
  * Invariants:
  * - I1 Reading pauses when `IN_FLIGHT_MAX` requests are in flight or the send buffer is full. It
- *   can pause in the middle of a received chunk. Input is processed in turns (`fair-scheduler.ts`),
- *   so a burst does not delay other clients.
+ *   can pause in the middle of a received chunk.
  * - I2 If a client stops acknowledging a watch, the server keeps the watch's position instead of
  *   buffering events.
  * - I3 The replies of one event-loop turn are batched into a few writes.
  * - I4 After `drain`, new requests are refused, and requests in flight get their replies.
+ * - I5 Connections share the thread (`fair-scheduler.ts`), so a burst does not delay other clients.
  */
 import { fromArray } from "../../base/bytes.ts";
 import { Malformed } from "../../base/codec.ts";

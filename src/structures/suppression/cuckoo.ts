@@ -37,8 +37,8 @@ export interface CuckooFilter {
    */
   delete(key: Key): boolean;
   /**
-   * Adds all keys of `other`. Throws QUOTA (definite) if they do not fit, or INVALID if the filters
-   * differ in size.
+   * Adds all keys of `other`. If they do not fit, throws QUOTA and changes nothing. Throws INVALID
+   * if the filters differ in size.
    */
   merge(other: CuckooFilter): this;
   /** The size of the table. */

@@ -156,8 +156,8 @@ export class Evidence {
   }
 
   /**
-   * Finds the last known version of `key` before `revision`. Returns the highest revision at which
-   * that version was seen.
+   * Finds the last known write to `key` before `revision`. Returns the highest revision at which
+   * the key was seen to still have that value.
    */
   #seenUntil(key: Bytes, revision: number): number {
     const sightings = this.#sightings.get(key);

@@ -10,7 +10,7 @@ function standing(role: MemberState["role"], term: number): MemberState {
   return { id: 1, identity: "", role, term, leader, isRepairing: false, format: FORMATS.newest };
 }
 
-test("[SIM-LEAD-1] a second leader is a violation in the same term, but a leader change in a new term", () => {
+test("[SIM-LEAD-1] two leaders in one term are a violation; a leader in a new term counts as a change", () => {
   const found: string[] = [];
   const leaderTerms = new LeaderTerms((rule) => found.push(rule));
   leaderTerms.recordRole("a", standing("follower", 1));

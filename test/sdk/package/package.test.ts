@@ -257,7 +257,7 @@ describe("the package", { timeout: 480_000 }, () => {
     assert.equal(output, "true false false\n".repeat(2));
   });
 
-  test("[PKG-5] package.json is exported, and gives an unknown path no fallback types", () => {
+  test("[PKG-5] package.json is exported, and typesVersions has no fallback for unknown paths", () => {
     const { typesVersions } = createRequire(import.meta.url)("quorate/package.json") as {
       readonly typesVersions: Readonly<Record<string, unknown>>;
     };

@@ -37,7 +37,7 @@ async function expectFailure(work: Promise<unknown>): Promise<SimulationError> {
 describe("bugs that the simulator finds", { timeout: 300_000 }, () => {
   test("[SIM-DOC-1] the virtual time example passes", takeOver);
 
-  test(`[SIM-DOC-2] the report example fails without fencing token checks, and passes ${SEEDS_TO_PASS} runs with them`, async () => {
+  test(`[SIM-DOC-2] the guide's job fails if tokens are not checked, and passes ${SEEDS_TO_PASS} runs if they are`, async () => {
     const found = await expectFailure(workers(false, SEEDS_TO_FIND));
     assert.equal(found.rule, "SIM-RES-1");
     assert.match(found.timeline, /\* paused|\* partitioned|\* network delayed/);

@@ -31,8 +31,8 @@ export type Rule =
       readonly kind: "permits";
       readonly permits: number;
       /**
-       * The create revision of the youngest holder at the last resize. Contenders that joined at or
-       * before this revision keep their permits.
+       * Lets holders keep their permits when the number of permits changes. Each change sets this
+       * to the revision at which the newest holder joined.
        */
       readonly kept?: number | undefined;
     };

@@ -397,7 +397,7 @@ class Room {
 
   #wakeForFront(place: Place): void {
     this.#wakeAt(this.#endOf(place));
-    // Keep the timer firing regularly, because a late timer is how the room detects an outage.
+    // The room assumes an outage if its timer fires late, so the timer must fire regularly.
     this.#wakeAt(this.#now + Math.ceil(this.#state.policy.awayMs / 4));
     if (this.#state.credit < ADMISSION_COST) this.#wakeAtCredit(ADMISSION_COST);
   }
