@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EFFORT_FACTOR, isLong, SEED } from "../support/effort.ts";
+import { raft } from "../../src/lab/algorithms/raft.ts";
 import type { Algorithm, Run } from "../../src/lab/index.ts";
 import { algorithm, algorithms, check, explore, run } from "../../src/lab/index.ts";
 import { countMessages } from "./message-counts.ts";
@@ -136,3 +137,35 @@ test("[LAB-10] the lock without a token looks correct until a holder is paused",
   assert.equal(check(algorithm("ttl-lock"), { ...options, faults: [] }).violations, 0);
   assert.ok(check(algorithm("ttl-lock"), { ...options, faults: ["pause"] }).violations > 0);
 });
+
+test("[LAB-14] PBFT keeps an honest primary that always has requests waiting", () => {
+  const commands: Algorithm["commands"] = (all) =>
+    Array.from({ length: 30 }, (_, at) => ({
+      node: all.length + 1,
+      name: "request",
+      value: `R${at}`,
+      atMs: 5 * at,
+    }));
+  const busy = run({ ...algorithm("pbft"), commands }, { faults: [], timing: "synchronous" });
+  assert.deepEqual([busy.finished, busy.messages["view-change"]], [true, undefined]);
+});
+
+test("[LAB-15] Raft fails if a restart loses what the node wrote", () => {
+  const step: typeof raft.step = (state, input, self) => {
+    if (input.kind === "restart") state.disk = raft.init(self).disk;
+    return raft.step(state, input, self);
+  };
+  // About one seed in fifty restarts a node between two requests for its vote.
+  const options = { faults: ["restart"], seed: 720 } as const;
+  assert.equal(run(raft, options).violation, undefined);
+  assert.match(run({ ...raft, step }, options).violation ?? "", /both lead term/);
+});
+
+for (const name of ["paxos", "multi-paxos"])
+  test(`[LAB-16] ${name} reports two chosen values even if no node learns them`, () => {
+    const each = algorithm(name);
+    const step: Algorithm["step"] = (state, input, self) =>
+      input.kind === "chosen" ? [] : each.step(state, input, self);
+    const { violation } = run({ ...each, step }, { seed: each.scenario.seed, unsafe: true });
+    assert.match(violation ?? "", /Both . and . are chosen/);
+  });

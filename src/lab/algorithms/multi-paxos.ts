@@ -11,7 +11,15 @@
 import { type Algorithm, findDivergence } from "../algorithm.ts";
 import type { Effects, Self } from "../protocol.ts";
 import { choose, note, send, setTimer } from "../protocol.ts";
-import { highest, numberAbove, paxos, type Proposal, RETRY_MS } from "./paxos.ts";
+import {
+  chosenValues,
+  highest,
+  numberAbove,
+  paxos,
+  type Proposal,
+  RETRY_MS,
+  type Votes,
+} from "./paxos.ts";
 
 type Slots = (Proposal | undefined)[];
 
@@ -27,6 +35,8 @@ interface State {
   // Acceptor state.
   promised: number;
   accepted: Slots;
+  /** Every value that this node has accepted, by slot. Only the invariant reads it. */
+  votes: (Votes | undefined)[];
   // Learner state.
   log: (string | undefined)[];
 }
@@ -40,7 +50,7 @@ export const multiPaxos: Algorithm<State, Message> = {
   name: "multi-paxos",
   title: "Multi-Paxos",
   source: 'Lamport, "Paxos Made Simple" (2001), §3',
-  invariant: "No two nodes have different commands at one position of the log.",
+  invariant: "Only one command is chosen for each position of the log.",
   safeguard: { text: "An acceptor ignores an old leader after its promise to a new one." },
   scenario: {
     seed: 20461,
@@ -64,6 +74,7 @@ export const multiPaxos: Algorithm<State, Message> = {
     proposed: [],
     promised: 0,
     accepted: [],
+    votes: [],
     log: [],
   }),
 
@@ -101,6 +112,7 @@ export const multiPaxos: Algorithm<State, Message> = {
         if (input.number < state.promised) yield note(`breaks promise #${state.promised}`);
         promise(state, input.number);
         state.accepted[input.slot] = { number: input.number, value: input.value };
+        (state.votes[input.slot] ??= {})[input.number] = input.value;
         yield send(input.from, { ...input, kind: "accepted" });
         break;
       case "accepted": {
@@ -118,7 +130,14 @@ export const multiPaxos: Algorithm<State, Message> = {
     }
   },
 
-  violation: ({ states }) => findDivergence(states),
+  violation({ states }) {
+    const slots = Math.max(...states.map(({ votes }) => votes.length));
+    for (let slot = 0; slot < slots; slot++) {
+      const [value, other] = chosenValues(states.map(({ votes }) => votes[slot] ?? {}));
+      if (other !== undefined) return `Both ${value} and ${other} are chosen for slot ${slot + 1}.`;
+    }
+    return findDivergence(states);
+  },
   goal: ({ alive }) => alive.every(({ wanted }) => wanted.length === 0),
   holds: ({ isLeader }) => isLeader,
   label(message) {

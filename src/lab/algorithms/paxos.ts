@@ -17,6 +17,9 @@ export interface Proposal {
   readonly value: string;
 }
 
+/** Accepted values by proposal number. */
+export type Votes = Record<number, string>;
+
 interface State {
   readonly id: number;
   // Proposer state.
@@ -27,7 +30,9 @@ interface State {
   // Acceptor state.
   promised: number;
   accepted: Proposal | undefined;
-  /** Learner state. Learning more than one value is a violation. */
+  /** Every value that this node has accepted. Only the invariant reads it. */
+  votes: Votes;
+  // Learner state.
   learned: Set<string>;
 }
 
@@ -72,6 +77,7 @@ export const paxos: Algorithm<State, Message> = {
     acceptors: new Set(),
     promised: 0,
     accepted: undefined,
+    votes: {},
     learned: new Set(),
   }),
 
@@ -105,6 +111,7 @@ export const paxos: Algorithm<State, Message> = {
         }
         state.promised = input.number;
         state.accepted = { number: input.number, value: input.value };
+        state.votes[input.number] = input.value;
         yield send(input.from, { kind: "accepted", ...state.accepted });
         break;
       case "accepted":
@@ -120,7 +127,10 @@ export const paxos: Algorithm<State, Message> = {
   },
 
   violation({ states }) {
-    const [value, other] = new Set(states.flatMap(({ learned }) => [...learned]));
+    const [value, other] = new Set([
+      ...chosenValues(states.map(({ votes }) => votes)),
+      ...states.flatMap(({ learned }) => [...learned]),
+    ]);
     if (other !== undefined) return `Both ${value} and ${other} are chosen.`;
     return value === undefined || states.some(({ wanted }) => wanted === value)
       ? undefined
@@ -142,6 +152,17 @@ export const paxos: Algorithm<State, Message> = {
  */
 export function numberAbove(seen: number, { id, all }: Self): number {
   return id + all.length * (Math.floor((seen - id) / all.length) + 1);
+}
+
+/** Returns the values of the proposals that a majority has accepted, even if no node knows it. */
+export function chosenValues(acceptors: readonly Votes[]): ReadonlySet<string> {
+  const chosen = new Set<string>();
+  for (const [number, value] of acceptors.flatMap((votes) => Object.entries(votes))) {
+    if (chosen.has(value)) continue;
+    const count = acceptors.filter((votes) => votes[Number(number)] === value).length;
+    if (count > acceptors.length / 2) chosen.add(value);
+  }
+  return chosen;
 }
 
 /** Returns the proposal with the highest number, if any. */

@@ -196,7 +196,10 @@ function* execute(state: State, order: Assignment, self: Self): Effects<Message>
   // A lying primary can give one request two sequence numbers. Execute the duplicate as a no-op.
   const request = state.log.includes(order.request) ? NULL : order.request;
   state.log.push(request);
+  const wasWaiting = state.waiting.includes(request);
   state.waiting = state.waiting.filter((each) => each !== request);
+  // The primary made progress, so the remaining requests get a full timeout (§4.4).
+  if (wasWaiting && state.waiting.length > 0) yield setProgressTimer(state);
   yield note(`executes ${request}`);
   if (request !== NULL) yield send(self.all.length + 1, { kind: "reply", order });
 }

@@ -6,6 +6,7 @@
  * A client sends its write to every node, and the leader appends it.
  */
 import type { Durable } from "../../store/raft/core.ts";
+import type { Write } from "../../store/raft/inputs.ts";
 import type { Message } from "../../store/raft/messages.ts";
 import { type Raft, startRaft } from "../../store/raft/raft.ts";
 import { RULES } from "../../store/raft/rules.ts";
@@ -15,9 +16,14 @@ import { choose, note, send, setTimer } from "../protocol.ts";
 
 const TICK_MS = 25;
 
+type Disk = Pick<Durable, "hardState" | "entries">;
+const EMPTY_DISK: Disk = { hardState: { term: 0, vote: 0 }, entries: [] };
+
 interface State {
   readonly id: number;
   machine: Raft;
+  /** What the machine has asked to write. */
+  disk: Disk;
   /** The terms in which this node led. */
   led: number[];
   /** The number of writes that the client asked for. */
@@ -56,7 +62,8 @@ export const raft: Algorithm<State, Message> = {
   ],
   init: (self) => ({
     id: self.id,
-    machine: start(self, { hardState: { term: 0, vote: 0 }, entries: [] }),
+    machine: start(self, EMPTY_DISK),
+    disk: EMPTY_DISK,
     led: [],
     wanted: 0,
     log: [],
@@ -77,10 +84,7 @@ export const raft: Algorithm<State, Message> = {
         yield setTimer("tick", TICK_MS * (1 + input.value));
         break;
       case "restart":
-        state.machine = start(self, {
-          hardState: { term: machine.term, vote: machine.vote },
-          entries: entriesOf(machine),
-        });
+        state.machine = start(self, state.disk);
         yield setTimer("tick", TICK_MS);
         break;
       default:
@@ -114,7 +118,7 @@ export const raft: Algorithm<State, Message> = {
   },
 };
 
-function start({ id, all, safe }: Self, disk: Omit<Durable, "snapshot">): Raft {
+function start({ id, all, safe }: Self, disk: Disk): Raft {
   const snapshot = {
     index: 0,
     term: 0,
@@ -142,8 +146,14 @@ function appendWrites({ machine, wanted }: State): void {
     machine.step({ kind: "propose", data: Uint8Array.of(write) });
 }
 
+function applyWrite(disk: Disk, { hardState = disk.hardState, entries }: Write): Disk {
+  const kept = disk.entries.filter(({ index }) => index < (entries[0]?.index ?? Infinity));
+  return { hardState, entries: [...kept, ...entries] };
+}
+
 /** Processes the output of the Raft machine until none is left. */
-function* drain({ machine, led, log }: State): Effects<Message> {
+function* drain(state: State): Effects<Message> {
+  const { machine, led, log } = state;
   for (;;) {
     const { roleState, messages, write, apply } = machine.ready();
     if (roleState?.role === "leader") {
@@ -151,7 +161,10 @@ function* drain({ machine, led, log }: State): Effects<Message> {
       yield note(`leads term ${roleState.term}`);
     }
     for (const message of messages) yield send(message.to, message);
-    if (write !== undefined) machine.step({ kind: "written", ticket: write.ticket });
+    if (write !== undefined) {
+      state.disk = applyWrite(state.disk, write);
+      machine.step({ kind: "written", ticket: write.ticket });
+    }
     for (const { index, term, kind, data } of apply) {
       log[index - 1] = `${kind === "data" ? `write ${data.join()}` : kind} of term ${term}`;
       if (kind === "data") yield note(`applies write ${data.join()}`);
