@@ -128,7 +128,17 @@ test("[ORDER-3] a hybrid clock rejects a timestamp too far ahead, and advances 1
   const hybrid = hybridClock({ clock: world.clock });
   assert.throws(() => hybrid.receive("2026-01-01T00:00:00.501Z-0000"), /INVALID.*501 ms ahead/);
   assert.equal(hybrid.tick(), "2026-01-01T00:00:00.000Z-0000");
-  assert.equal(hybrid.receive("2026-01-01T00:00:00.500Z-ffff"), "2026-01-01T00:00:00.501Z-0000");
+  assert.equal(hybrid.receive("2026-01-01T00:00:00.499Z-ffff"), "2026-01-01T00:00:00.500Z-0000");
+});
+
+test("[ORDER-3] a peer cannot use counter overflows to push a hybrid clock ever further ahead", async () => {
+  await using world = await virtual();
+  const hybrid = hybridClock({ clock: world.clock });
+  assert.throws(() => hybrid.receive("2026-01-01T00:00:00.500Z-ffff"), /INVALID/);
+  hybrid.receive("2026-01-01T00:00:00.500Z-fffe");
+  const own = hybrid.tick();
+  assert.throws(() => hybrid.receive("2026-01-01T00:00:00.501Z-fffe"), /INVALID/);
+  assert.equal(hybrid.receive(own), "2026-01-01T00:00:00.501Z-0001");
 });
 
 test("[ORDER-4] commit wait orders commits despite clock skew, unless the configured clock uncertainty is too small", async () => {

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { intCodec, numberCodec } from "../../src/base/codec.ts";
 import { crc32cOf } from "../../src/base/crc32c.ts";
 import { QuorateError } from "../../src/base/errors.ts";
 import { fc } from "../support/properties.ts";
@@ -20,6 +21,7 @@ import {
   cuckooFilter,
   scalableBloomFilter,
 } from "../../src/sdk/suppression.ts";
+import { store } from "../../src/structures/stored.ts";
 import { check, names } from "./samples.ts";
 
 const keys = [...names("key", 30), "größe", "a key that is longer than two blocks of the hash"];
@@ -179,4 +181,24 @@ test("[STRUCT-4] wrong types, unknown options and huge values are INVALID", () =
     () => countMinSketch().add("key", -1),
   ])
     assert.throws(wrong, { code: "INVALID" }, String(wrong));
+});
+
+test("[STRUCT-2] ddSketch rejects a sum, minimum or maximum that its buckets rule out", () => {
+  const bucketOfOne = 2 ** 21;
+  const forge = (sum: number, min: number, max: number, buckets = 1): Uint8Array =>
+    store("ddSketch", (body) => {
+      for (const value of [0.01, sum, min, max]) numberCodec.encode(body, value);
+      intCodec.encode(body, bucketOfOne);
+      for (const value of buckets === 0 ? [0] : [1, 0, 1]) body.uint(value);
+    });
+  assert.equal(ddSketch.fromBytes(forge(1, 1, 1)).quantile(0.5), 1);
+  assert.equal(ddSketch.fromBytes(ddSketch().toBytes()).total, 0);
+  for (const bytes of [
+    forge(1e308, 1, 1),
+    forge(1, -1e300, 1),
+    forge(1, 1, 5),
+    forge(1, 1, 0.999),
+    forge(0, 1, 1, 0),
+  ])
+    assert.throws(() => ddSketch.fromBytes(bytes), /DAMAGED/);
 });

@@ -94,8 +94,8 @@ class Histogram implements DdSketch {
   static read(body: ByteReader): Histogram {
     const sketch = new Histogram(readNumber(body, ERROR_MIN, 0.5));
     sketch.#sum = numberCodec.decode(body);
-    sketch.#min = numberCodec.decode(body);
-    sketch.#max = numberCodec.decode(body);
+    sketch.#min = readNumber(body, -MAGNITUDE_MAX, MAGNITUDE_MAX);
+    sketch.#max = readNumber(body, -MAGNITUDE_MAX, MAGNITUDE_MAX);
     let id = intCodec.decode(body);
     for (let left = body.uint(); left > 0; left--) {
       id += body.uint();
@@ -104,6 +104,7 @@ class Histogram implements DdSketch {
       sketch.#total += count;
       sketch.#count(id, count);
     }
+    if (!sketch.#isConsistent()) throw new Malformed("the summary contradicts the buckets");
     return sketch;
   }
 
@@ -114,14 +115,10 @@ class Histogram implements DdSketch {
     return this.#sum;
   }
   add(value: number, count = 1): void {
-    const magnitude = Math.abs(
-      requireNumber(OBJECT, "value", value, -MAGNITUDE_MAX, MAGNITUDE_MAX),
-    );
+    requireNumber(OBJECT, "value", value, -MAGNITUDE_MAX, MAGNITUDE_MAX);
     if (requireInteger(OBJECT, "count", count, 0) === 0) return;
     this.#summarise(count, value * count, value, value);
-    const id =
-      magnitude < MAGNITUDE_MIN ? 0 : BIAS + Math.ceil(Math.log(magnitude) / this.#logGamma);
-    this.#count((value < 0 ? -id : id) | 0, count);
+    this.#count(this.#idOf(value), count);
   }
   quantile(q: number): number | undefined {
     requireNumber(OBJECT, "q", q, 0, 1);
@@ -156,6 +153,24 @@ class Histogram implements DdSketch {
     });
   }
 
+  #idOf(value: number): number {
+    const magnitude = Math.abs(value);
+    const id =
+      magnitude < MAGNITUDE_MIN ? 0 : BIAS + Math.ceil(Math.log(magnitude) / this.#logGamma);
+    return (value < 0 ? -id : id) | 0;
+  }
+  /** Checks the sum, minimum and maximum against the buckets, with some slack for rounding. */
+  #isConsistent(): boolean {
+    const [first, last] = [this.#inOrder()[0], this.#inOrder().at(-1)];
+    if (first === undefined || last === undefined)
+      return this.#sum === 0 && this.#min === MAGNITUDE_MAX && this.#max === -MAGNITUDE_MAX;
+    return (
+      this.#min <= this.#max &&
+      Math.abs(first.id - this.#idOf(this.#min)) <= 1 &&
+      Math.abs(last.id - this.#idOf(this.#max)) <= 1 &&
+      Math.abs(this.#sum) <= 2 * this.#total * Math.max(-this.#min, this.#max)
+    );
+  }
   #summarise(count: number, sum: number, min: number, max: number): void {
     this.#total = requireTotal(OBJECT, this.#total + count);
     this.#sum += sum;

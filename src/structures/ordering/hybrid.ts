@@ -10,7 +10,8 @@
  *
  * Source: Kulkarni, Demirbas, Madappa, Avva and Leone, "Logical Physical Clocks" (2014).
  *
- * Deviation: when the counter overflows, the time advances by 1 ms.
+ * Deviation: when the counter overflows, the time advances by 1 ms. So the events that follow a
+ * message can take the clock 1 ms past the limit of I3.
  */
 import { fail } from "../../base/errors.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
@@ -69,12 +70,13 @@ class HybridClock implements LogicalClock<string> {
     const timeMs = new Date(time).getTime();
     if (Number.isNaN(timeMs))
       throw invalid(OBJECT, "timestamp", timestamp, "a timestamp of a hybrid clock");
-    if (timeMs > this.#timeMs) {
-      this.#requirePlausible(timeMs);
-      this.#moveTo(timeMs);
+    const count = Number.parseInt(counter, 16);
+    if (timeMs > this.#timeMs || (timeMs === this.#timeMs && count > this.#counter)) {
+      // A full counter overflows into the next millisecond.
+      this.#requirePlausible(count === COUNTER_MAX ? timeMs + 1 : timeMs);
+      if (timeMs > this.#timeMs) this.#moveTo(timeMs);
+      this.#counter = count;
     }
-    if (timeMs === this.#timeMs)
-      this.#counter = Math.max(this.#counter, Number.parseInt(counter, 16));
     return this.tick();
   }
 
