@@ -168,3 +168,12 @@ test("[CODEC-5] the reader and the writer both reject integers of 2^53 and above
   for (const value of [Infinity, 2 ** 53, -1])
     assert.throws(() => new ByteWriter().uint(value), RangeError);
 });
+
+test("[CODEC-5] the reader rejects an integer that is padded beyond eight bytes", () => {
+  for (const length of [200, 9]) {
+    const padded = new Uint8Array(length).fill(0x80, 0, -1);
+    assert.throws(() => new ByteReader(padded).uint(), Malformed);
+  }
+  const largest = new Uint8Array(8).fill(0xff).fill(0x0f, -1);
+  assert.equal(new ByteReader(largest).uint(), Number.MAX_SAFE_INTEGER);
+});

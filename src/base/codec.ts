@@ -148,12 +148,13 @@ export class ByteReader {
     let value = this.u8();
     if (value < 0x80) return value;
     value &= 0x7f;
-    for (let scale = 0x80; ; scale *= 0x80) {
+    for (let scale = 0x80; scale <= Number.MAX_SAFE_INTEGER; scale *= 0x80) {
       const next = this.u8();
       value += (next & 0x7f) * scale;
       if (value > Number.MAX_SAFE_INTEGER) throw new Malformed("an integer beyond 2^53");
       if (next < 0x80) return value;
     }
+    throw new Malformed("an integer of more than eight bytes");
   }
   int64(): bigint {
     const high = this.u32();

@@ -3,7 +3,8 @@
  * need not be stored.
  *
  * The claims are the same as in etcd: `username`, `revision` and `exp`. Only the configured
- * algorithm is accepted, regardless of the token's header.
+ * algorithm is accepted, regardless of the token's header. A token from another issuer may also
+ * have `nbf`. Decision 0027 explains why this file uses no JWT library.
  */
 import type { KeyObject } from "node:crypto";
 import { constants, createHmac, sign, timingSafeEqual, verify } from "node:crypto";
@@ -40,8 +41,9 @@ export function jwtTokens(signing: Signing, clock: Clock): Tokens {
       const [front, body, tail, ...more] = token.split(".");
       if (front === undefined || body === undefined || tail === undefined || more.length > 0)
         return undefined;
-      const { alg } = parsePart(front) as { readonly alg?: unknown };
-      if (alg !== signing.algorithm) return undefined;
+      const { alg, crit } = parsePart(front) as Readonly<Record<string, unknown>>;
+      // `crit` lists extensions that a verifier must understand (RFC 7515, §4.1.11). We have none.
+      if (alg !== signing.algorithm || crit !== undefined) return undefined;
       if (!verifySignature(signing, `${front}.${body}`, Buffer.from(tail, "base64url")))
         return undefined;
       return claimOf(parsePart(body), clock.wallMs() / 1_000);
@@ -50,8 +52,9 @@ export function jwtTokens(signing: Signing, clock: Clock): Tokens {
 }
 
 function claimOf(body: object, nowS: number): Claim | undefined {
-  const { username, revision, exp } = body as Readonly<Record<string, unknown>>;
+  const { username, revision, exp, nbf = nowS } = body as Readonly<Record<string, unknown>>;
   if (typeof username !== "string" || typeof exp !== "number" || !(exp > nowS)) return undefined;
+  if (typeof nbf !== "number" || nbf > nowS) return undefined;
   return Number.isSafeInteger(revision)
     ? { name: username, revision: revision as number }
     : undefined;

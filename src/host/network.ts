@@ -54,10 +54,14 @@ export function awaitStream(
     };
     if (signal?.aborted === true) return refuse(signal.reason);
     const stopWaiting = onAbort(signal, () => refuse(signal?.reason));
-    socket.once("error", refuse);
+    const onError = (error: Error): void => {
+      stopWaiting();
+      refuse(error);
+    };
+    socket.once("error", onError);
     socket.once(ready, () => {
       stopWaiting();
-      socket.removeListener("error", refuse);
+      socket.removeListener("error", onError);
       resolve(streamOf(socket, peer, attach));
     });
   });

@@ -51,7 +51,7 @@ import { GrpcConnection } from "./http/http2-connection.ts";
 import { HttpRouter } from "./http/router.ts";
 import type { PageSource } from "./http/status-pages.ts";
 import type { Connections } from "./metrics.ts";
-import { ServerMetrics } from "./metrics.ts";
+import { leaderChangeCounter, ServerMetrics } from "./metrics.ts";
 import { OperatorLog } from "./operator-log.ts";
 import type { ServerOptions, VersionedOptions } from "./options.ts";
 import { driverOptions } from "./options.ts";
@@ -249,6 +249,9 @@ class Running implements RunningServer {
     driver.accept(this.#local.accept);
     const context = this.#contextOf(system.forwarding);
     this.#metrics = new ServerMetrics(meter);
+    const countLeaderChange = leaderChangeCounter(meter);
+    countLeaderChange(driver.memberState());
+    driver.onMemberState(countLeaderChange);
     this.#rpcs = new RpcMetrics(this.#methodsFor({}));
     const pages: PageSource = {
       etcdVersion: this.#settings.version,

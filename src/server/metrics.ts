@@ -6,6 +6,7 @@ import { monitorEventLoopDelay } from "node:perf_hooks";
 import type { StatusResponse } from "../contract/requests.ts";
 import type { Registry } from "../host/meter.ts";
 import type { Meter } from "../base/ports/meter.ts";
+import type { MemberState } from "../store/driver/api.ts";
 
 type Value = readonly [name: string, help: string, value: number];
 
@@ -36,6 +37,19 @@ export function dashboardMeter(all: Registry): Meter {
         },
       };
     },
+  };
+}
+
+/** Returns a listener that counts each term in which this member learns of a leader. */
+export function leaderChangeCounter(
+  meter: Meter,
+): (state: Pick<MemberState, "leader" | "term">) => void {
+  const changes = meter.counter("etcd_server_leader_changes_seen_total", "Leader changes seen.");
+  let countedTerm = 0;
+  return ({ leader, term }) => {
+    if (leader === 0 || term === countedTerm) return;
+    countedTerm = term;
+    changes.add();
   };
 }
 
@@ -115,8 +129,6 @@ function etcdMetrics(status: StatusResponse, connections: Connections): readonly
     ["etcd_server_quota_backend_bytes", "Backend storage quota, bytes.", status.quotaBytes],
     ["etcd_mvcc_db_total_size_in_bytes", "Size of the database, bytes.", bytes],
     ["etcd_mvcc_db_total_size_in_use_in_bytes", "Size of the database in use, bytes.", bytes],
-    // A standalone member becomes leader exactly once.
-    ["etcd_server_leader_changes_seen_total", "Leader changes seen.", leads],
     [
       "etcd_network_client_grpc_received_bytes_total",
       "Bytes received from gRPC clients.",

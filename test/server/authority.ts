@@ -18,11 +18,11 @@ export class Authority {
   readonly #directory: string;
   readonly cert: string;
 
-  constructor(directory: string) {
+  constructor(directory: string, name = "/CN=authority") {
     mkdirSync(directory);
     this.#directory = directory;
     this.cert = join(directory, "ca.pem");
-    const subject = ["-subj", "/CN=authority", "-days", "2"];
+    const subject = ["-subj", name, "-days", "2"];
     this.#openssl("req", "-x509", ...NEW_KEY, "-keyout", "ca.key", "-out", "ca.pem", ...subject);
     const settings = ["database=index.txt", "crlnumber=number", "default_md=sha256"];
     const signer = ["default_crl_days=1", "certificate=ca.pem", "private_key=ca.key"];
@@ -44,6 +44,11 @@ export class Authority {
     const made = ["-days", String(days), "-extfile", at("ext"), "-out", at("pem")];
     this.#openssl("x509", "-req", "-in", at("csr"), ...by, ...made);
     return { cert: join(this.#directory, at("pem")), key: join(this.#directory, at("key")) };
+  }
+
+  /** Makes the next certificate get the serial number after `hex`. */
+  setLastSerial(hex: string): void {
+    writeFileSync(join(this.#directory, "ca.srl"), `${hex}\n`);
   }
 
   /** Revokes `identities` and returns the path of the revocation list. */

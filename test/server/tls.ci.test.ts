@@ -139,6 +139,26 @@ describe("TLS on the client port", { skip: noOpenssl(), timeout: 480_000 }, () =
     await assertConnects(url, { ca, ...good });
   });
 
+  test("[TLS-3] a revoked serial number applies only to its issuer, however the name is written", async () => {
+    const createIssuer = (folder: string, name: string) => {
+      const authority = new Authority(join(directory, folder), name);
+      authority.setLastSerial("80");
+      return { authority, client: authority.issue("client") };
+    };
+    const east = createIssuer("east", "/O=acme/CN=east");
+    const respelled = createIssuer("respelled", "/CN=East/O=ACME/DC=example");
+    const west = createIssuer("west", "/O=acme/CN=west");
+    const trustedCaFile = join(directory, "issuers.pem");
+    const roots = [east, respelled, west].map(({ authority }) => readFileSync(authority.cert));
+    writeFileSync(trustedCaFile, Buffer.concat(roots));
+    const { cert: certFile, key: keyFile } = ours.issue("issuers");
+    const clientCrlFile = east.authority.revoke(east.client);
+    const { url } = await start({ certFile, keyFile, trustedCaFile, clientCrlFile });
+    await assertConnects(url, { ca: ours.cert, ...west.client });
+    for (const { client } of [east, respelled])
+      await assertRejected(url, { ca: ours.cert, ...client }, /^UNAVAILABLE /);
+  });
+
   test("[TLS-3] an expired revocation list in DER is still enforced and logs one warning", async () => {
     const { cert: certFile, key: keyFile } = ours.issue("listed");
     const good = ours.issue("unlisted");

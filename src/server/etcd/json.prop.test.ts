@@ -200,3 +200,12 @@ describe("JSON mapping", () => {
     );
   });
 });
+
+test("[GW-2] a long fraction or exponent is not mistaken for a large integer", () => {
+  const digits = "9007199254740993";
+  for (const other of [`0.${digits}`, `${digits}.5`, `${digits}E+2`, `1e-${digits}`])
+    assert.deepEqual(
+      parseJson(LeaseGrantRequest, `{"ID":${digits},"other":${other}}`),
+      parseJson(LeaseGrantRequest, `{"ID":"${digits}"}`),
+    );
+});

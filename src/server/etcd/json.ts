@@ -147,8 +147,8 @@ export function parseJson<T extends object>(message: Message<T>, text: string): 
 /** Quotes large integers, so that `JSON.parse` does not round them. */
 function quoteLargeIntegers(text: string): string {
   if (!/[[:,]\s*-?\d{16}/.test(text)) return text;
-  return text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d{16,}/g, (token) =>
-    token.startsWith('"') ? token : `"${token}"`,
+  return text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, (token) =>
+    /^-?\d{16,}$/.test(token) ? `"${token}"` : token,
   );
 }
 

@@ -80,14 +80,15 @@ export class FrameReader {
 
   /** Appends to the incomplete frame, and delivers the frame once it is complete. */
   #complete(chunk: Uint8Array, from: number, sink: FrameSink): number {
-    if (this.#filled < HEAD_BYTES) return this.#buffer(chunk, from, HEAD_BYTES);
+    const afterHead = this.#filled < HEAD_BYTES ? this.#buffer(chunk, from, HEAD_BYTES) : from;
+    if (this.#filled < HEAD_BYTES) return afterHead;
     const frameBytes = HEAD_BYTES + payloadBytes(this.#part, 0);
     if (this.#part.length < frameBytes) {
       const larger = new Uint8Array(frameBytes);
       larger.set(this.#part);
       this.#part = larger;
     }
-    const at = this.#buffer(chunk, from, frameBytes);
+    const at = this.#buffer(chunk, afterHead, frameBytes);
     if (this.#filled < frameBytes) return at;
     const frame = this.#part;
     this.#part = new Uint8Array(HEAD_BYTES);

@@ -87,7 +87,10 @@ export class Streams implements StreamHost {
     this.#lastId = id;
     const head = this.#heads.head(array, start, end);
     // Ignore streams opened after GOAWAY. The client retries them on another connection.
-    if (this.goingAway) return this.#table.remember(id, "reset");
+    if (this.goingAway) {
+      this.#guard.countReset();
+      return this.#table.remember(id, "reset");
+    }
     if (head === "too long") return this.#refuse(id, CODE.enhanceYourCalm);
     if (head === "malformed") return this.#refuse(id, CODE.protocolError);
     if (endStream && (head.contentLength ?? 0) > 0) return this.#refuse(id, CODE.protocolError);
@@ -206,6 +209,7 @@ export class Streams implements StreamHost {
     const closing = this.#table.closing(id);
     ensure(closing !== "ended", CODE.streamClosed, "HEADERS on a closed stream");
     ensure(closing !== undefined, CODE.protocolError, "stream ids must increase");
+    this.#guard.countReset();
     this.#heads.trailers(array, start, end);
   }
 

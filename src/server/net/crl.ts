@@ -1,18 +1,27 @@
 /**
  * Certificate revocation lists (CRLs), in PEM or DER.
  *
- * As in etcd, a certificate is revoked if a list contains its serial number. The operator supplies
- * the file, so its signatures are not checked. An expired list stays in use. This differs from
- * OpenSSL, which rejects every client once the list has expired.
+ * A certificate is revoked if a list from its issuer contains its serial number. (etcd compares
+ * only the number.) The operator supplies the file, so its signatures are not checked. An expired
+ * list stays in use. This differs from OpenSSL, which rejects every client once the list has
+ * expired.
  *
- * Source: RFC 5280, §5.1.
+ * Source: RFC 5280, §4.1 and §5.1. Not supported: indirect lists, which one CA issues for another.
  */
 import type { PeerCertificate, TLSSocket } from "node:tls";
 
-export interface Revocations {
+interface RevocationList {
+  /** The attributes of the CA's name. */
+  readonly issuer: readonly string[];
   /** Serial numbers in hexadecimal digits, without leading zeros. */
   readonly serials: ReadonlySet<string>;
   /** When the CA is due to publish the next revocation list, in ms since the Unix epoch. */
+  readonly nextUpdateMs: number;
+}
+
+export interface Revocations {
+  readonly lists: readonly RevocationList[];
+  /** The earliest `nextUpdateMs` of the lists. */
   readonly nextUpdateMs: number;
 }
 
@@ -29,29 +38,58 @@ export function readRevocations(file: Buffer): Revocations {
   const lists = [...blocks].map(([, base64 = ""]) => Buffer.from(base64, "base64"));
   const read = (lists.length > 0 ? lists : [file]).map(readList);
   return {
-    serials: new Set(read.flatMap(({ serials }) => serials)),
+    lists: read,
     nextUpdateMs: Math.min(...read.map(({ nextUpdateMs }) => nextUpdateMs)),
   };
 }
 
 /** Returns whether any certificate in the client's chain is revoked. */
-export function isRevoked(socket: TLSSocket, { serials }: Revocations): boolean {
+export function isRevoked(socket: TLSSocket, { lists }: Revocations): boolean {
   let certificate = socket.getPeerCertificate(true) as PeerCertificate | undefined;
   const seen = new Set<PeerCertificate>();
   while (certificate !== undefined && !seen.has(certificate)) {
     seen.add(certificate);
     // A certificate without a serial number cannot be checked, so treat it as revoked.
     if (certificate.serialNumber === undefined) return true;
-    if (serials.has(normalizeSerial(certificate.serialNumber))) return true;
+    const serial = normalizeSerial(certificate.serialNumber);
+    for (const { issuer, serials } of lists)
+      if (serials.has(serial) && mayBeIssuedBy(certificate, issuer)) return true;
     certificate = (certificate as { issuerCertificate?: PeerCertificate }).issuerCertificate;
   }
   return false;
 }
 
-function readList(der: Buffer): {
-  readonly serials: readonly string[];
-  readonly nextUpdateMs: number;
-} {
+/**
+ * Returns false only if the certificate is clearly from another CA. A tool that writes a list may
+ * reorder or omit attributes of the CA's name, and that must not admit a revoked client.
+ */
+function mayBeIssuedBy({ raw }: PeerCertificate, issuer: readonly string[]): boolean {
+  try {
+    const [signed] = parseValues(sequence(parseValues(raw)[0]));
+    // The first two sequences are the algorithm and the issuer.
+    const [, name] = parseValues(sequence(signed)).filter(({ tag }) => tag === TAG.sequence);
+    const attributes = parseName(name);
+    return issuer.every((each) => attributes.includes(each));
+  } catch {
+    return true;
+  }
+}
+
+/**
+ * Returns a name's attributes as `type=value`. Values keep only visible ASCII, in lower case, so
+ * that the choice of string type does not matter.
+ */
+function parseName(name: Value | undefined): readonly string[] {
+  const attributes = parseValues(sequence(name)).flatMap(({ content }) => parseValues(content));
+  return attributes.map((attribute) => {
+    const [type, value] = parseValues(sequence(attribute));
+    if (type === undefined || value === undefined) throw notAList();
+    const text = value.content.toString("latin1").replace(/[^!-~]/g, "");
+    return `${type.content.toString("hex")}=${text.toLowerCase()}`;
+  });
+}
+
+function readList(der: Buffer): RevocationList {
   const [list] = parseValues(der);
   const [signed] = parseValues(sequence(list));
   const fields = parseValues(sequence(signed));
@@ -64,11 +102,14 @@ function readList(der: Buffer): {
   const revoked = fields[updated + (hasNext ? 2 : 1)];
   const entries = revoked?.tag === TAG.sequence ? parseValues(revoked.content) : [];
   return {
-    serials: entries.map((entry) => {
-      const [serial] = parseValues(sequence(entry));
-      if (serial?.tag !== TAG.integer) throw notAList();
-      return normalizeSerial(serial.content.toString("hex"));
-    }),
+    issuer: parseName(fields[updated - 1]),
+    serials: new Set(
+      entries.map((entry) => {
+        const [serial] = parseValues(sequence(entry));
+        if (serial?.tag !== TAG.integer) throw notAList();
+        return normalizeSerial(serial.content.toString("hex"));
+      }),
+    ),
     nextUpdateMs: hasNext ? parseTime(next) : Infinity,
   };
 }

@@ -225,6 +225,7 @@ describe("gRPC API", { timeout: 240_000 }, () => {
       `grpc_server_handled_total{grpc_code="OK",${range}} 1`,
       `grpc_server_handled_total{grpc_code="InvalidArgument",${range}} 1`,
       'grpc_server_started_total{grpc_method="Watch",grpc_service="grpc.health.v1.Health",grpc_type="server_stream"} 1',
+      "etcd_server_leader_changes_seen_total 1",
       "etcd_server_has_leader 1",
     ])
       assert.ok(first.includes(`${line}\n`), line);

@@ -228,6 +228,28 @@ describe("HTTP/2 flow control", () => {
     }
   });
 
+  test("[H2-8] an empty frame is handled as soon as its split header is complete", () => {
+    const frame = by.data(1, [], FLAG.endStream);
+    for (let cut = 1; cut < frame.length; cut++) {
+      const served = TestConnection.established();
+      served.send(by.headers(1), frame.subarray(0, cut));
+      served.send(frame.subarray(cut));
+      assert.equal(served.stream(1).finished, true);
+    }
+  });
+
+  test("[H2-6] each header block that is ignored after GOAWAY counts as a refused stream", () => {
+    for (const id of [3, 5]) {
+      const served = TestConnection.established();
+      served.send(by.headers(1));
+      served.connection.drain();
+      served.send(by.headers(3));
+      served.countReset = () => false;
+      served.send(by.headers(id));
+      assert.equal(served.connection.ended, true);
+    }
+  });
+
   test("[H2-6] after sending GOAWAY, the server finishes open streams and ignores new streams", () => {
     const served = TestConnection.established();
     served.send(by.headers(1), by.headers(3));

@@ -182,6 +182,21 @@ test("[AUTH-15] a correctly signed token is rejected if its header names another
     assert.equal(tokens.claim(signed(alg)), undefined, alg);
 });
 
+test("[AUTH-15] a token is rejected before its nbf time, or if it requires an extension", () => {
+  const wall = new ManualClock();
+  const tokens = jwtTokens({ algorithm: "RS256", ttlMs: 60_000, ...pairs.RSA }, wall.clock);
+  const nowS = wall.ms / 1_000;
+  const signed = (nbf: unknown, crit?: readonly string[]): string => {
+    const body = part({ username: "ann", revision: 7, exp: nowS + 60, nbf });
+    const text = `${part({ alg: "RS256", crit })}.${body}`;
+    const signature = sign("sha256", Buffer.from(text), pairs.RSA.privateKey);
+    return `${text}.${signature.toString("base64url")}`;
+  };
+  assert.deepEqual(tokens.claim(signed(nowS)), ann);
+  for (const nbf of [nowS + 1, "0", null]) assert.equal(tokens.claim(signed(nbf)), undefined);
+  assert.equal(tokens.claim(signed(nowS, ["b64"])), undefined);
+});
+
 describe("token configuration", () => {
   const directory = mkdtempSync(join(tmpdir(), "quorate-tokens-"));
   after(() => rmSync(directory, { recursive: true, force: true }));
