@@ -176,8 +176,13 @@ describe("commit pump", () => {
       await put(left, "2");
       await put(right, "2");
     };
-    const both = testProcedure((tx) => `${tx.get(left)?.value ?? ""}${tx.get(right)?.value ?? ""}`);
+    // The second key depends on the first value, so one request cannot fetch both.
+    const both = testProcedure((tx) => {
+      const first = tx.get(left)?.value;
+      return first === undefined ? "" : `${first}${tx.get(right)?.value ?? ""}`;
+    });
     assert.equal((await run(both, null)).result, "11");
+    assert.equal(await read(right), "2");
   });
 
   test("[OPT-5] if a stale cache makes a procedure throw, the caller does not see the error", async () => {

@@ -70,10 +70,6 @@ export class SimServer {
   #incarnation: Incarnation | undefined;
   #disk: SimDisk;
   #membership: Membership | undefined;
-  /**
-   * Set once a disk error is injected. From then on, stopping with a DISK error is not a violation.
-   */
-  #expectsDiskError = false;
   /** Set while the server is permanently lost and not yet replaced. */
   #isLost = false;
   #starts = 0;
@@ -115,13 +111,13 @@ export class SimServer {
     try {
       driver = await this.#open(member);
     } catch (error) {
-      if (!this.#expectsDiskError || !QuorateError.is(error, "DISK"))
+      if (!this.#disk.hasFailed || !QuorateError.is(error, "DISK"))
         return report("server-opens", `could not open its data: ${textOf(error)}`);
       return this.#exit(error.failure.what);
     }
     this.#starts++;
     driver.onStopped(({ code, what }) => {
-      if (this.#expectsDiskError && code === "DISK") this.#exit(what);
+      if (this.#disk.hasFailed && code === "DISK") this.#exit(what);
       else report("server-runs", `stopped unexpectedly: ${code} ${what}`);
     });
     driver.onMemberState((standing) => this.#parts.onRoleChange(standing));
@@ -180,7 +176,6 @@ export class SimServer {
 
   /** Lets `after` more disk writes or flushes succeed, then fails the next one. */
   failWrite(after: number): void {
-    this.#expectsDiskError = true;
     this.#disk.failAfter = after;
   }
   healDisk(): void {
@@ -203,6 +198,8 @@ export class SimServer {
   restart(): void {
     const { machine, network } = this.#parts;
     if (machine.isOn || this.#isLost) return;
+    // An injected error excuses only the process that received it.
+    this.#disk.hasFailed = false;
     machine.turnOn();
     network.machineUp(machine);
     this.begin();
@@ -246,7 +243,7 @@ export class SimServer {
       await driver.close();
     } catch (error) {
       // An injected disk error is expected, and `onStopped` has already handled it.
-      if (!this.#expectsDiskError || !QuorateError.is(error, "DISK"))
+      if (!this.#disk.hasFailed || !QuorateError.is(error, "DISK"))
         this.#parts.report("server-runs", `could not close its data: ${textOf(error)}`);
     }
     await member?.close();

@@ -48,6 +48,8 @@ export class SimDisk {
   #incarnation = 0;
   /** The number of writes or flushes that succeed before one fails. If undefined, none fails. */
   failAfter: number | undefined;
+  /** Set when `failAfter` has caused an error. The owner of the disk resets it. */
+  hasFailed = false;
   failWith = "EIO: i/o error, write";
   /** Called once, when the next write has reached the cache but not stable storage. */
   inWrite: (() => void) | undefined;
@@ -243,6 +245,7 @@ export class SimDisk {
   #fails(): boolean {
     if (this.failAfter === undefined || this.failAfter-- > 0) return false;
     this.failAfter = undefined;
+    this.hasFailed = true;
     return true;
   }
 

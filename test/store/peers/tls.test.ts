@@ -9,6 +9,7 @@ import { hostClock } from "../../../src/host/clock.ts";
 import type { PeerTlsOptions } from "../../../src/server/cluster/peer-sockets.ts";
 import { parsePeerUrl, PeerListener } from "../../../src/server/cluster/peer-sockets.ts";
 import { FairScheduler } from "../../../src/store/service/fair-scheduler.ts";
+import type { DialPeer } from "../../../src/store/service/peers/peer-dial.ts";
 import { Authority, noOpenssl } from "../../server/authority.ts";
 import { waitForLeader, SocketMember } from "./socket-member.ts";
 import { until } from "../../support/until.ts";
@@ -65,26 +66,77 @@ test(
 );
 
 test(
-  "[PEER-TLS-2] a peer whose certificate has the wrong CA and name cannot connect",
+  "[PEER-TLS-2] a peer whose certificate is from another CA cannot connect",
   { skip },
   async () => {
     await withDirectory(async (directory) => {
       const authority = new Authority(join(directory, "ca"));
       const other = new Authority(join(directory, "other"));
-      const named = { ...identity(authority, "m1"), peerCertAllowedCn: "m2" };
       // This member trusts the cluster's CA, but its own certificate is from another CA.
       const stranger = identity(other, "m3", authority);
-      await inClusterOf([named, identity(authority, "m2"), stranger], async (members) => {
-        const [one, two, three] = members as [SocketMember, SocketMember, SocketMember];
-        await waitForLeader([one, two]);
-        assert.equal(three.sim.raft.leader, 0);
-        assert.deepEqual([...three.identified.keys()], []);
-        assert.ok(!one.links.stateOf(3).isConnected && !three.links.stateOf(1).isConnected);
-        assert.deepEqual([...one.identified.keys()], [2]);
-      });
+      await inClusterOf(
+        [identity(authority, "m1"), identity(authority, "m2"), stranger],
+        async (members) => {
+          const [one, two, three] = members as [SocketMember, SocketMember, SocketMember];
+          await waitForLeader([one, two]);
+          assert.equal(three.sim.raft.leader, 0);
+          assert.deepEqual([...three.identified.keys()], []);
+          assert.ok(!one.links.stateOf(3).isConnected && !three.links.stateOf(1).isConnected);
+          assert.deepEqual([...one.identified.keys()], [2]);
+        },
+      );
     });
   },
 );
+
+/** Returns whether a member with the options `listening` replies to one with `dialling`. */
+async function getsReply(listening: PeerTlsOptions, dialling: PeerTlsOptions): Promise<boolean> {
+  let hasReply: boolean | undefined;
+  const dial =
+    (real: DialPeer): DialPeer =>
+    (url, attach, signal) =>
+      real(
+        url,
+        (stream) => {
+          const handler = attach(stream);
+          return {
+            received: (bytes) => {
+              hasReply ??= true;
+              handler.received(bytes);
+            },
+            drained: () => handler.drained(),
+            closed: (reason) => {
+              hasReply ??= false;
+              handler.closed(reason);
+            },
+          };
+        },
+        signal,
+      );
+  const members = [
+    await SocketMember.open(1, [1, 2], { tls: listening }),
+    await SocketMember.open(2, [1, 2], { tls: dialling, dial }),
+  ];
+  try {
+    for (const member of members) member.start(members);
+    await until(
+      () => hasReply !== undefined,
+      () => "the connection got no reply and is still open",
+    );
+    return hasReply === true;
+  } finally {
+    await Promise.all(members.map((member) => member.close()));
+  }
+}
+
+test("[PEER-TLS-2] a peer from the trusted CA needs the allowed name", { skip }, async () => {
+  await withDirectory(async (directory) => {
+    const authority = new Authority(join(directory, "ca"));
+    const named = { ...identity(authority, "m1"), peerCertAllowedCn: "allowed" };
+    assert.equal(await getsReply(named, identity(authority, "allowed")), true);
+    assert.equal(await getsReply(named, identity(authority, "other")), false);
+  });
+});
 
 test(
   "[PEER-TLS-3] listening for peers on a public address requires mutual TLS or insecureBind",
