@@ -27,7 +27,6 @@ interface RemoteWatch {
    * when the watch's consumer can accept more.
    */
   unacknowledged: number;
-  held: boolean;
 }
 
 export class RemoteWatches {
@@ -56,15 +55,11 @@ export class RemoteWatches {
       skip: 0,
       started: false,
       unacknowledged: 0,
-      held: false,
     };
     this.#open.set(watch.id, watch);
     this.#sendOpen(watch, request.startRevision);
     return {
-      resume: () => {
-        watch.held = false;
-        this.#acknowledge(watch);
-      },
+      resume: () => this.#acknowledge(watch),
       cancel: () => {
         if (this.#open.delete(watch.id)) this.#send({ kind: "watchCancel", id: watch.id });
       },
@@ -130,7 +125,6 @@ export class RemoteWatches {
     watch.unacknowledged++;
     const isProgress = batch.events.length === 0 && watch.request.progress === true;
     const taken = events.length > 0 || isProgress ? watch.sink.batch({ ...batch, events }) : true;
-    watch.held = !taken;
     if (taken) this.#acknowledge(watch);
   }
 

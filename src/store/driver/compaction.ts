@@ -18,6 +18,8 @@ export class Compaction {
   readonly #onReplied: () => void;
   #base: Base;
   #running = false;
+  /** Set if more versions may have become removable since the running removal began. */
+  #mustRepeat = false;
   #compactedTo = 0;
   /**
    * Replies to compaction requests. Each reply waits until the compacted versions are removed from
@@ -88,13 +90,15 @@ export class Compaction {
   /** Removes the compacted versions that no reader still needs. */
   #work(): void {
     const base = this.#base;
+    this.#mustRepeat = this.#running;
     if (this.#running || base.isCompactionDone) return;
     this.#running = true;
     this.#compactedTo = base.compactRevision;
     runInSlices(this.#clock, base.compactWork()).then(() => {
       this.#running = false;
       this.#releaseReplies();
-      this.applied();
+      if (this.#mustRepeat) this.#work();
+      else this.applied();
     }, this.#failed);
   }
 

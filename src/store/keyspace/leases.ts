@@ -134,9 +134,6 @@ export class Leases {
       // Skip stale heap entries. If the lease was granted again or is being revoked, the heap has a
       // newer entry for it.
       if (this.#byId.get(lease.id) !== lease || top.at > lease.endsAt) continue;
-      // The lease is being revoked, so it already has another heap entry with an earlier expiry
-      // time.
-      if (lease.endsAt < top.at) continue;
       if (lease.endsAt > nowMs) {
         this.#push({ at: lease.endsAt, lease });
         continue;
