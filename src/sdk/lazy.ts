@@ -30,8 +30,7 @@ export function lazyKeyspace(
     opening ??= open().then(
       (keyspace) => {
         opened = keyspace;
-        for (const each of onOpen) each(keyspace);
-        onOpen.clear();
+        for (const each of Array.from(onOpen)) if (onOpen.has(each)) each(keyspace);
         keyspace.observe((state) => {
           if (state !== "closed" || isClosed) return;
           opening = opened = undefined;
@@ -61,7 +60,7 @@ export function lazyKeyspace(
     watch: (request, options) =>
       opened?.watch(request, options) ??
       deferWatch(get().then((keyspace) => keyspace.watch(request, options))),
-    observe: (listener) => opened?.observe(listener) ?? deferObserve(onOpen, listener),
+    observe: (listener) => observeEach(opened, onOpen, listener),
     connectionError: () => opened?.connectionError?.(),
     close: async () => {
       isClosed = true;
@@ -89,16 +88,22 @@ function deferWatch(watch: Promise<Watch>): Watch {
   };
 }
 
-function deferObserve(
+/** Attaches `listener` to the open backend, if any, and to each backend that opens later. */
+function observeEach(
+  opened: Keyspace | undefined,
   onOpen: Set<(keyspace: Keyspace) => void>,
   listener: (state: WireState) => void,
 ): () => void {
   let stop = (): void => {};
   const begin = (keyspace: Keyspace): void => {
+    stop();
     stop = keyspace.observe(listener);
+    // The listener may have unsubscribed during its first call.
+    if (!onOpen.has(begin)) stop();
   };
   onOpen.add(begin);
-  listener("suspended");
+  if (opened === undefined) listener("suspended");
+  else begin(opened);
   return () => {
     onOpen.delete(begin);
     stop();

@@ -5,9 +5,6 @@
 import { explainAll } from "../../mechanisms/explain-all.ts";
 import type { Explained, Primitive } from "../../mechanisms/explain.ts";
 import { PRIMITIVES } from "../../mechanisms/explain.ts";
-import { lockObject } from "../../mechanisms/selection/contention/lock-object.ts";
-import { list as listContenders } from "../../mechanisms/selection/contention/procedures.ts";
-import { LOCK } from "../../mechanisms/selection/lock/lock.ts";
 import type { Quorate } from "../../sdk/index.ts";
 import { callOptions, withConnection, type Context } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
@@ -67,8 +64,7 @@ async function printByName(
 ): Promise<ExitCode> {
   const { terminal } = context;
   const { primitive, name } = subject;
-  const all = await q.explain(name, { primitive, ...callOptions(context) });
-  const found = await Promise.all(all.map((each) => withLeaseId(context, q, name, each)));
+  const found = await q.explain(name, { primitive, ...callOptions(context) });
   if (terminal.format === "json") terminal.json({ name, found: found.map(toJson) });
   else if (found.length === 0)
     terminal.note(
@@ -104,30 +100,4 @@ function toJson({ primitive: kind, ...rest }: Explained): Readonly<Record<string
 /** Returns the backend's current time, against which deadlines are measured. */
 async function backendTime(context: Context, q: Quorate): Promise<number> {
   return (await q.commitment.keyspace.call({ kind: "status" }, callOptions(context))).time;
-}
-
-/** Adds `leaseId` to the holder of a leased lock. An operator needs it for `release-lease`. */
-async function withLeaseId(
-  context: Context,
-  q: Quorate,
-  name: string,
-  explained: Explained,
-): Promise<Explained> {
-  if (explained.primitive !== "lock") return explained;
-  const [holder] = explained.holders;
-  if (holder?.expiresAt === undefined) return explained;
-  const on = lockObject(q, LOCK, name, { kind: "first" }, false);
-  const args = { prefix: on.prefix, permits: false, etcdName: false };
-  const { contenders, granted, tokenBase } = await on.run(
-    listContenders,
-    args,
-    callOptions(context),
-  );
-  // Compare tokens, because the lock may have a new holder by now.
-  const lease = contenders.find(
-    ({ key, created }) =>
-      tokenBase + (granted?.key === key ? (granted.token ?? created) : created) === holder.token,
-  );
-  const holders = [{ ...holder, leaseId: lease?.key.slice(on.prefix.length) }];
-  return { ...explained, holders };
 }

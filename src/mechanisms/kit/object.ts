@@ -193,6 +193,6 @@ export function requireGuarantee(
   throw fail("GUARANTEE", {
     object,
     what: needs.join("; "),
-    remedy: `Use file:, quorate: or etcd:, or connect with { accept: "${guarantee.consistency}" } and guard the resource with the token.`,
+    remedy: `Use file:, quorate:, postgres: or etcd:, or connect with { accept: "${guarantee.consistency}" } and guard the resource with the token.`,
   });
 }

@@ -277,6 +277,7 @@ export function lockCases(test: Test): void {
     const extended = await b.lock("lease").extendLease(lease.id, 120_000);
     assert.ok(extended.ok && extended.expiresAt.getTime() > lease.expiresAt.getTime());
     assert.deepEqual((await b.lock("lease").explain()).holders[0]?.expiresAt, extended.expiresAt);
+    assert.equal((await b.lock("lease").explain()).holders[0]?.leaseId, lease.id);
     assert.deepEqual(await b.lock("lease").releaseLease(lease.id), { ok: true });
     const again = await b.lock("lease").releaseLease(lease.id);
     assert.equal(again.ok || again.reason, "not-found");

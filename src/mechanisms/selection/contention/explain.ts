@@ -25,6 +25,8 @@ export interface ContenderInfo {
 
 export interface Party extends ContenderInfo {
   readonly token: number;
+  /** For a lease: the id that `extendLease` and `releaseLease` take. */
+  readonly leaseId?: string | undefined;
   /** The time since the contender joined the queue, in ms. */
   readonly sinceMs: number | undefined;
 }
@@ -68,7 +70,8 @@ export async function explain(on: LockObject, options?: CallOptions): Promise<Ex
     const owned = granted?.key === key ? (granted.token ?? created) : created;
     const party = partyOf(key, result.tokenBase + owned, record, result.now);
     const behind = blockerKey(at);
-    if (behind === undefined) holders.push(party);
+    const lease = record.expiresAt === undefined ? {} : { leaseId: key.slice(on.prefix.length) };
+    if (behind === undefined) holders.push({ ...party, ...lease });
     else
       waiters.push({
         ...party,
