@@ -24,7 +24,7 @@ const customer = (request: express.Request): string | undefined => request.get("
 // The rate limit runs second, so a retry that gets the stored response does not count against it.
 const protection = [
   idempotent(payments, { scope: customer }),
-  rateLimit(charges, { key: customer }),
+  rateLimit(charges, { key: (request: express.Request) => customer(request) ?? "anonymous" }),
 ];
 
 const app = express();

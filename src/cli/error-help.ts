@@ -62,9 +62,9 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
     remedy: "Use a backend with this guarantee, or accept the weaker one explicitly.",
   },
   BACKEND_MISSING: {
-    cause: "The URL needs a client package that is not installed.",
+    cause: "The URL needs a client package that is not installed or failed to load.",
     effect: NO_EFFECT,
-    remedy: "Install the package with the command in the message.",
+    remedy: "Install the package, or keep it out of your bundle, as the message says.",
   },
   LOST: {
     cause:

@@ -7,7 +7,7 @@
  */
 import { Command, CommanderError, Option } from "commander";
 import { fail, type QuorateError } from "../base/errors.ts";
-import { missingUrlError, redactUrl } from "../sdk/address.ts";
+import { missingUrlError, redactQuoted, redactUrl } from "../sdk/address.ts";
 import { COMMANDS, type CommandSpec, GROUPS } from "./catalogue/catalogue.ts";
 import { type Context, report } from "./context.ts";
 import { EXIT, EXIT_MEANING, type ExitCode } from "./exit-codes.ts";
@@ -74,7 +74,11 @@ function usageError(error: CommanderError): QuorateError {
   const [what = "", ...suggestion] = error.message.replace(/^error: /, "").split("\n");
   const hint = suggestion.join(" ").replace(/^\(|\)$/g, "");
   const remedy = `${hint === "" ? "" : `${hint} `}See quorate help COMMAND.`;
-  return fail("INVALID", { object: "command line", what: what.replace(/\.$/, ""), remedy });
+  return fail("INVALID", {
+    object: "command line",
+    what: redactQuoted(what.replace(/\.$/, "")),
+    remedy,
+  });
 }
 
 /** Returns the help for the command at `path`, or for the whole program if `path` is empty. */
@@ -164,7 +168,7 @@ function build(environment: Environment, run: Run): Command {
   for (const { usage, meaning, variable, defaultValue, secret } of GLOBAL_FLAGS) {
     const value = secret === true ? undefined : (environment[variable] ?? defaultValue);
     // The help shows the default, so remove any password from the URL.
-    const shown = value === undefined ? undefined : JSON.stringify(redactUrl(value));
+    const shown = value && JSON.stringify(variable === "QUORATE_URL" ? redactUrl(value) : value);
     program.addOption(new Option(usage, meaning).default(value, shown));
   }
   prepare(program);

@@ -11,6 +11,7 @@
  */
 import { fail, type QuorateError } from "../base/errors.ts";
 import type { InitialMember } from "../server/cluster/membership.ts";
+import { redactQuoted } from "../sdk/address.ts";
 import { suggest } from "./suggest.ts";
 import {
   parseInitialCluster,
@@ -381,7 +382,7 @@ function resolveSetting(
     if (!(error instanceof ParseError)) throw error;
     throw configError(
       found[0],
-      `${JSON.stringify(found[1])} is not ${error.message}`,
+      `${redactQuoted(JSON.stringify(found[1]))} is not ${error.message}`,
       `Give ${error.message}.`,
     );
   }

@@ -7,7 +7,7 @@
  */
 import type * as grpcJs from "@grpc/grpc-js";
 import type { ChannelCredentials, ChannelOptions, Client, ServiceError } from "@grpc/grpc-js";
-import { fail } from "../base/errors.ts";
+import { driverError } from "./driver-error.ts";
 import type { GrpcStream, GrpcStreamHandler, GrpcClient } from "../base/ports/grpc.ts";
 import { GrpcStatus } from "../base/ports/grpc.ts";
 import { isLoopback } from "../base/ports/network.ts";
@@ -27,15 +27,7 @@ async function loadGrpc(): Promise<Grpc> {
   try {
     return await import("@grpc/grpc-js");
   } catch (error) {
-    throw fail(
-      "BACKEND_MISSING",
-      {
-        object: "etcd backend",
-        what: "needs the package @grpc/grpc-js, which is not installed",
-        remedy: "Run npm install @grpc/grpc-js.",
-      },
-      error,
-    );
+    throw driverError("etcd backend", "@grpc/grpc-js", error);
   }
 }
 

@@ -2,7 +2,7 @@
  * Connects to PostgreSQL through `pg`, an optional peer dependency that is loaded only when
  * connecting by URL. The required types are declared here instead of being imported from `pg`.
  */
-import { fail } from "../base/errors.ts";
+import { driverError } from "./driver-error.ts";
 import type { SqlConnect, SqlEvents, SqlRow, SqlSession } from "../base/ports/sql.ts";
 
 /** The subset of `pg.Pool` that Quorate uses. */
@@ -56,9 +56,7 @@ export function fromPool(pool: PgPool): SqlConnect {
 /** Returns a function that connects to `url`. Errors: BACKEND_MISSING (definite). */
 export async function fromUrl(url: string): Promise<SqlConnect> {
   const { default: pg } = await import("pg").catch((error: unknown) => {
-    const what = "needs the package pg, which is not installed";
-    const remedy = "Run npm install pg.";
-    throw fail("BACKEND_MISSING", { object: "PostgreSQL backend", what, remedy }, error);
+    throw driverError("PostgreSQL backend", "pg", error);
   });
   return async (events) => {
     const client = new pg.Client({

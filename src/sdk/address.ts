@@ -26,12 +26,52 @@ export function missingUrlError(how: string): QuorateError {
   return fail("CONFIG", { object: "url", what: "is missing or empty", remedy });
 }
 
+const HIDDEN = "***";
+const HOST_PORT = /^(\[[\w:.%]+\]|[\p{L}\w.%-]+)(?::(\d+))?$/u;
+
 /**
- * Removes the password from a URL. Also removes the query of a PostgreSQL URL, which may contain a
- * password.
+ * Returns the parts of a URL that are known to be harmless: the scheme, the database user, the
+ * hosts and a plain path. The password and the query are left out, and `***` replaces any part that
+ * is malformed. Different URLs can give the same result.
  */
 export function redactUrl(url: string): string {
-  return url.replace(/^([a-z]+:\/\/[^/@:]*):[^/]*@/, "$1@").replace(/^(postgres[^?]*)\?.*/, "$1");
+  if (/^(file:|memory:)|^(\.{0,2}\/[\w./-]*|[\w.-]+:\d{1,5})?$/.test(url)) return url;
+  const [, scheme, authority = "", rest = ""] =
+    /^([\s"']*[a-z][a-z\d+]*:\/\/)([^/?#]*)(.*)$/is.exec(url) ?? [];
+  if (scheme === undefined) return HIDDEN;
+  const at = authority.lastIndexOf("@");
+  const hosts = authority.slice(at + 1);
+  const areHosts = hosts.split(",").every((each) => each === "" || HOST_PORT.test(each));
+  // With a later @, what looks like a host and a path may be parts of a password.
+  if (!areHosts || rest.includes("@")) return scheme + HIDDEN;
+  const user = /^([\w.@%+-]+)(:|$)/.exec(authority.slice(0, Math.max(0, at)))?.[1];
+  // Other schemes often have a token in place of the user.
+  const showsUser = user !== undefined && /^(quorate|postgres)/.test(scheme);
+  const path = /^([\p{L}\w./%~-]*)([?#]|$)/u.exec(rest)?.[1] ?? `/${HIDDEN}`;
+  return scheme + (showsUser ? `${user}@` : "") + hosts + path;
+}
+
+/** Redacts a quoted argument or setting from its first URL on, if it may contain a secret. */
+export function redactQuoted(text: string): string {
+  return text.replace(/[a-z]+:\/\/.*[@?].*?(?=["'\]]*$)/is, redactUrl);
+}
+
+/**
+ * Throws CONFIG if the password in `url` seems to contain a bare `/`, `?` or `#`. A parser would
+ * take a part of that password for the host, and network errors would print it.
+ */
+export function requireEncodedPassword(url: string): void {
+  if (!/:\/\/[^/?#]*[/?#].*@/s.test(url.replace(/\?\w+=.*/s, ""))) return;
+  throw fail("CONFIG", {
+    object: `url ${redactUrl(url)}`,
+    what: "has /, ? or # before its last @",
+    remedy: "Percent-encode the user and the password, as encodeURIComponent does.",
+  });
+}
+
+/** Says that `address` is malformed. Quotes it only if the redacted URL `label` shows it too. */
+export function describeInvalidAddress(address: string, label: string): string {
+  return `${label.includes(address) ? address || "nothing" : "an address"} is not HOST:PORT`;
 }
 
 /**
@@ -42,6 +82,7 @@ export function parseServerUrl(url: string): {
   readonly addresses: readonly Address[];
   readonly credentials: UserCredentials | undefined;
 } {
+  requireEncodedPassword(url);
   const authority = url.replace(/^quorates?:\/\//, "").replace(/\/.*$/, "");
   const at = authority.lastIndexOf("@");
   const addresses = authority
@@ -52,12 +93,12 @@ export function parseServerUrl(url: string): {
 }
 
 function parseAddress(each: string, url: string): Address {
-  const found = /^(\[[^\]]+\]|[^:]+)(?::(\d+))?$/.exec(each);
+  const found = HOST_PORT.exec(each);
   const port = Number(found?.[2] ?? DEFAULT_PORT);
   if (found === null || port < 1 || port > 65_535) {
     throw fail("CONFIG", {
       object: `url ${url}`,
-      what: `${each || "nothing"} is not HOST:PORT`,
+      what: describeInvalidAddress(each, url),
       remedy: "Give a URL such as quorate://127.0.0.1:2379.",
     });
   }

@@ -5,6 +5,8 @@ import type { CommitmentLayer } from "../contract/layer.ts";
 export interface Backend {
   /** The backend's URL, for use in messages. */
   readonly label: string;
+  /** Tells apart backends whose labels hide the difference. Default: `label`. */
+  readonly id?: string | undefined;
   /**
    * True if the backend does not run Quorate's code, as with etcd and PostgreSQL. Clients then run
    * procedures and process expired deadlines themselves.

@@ -152,7 +152,7 @@ function connectLazily(...args: ConnectArgs): LazyQuorate {
   const connections = (global[LAZY] ??= new Map<string, LazyQuorate>());
   // The cache key includes the credentials, so that a caller never gets another user's permissions.
   const { user, password } = options.credentials ?? {};
-  const target = typeof url === "string" ? url : backend.label;
+  const target = typeof url === "string" ? url : (backend.id ?? backend.label);
   const name = JSON.stringify([target, user, password]);
   const found = connections.get(name);
   if (found !== undefined && !found.commitment.closing.aborted) return found;
@@ -270,7 +270,7 @@ function backendOf(url: string | Backend, options: ConnectOptions): Backend {
       return native((signal) => openOverWire(url, options, signal));
     case "etcd://":
       return {
-        label: url,
+        label: redactUrl(url),
         foreign: true,
         open: async (signal) => (await import("./etcd.ts")).etcdFromUrl(url).open(signal),
       };

@@ -7,6 +7,7 @@ import { requireKnownOptions } from "../contract/call-options.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import type { EtcdTls } from "../host/grpc-client.ts";
+import { describeInvalidAddress, redactUrl, requireEncodedPassword } from "./address.ts";
 import type { Backend } from "./backend.ts";
 
 export type { Backend } from "./backend.ts";
@@ -32,7 +33,7 @@ export interface EtcdOptions {
 export function etcd(options: EtcdOptions = {}): Backend {
   requireKnownOptions("backend etcd", options, { endpoints: true, tls: true });
   const endpoints = options.endpoints ?? ["127.0.0.1:2379"];
-  const label = `etcd://${endpoints.join(",")}`;
+  const label = redactUrl(`etcd://${endpoints.join(",")}`);
   for (const each of endpoints) checkEndpoint(label, each);
   return {
     label,
@@ -50,6 +51,7 @@ export function etcd(options: EtcdOptions = {}): Backend {
 
 /** Returns the backend for an `etcd://host:port,host:port` URL. */
 export function etcdFromUrl(url: string): Backend {
+  requireEncodedPassword(url);
   const authority = url.slice("etcd://".length).replace(/\/.*$/, "");
   const endpoints = authority
     .split(",")
@@ -58,10 +60,10 @@ export function etcdFromUrl(url: string): Backend {
 }
 
 function checkEndpoint(label: string, endpoint: string): void {
-  if (/^(\[[^\]]+\]|[^:[\]/\s]+):\d{1,5}$/.test(endpoint)) return;
+  if (/^(\[[^\]]+\]|[^:[\]/\s@?#]+):\d{1,5}$/.test(endpoint)) return;
   throw fail("CONFIG", {
     object: `backend ${label}`,
-    what: `${endpoint || "nothing"} is not HOST:PORT`,
-    remedy: "Give an endpoint such as 127.0.0.1:2379.",
+    what: describeInvalidAddress(endpoint, label),
+    remedy: "Give an endpoint such as 127.0.0.1:2379, without a scheme, user or password.",
   });
 }

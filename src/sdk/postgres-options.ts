@@ -4,7 +4,9 @@ import { requireKnownOptions, formatValue } from "../contract/call-options.ts";
 import type { PgPool } from "../host/postgres.ts";
 import { fromPool, fromUrl } from "../host/postgres.ts";
 import type { SqlConnect } from "../base/ports/sql.ts";
-import { redactUrl } from "./address.ts";
+import { hostSha256 } from "../host/digest.ts";
+import { fingerprint } from "../mechanisms/kit/fingerprint.ts";
+import { redactUrl, requireEncodedPassword } from "./address.ts";
 
 /** Options for `postgres()`. Set either `pool` or `url`. */
 export interface PostgresOptions {
@@ -21,6 +23,8 @@ export interface PostgresOptions {
 
 export interface PostgresTarget {
   readonly label: string;
+  /** See `Backend.id`. */
+  readonly id: string;
   readonly schema: string;
   /** Loads the driver. */
   readonly driver: () => Promise<SqlConnect>;
@@ -37,8 +41,9 @@ export function postgresTarget(options: PostgresOptions = {}): PostgresTarget {
   requireKnownOptions(OBJECT, options, { pool: true, url: true, schema: true });
   const { pool, url } = options;
   if (pool === undefined && typeof url === "string" && isPostgresUrl(url)) {
+    requireEncodedPassword(url);
     const schema = schemaName(options.schema ?? /[?&]quorate_schema=([^&]*)/.exec(url)?.[1]);
-    return { label: labelOf(url, schema), schema, driver: () => fromUrl(url) };
+    return { ...namesOf(url, schema), schema, driver: () => fromUrl(url) };
   }
   if (url !== undefined || typeof pool?.totalCount !== "number") {
     const remedy = 'Give { pool } with a pg.Pool, or { url: "postgres://USER@HOST/DATABASE" }.';
@@ -52,7 +57,7 @@ export function postgresTarget(options: PostgresOptions = {}): PostgresTarget {
   }
   const schema = schemaName(options.schema);
   const driver = (): Promise<SqlConnect> => Promise.resolve(fromPool(pool));
-  return { label: labelOf(urlOf(pool), schema), schema, driver };
+  return { ...namesOf(urlOf(pool), schema), schema, driver };
 }
 
 export function isPostgresUrl(url: string): boolean {
@@ -71,8 +76,9 @@ export function schemaName(given: unknown = "quorate"): string {
   });
 }
 
-function labelOf(url: string, schema: string): string {
-  return redactUrl(url) + (schema === "quorate" ? "" : `?quorate_schema=${schema}`);
+function namesOf(url: string, schema: string): Pick<PostgresTarget, "label" | "id"> {
+  const label = redactUrl(url) + (schema === "quorate" ? "" : `?quorate_schema=${schema}`);
+  return { label, id: fingerprint([url, schema], hostSha256) };
 }
 
 function urlOf({ options = {} }: PgPool): string {

@@ -23,9 +23,10 @@ export type { PostgresOptions } from "./postgres-options.ts";
  * errors are definite.
  */
 export function postgres(options: PostgresOptions): Backend {
-  const { label, schema, driver } = postgresTarget(options);
+  const { label, id, schema, driver } = postgresTarget(options);
   return {
     label,
+    id,
     foreign: true,
     open: async (signal, logger) => {
       const [connect, { openPostgres }, { allProcedures }] = await Promise.all([

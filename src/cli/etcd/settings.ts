@@ -7,6 +7,7 @@
  */
 import type { QuorateError } from "../../base/errors.ts";
 import { fail } from "../../base/errors.ts";
+import { redactQuoted } from "../../sdk/address.ts";
 import type { EtcdFlag } from "./flags.ts";
 import { ETCD_FLAGS, variableOf } from "./flags.ts";
 import type { InitialMember, MemberOptions } from "../../server/cluster/membership.ts";
@@ -160,7 +161,7 @@ function read({ place, value }: RawValue, reader: (value: string) => unknown): u
     if (!(error instanceof ParseError)) throw error;
     throw configError(
       place,
-      `${JSON.stringify(value)} is not ${error.message}`,
+      `${redactQuoted(JSON.stringify(value))} is not ${error.message}`,
       `Give ${error.message}.`,
     );
   }

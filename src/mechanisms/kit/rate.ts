@@ -1,16 +1,22 @@
-/** Parses rates such as `100/min`. */
+/** Parses rates such as `100/min` and `5/15min`. */
 
-/** A count per second, minute, hour or day, such as `100/min`. */
-export type Rate = `${number}/${"s" | "min" | "h" | "d"}`;
+/** A count per period, such as `100/min` or `5/15min`. The longest period is `365d`. */
+export type Rate = `${number}/${number | ""}${"s" | "min" | "h" | "d"}`;
 
-const PERIOD_MS = { s: 1_000, min: 60_000, h: 3_600_000, d: 86_400_000 } as const;
+/** The remedy for a rate that `parseRate` refuses. */
+export const RATE_REMEDY =
+  'Give a rate such as "100/min" or "5/15min". The units are s, min, h and d, up to 365d.';
 
-/** Parses a rate. Returns undefined if it is malformed or its count is not a positive integer. */
+const UNIT_MS = { s: 1_000, min: 60_000, h: 3_600_000, d: 86_400_000 } as const;
+const PERIOD_MS_MAX = 365 * UNIT_MS.d;
+
+/** Parses a rate. Returns undefined if it is malformed or a number in it is out of range. */
 export function parseRate(
   rate: unknown,
 ): { readonly count: number; readonly periodMs: number } | undefined {
   if (typeof rate !== "string") return undefined;
-  const [, digits, unit] = /^(\d{1,15})\/(s|min|h|d)$/.exec(rate) ?? [];
+  const [, digits, units = "1", unit] = /^(\d{1,15})\/([1-9]\d*)?(s|min|h|d)$/.exec(rate) ?? [];
   const count = Number(digits);
-  return count >= 1 ? { count, periodMs: PERIOD_MS[unit as keyof typeof PERIOD_MS] } : undefined;
+  const periodMs = Number(units) * UNIT_MS[unit as keyof typeof UNIT_MS];
+  return count >= 1 && periodMs <= PERIOD_MS_MAX ? { count, periodMs } : undefined;
 }

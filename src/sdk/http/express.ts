@@ -39,7 +39,7 @@ export type Middleware = (req: ExpressRequest, res: NodeResponse, next: Next) =>
  */
 export function idempotent<R = ExpressRequest>(
   once: OnceHandle,
-  { scope }: IdempotentOptions<R>,
+  { scope, replayHeaders }: IdempotentOptions<R>,
 ): Middleware {
   return (req, res, next) => {
     // Expose the idempotency context as `res.locals.once`, because `req.once` is already an
@@ -52,8 +52,8 @@ export function idempotent<R = ExpressRequest>(
     const respond = async (): Promise<void> => {
       const body = await bodyOf(req as ExpressRequest & ParsedRequest);
       const request = nodeRequest(req, req.method, req.originalUrl, body, res.getHeaders());
-      const keyScope = await scope(req as R);
-      const replacement = await handleNode(once, keyScope, request, { raw: req, res }, begin);
+      const storage = { scope: await scope(req as R), replayHeaders };
+      const replacement = await handleNode(once, storage, request, { raw: req, res }, begin);
       if (replacement !== undefined) sendNode(res, replacement);
     };
     respond().catch(next);
@@ -98,11 +98,11 @@ async function bodyOf({ body, file, files = {} }: ParsedRequest): Promise<unknow
  */
 export function rateLimit<R = ExpressRequest>(
   limit: Limit,
-  { key }: RateLimitOptions<R>,
+  options: RateLimitOptions<R>,
 ): Middleware {
   return (req, res, next) => {
     const check = async (): Promise<void> => {
-      const { headers, refusal } = await checkLimit(limit, await key(req as R));
+      const { headers, refusal } = await checkLimit(limit, options, req as R);
       if (refusal !== undefined) return sendNode(res, refusal);
       addHeaders(res, headers);
       next();

@@ -52,7 +52,7 @@ export type Hook = (request: FastifyRequest, reply: FastifyReply, done: Done) =>
  */
 export function idempotent<R = FastifyRequest>(
   once: OnceHandle,
-  { scope }: IdempotentOptions<R>,
+  { scope, replayHeaders }: IdempotentOptions<R>,
 ): Hook {
   return (request, reply, done) => {
     const begin = (work: OnceAttempt): void => {
@@ -62,9 +62,9 @@ export function idempotent<R = FastifyRequest>(
     const { raw, method, url, body } = request;
     if (isSafe(method)) return begin(attemptWithoutKey());
     const respond = async (): Promise<void> => {
-      const keyScope = await scope(request as R);
+      const storage = { scope: await scope(request as R), replayHeaders };
       const read = nodeRequest(raw, method, url, body, reply.getHeaders());
-      const replacement = await handleNode(once, keyScope, read, { raw, res: reply.raw }, begin);
+      const replacement = await handleNode(once, storage, read, { raw, res: reply.raw }, begin);
       if (replacement !== undefined) send(reply, replacement);
     };
     respond().catch(done);
@@ -75,10 +75,10 @@ export function idempotent<R = FastifyRequest>(
  * Returns a hook that responds with 429 when `key` exceeds its limit. It responds with 503 if the
  * backend is unavailable and `onOutage` is "closed".
  */
-export function rateLimit<R = FastifyRequest>(limit: Limit, { key }: RateLimitOptions<R>): Hook {
+export function rateLimit<R = FastifyRequest>(limit: Limit, options: RateLimitOptions<R>): Hook {
   return (request, reply, done) => {
     const check = async (): Promise<void> => {
-      const { headers, refusal } = await checkLimit(limit, await key(request as R));
+      const { headers, refusal } = await checkLimit(limit, options, request as R);
       if (refusal !== undefined) return send(reply, refusal);
       addHeaders(reply, headers);
       done();

@@ -1,6 +1,6 @@
 /** Adapts the Fetch API's `Request` and `Response` to the framework-independent HTTP code. */
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
-import type { HttpRequest, HttpResponse, Scope } from "./idempotency.ts";
+import type { HttpRequest, HttpResponse, StorageOptions } from "./idempotency.ts";
 import { BODY_BYTES_MAX, handleIdempotent, concatBytes } from "./idempotency.ts";
 
 // Captured at import, so that fake timers in a user's tests do not affect this module.
@@ -32,7 +32,7 @@ export function fetchRequest(
  */
 export function handleFetch(
   once: OnceHandle,
-  scope: Scope,
+  storage: StorageOptions,
   request: HttpRequest,
   work: (once: OnceAttempt) => Promise<Response>,
 ): Promise<Response> {
@@ -50,7 +50,7 @@ export function handleFetch(
       const isKnown = !headers.has("x-hono-already-sent");
       return { status, headers: [...headers], body: isKnown ? await fullBody : undefined };
     };
-    handleIdempotent(once, scope, request, runAndRecord).then((replacement) => {
+    handleIdempotent(once, storage, request, runAndRecord).then((replacement) => {
       if (replacement !== undefined) resolve(fetchResponse(replacement));
       else if (sent !== undefined) resolve(sent);
     }, reject);

@@ -34,15 +34,14 @@ export type { IdempotentFetchOptions } from "./idempotent-fetch.ts";
  */
 export function idempotent<More extends readonly unknown[]>(
   once: OnceHandle,
-  { scope }: IdempotentOptions<Request>,
+  { scope, replayHeaders }: IdempotentOptions<Request>,
   handler: (request: Request, once: OnceAttempt, ...more: More) => Response | Promise<Response>,
 ): (request: Request, ...more: More) => Promise<Response> {
   return async (request, ...more) => {
     if (isSafe(request.method)) return await handler(request, attemptWithoutKey(), ...more);
     const read = fetchRequest(request, await request.clone().arrayBuffer());
-    return await handleFetch(once, await scope(request), read, async (work) =>
-      handler(request, work, ...more),
-    );
+    const storage = { scope: await scope(request), replayHeaders };
+    return await handleFetch(once, storage, read, async (work) => handler(request, work, ...more));
   };
 }
 
@@ -52,11 +51,11 @@ export function idempotent<More extends readonly unknown[]>(
  */
 export function rateLimit<More extends readonly unknown[]>(
   limit: Limit,
-  { key }: RateLimitOptions<Request>,
+  options: RateLimitOptions<Request>,
   handler: (request: Request, ...more: More) => Response | Promise<Response>,
 ): (request: Request, ...more: More) => Promise<Response> {
   return async (request, ...more) => {
-    const { headers, refusal } = await checkLimit(limit, await key(request));
+    const { headers, refusal } = await checkLimit(limit, options, request);
     if (refusal !== undefined) return fetchResponse(refusal);
     const response = await handler(request, ...more);
     // Copy the response, because the headers of a response from `fetch` are immutable.

@@ -11,6 +11,7 @@ import { fail, type Outcome, type QuorateError } from "../../base/errors.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import type { Guarded, Owner } from "../../mechanisms/selection/guard/guard.ts";
 import { accepts, ownerOf, staleToken } from "../../mechanisms/selection/guard/guard.ts";
+import { redactUrl } from "../address.ts";
 
 export interface GuardedObjectOptions {
   readonly owner: Owner;
@@ -42,8 +43,8 @@ export function guardedObject<T = unknown>(
   url: string | URL,
   options: GuardedObjectOptions,
 ): GuardedObject<T> {
-  // Keep the query out of messages, because it may contain a signature.
-  const object = `object ${String(url).replace(/\?.*/, "")}`;
+  const label = redactUrl(String(url));
+  const object = `object ${label}`;
   requireKnownOptions(object, options, { owner: true, fetch: true });
   const { token, holder } = ownerOf(object, options.owner);
   const send = async (
@@ -54,7 +55,9 @@ export function guardedObject<T = unknown>(
     const response = await (options.fetch ?? fetch)(String(url), init)
       .then(readResponse)
       .catch((error: unknown) =>
-        Promise.reject(requestError(object, String(error), outcome, error)),
+        Promise.reject(
+          requestError(object, String(error).replaceAll(String(url), label), outcome, error),
+        ),
       );
     if (response.ok || expected.includes(response.status)) return response;
     throw requestError(

@@ -46,7 +46,7 @@ export type Middleware = (c: HonoContext, next: () => Promise<void>) => Promise<
  */
 export function idempotent<C = ScopeContext>(
   once: OnceHandle,
-  { scope }: IdempotentOptions<C>,
+  { scope, replayHeaders }: IdempotentOptions<C>,
 ): Middleware {
   return async (c, next) => {
     const { raw } = c.req;
@@ -64,9 +64,9 @@ export function idempotent<C = ScopeContext>(
       await begin(work);
       return c.res;
     };
-    const keyScope = await scope(c as C);
+    const storage = { scope: await scope(c as C), replayHeaders };
     const request = fetchRequest(raw, body, withPresetHeaders(c, new Response()).headers);
-    const response = await handleFetch(once, keyScope, request, run);
+    const response = await handleFetch(once, storage, request, run);
     if (!hasBegun) return withPresetHeaders(c, response);
     // Clear the old response first. Otherwise Hono would merge its headers into the new response.
     c.res = undefined;
@@ -81,10 +81,10 @@ export function idempotent<C = ScopeContext>(
  */
 export function rateLimit<C = ScopeContext>(
   limit: Limit,
-  { key }: RateLimitOptions<C>,
+  options: RateLimitOptions<C>,
 ): Middleware {
   return async (c, next) => {
-    const { headers, refusal } = await checkLimit(limit, await key(c as C));
+    const { headers, refusal } = await checkLimit(limit, options, c as C);
     if (refusal !== undefined) return withPresetHeaders(c, fetchResponse(refusal));
     await next();
     for (const [name, value] of headers) c.header(name, value, { append: true });

@@ -7,6 +7,7 @@
  *   meanwhile.
  * - I2 The handler's response always reaches the client, even if it cannot be stored.
  * - I3 Keys in different scopes never collide.
+ * - I4 Cookies and credentials in headers are not stored, unless the user names them.
  *
  * Source: the IETF draft "The Idempotency-Key HTTP Header Field"; RFC 9457 for problem details.
  */
@@ -59,7 +60,7 @@ interface StoredResponse {
  * A non-empty string or a finite number. An undefined scope, for example for an unknown user,
  * throws INVALID.
  */
-export type Scope = string | number | undefined;
+type Scope = string | number | undefined;
 
 export interface IdempotentOptions<R> {
   /**
@@ -67,6 +68,16 @@ export interface IdempotentOptions<R> {
    * choose the same key.
    */
   readonly scope: (request: R) => Scope | Promise<Scope>;
+  /**
+   * Response headers to store and replay although they carry credentials, such as `["set-cookie"]`.
+   * Anyone who can read the backend can then read them. Default: none.
+   */
+  readonly replayHeaders?: readonly string[] | undefined;
+}
+
+/** The options of `idempotent`, with the scope of one request. */
+export interface StorageOptions extends Pick<IdempotentOptions<never>, "replayHeaders"> {
+  readonly scope: Scope;
 }
 
 /** Reports whether the HTTP method has no side effects, and therefore needs no idempotency key. */
@@ -96,13 +107,14 @@ export function attemptWithoutKey(): OnceAttempt {
  */
 export async function handleIdempotent(
   once: OnceHandle,
-  scope: Scope,
+  { scope, replayHeaders = [] }: StorageOptions,
   request: HttpRequest,
   work: (once: OnceAttempt) => Promise<HttpResponse>,
 ): Promise<HttpResponse | undefined> {
   const key = parseKey(request.header("idempotency-key"));
   if (typeof key !== "string") return key;
   const name = nameText([scope as string, key], "scope of an idempotency key");
+  const named = new Set(replayHeaders.map((each) => each.toLowerCase()));
   const own: { response?: HttpResponse; hasBegun?: true } = {};
   try {
     const attempt = async (given: OnceAttempt): Promise<StoredResponse | null> => {
@@ -113,7 +125,7 @@ export async function handleIdempotent(
       const { status } = response;
       if (status >= 500 && status !== 503) throw new Error(`the handler ended with ${status}`);
       if (status !== 429 && status !== 503)
-        return toStoredResponse(response, request.presetHeaders);
+        return toStoredResponse(response, request.presetHeaders, named);
       given.forget();
       return null;
     };
@@ -209,6 +221,10 @@ const NOT_STORED = new Set([
   ...["ratelimit", "ratelimit-policy"],
 ]);
 
+/** Matches the names of headers that carry credentials, with any prefix such as `x-` or `set-`. */
+const CREDENTIALS =
+  /(^|-)(cookie2?|authorization|authentication-info|api-?key|secret|jwt|session-id|(access|auth|[cx]srf|id|refresh|security|session)-?token)$/;
+
 function mergeHeaders(
   presetHeaders: HttpResponse["headers"],
   own: HttpResponse["headers"],
@@ -220,11 +236,13 @@ function mergeHeaders(
 function toStoredResponse(
   { status, headers, body }: HttpResponse,
   presetHeaders: HttpResponse["headers"],
+  named: ReadonlySet<string>,
 ): StoredResponse {
   if (body === undefined) return { status, headers: [] };
   const others = new Set(presetHeaders.map((field) => field.join(":")));
   const kept = headers.filter(([name, value]) => {
     const field = name.toLowerCase();
+    if (CREDENTIALS.test(field) && !named.has(field)) return false;
     return !NOT_STORED.has(field) && !others.has(`${field}:${value}`);
   });
   try {

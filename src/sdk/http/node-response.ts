@@ -10,7 +10,7 @@
  *   ends it.
  */
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
-import type { HttpRequest, HttpResponse, Scope } from "./idempotency.ts";
+import type { HttpRequest, HttpResponse, StorageOptions } from "./idempotency.ts";
 import { BODY_BYTES_MAX, handleIdempotent, concatBytes, problem } from "./idempotency.ts";
 
 type Method = (...args: never[]) => unknown;
@@ -71,7 +71,7 @@ export function nodeRequest(
  */
 export async function handleNode(
   once: OnceHandle,
-  scope: Scope,
+  storage: StorageOptions,
   request: HttpRequest,
   { raw, res }: { readonly raw: NodeRequest; readonly res: NodeResponse },
   next: (work: OnceAttempt) => void,
@@ -84,7 +84,7 @@ export async function handleNode(
   }
   let recorder: ResponseRecorder | undefined;
   try {
-    const replacement = await handleIdempotent(once, scope, request, (work) => {
+    const replacement = await handleIdempotent(once, storage, request, (work) => {
       recorder = new ResponseRecorder(res);
       next(work);
       return recorder.ended;

@@ -8,7 +8,10 @@ type Fields = Readonly<Record<string, string>>;
 
 /** The part of `q.limit(…)` that the middleware uses. */
 export interface Limit {
-  allow(key: Name): Promise<
+  allow(
+    key: Name,
+    options: { readonly cost: number | undefined; readonly timeoutMs: number | undefined },
+  ): Promise<
     | { readonly ok: true; readonly headers: Fields }
     | {
         readonly ok: false;
@@ -19,11 +22,18 @@ export interface Limit {
   >;
 }
 
-type Key = Name | number | undefined;
+type Key = Name | number;
 
 export interface RateLimitOptions<R> {
-  /** Returns the key that the request counts against, such as the user id. */
+  /**
+   * Returns the key that the request counts against, such as the user id. Every request needs one:
+   * for a client that is not logged in, return its address or a fixed key.
+   */
   readonly key: (request: R) => Key | Promise<Key>;
+  /** How many calls a request counts as. Default: 1. A cost above the burst throws INVALID. */
+  readonly cost?: number | ((request: R) => number | Promise<number>) | undefined;
+  /** How long the backend may be silent before the `onOutage` policy applies. Default: 1 s. */
+  readonly timeoutMs?: number | undefined;
 }
 
 export interface Admission {
@@ -37,8 +47,15 @@ export interface Admission {
  * Counts a request against the limit. Throws INVALID if `key` is undefined, because all such
  * requests would share one quota.
  */
-export async function checkLimit(limit: Limit, key: Key): Promise<Admission> {
-  const result = await limit.allow(typeof key === "number" ? [key] : (key as Name));
+export async function checkLimit<R>(
+  limit: Limit,
+  options: RateLimitOptions<R>,
+  request: R,
+): Promise<Admission> {
+  const key = await options.key(request);
+  const cost = typeof options.cost === "function" ? await options.cost(request) : options.cost;
+  const { timeoutMs } = options;
+  const result = await limit.allow(typeof key === "number" ? [key] : key, { cost, timeoutMs });
   const { status, headers: fields } = httpOf(result);
   const headers = Object.entries(fields);
   if (result.ok) return { headers, refusal: undefined };

@@ -207,7 +207,7 @@ async function discoverMembership(
         };
       last = fail("CONFIG", {
         object: `member ${name} at ${peerUrls.join(",")}`,
-        what: `is not among the members that ${url} knows`,
+        what: `is not among the members that ${redactUrl(url)} knows`,
         remedy: "Add it first: quorate cluster add, or etcdctl member add.",
       });
     } catch (error) {

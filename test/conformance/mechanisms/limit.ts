@@ -109,7 +109,7 @@ export function limitConformance(variant: Variant): void {
         assert.ok((await raised.allow("ann")).ok);
         expectLimited(await raised.allow("ann"));
       }
-      const quick = limitOf(b, "rates token-bucket", { ...daily, rate: "1000/s" });
+      const quick = limitOf(b, "rates token-bucket", { ...daily, rate: "1000/d" });
       assert.ok((await quick.allow("ann")).ok);
     });
 

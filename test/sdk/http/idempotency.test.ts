@@ -208,7 +208,6 @@ for (const [name, serve] of Object.entries(servers))
         const headers = {
           "content-type": "image/png",
           location: "/payments/1",
-          "set-cookie": ["a=1", "b=2"],
         };
         const server = await serveOne(() => ({ status: 202, headers, body }));
         const request = { key: "k", body: new Uint8Array([1, 2, 255]) };
@@ -218,7 +217,6 @@ for (const [name, serve] of Object.entries(servers))
           assert.equal(each.status, 202);
           assert.equal(each.headers.get("content-type"), "image/png");
           assert.equal(each.headers.get("location"), "/payments/1");
-          assert.deepEqual(each.headers.getSetCookie(), ["a=1", "b=2"]);
           assert.deepEqual(new Uint8Array(await each.arrayBuffer()), body);
         }
         assert.equal(first.headers.get("idempotent-replayed"), null);
@@ -240,7 +238,8 @@ for (const [name, serve] of Object.entries(servers))
             );
             assert.equal(sent.headers.get("x-session"), session);
             assert.equal(sent.headers.get("x-own"), "1");
-            assert.deepEqual(sent.headers.getSetCookie(), [`session=${session}`, "a=1"]);
+            const own = session === "one" ? ["a=1"] : [];
+            assert.deepEqual(sent.headers.getSetCookie(), [`session=${session}`, ...own]);
           }
         },
       );
@@ -262,6 +261,28 @@ for (const [name, serve] of Object.entries(servers))
         assert.equal(sent.headers.get("x-session"), name === "fetch" ? null : "one");
         assert.deepEqual(sent.headers.getSetCookie(), name === "fetch" ? [] : ["session=one"]);
       });
+
+    test("[HTT-16] cookies and credentials are stored and replayed only if they are named", async () => {
+      await using q = await connect("memory:");
+      const once = q.once("logins", { keepMs: 600_000, onUnknown: "rerun" });
+      const secrets = {
+        "set-cookie": ["a=s3cret", "b=s3cret"],
+        authorization: "s3cret",
+        "x-auth-token": "s3cret",
+      };
+      await using server = await serve(once, () => ({
+        headers: { ...secrets, "x-api-key": "named" },
+      }));
+      for (const expected of [4, 0]) {
+        const { headers } = await post(server, { key: "k" });
+        assert.equal(
+          [...headers.values()].filter((each) => each.includes("s3cret")).length,
+          expected,
+        );
+        assert.equal(headers.get("x-api-key"), "named");
+      }
+      assert.doesNotMatch(JSON.stringify(await once.get("ann/k")), /s3cret/);
+    });
 
     testWith("[HTT-5] each scope has its own keys", rerun, async (serveOne) => {
       let runs = 0;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { rateLimit } from "../../../src/sdk/http/fetch.ts";
-import type { Limit } from "../../../src/sdk/http/rate-limit.ts";
+import type { Limit, RateLimitOptions } from "../../../src/sdk/http/rate-limit.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { servers } from "./servers.ts";
 
@@ -47,4 +47,26 @@ test("[HTT-14] the key may be a number, such as the id of a user", async () => {
   const api = q.limit("api", { rate: "2/min", onOutage: "open" });
   const limited = rateLimit(api, { key: () => 42 }, () => new Response());
   assert.equal((await limited(new Request("http://a"))).status, 200);
+});
+
+test("[HTT-17] the limit gets cost and timeoutMs", async (t) => {
+  const allow = t.mock.fn(limit.allow.bind(limit));
+  for (const cost of [3, ({ method }: Request) => method.length]) {
+    const limited = rateLimit(
+      { allow },
+      { key: () => "ann", cost, timeoutMs: 50 },
+      () => new Response(),
+    );
+    await limited(new Request("http://a"));
+    assert.deepEqual(allow.mock.calls.at(-1)?.arguments, ["ann", { cost: 3, timeoutMs: 50 }]);
+  }
+});
+
+test("[HTT-17] an undefined key does not compile, and its error says what to do", async () => {
+  await using q = await connect("memory:");
+  const api = q.limit("api", { rate: "2/min", onOutage: "open" });
+  type Key = ReturnType<RateLimitOptions<Request>["key"]>;
+  assert.ok(true satisfies undefined extends Key ? false : true);
+  const limited = rateLimit(api, { key: () => undefined as never }, () => new Response());
+  await assert.rejects(limited(new Request("http://a")), /limit api: the key is undefined/);
 });

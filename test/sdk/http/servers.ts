@@ -44,6 +44,7 @@ const all: Limit = {
 };
 
 const ACCOUNT = "x-account";
+const replayHeaders = ["X-Api-Key"];
 
 function sessionOf(session: unknown): readonly (readonly [string, string])[] {
   if (typeof session !== "string") return [];
@@ -91,10 +92,10 @@ function toResponse({ status = 200, headers = {}, body }: Reply): Response {
 export const servers: Readonly<Record<string, Serve>> = {
   fetch: (once, handler, limit = unlimited) => {
     const scope = (request: Request): string | undefined => request.headers.get(ACCOUNT) ?? "ann";
-    const served = forFetch.idempotent(once, { scope }, async (_request, given) =>
+    const served = forFetch.idempotent(once, { scope, replayHeaders }, async (_request, given) =>
       toResponse(await handler(given)),
     );
-    const key = (request: Request): string | undefined => request.headers.get(ACCOUNT) ?? undefined;
+    const key = (request: Request) => (request.headers.get(ACCOUNT) ?? undefined) as string;
     const inner = forFetch.rateLimit(limit, { key }, () => Response.json({}));
     const limited = forFetch.rateLimit(all, { key }, inner);
     const route = (request: Request): Promise<Response> =>
@@ -111,7 +112,7 @@ export const servers: Readonly<Record<string, Serve>> = {
       for (const [field, value] of sessionOf(c.req.header("x-session"))) c.header(field, value);
       await next();
     });
-    const key = { key: (c: forHono.ScopeContext) => c.req.header(ACCOUNT) };
+    const key = { key: (c: forHono.ScopeContext) => c.req.header(ACCOUNT) as string };
     app.get("/limited", forHono.rateLimit(all, key), forHono.rateLimit(limit, key), (c) =>
       c.json({}),
     );
@@ -119,7 +120,7 @@ export const servers: Readonly<Record<string, Serve>> = {
       scope: (c: { req: { header(name: string): string | undefined } }) =>
         c.req.header(ACCOUNT) ?? "ann",
     };
-    app.all("/payments", forHono.idempotent(once, scope), async (c) => {
+    app.all("/payments", forHono.idempotent(once, { ...scope, replayHeaders }), async (c) => {
       const made = toResponse(await handler(c.get("once")));
       return c.newResponse(made.body, made);
     });
@@ -134,7 +135,7 @@ export const servers: Readonly<Record<string, Serve>> = {
       for (const [field, value] of sessionOf(req.get("x-session"))) res.set(field, value);
       next();
     });
-    const key = { key: (req: express.Request) => req.get(ACCOUNT) };
+    const key = { key: (req: express.Request) => req.get(ACCOUNT) as string };
     app.get(
       "/limited",
       forExpress.rateLimit(all, key),
@@ -143,18 +144,26 @@ export const servers: Readonly<Record<string, Serve>> = {
     );
     app.use(express.json(), express.raw({ type: ["application/octet-stream", "multipart/*"] }));
     const scope = { scope: (req: express.Request) => req.get(ACCOUNT) ?? "ann" };
-    app.all("/payments", forExpress.idempotent(once, scope), async (_req, res) => {
-      const { status = 200, headers = {}, body } = await handler(res.locals["once"] as OnceAttempt);
-      res.status(status);
-      for (const [field, value] of Object.entries(headers)) res.append(field, value);
-      // Ignore stream errors. After an error, `pipe` leaves the response open.
-      if (isStream(body))
-        Readable.from(body)
-          .on("error", () => {})
-          .pipe(res);
-      else if (isBytes(body)) res.end(body);
-      else res.json(body ?? {});
-    });
+    app.all(
+      "/payments",
+      forExpress.idempotent(once, { ...scope, replayHeaders }),
+      async (_req, res) => {
+        const {
+          status = 200,
+          headers = {},
+          body,
+        } = await handler(res.locals["once"] as OnceAttempt);
+        res.status(status);
+        for (const [field, value] of Object.entries(headers)) res.append(field, value);
+        // Ignore stream errors. After an error, `pipe` leaves the response open.
+        if (isStream(body))
+          Readable.from(body)
+            .on("error", () => {})
+            .pipe(res);
+        else if (isBytes(body)) res.end(body);
+        else res.json(body ?? {});
+      },
+    );
     return listen(createServer(app));
   },
   fastify: async (once, handler, limit = unlimited) => {
@@ -165,7 +174,7 @@ export const servers: Readonly<Record<string, Serve>> = {
       done();
     });
     const key = {
-      key: ({ headers }: forFastify.FastifyRequest) => headers[ACCOUNT]?.toString(),
+      key: ({ headers }: forFastify.FastifyRequest) => headers[ACCOUNT]?.toString() as string,
     };
     const onRequest = [forFastify.rateLimit(all, key), forFastify.rateLimit(limit, key)];
     app.get("/limited", { onRequest }, () => ({}));
@@ -173,6 +182,7 @@ export const servers: Readonly<Record<string, Serve>> = {
       done(null, body),
     );
     const preHandler = forFastify.idempotent(once, {
+      replayHeaders,
       scope: ({ headers }) => headers[ACCOUNT]?.toString() ?? "ann",
     });
     app.route({

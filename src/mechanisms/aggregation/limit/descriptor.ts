@@ -44,12 +44,12 @@ export const limitDescriptor: Descriptor = {
     "on etcd, the clients supply the time: a clock that is one second ahead admits one extra second's worth of calls, once",
   ],
   layout: [
-    "l/<name>/<last letter of the algorithm><key>; a capital letter for `within`",
+    "l/<name>/<last letter of the algorithm><period in seconds>/<key>; a capital letter for `within`",
     "value: the expiry time, the time of the last call, and the algorithm's data",
     "l/<name>/: marks that a sweep of expired entries is scheduled",
   ],
   options: shape({
-    rate: withHelp("calls per period, such as 100/min", text),
+    rate: withHelp("calls per period, such as 100/min or 5/15min", text),
     burst: withHelp("calls allowed at once after an idle period", optional(integer)),
     onOutage: withHelp(
       "how to treat calls while the backend is unavailable",
@@ -79,7 +79,7 @@ export const limitDescriptor: Descriptor = {
       "clear the usage of a key",
       changeResult,
       { key: name },
-      { positional: ["key"], deletes: true },
+      { ...call, deletes: true },
     ),
     watch: streamMethod("show the totals, then each change", "1 poll a second"),
     follow: {
@@ -92,7 +92,7 @@ export const limitDescriptor: Descriptor = {
   examples: [
     "api allow ann --rate 100/min",
     "api allow ann --rate 100/min --cost 5",
-    "api reset ann --yes",
+    "api reset ann --rate 100/min --yes",
   ],
   handle: limit,
   inspectOptions: { rate: "1/s", onOutage: "closed" },

@@ -4,15 +4,15 @@
  * - A call must fit both the limit of its key and the `within` limit. Otherwise it counts against
  *   neither.
  * - The backend's clock supplies the time.
- * - The rate is sent with each call, and also applies to earlier usage.
+ * - The rate is sent with each call, and also applies to earlier usage with the same period.
  * - If the backend does not reply in time, the `onOutage` policy applies. Such a refusal has its
  *   own reason, because it is not the caller's fault.
  */
-import { QuorateError } from "../../../base/errors.ts";
-import { requireCallOptions } from "../../../contract/call-options.ts";
+import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { sleep } from "../../../base/ports/clock.ts";
+import { boundedKey } from "../../kit/bounded-key.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
 import { pollChanges, interruptionError } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
@@ -20,10 +20,11 @@ import { keyPart, nameText } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
 import { type Accepted, type Deleted, deleteResult } from "../../kit/results.ts";
-import { decideLocally, shareOf } from "./local.ts";
+import { decideCall, type Decision, forgetRefusals } from "./decision.ts";
+import { shareOf } from "./local.ts";
 import type { LimitOptions, RatedPolicy } from "./policy.ts";
 import { policiesOf } from "./policy.ts";
-import type { Reply, TakeStep } from "./procedures.ts";
+import type { TakeStep } from "./procedures.ts";
 import { take } from "./procedures.ts";
 import type { Admitted, NotAdmitted } from "./result.ts";
 import { resultOf } from "./result.ts";
@@ -67,8 +68,9 @@ export interface LimitSummary {
 export interface LimitHandle {
   readonly name: string;
   /**
-   * Admits the call if the rate allows it now. If the backend does not reply within `timeoutMs`
-   * (default 1 s), the `onOutage` policy applies.
+   * Admits the call if the rate allows it now. If the backend has been silent for `timeoutMs`
+   * (default 1 s), the `onOutage` policy applies. Time that the call spends in this process does
+   * not count, and can add up to 10 s.
    *
    * Cost: 1 round trip and flush, shared by all callers in this process. A refusal needs no flush.
    */
@@ -83,7 +85,7 @@ export interface LimitHandle {
    * immediately if the wait would exceed `waitMs` (default: no limit).
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
-  /** Clears the usage of `key`. The usage of the `within` limit is unchanged. */
+  /** Clears the usage of `key`. The `within` limit and rates of other periods are unchanged. */
   reset(key: Name, options?: CallOptions): Promise<Deleted>;
   /** Returns the remaining capacity of `key`. Without a key, returns the number of keys in use. */
   explain(key: Name, options?: CallOptions): Promise<LimitExplanation>;
@@ -94,18 +96,10 @@ export interface LimitHandle {
   watch(options?: CallOptions): AsyncGenerator<LimitSummary, void>;
 }
 
-/**
- * A healthy backend replies in milliseconds. One second outlasts most pauses, and still leaves time
- * to serve the user's request.
- */
-const TIMEOUT_MS = 1_000;
-
 /** Returns the limit called `name`. Does no I/O. Throws INVALID for an invalid name or option. */
 export function limit(on: OnCommitment, name: Name, options: LimitOptions): LimitHandle {
   return new Limit(on, name, options);
 }
-
-type Decision = readonly [reply: Reply, isOutage: boolean];
 
 class Limit implements LimitHandle {
   readonly name: string;
@@ -140,7 +134,10 @@ class Limit implements LimitHandle {
     if (!result.ok) return result;
     const refund: Reservation["cancel"] = async () => {
       try {
-        if (!isOutage) await this.#object.step(take, { ...step, cost: 0, back: reply });
+        if (!isOutage) {
+          await this.#object.step(take, { ...step, cost: 0, back: reply });
+          forgetRefusals(this.#object, step.keys);
+        }
         return { ok: true, duplicate: false };
       } catch (error) {
         // If the refund is lost, the capacity still refills over time.
@@ -184,7 +181,9 @@ class Limit implements LimitHandle {
   }
 
   async reset(key: Name, options?: CallOptions): Promise<Deleted> {
-    const existed = await this.#object.delete(this.#step(key).keys[0] as never, options);
+    const [own = ""] = this.#step(key).keys;
+    const existed = await this.#object.delete(own as never, options);
+    forgetRefusals(this.#object, [own]);
     return deleteResult(`key ${nameText(key, "key")}`, existed);
   }
 
@@ -228,6 +227,11 @@ class Limit implements LimitHandle {
     const [object, policies] = [this.#object, this.#policies];
     requireCallOptions(object.object, call, { cost: true, waitMs: true });
     const { cost = 1, waitMs = 0 } = call ?? {};
+    if (key === undefined || key === null)
+      throw object.invalid(
+        `the key is ${formatValue(key)}`,
+        "Give every call a key, such as the user id, or the address of a client that is not logged in.",
+      );
     nameText(key, `key of ${object.object}`);
     object.requireCount("cost", cost);
     const maxCost = Math.min(...policies.map(({ burst }) => burst));
@@ -238,35 +242,20 @@ class Limit implements LimitHandle {
       );
     // A string is always a single key part, even if it contains "/", because it may be user input.
     const parts = (typeof key === "string" ? [key] : key).map((part) => keyPart(String(part)));
-    const keys = policies.map(({ letter }, i) =>
-      object.key(letter + parts.slice(0, parts.length - i).join("/")),
-    );
+    const keys = policies.map(({ letter, periodMs }, i) => {
+      const path = boundedKey(parts.slice(0, parts.length - i).join("/"), object.layer.sha256);
+      return object.key(`${letter}${periodMs / 1_000}/${path}`);
+    });
     const { prefix } = object;
     return { prefix, keys, policies, cost, waitMs: Math.min(waitMs, Number.MAX_SAFE_INTEGER) };
   }
 
-  async #decide(
-    step: TakeStep,
-    { signal, timeoutMs = TIMEOUT_MS }: CallOptions = {},
-  ): Promise<Decision> {
-    const { layer } = this.#object;
-    try {
-      const reply = await this.#object.step(take, step, { signal, timeoutMs });
-      return [reply, false];
-    } catch (error) {
-      if (!isOutage(error)) throw error;
-      return [decideLocally(layer, this.#options.onOutage, step), true];
-    }
+  #decide(step: TakeStep, call: CallOptions | undefined): Promise<Decision> {
+    return decideCall(this.#object, this.#options.onOutage, step, call);
   }
 
   #result(key: Name, [reply, outage]: Decision): Admitted | NotAdmitted {
     const about = { name: this.name, key: nameText(key, "key"), outage };
     return resultOf(about, this.#policies, reply);
   }
-}
-
-/** Reports whether `error` means that the backend is unavailable, as opposed to a bad call. */
-function isOutage(error: unknown): boolean {
-  if (!QuorateError.is(error) || error.code === "ABORTED") return false;
-  return error.retry !== "never" || error.outcome === "indefinite" || error.code === "QUOTA";
 }

@@ -3,11 +3,12 @@ import type { OptionNames } from "../../../contract/call-options.ts";
 import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import type { Rate } from "../../kit/rate.ts";
-import { parseRate } from "../../kit/rate.ts";
+import { parseRate, RATE_REMEDY } from "../../kit/rate.ts";
 import type { Algorithm, Policy } from "./algorithms.ts";
 import { RULES } from "./algorithms.ts";
 
 export interface LimitOptions {
+  /** Such as `100/min` or `5/15min`. Under one name, each period has its own count. */
   readonly rate: Rate;
   /**
    * The number of calls allowed at once after an idle period. Default: the calls per period of
@@ -16,7 +17,7 @@ export interface LimitOptions {
   readonly burst?: number | undefined;
   /**
    * How to treat calls while the backend is unavailable.
-   * - `open`: admit them.
+   * - `open`: admit them, unless the backend has refused the key and its delay has not passed.
    * - `closed`: refuse them with the reason `outage`.
    * - `local-share`: each process admits a tenth of the rate on its own.
    */
@@ -74,8 +75,7 @@ export function policiesOf(on: PrimitiveObject, options: LimitOptions): readonly
   return [options, ...(within === undefined ? [] : [within])].map(({ rate, burst }, i) => {
     if (i > 0) requireKnownOptions(`${on.object}, within`, within, { rate: true, burst: true });
     const parsed = parseRate(rate);
-    if (parsed === undefined)
-      throw on.invalid(`rate is ${formatValue(rate)}`, 'Give a rate such as "100/min".');
+    if (parsed === undefined) throw on.invalid(`rate is ${formatValue(rate)}`, RATE_REMEDY);
     const [{ count, periodMs }, letter] = [parsed, algorithm.slice(-1)];
     if (algorithm === "sliding-log" && count > LOG_MAX)
       throw on.invalid(`rate ${rate} is too high for sliding-log`, "Use sliding-counter.");

@@ -5,7 +5,7 @@
 import { fail } from "../../../base/errors.ts";
 import type { OptionNames } from "../../../contract/call-options.ts";
 import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
-import { parseRate, type Rate } from "../../kit/rate.ts";
+import { parseRate, type Rate, RATE_REMEDY } from "../../kit/rate.ts";
 import { nameText, type Name } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
@@ -149,7 +149,7 @@ function readPolicy(definition: Named, label: string): QueuePolicy {
   const rateOf = (what: string, rate: string | undefined): QueuePolicy["rate"] => {
     if (rate === undefined) return undefined;
     const parsed = parseRate(rate);
-    if (parsed === undefined) throw invalid(what, rate, 'Give a rate such as "100/min".');
+    if (parsed === undefined) throw invalid(what, rate, RATE_REMEDY);
     return [parsed.count, parsed.periodMs];
   };
   const keyRate = rateOf("perKey.rate", perKey.rate);

@@ -18,7 +18,7 @@ import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
 import type { Rate } from "../../kit/rate.ts";
-import { parseRate } from "../../kit/rate.ts";
+import { parseRate, RATE_REMEDY } from "../../kit/rate.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
 import type { Policy, RoomReply, RoomStep } from "./procedures.ts";
 import { DAY_MS, etaMsOf, roomState, roomSteps } from "./procedures.ts";
@@ -191,8 +191,7 @@ function parsePolicy(on: PrimitiveObject, options: WaitingRoomOptions): Policy {
   });
   const { admit, inside, stayMs = STAY_MS, awayMs = AWAY_MS } = options;
   const rate = parseRate(admit);
-  if (rate === undefined)
-    throw on.invalid(`admit is ${formatValue(admit)}`, 'Give a rate such as "200/min".');
+  if (rate === undefined) throw on.invalid(`admit is ${formatValue(admit)}`, RATE_REMEDY);
   on.requireCount("inside", inside);
   requireDuration(on, "stayMs", stayMs);
   requireDuration(on, "awayMs", awayMs);

@@ -33,7 +33,8 @@ import { objectOf, withObjectName } from "../../kit/object.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
-import { fingerprint } from "./fingerprint.ts";
+import { boundedKey } from "../../kit/bounded-key.ts";
+import { fingerprint } from "../../kit/fingerprint.ts";
 import { onceInTransaction } from "./in-transaction.ts";
 import type { OnceStep } from "./procedures.ts";
 import { onceState, onceSteps } from "./procedures.ts";
@@ -164,7 +165,6 @@ const RUN_OPTIONS = { payload: true, waitMs: true, tx: true };
 const CLAIM_MS = 10_000;
 /** Upper bound of `retryAfterMs` for a key that is in flight. */
 const RETRY_MS = 1_000;
-const KEY_BYTES_MAX = 1_024;
 const LIST_PAGE_SIZE = 1_000;
 
 /**
@@ -386,11 +386,8 @@ function toOnceRecord(on: PrimitiveObject, kv: KeyValue, time: number): OnceReco
 }
 
 function recordKey(on: PrimitiveObject, name: string): Bytes {
-  if (typeof name === "string" && name !== "") {
-    const key = on.key(name);
-    if (key.length - on.prefix.length <= KEY_BYTES_MAX) return key;
-  }
-  const remedy = `Give a string of 1 to ${KEY_BYTES_MAX} bytes.`;
+  if (typeof name === "string" && name !== "") return on.key(boundedKey(name, on.layer.sha256));
+  const remedy = "Give a non-empty string.";
   throw on.invalid(`was given ${formatValue(name).slice(0, 80)} as a key`, remedy);
 }
 

@@ -53,11 +53,11 @@ describe("limit during an outage", { timeout: 100_000 }, () => {
     const { keyspace } = q.commitment;
     const run = keyspace.run.bind(keyspace);
     Object.assign(keyspace, { run: () => new Promise(() => {}) });
+    const from = clock.elapsedMs;
     for (const [options, ms] of [
-      [{}, 1_000],
       [{ timeoutMs: 50 }, 50],
+      [{}, 1_000],
     ] as const) {
-      const from = clock.elapsedMs;
       const result = await clock.runUntil(api.allow("ann", options));
       assert.ok(result.ok && result.outage);
       assert.equal(clock.elapsedMs - from, ms);

@@ -222,3 +222,13 @@ test("[SCH-17] a schedule for 29 February skips 2100, which is not a leap year",
   store.store.tick(9 * 365 * DAY_MS);
   assert.deepEqual(store.jobs, [Date.parse("2104-02-29T00:00Z")]);
 });
+
+test("[SCH-13] an AWS expression is refused, and ? is accepted for days", async () => {
+  await using q = await connect("memory:");
+  const store = (cron: string): Promise<unknown> => q.schedule("a", { cron }).addTo("jobs", {});
+  for (const cron of ["0 12 * * ? *", "*/5 * * * ? *", "0 12 ? * 2 *"])
+    await assert.rejects(store(cron), { code: "INVALID", message: /seconds here.*year at AWS/ });
+  await assert.rejects(store("? 12 * * *"), { code: "INVALID" });
+  for (const cron of ["0 12 * * ?", "0 12 ? * MON", "0 0 12 * * ?", "0 0 12 ? * MON"])
+    await store(cron);
+});

@@ -1,7 +1,7 @@
 /** Payload fingerprints. Equal JSON values have the same fingerprint, regardless of field order. */
-import { fromArray, toArray, utf8 } from "../../../base/bytes.ts";
-import { fail } from "../../../base/errors.ts";
-import type { Sha256 } from "../../../base/ports/digest.ts";
+import { fromArray, toArray, utf8 } from "../../base/bytes.ts";
+import { fail } from "../../base/errors.ts";
+import type { Sha256 } from "../../base/ports/digest.ts";
 
 /** Returns the fingerprint, or "" if there is no payload. Throws INVALID for a circular payload. */
 export function fingerprint(payload: unknown, sha256: Sha256): string {

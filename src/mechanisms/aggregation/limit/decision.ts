@@ -1,0 +1,72 @@
+/** Decides a call to a limit: by the backend if it replies, and otherwise in this process. */
+import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
+import type { CommitmentLayer } from "../../../contract/layer.ts";
+import { warn } from "../../kit/error-text.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { decideLocally } from "./local.ts";
+import { OutageDetector } from "./outage.ts";
+import type { LimitOptions } from "./policy.ts";
+import type { Reply, TakeStep } from "./procedures.ts";
+import { Refusals } from "./refusals.ts";
+
+/**
+ * A healthy backend replies in milliseconds. One second outlasts most pauses, and still leaves time
+ * to serve the user's request.
+ */
+const TIMEOUT_MS = 1_000;
+/** A program may have a limit for each customer. The log names at most this many per outage. */
+const LOGGED_MAX = 100;
+
+export type Decision = readonly [reply: Reply, isOutage: boolean];
+
+/** Handles may be created per request, so this state belongs to the connection. */
+interface Shared {
+  readonly detector: OutageDetector;
+  readonly refusals: Refusals;
+  /** The limits for which the current outage has been logged, by name. */
+  readonly logged: Map<string, PrimitiveObject>;
+}
+
+const SHARED = new WeakMap<Keyspace, Shared>();
+
+function sharedBy({ keyspace, clock }: CommitmentLayer): Shared {
+  let shared = SHARED.get(keyspace);
+  if (shared === undefined) {
+    shared = { detector: new OutageDetector(clock), refusals: new Refusals(), logged: new Map() };
+    SHARED.set(keyspace, shared);
+  }
+  return shared;
+}
+
+/** Admits or refuses `step`. Throws only errors that are not an outage. */
+export async function decideCall(
+  on: PrimitiveObject,
+  onOutage: LimitOptions["onOutage"],
+  step: TakeStep,
+  { signal, timeoutMs = TIMEOUT_MS }: CallOptions = {},
+): Promise<Decision> {
+  const { detector, refusals, logged } = sharedBy(on.layer);
+  const outcome = await detector.send(on, step, timeoutMs, signal);
+  if (outcome.is === "reply") {
+    refusals.record(on.layer, step, outcome.reply);
+    // A full store can still refuse calls. Only an admission shows that it counts them again.
+    if (outcome.reply.ok && logged.size > 0) {
+      for (const each of logged.values()) warn(each, "the backend is back", "calls count again");
+      logged.clear();
+    }
+    return [outcome.reply, false];
+  }
+  if (outcome.is === "outage" && !logged.has(on.name) && logged.size < LOGGED_MAX) {
+    logged.set(on.name, on);
+    warn(on, `the backend is unavailable, so onOutage "${onOutage}" applies`, outcome.cause);
+  }
+  const refusal = refusals.find(on.layer, step);
+  if (refusal !== undefined && refusal.delayMs > step.waitMs) return [refusal, false];
+  const reply = decideLocally(on.layer, outcome.is === "outage" ? onOutage : "closed", step);
+  return [{ ...reply, delayMs: Math.max(reply.delayMs, refusal?.delayMs ?? 0) }, true];
+}
+
+/** Forgets that `keys` were refused. Call this after freeing their capacity. */
+export function forgetRefusals({ layer }: PrimitiveObject, keys: readonly string[]): void {
+  sharedBy(layer).refusals.forget(layer, keys);
+}

@@ -1,0 +1,153 @@
+/**
+ * Decides whether the backend has an outage, for all limits of one connection.
+ *
+ * A plain timeout cannot decide this. It also counts the time that a call spends in this process,
+ * so a flood of requests would switch off the limit that should stop it. The detector measures
+ * silence instead: how long this process has waited for the backend without any reply.
+ *
+ * Invariants:
+ * - I1 A reply to any call ends the silence for all calls.
+ * - I2 A blocked event loop adds at most two ticks to the silence, however long it is blocked.
+ * - I3 An outage is known only while a request is waiting to notice its end.
+ * - I4 At most one probe is in flight. Probing stops when no more calls arrive.
+ */
+import { QuorateError } from "../../../base/errors.ts";
+import type { Clock } from "../../../base/ports/clock.ts";
+import { idle, sleep } from "../../../base/ports/clock.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import type { Reply, TakeStep } from "./procedures.ts";
+import { take } from "./procedures.ts";
+
+const TICK_MS = 10;
+/** How much longer than its `timeoutMs` a call may be delayed in this process. */
+const DELAY_MS_MAX = 10_000;
+const PROBE_TIMEOUT_MS = 5_000;
+const PROBE_PAUSE_MS = 250;
+
+/** "overload" means that the call ran out of time, although the backend was not silent. */
+type Outcome =
+  | { readonly is: "reply"; readonly reply: Reply }
+  | { readonly is: "outage"; readonly cause: string }
+  | { readonly is: "overload" };
+
+/** The pending calls that have the same `timeoutMs`. They give up together. */
+interface Group {
+  readonly giveUp: AbortController;
+  size: number;
+}
+
+export class OutageDetector {
+  readonly #clock: Clock;
+  readonly #groups = new Map<number, Group>();
+  #silentMs = 0;
+  #countedAt = 0;
+  #cancelTick: (() => void) | undefined;
+  #isProbing = false;
+  #wantsProbe = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /**
+   * Sends `step`, and waits until the backend replies or has been silent for `timeoutMs`. Sends
+   * nothing if it has already been silent for that long. Throws errors that are not an outage.
+   */
+  async send(
+    on: PrimitiveObject,
+    step: TakeStep,
+    timeoutMs: number,
+    signal: AbortSignal | undefined,
+  ): Promise<Outcome> {
+    const isAborted = (): boolean => signal?.aborted === true;
+    if (this.#silentMs >= timeoutMs && !isAborted() && !on.layer.closing.aborted) {
+      const outcome = this.#onSilence(on, step, timeoutMs);
+      // Let the event loop turn. Otherwise a caller in a loop would starve the probe.
+      await new Promise<void>((resolve) => this.#clock.soon(resolve));
+      return outcome;
+    }
+    const beganAt = this.#clock.monotonicMs();
+    const group = this.#join(timeoutMs);
+    const either = signal && on.layer.anySignal([signal, group.giveUp.signal]);
+    try {
+      const call = { signal: (either ?? group.giveUp).signal, timeoutMs: timeoutMs + DELAY_MS_MAX };
+      const reply = await on.step(take, step, call);
+      this.#endSilence();
+      return { is: "reply", reply };
+    } catch (error) {
+      if (!QuorateError.is(error)) throw error;
+      if (error.code === "ABORTED" && !isAborted()) return this.#onSilence(on, step, timeoutMs);
+      if (error.code === "TIMEOUT" && this.#clock.monotonicMs() - beganAt > timeoutMs)
+        return { is: "overload" };
+      if (!isOutage(error)) throw error;
+      return { is: "outage", cause: `${error.code}: ${error.failure.what}` };
+    } finally {
+      either?.stop();
+      if (--group.size === 0 && !group.giveUp.signal.aborted) this.#groups.delete(timeoutMs);
+      this.#stopIfIdle();
+    }
+  }
+
+  #join(timeoutMs: number): Group {
+    const group = this.#groups.get(timeoutMs) ?? { giveUp: new AbortController(), size: 0 };
+    this.#groups.set(timeoutMs, group);
+    group.size++;
+    if (this.#cancelTick === undefined) this.#scheduleTick();
+    return group;
+  }
+
+  #scheduleTick(): void {
+    this.#countedAt = this.#clock.monotonicMs();
+    this.#cancelTick = this.#clock.after(TICK_MS, () => {
+      this.#silentMs += Math.min(this.#clock.monotonicMs() - this.#countedAt, 2 * TICK_MS);
+      this.#scheduleTick();
+      for (const [timeoutMs, { giveUp }] of this.#groups) {
+        if (this.#silentMs < timeoutMs) continue;
+        this.#groups.delete(timeoutMs);
+        giveUp.abort();
+      }
+    });
+  }
+
+  #endSilence(): void {
+    this.#silentMs = 0;
+    this.#countedAt = this.#clock.monotonicMs();
+  }
+
+  #stopIfIdle(): void {
+    if (this.#groups.size > 0 || this.#isProbing) return;
+    this.#cancelTick?.();
+    this.#cancelTick = undefined;
+    this.#silentMs = 0;
+  }
+
+  #onSilence(on: PrimitiveObject, step: TakeStep, timeoutMs: number): Outcome {
+    this.#wantsProbe = true;
+    if (!this.#isProbing) void this.#probe(on, step);
+    return { is: "outage", cause: `no reply within ${timeoutMs} ms` };
+  }
+
+  /** Reads the keys of a step until the backend replies. Takes no capacity, and never throws. */
+  async #probe(on: PrimitiveObject, { prefix, keys, policies }: TakeStep): Promise<void> {
+    const read = { prefix, keys, policies, cost: 0, waitMs: 0 };
+    const call = { signal: on.layer.closing, timeoutMs: PROBE_TIMEOUT_MS };
+    this.#isProbing = true;
+    while (this.#wantsProbe) {
+      this.#wantsProbe = false;
+      const isDown = await on.step(take, read, call).then(() => false, isOutage);
+      if (!isDown) {
+        this.#endSilence();
+        break;
+      }
+      await sleep(idle(this.#clock), PROBE_PAUSE_MS, call.signal);
+    }
+    this.#isProbing = false;
+    this.#stopIfIdle();
+  }
+}
+
+/** Reports whether `error` means that the backend is unavailable, as opposed to a bad call. */
+function isOutage(error: unknown): boolean {
+  if (!QuorateError.is(error) || error.code === "ABORTED") return false;
+  return error.retry !== "never" || error.outcome === "indefinite" || error.code === "QUOTA";
+}

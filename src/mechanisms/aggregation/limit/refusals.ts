@@ -1,0 +1,52 @@
+/**
+ * Remembers the keys that the backend has refused, so that an outage does not admit them early.
+ *
+ * Only an outage consults this memory. A backend that replies knows better, because another process
+ * may have reset the key or cancelled a reservation.
+ */
+import type { CommitmentLayer } from "../../../contract/layer.ts";
+import type { Reply, TakeStep } from "./procedures.ts";
+
+/** Above this size, the key whose last refusal is the oldest is forgotten. */
+const KEYS_MAX = 10_000;
+
+interface Refusal {
+  /** The refusal says nothing about a call that costs less. */
+  readonly cost: number;
+  readonly endsAt: number;
+}
+
+export class Refusals {
+  readonly #byKey = new Map<string, Refusal>();
+
+  /** Takes note of the backend's reply to `step`. */
+  record(layer: CommitmentLayer, { keys, cost }: TakeStep, reply: Reply): void {
+    if (reply.delayMs === 0) return this.forget(layer, keys);
+    const now = layer.clock.monotonicMs();
+    const key = `${layer.prefix}${keys[reply.refusedBy]}`;
+    const earlier = this.#byKey.get(key);
+    const coversMore = earlier !== undefined && earlier.cost < cost && earlier.endsAt > now;
+    this.#byKey.delete(key);
+    this.#byKey.set(key, coversMore ? earlier : { cost, endsAt: now + reply.delayMs });
+    if (this.#byKey.size <= KEYS_MAX) return;
+    const [oldest = key] = this.#byKey.keys();
+    this.#byKey.delete(oldest);
+  }
+
+  forget({ prefix }: CommitmentLayer, keys: readonly string[]): void {
+    for (const key of keys) this.#byKey.delete(prefix + key);
+  }
+
+  /** Returns the refusal that still applies to `step`, if there is one. */
+  find({ prefix, clock }: CommitmentLayer, { keys, cost }: TakeStep): Reply | undefined {
+    const delays = keys.map((key) => {
+      const refusal = this.#byKey.get(prefix + key);
+      if (refusal === undefined || cost < refusal.cost) return 0;
+      return Math.ceil(refusal.endsAt - clock.monotonicMs());
+    });
+    const delayMs = Math.max(...delays);
+    if (delayMs <= 0) return undefined;
+    const left = keys.map(() => ({ free: 0, resetMs: delayMs, mark: [] }));
+    return { ok: false, delayMs, refusedBy: delays.indexOf(delayMs), taken: 0, left };
+  }
+}

@@ -1,0 +1,108 @@
+/** Tests, in virtual time, what counts as an outage and what a limit knows during one. */
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import { sleep } from "../../../../src/base/ports/clock.ts";
+import { Refusals } from "../../../../src/mechanisms/aggregation/limit/refusals.ts";
+import { limit } from "../../../../src/sdk/aggregation.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+
+/** Returns an open limit of 5 an hour, on a backend that the test can slow down or hang. */
+async function setUp(t: TestContext) {
+  const made = await virtual();
+  t.after(() => made.close());
+  const client = await made.another("client");
+  const { commitment } = client.q;
+  const backend = { latencyMs: 1, isHung: false, requests: 0 };
+  const run = commitment.keyspace.run.bind(commitment.keyspace);
+  const slowRun: typeof run = async (...args) => {
+    backend.requests++;
+    // Like a reply on a socket, this one is read only after the timers that are overdue.
+    await sleep(commitment.clock, backend.latencyMs);
+    do await sleep(commitment.clock, backend.isHung ? 100 : 1);
+    while (backend.isHung);
+    return await run(...args);
+  };
+  Object.assign(commitment.keyspace, { run: slowRun });
+  const lines: string[] = [];
+  const layer = { ...commitment, logger: { warn: (line: string) => void lines.push(line) } };
+  const login = limit({ commitment: layer }, "login", { rate: "5/h", onOutage: "open" });
+  const ask = async (...args: Parameters<typeof login.allow>): Promise<string> => {
+    const result = await made.clock.runUntil(login.allow(...args));
+    return result.ok ? (result.outage ? "open" : "counted") : result.reason;
+  };
+  const flood = async (length: number): Promise<number> => {
+    const results = await Promise.all(Array.from({ length }, () => login.allow("ann")));
+    return results.filter(({ ok }) => ok).length;
+  };
+  return { clock: made.clock, client, layer, backend, lines, login, ask, flood };
+}
+
+for (const [blockedMs, admitted] of [
+  [1_100, 5],
+  [30_000, 0],
+] as const)
+  test(`[LIM-15] a process that is blocked for ${blockedMs} ms sees no outage`, async (t) => {
+    const { clock, client, lines, flood } = await setUp(t);
+    const asked = flood(20);
+    client.pause(blockedMs);
+    assert.equal(await clock.runUntil(asked), admitted);
+    assert.deepEqual(lines, []);
+  });
+
+test("[LIM-15] calls that queue behind other calls see no outage", async (t) => {
+  const { clock, backend, lines, flood } = await setUp(t);
+  backend.latencyMs = 600;
+  assert.equal(await clock.runUntil(flood(300)), 5);
+  assert.deepEqual(lines, []);
+});
+
+test("[LIM-16] a refused key stays refused during an outage, until its time", async (t) => {
+  const { clock, backend, login, ask } = await setUp(t);
+  for (const key of ["ann", "bob"]) {
+    assert.equal(await ask(key, { cost: 4 }), "counted");
+    for (const cost of [2, 5]) assert.equal(await ask(key, { cost }), "limited");
+  }
+  await clock.runUntil(login.reset("bob"));
+  await clock.advance(11 * 60_000 + 55_000);
+  backend.isHung = true;
+  assert.equal(await ask("ann", { cost: 2 }), "limited");
+  assert.equal(await ask("ann", { cost: 1 }), "open");
+  assert.equal(await ask("bob", { cost: 2 }), "open");
+  await clock.advance(5_000);
+  assert.equal(await ask("ann", { cost: 2 }), "open");
+});
+
+test("[LIM-16] only the last 10,000 refused keys are remembered", async (t) => {
+  const { layer } = await setUp(t);
+  const refusals = new Refusals();
+  const step = (n: number) => ({ prefix: "", keys: [`${n}`], policies: [], cost: 1, waitMs: 0 });
+  const reply = { ok: false, delayMs: 1_000, refusedBy: 0, taken: 0, left: [] };
+  for (let n = 0; n <= 10_000; n++) refusals.record(layer, step(n), reply);
+  assert.equal(refusals.find(layer, step(0)), undefined);
+  assert.equal(refusals.find(layer, step(1))?.ok, false);
+});
+
+test("[LIM-17] a known outage delays no call, and its start and end are logged once", async (t) => {
+  const { clock, backend, lines, ask } = await setUp(t);
+  backend.isHung = true;
+  assert.equal(await ask("ann"), "open");
+  const from = clock.elapsedMs;
+  for (let n = 0; n < 20; n++) assert.equal(await ask("ann"), "open");
+  assert.equal(clock.elapsedMs, from);
+  await assert.rejects(ask("ann", { signal: AbortSignal.abort() }), { code: "ABORTED" });
+  backend.isHung = false;
+  await clock.advance(500);
+  assert.equal(backend.requests, 2, "the first call and one probe");
+  for (let n = 0; n < 2; n++) assert.equal(await ask("ann"), "counted");
+  assert.deepEqual(lines, [
+    'limit login: the backend is unavailable, so onOutage "open" applies: no reply within 1000 ms',
+    "limit login: the backend is back: calls count again",
+  ]);
+});
+
+test("[LIM-17] a short timeout declares no outage for calls with a longer one", async (t) => {
+  const { backend, ask } = await setUp(t);
+  backend.latencyMs = 200;
+  assert.equal(await ask("ann", { timeoutMs: 50 }), "open");
+  assert.equal(await ask("ann"), "counted");
+});
