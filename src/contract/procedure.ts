@@ -100,6 +100,8 @@ export interface Procedure<A, R> {
    * that another call creates in the same commit.
    */
   readonly ignoresRevisions?: true | undefined;
+  /** Only a deadline may run this procedure. A server refuses calls from clients. */
+  readonly isDeadline?: true | undefined;
 }
 
 /**

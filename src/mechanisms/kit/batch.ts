@@ -15,11 +15,15 @@ import type { Failure } from "../../base/errors.ts";
 import type { CallOptions, Keyspace } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import type { Procedure, Tx } from "../../contract/procedure.ts";
+import { BATCH_KEYS_MAX, type Procedure, type Tx } from "../../contract/procedure.ts";
+import { readArguments } from "./procedure.ts";
+import { json, list, type Schema } from "./schema.ts";
 
 /** The maximum number of calls that are combined into one request. */
 const STEPS_MAX = 128;
 const TIMEOUT_MS = 10_000;
+/** Each step is checked separately, so that an invalid one does not fail the others. */
+const ANY_STEPS = list(json, BATCH_KEYS_MAX);
 
 type StepResult<R> = { readonly result: R } | { readonly failure: Failure };
 
@@ -31,6 +35,7 @@ export type BatchProcedure<S, R> = Procedure<readonly S[], readonly StepResult<R
  */
 export function batchProcedure<S, R>(
   name: string,
+  schema: Schema<S>,
   run: (tx: Tx, step: S) => R,
 ): BatchProcedure<S, R> {
   return {
@@ -38,9 +43,9 @@ export function batchProcedure<S, R>(
     isBatch: true,
     contention: () => name,
     run: (tx, steps) =>
-      steps.map((step) => {
+      readArguments(name, ANY_STEPS, steps).map((step) => {
         try {
-          return { result: run(tx, step) };
+          return { result: run(tx, readArguments(name, schema, step)) };
         } catch (error) {
           // A step that exceeds the operation limit may be half done. Fail the whole batch, so that
           // the client resends it in smaller parts.

@@ -8,7 +8,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import { text, utf8 } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import type { KeyValue } from "../../contract/requests.ts";
-import type { Schema } from "./schema.ts";
+import { describeMismatch, type Schema } from "./schema.ts";
 
 export interface StoredRecord<T extends object> {
   encode(value: T): Bytes;
@@ -17,31 +17,50 @@ export interface StoredRecord<T extends object> {
    * it.
    */
   decode(kv: Pick<KeyValue, "key" | "value">): T;
+  /** Like `decode`, but returns undefined for a value that it cannot read. */
+  read(kv: Pick<KeyValue, "value">): T | undefined;
 }
 
 /** Returns a codec for records that match `schema`. `kind` names the primitive in errors. */
 export function record<T extends object>(kind: string, schema: Schema<T>): StoredRecord<T> {
+  const read: StoredRecord<T>["read"] = ({ value }) => {
+    const stored = parseObject(value);
+    const known = stored["layout"] === 1 ? schema.read(stored) : undefined;
+    return known && Object.assign(stored, known);
+  };
   return {
     encode: (value) => utf8(JSON.stringify({ layout: 1, ...value })),
-    decode: ({ key, value }) => {
-      const stored = parseObject(value);
-      const known = stored["layout"] === 1 ? schema.read(stored) : undefined;
-      if (known !== undefined) return Object.assign(stored, known);
+    read,
+    decode: (kv) => {
+      const known = read(kv);
+      if (known !== undefined) return known;
+      const stored = parseObject(kv.value);
+      const detail =
+        stored["layout"] === 1 ? `: ${describeMismatch(schema, stored, "record")}` : "";
       throw fail("LAYOUT", {
-        object: `${kind} ${text(key)}`,
-        what: "was written in a layout that this version does not know",
+        object: `${kind} ${text(kv.key)}`,
+        what: `was written in a layout that this version does not know${detail}`,
         remedy: "Use the version that wrote it, or a newer one.",
       });
     },
   };
 }
 
+/** Reads a JSON value that has no layout version. Returns undefined unless it matches `schema`. */
+export function readJson<T>(value: Bytes, schema: Schema<T>): T | undefined {
+  return schema.read(parseJson(value));
+}
+
 /** Parses a JSON object. Returns an empty object if `value` is not one. */
 function parseObject(value: Bytes): Record<string, unknown> {
+  const read = parseJson(value);
+  return typeof read === "object" && read !== null ? (read as Record<string, unknown>) : {};
+}
+
+function parseJson(value: Bytes): unknown {
   try {
-    const read: unknown = JSON.parse(text(value));
-    return typeof read === "object" && read !== null ? (read as Record<string, unknown>) : {};
+    return JSON.parse(text(value));
   } catch {
-    return {};
+    return undefined;
   }
 }

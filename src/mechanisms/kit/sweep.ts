@@ -12,8 +12,9 @@
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Procedure, Tx } from "../../contract/procedure.ts";
-import { procedure } from "../../contract/procedure.ts";
 import type { KeyValue } from "../../contract/requests.ts";
+import { deadlineProcedure } from "./procedure.ts";
+import * as is from "./schema.ts";
 
 interface SweepState {
   readonly prefix: string;
@@ -23,6 +24,12 @@ interface SweepState {
   readonly kept: number;
   readonly leftMs: number;
 }
+
+const sweepState = is.where(
+  is.struct<SweepState>({ prefix: is.prefix, from: is.key, kept: is.count, leftMs: is.number }),
+  "a sweep whose position is under its prefix",
+  ({ prefix, from }) => from.startsWith(prefix),
+);
 
 const PAGE = 64;
 const PAUSE_MS_MIN = 1_000;
@@ -41,8 +48,9 @@ export function sweepProcedure(
   name: string,
   endsAt: (kv: KeyValue) => number,
 ): Procedure<SweepState, void> {
-  const sweep: Procedure<SweepState, void> = procedure(
+  const sweep: Procedure<SweepState, void> = deadlineProcedure(
     name,
+    sweepState,
     (tx, { prefix, from, ...totals }) => {
       const end = `${prefix.slice(0, -1)}0` as Bytes;
       let { kept, leftMs } = totals;

@@ -4,7 +4,7 @@ import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
-import { integer, shape } from "../../kit/schema.ts";
+import * as is from "../../kit/schema.ts";
 
 /** A counter at 0 has no record. */
 export interface CounterState {
@@ -13,7 +13,7 @@ export interface CounterState {
 
 export const counterState: StoredRecord<CounterState> = record(
   "counter",
-  shape({ value: integer }),
+  is.shape({ value: is.integer }),
 );
 
 export interface AddStep {
@@ -37,6 +37,12 @@ export interface AddReply {
  */
 export const add: BatchProcedure<AddStep, AddReply> = batchProcedure(
   "aggregation/counter/add@1",
+  is.struct<AddStep>({
+    key: is.key,
+    by: is.optional(is.integer),
+    min: is.integer,
+    max: is.integer,
+  }),
   (tx, { key, by, min, max }) => {
     const kv = tx.get(key as Bytes);
     const state = kv === undefined ? { value: 0 } : counterState.decode(kv);

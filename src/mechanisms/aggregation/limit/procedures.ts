@@ -12,6 +12,7 @@ import { batchProcedure } from "../../kit/batch.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import type { Policy, State } from "./algorithms.ts";
 import { RULES } from "./algorithms.ts";
+import * as is from "../../kit/schema.ts";
 
 export interface TakeRequest {
   /** The call must fit every policy. */
@@ -100,9 +101,37 @@ export interface TakeStep extends TakeRequest {
   readonly keys: readonly string[];
 }
 
+/** A call has the policy of its key, and may have one for its group. */
+const POLICIES_MAX = 2;
+const policySchema = is.struct<Policy>({
+  algorithm: is.oneOf(...(Object.keys(RULES) as Policy["algorithm"][])),
+  count: is.positive,
+  periodMs: is.positive,
+  burst: is.positive,
+});
+const amount = is.between(0, Number.MAX_SAFE_INTEGER);
+const leftSchema = is.shape({ free: is.number, resetMs: is.number, mark: is.list(is.number, 2) });
+const takeStep = is.where(
+  is.struct<TakeStep>({
+    prefix: is.prefix,
+    keys: is.list(is.key, POLICIES_MAX),
+    policies: is.list(policySchema, POLICIES_MAX),
+    cost: is.count,
+    waitMs: is.durationMs,
+    ahead: is.optional(amount),
+    back: is.optional(is.shape({ taken: amount, left: is.list(leftSchema, POLICIES_MAX) })),
+  }),
+  "a step with one key under its prefix for each policy",
+  ({ prefix, keys, policies }) =>
+    keys.length > 0 &&
+    keys.length === policies.length &&
+    keys.every((key) => key.startsWith(prefix)),
+);
+
 /** Takes capacity for a batch of calls. Cost: each call reads and writes one key per policy. */
 export const take: BatchProcedure<TakeStep, Reply> = batchProcedure(
   "aggregation/limit/take@1",
+  takeStep,
   (tx, { prefix, keys, ...request }) => {
     const kvs = keys.map((key) => tx.get(key as Bytes));
     const found = kvs.map((kv) => stateOf(kv, tx.now));

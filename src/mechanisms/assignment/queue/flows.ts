@@ -14,7 +14,16 @@
  */
 import type { Jobs, JobToAdd } from "./jobs.ts";
 import type { ChildPolicy, Job, JobRef } from "./layout.ts";
-import { jobName, queueOf, formatJobNumber, triesText } from "./layout.ts";
+import {
+  addFields,
+  CHILD_POLICIES,
+  formatJobNumber,
+  jobName,
+  queueOf,
+  refFields,
+  triesText,
+} from "./layout.ts";
+import * as is from "../../kit/schema.ts";
 
 /** The counts that a parent job keeps about its child jobs. */
 export interface Family {
@@ -50,6 +59,33 @@ export type ChildEntry = JobRef & Outcome & { readonly onFailure: ChildPolicy };
 export type FlowPart =
   | (JobToAdd & { readonly prefix: string; readonly onFailure: ChildPolicy })
   | "end";
+
+const familySchema = is.struct<Family>({
+  added: is.count,
+  pending: is.count,
+  failing: is.count,
+  starting: is.count,
+  error: is.optional(is.text),
+  openUntil: is.optional(is.number),
+  runAt: is.number,
+});
+
+export const childSchema: is.Schema<ChildEntry> = is.struct({
+  ...refFields,
+  onFailure: is.oneOf(...CHILD_POLICIES),
+  state: is.oneOf("pending", "done", "failed", "cancelled"),
+  result: is.optional(is.json),
+  error: is.optional(is.text),
+});
+
+export const partSchema: is.Schema<FlowPart> = is.either(
+  is.oneOf("end"),
+  is.struct<Exclude<FlowPart, "end">>({
+    ...addFields,
+    prefix: is.prefix,
+    onFailure: is.oneOf(...CHILD_POLICIES),
+  }),
+);
 
 /**
  * A large job tree is added in several requests. This is the longest allowed gap between two of
@@ -102,7 +138,7 @@ export function block(jobs: Jobs, name: string, runAt: number, known?: Family): 
 }
 
 export function familyOf(jobs: Jobs, name: string): Family | undefined {
-  return jobs.getJson(`m${name}`) as Family | undefined;
+  return jobs.getJson(`m${name}`, familySchema);
 }
 
 /** Records in the parent that a child has ended or was requeued. */
@@ -110,7 +146,7 @@ export function notifyParent(own: Jobs, name: string, { parent }: Job, outcome: 
   if (parent === undefined) return;
   const [jobs, key] = [own.other(parent.prefix), entryKey(parent.name, parent.index)];
   const family = familyOf(jobs, parent.name);
-  const entry = jobs.getJson(key) as ChildEntry | undefined;
+  const entry = jobs.getJson(key, childSchema);
   if (family === undefined || entry?.prefix !== own.prefix || entry.name !== name) return;
   const { prefix, onFailure } = entry;
   const count = ({ state }: Outcome, by: number): void => {
@@ -156,7 +192,7 @@ export function failIfDue(jobs: Jobs, name: string, { openUntil, failing, error 
 
 /** Detaches the children from a parent. If `cancels` is true, also cancels unfinished children. */
 export function detachChildren(jobs: Jobs, name: string, cancels: boolean): void {
-  if (familyOf(jobs, name) === undefined) return;
+  if (jobs.get(`m${name}`) === undefined) return;
   jobs.delete(`m${name}`);
   jobs.settleAt(jobs.tx.now, name, cancels ? "cancel" : "forget");
 }

@@ -1,13 +1,13 @@
 /** The public view of jobs. */
-import { text } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { readPages, type Paging } from "../../kit/pages.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import type { ChildEntry, Outcome } from "./flows.ts";
+import { childSchema, type Outcome } from "./flows.ts";
 import { type JobState, queueOf, formatJobId, formatJobNumber } from "./layout.ts";
 import type { FoundJob } from "./procedures.ts";
+import { readJson } from "../../kit/record.ts";
 
 export const PAGING: Paging = { limit: 32, isSnapshot: false };
 
@@ -85,9 +85,11 @@ export async function* childrenOf(
     yield* kvs.flatMap((kv) => childOf(kv) ?? []);
 }
 
-/** Decodes a child entry. Returns undefined for a child that `onFailure: "remove"` hides. */
+/** Decodes a child entry. Returns undefined if it is unreadable or hidden by its `onFailure`. */
 export function childOf({ value }: KeyValue): ChildInfo | undefined {
-  const { prefix, name, onFailure, ...outcome } = JSON.parse(text(value)) as ChildEntry;
+  const entry = readJson(value, childSchema);
+  if (entry === undefined) return undefined;
+  const { prefix, name, onFailure, ...outcome } = entry;
   if (onFailure === "remove" && ["failed", "cancelled"].includes(outcome.state)) return undefined;
   return { queue: queueOf({ prefix, name }), number: formatJobNumber(name), ...outcome };
 }

@@ -18,14 +18,18 @@ import type { Start } from "../../kit/when.ts";
 import { block, detachChildren, notifyParent } from "./flows.ts";
 import type { Job, Tries } from "./layout.ts";
 import {
+  addFields,
   encodeInstant,
   jobName,
   jobRecord,
-  STATE_LETTERS,
   priorityText,
+  STATE_LETTERS,
   triesOf,
   triesText,
 } from "./layout.ts";
+import { readJson } from "../../kit/record.ts";
+import { count, type Schema, struct } from "../../kit/schema.ts";
+import { fail } from "../../../base/errors.ts";
 
 /**
  * Timers for delayed jobs are rounded up to a multiple of this interval. Timers that delete old
@@ -73,6 +77,8 @@ export interface JobToAdd extends Start {
   readonly job: NewJob;
 }
 
+const replacementSchema = struct<JobToAdd>(addFields);
+
 export interface QueueArgs {
   readonly prefix: string;
 }
@@ -106,16 +112,18 @@ export class Jobs {
     return new Jobs(this.tx, prefix, this.#deadlines);
   }
 
-  getJson(part: string): unknown {
+  /** Returns undefined if the key does not exist or its value does not match `schema`. */
+  getJson<T>(part: string, schema: Schema<T>): T | undefined {
     const kv = this.get(part);
-    return kv === undefined ? undefined : JSON.parse(text(kv.value));
+    return kv === undefined ? undefined : readJson(kv.value, schema);
   }
   putJson(part: string, value: object): void {
     this.put(part, utf8(JSON.stringify(value)));
   }
-  /** Reads a value of space-separated numbers. Returns an empty array if the key does not exist. */
+  /** Reads a value of space-separated numbers. Returns an empty array if there is no such value. */
   numbers(part: string): readonly number[] {
-    return this.get(part)?.value.split(" ").map(Number) ?? [];
+    const numbers = this.get(part)?.value.split(" ").map(Number) ?? [];
+    return numbers.every(Number.isFinite) ? numbers : [];
   }
   get(part: string): KeyValue | undefined {
     return this.tx.get((this.prefix + part) as Bytes);
@@ -143,6 +151,12 @@ export class Jobs {
   create(given: NewJob, { atMs, delayMs }: Start): string {
     const runAt = atMs ?? this.tx.now + delayMs;
     const number = Number(this.get("n")?.value ?? 0) + 1;
+    if (count.read(number) === undefined)
+      throw fail("LAYOUT", {
+        object: `queue ${text(this.prefix as Bytes)}n`,
+        what: "is not a job number",
+        remedy: "Set the key to the highest job number in use.",
+      });
     const [name, job] = [jobName(number), { ...given, addedAt: this.tx.now }];
     this.put("n", String(number));
     this.put(`j${name}`, jobRecord.encode(job));
@@ -226,11 +240,16 @@ export class Jobs {
       result,
       error: is === "failed" ? tries.error : undefined,
     });
-    const next = job.id === undefined ? undefined : this.get(`v${job.id}`);
+    if (job.id === undefined) return;
+    const next = this.replacement(job.id);
     if (next === undefined) return;
-    this.tx.delete(next.key);
-    const { job: replacement, ...start } = JSON.parse(text(next.value)) as JobToAdd;
-    this.create(replacement, start);
+    this.delete(`v${job.id}`);
+    this.create(next.job, next);
+  }
+
+  /** Returns the job that replaces the running job with this id. */
+  replacement(id: string): JobToAdd | undefined {
+    return this.getJson(`v${id}`, replacementSchema);
   }
 
   /**
@@ -318,7 +337,9 @@ export class Jobs {
     const tenant = first.rest.slice(TICKET_DIGITS + 1);
     if (second === undefined) return { tenant, turns: Infinity };
     const ahead = ticketOf(second) - ticketOf(first);
-    return { tenant, turns: Math.floor(ahead / ticketsFor(1, Number(first.value))) + 1 };
+    const turns = Math.floor(ahead / ticketsFor(1, Number(first.value))) + 1;
+    // A damaged ticket or weight gives NaN or a negative number.
+    return { tenant, turns: turns >= 1 ? turns : 1 };
   }
 
   /**

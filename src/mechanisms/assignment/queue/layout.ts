@@ -29,8 +29,9 @@
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
 import { decodeKeyPart } from "../../kit/name.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
+import { readJson, record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
+import type { Start } from "../../kit/when.ts";
 
 /**
  * Maps each job state to a one-letter key prefix. Jobs in that state are indexed under the prefix.
@@ -89,28 +90,48 @@ export interface Job {
     | undefined;
 }
 
-const { flag, integer, json, list, number, oneOf, optional, shape } = is;
+/** The fields of a job that its producer chooses. Procedures write the others. */
+type JobRequest = Omit<Job, "addedAt" | "parent" | "hasNotes" | "end">;
 
-export const jobRecord: StoredRecord<Job> = record(
-  "job",
-  shape({
-    addedAt: number,
-    plannedAt: optional(number),
-    id: optional(is.text),
-    priority: optional(integer),
-    tenant: optional(is.text),
-    weight: optional(number),
-    key: optional(is.text),
-    slots: optional(integer),
-    rate: optional(list(number)),
-    retry: list(number),
-    timeoutMs: optional(number),
-    keep: list(number),
-    parent: optional(shape({ prefix: is.text, name: is.text, index: integer })),
-    isParent: optional(flag),
-    end: optional(shape({ is: oneOf("done", "failed"), until: number, result: optional(json) })),
-  }),
-);
+export const PRIORITY_MAX = 500;
+
+export const rateSchema: is.Schema<readonly number[]> = is.tuple(is.positive, is.positive);
+export const refFields: is.FieldsOf<JobRef> = { prefix: is.prefix, name: is.key };
+
+const requestFields: is.FieldsOf<JobRequest> = {
+  payload: is.optional(is.json),
+  plannedAt: is.optional(is.instantMs),
+  id: is.optional(is.bytes),
+  priority: is.optional(is.integerBetween(-PRIORITY_MAX, PRIORITY_MAX)),
+  tenant: is.optional(is.bytes),
+  weight: is.optional(is.between(0.1, 10_000)),
+  key: is.optional(is.bytes),
+  slots: is.optional(is.positive),
+  rate: is.optional(rateSchema),
+  retry: is.list(is.durationMs, 3),
+  timeoutMs: is.optional(is.durationMs),
+  keep: is.list(is.durationMs, 2),
+  isParent: is.optional(is.flag),
+};
+
+export const newJobSchema: is.Schema<JobRequest> = is.struct(requestFields);
+export const addFields: is.FieldsOf<Start & { readonly job: JobRequest }> = {
+  job: newJobSchema,
+  atMs: is.optional(is.instantMs),
+  delayMs: is.durationMs,
+};
+
+const jobFields: is.FieldsOf<Job> = {
+  ...requestFields,
+  addedAt: is.instantMs,
+  parent: is.optional(is.shape({ ...refFields, index: is.count })),
+  hasNotes: is.optional(is.flag),
+  end: is.optional(
+    is.shape({ is: is.oneOf("done", "failed"), until: is.number, result: is.optional(is.json) }),
+  ),
+};
+
+export const jobRecord: StoredRecord<Job> = record("job", is.struct<Job>(jobFields));
 
 /**
  * The progress and log of a job. `lines` is the log of the attempt that reported most recently.
@@ -124,6 +145,14 @@ export interface Notes {
 }
 
 export const LOG_LINES_MAX = 100;
+
+export const linesSchema: is.Schema<readonly string[]> = is.list(is.text, LOG_LINES_MAX);
+export const notesSchema: is.Schema<Notes> = is.struct({
+  claim: is.count,
+  progress: is.optional(is.json),
+  earlier: linesSchema,
+  lines: linesSchema,
+});
 
 /** The attempt history of a job. It is the value of the key that records the job's state. */
 export interface Tries {
@@ -143,9 +172,20 @@ export function triesText(tries: Tries): Bytes {
   return utf8(isPlain ? String(count) : JSON.stringify(tries));
 }
 
+const triesSchema = is.either(
+  is.count,
+  is.struct<Tries>({
+    count: is.count,
+    expired: is.optional(is.count),
+    error: is.optional(is.text),
+    slot: is.optional(is.oneOf(true)),
+  }),
+);
+
+/** An unreadable history counts as empty, so that the job can still run. */
 export function triesOf(value: Bytes): Tries {
-  const read: unknown = JSON.parse(text(value));
-  return typeof read === "number" ? { count: read } : (read as Tries);
+  const read = readJson(value, triesSchema) ?? 0;
+  return typeof read === "number" ? { count: read } : read;
 }
 
 /** Encodes a job number as the name used in keys. Names sort in numeric order. */
@@ -192,8 +232,6 @@ export function instantOf(part: string): number {
 export function afterInstant(part: string): string {
   return part.slice(INSTANT_DIGITS);
 }
-
-export const PRIORITY_MAX = 500;
 
 /** Encodes a priority so that the highest priority sorts first. */
 export function priorityText(priority = 0): string {

@@ -8,27 +8,43 @@
  *
  * Cost: a turn reads and writes about 6 keys for each job that it claims or ends.
  */
-import { text, utf8 } from "../../../base/bytes.ts";
+import { utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import { procedure, type Procedure, type Tx } from "../../../contract/procedure.ts";
+import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
-import type { ChildEntry, FlowPart } from "./flows.ts";
-import { addParts, block, failIfDue, familyOf, notifyParent } from "./flows.ts";
+import type { FlowPart } from "./flows.ts";
+import {
+  addParts,
+  block,
+  childSchema,
+  failIfDue,
+  familyOf,
+  notifyParent,
+  partSchema,
+} from "./flows.ts";
 import { chargeRate, Jobs, type QueueArgs, type JobToAdd, type SettleArgs } from "./jobs.ts";
 import type { Job, JobRef, JobState, Notes, Tries } from "./layout.ts";
 import {
+  addFields,
   afterInstant,
   encodeInstant,
   instantOf,
   jobRecord,
+  linesSchema,
   LOG_LINES_MAX,
-  STATE_LETTERS,
+  notesSchema,
   priorityText,
+  rateSchema,
+  refFields,
   retryDelay,
+  STATE_LETTERS,
   triesOf,
   triesText,
 } from "./layout.ts";
+import * as is from "../../kit/schema.ts";
+import { readJson } from "../../kit/record.ts";
+import { deadlineProcedure } from "../../kit/procedure.ts";
 
 /** A worker's report on one of its jobs. */
 export interface Report {
@@ -94,6 +110,44 @@ export type QueueStep = QueueArgs &
     | { readonly do: "retry" | "look"; readonly name: string }
     | { readonly do: "pause" | "resume" }
   );
+
+/** The idle list separates workers with spaces, and the key of a claim ends the worker with `/`. */
+const workerId = is.where(is.key, "an id without spaces or /", (id) => !/[ /]/.test(id));
+const reportSchema = is.struct<Report>({
+  job: is.bytes,
+  claim: is.count,
+  is: is.oneOf("done", "failed", "release", "progress"),
+  value: is.optional(is.json),
+  error: is.optional(is.text),
+  final: is.optional(is.flag),
+  retryAfterMs: is.optional(is.durationMs),
+  retryAtMs: is.optional(is.number),
+  lines: is.optional(linesSchema),
+});
+const queueStep = is.variants<QueueStep, "do", "prefix">(
+  "do",
+  { prefix: is.prefix },
+  {
+    turn: {
+      worker: workerId,
+      turn: is.count,
+      claimMs: is.durationMs,
+      reports: is.list(reportSchema),
+      want: is.count,
+      leaves: is.optional(is.flag),
+      concurrency: is.optional(is.positive),
+      rate: is.optional(rateSchema),
+    },
+    add: { ...addFields, replace: is.optional(is.flag), parts: is.optional(is.list(partSchema)) },
+    extend: { open: is.list(is.struct<JobRef>(refFields)), parts: is.list(partSchema) },
+    claims: { worker: workerId, knows: is.numbersByName },
+    cancel: { name: is.bytes, reason: is.text },
+    retry: { name: is.bytes },
+    look: { name: is.bytes },
+    pause: {},
+    resume: {},
+  },
+);
 
 export interface ClaimedJob {
   readonly name: string;
@@ -178,8 +232,9 @@ export const RULES: QueueRules = {
 };
 
 /** Releases jobs whose delay has passed, and deletes expired job records and rate-limit state. */
-export const ripen: Procedure<QueueArgs, void> = procedure(
+export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
   "assignment/queue/ripen@1",
+  is.shape({ prefix: is.prefix }),
   (tx, { prefix }) => {
     const jobs = jobsOf(tx, prefix);
     let left = PAGE;
@@ -204,8 +259,9 @@ export const ripen: Procedure<QueueArgs, void> = procedure(
 );
 
 /** Expires the claims of a worker that has stopped reporting. */
-export const expire: Procedure<QueueArgs & { readonly worker: string }, void> = procedure(
+export const expire: Procedure<QueueArgs & { readonly worker: string }, void> = deadlineProcedure(
   "assignment/queue/expire@1",
+  is.shape({ prefix: is.prefix, worker: workerId }),
   (tx, { prefix, worker }) => {
     const jobs = jobsOf(tx, prefix);
     const [until = 0] = jobs.numbers(`w${worker}`);
@@ -231,8 +287,9 @@ export const expire: Procedure<QueueArgs & { readonly worker: string }, void> = 
  * Propagates a job's failure or removal one level through its job tree. Going up, it fails the
  * parent. Going down, it detaches or cancels one page of children.
  */
-export const settle: Procedure<SettleArgs, void> = procedure(
+export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
   "assignment/queue/settle@1",
+  is.struct<SettleArgs>({ ...refFields, children: is.optional(is.oneOf("cancel", "forget")) }),
   (tx, { prefix, name, children }) => {
     const jobs = jobsOf(tx, prefix);
     const family = familyOf(jobs, name);
@@ -243,7 +300,8 @@ export const settle: Procedure<SettleArgs, void> = procedure(
     for (const { rest, value } of entries) {
       jobs.delete(`o${name}/${rest}`);
       if (children === "forget") continue;
-      const child = JSON.parse(text(value)) as ChildEntry;
+      const child = readJson(value, childSchema);
+      if (child === undefined) continue;
       const parent = jobs.other(child.prefix).job(child.name)?.parent;
       if (parent?.prefix === prefix && parent.name === name)
         cancel(jobs.other(child.prefix), child.name, "its parent was cancelled");
@@ -259,7 +317,7 @@ function jobsOf(tx: Tx, prefix: string): Jobs {
 
 /** Ends an unsuccessful attempt. The retry is delayed only if the worker reported a `failure`. */
 function endAttempt(jobs: Jobs, name: string, job: Job, tries: Tries, failure?: Report): void {
-  const isReplaced = job.id !== undefined && jobs.get(`v${job.id}`) !== undefined;
+  const isReplaced = job.id !== undefined && jobs.replacement(job.id) !== undefined;
   if (isReplaced || jobs.get(`x${name}`) !== undefined)
     return jobs.end(name, job, tries, { is: "cancelled" });
   if (failure?.final === true || tries.count >= (job.retry[0] ?? 1))
@@ -273,6 +331,7 @@ function endAttempt(jobs: Jobs, name: string, job: Job, tries: Tries, failure?: 
 /** Applies a batch of queue operations from the producers and workers in one process. */
 export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
   "assignment/queue/steps@3",
+  queueStep,
   (tx, step) => {
     const jobs = jobsOf(tx, step.prefix);
     switch (step.do) {
@@ -359,7 +418,7 @@ function find(jobs: Jobs, name: string): FoundJob | undefined {
 function inspect(jobs: Jobs, name: string): QueueReply {
   const found = find(jobs, name);
   if (found === undefined) return { is: "none" };
-  const notes = found.job.hasNotes === true ? (jobs.getJson(`l${name}`) as Notes) : undefined;
+  const notes = found.job.hasNotes === true ? jobs.getJson(`l${name}`, notesSchema) : undefined;
   let claim: KeyValue | undefined;
   if (found.state === "running")
     for (const { rest } of jobs.scan("w", WORKERS_MAX)) claim ??= jobs.get(`c${rest}/${name}`);
@@ -447,7 +506,7 @@ function takeTurn(jobs: Jobs, step: Turn & QueueArgs): QueueReply {
 function applyReport(jobs: Jobs, job: Job, report: Report, claim: KeyValue): boolean {
   const { job: name, is, value, error, lines = [] } = report;
   if (is === "progress") {
-    const old = jobs.getJson(`l${name}`) as Notes | undefined;
+    const old = jobs.getJson(`l${name}`, notesSchema);
     const all = old?.earlier.concat(old.claim === report.claim ? [] : old.lines) ?? [];
     const earlier = all.slice(Math.max(0, all.length + lines.length - LOG_LINES_MAX));
     const progress = value === undefined ? old?.progress : value;
@@ -496,7 +555,7 @@ function claimJobs(
   if (concurrency !== undefined) {
     const others = jobs.scan("w", WORKERS_MAX).filter(({ rest }) => rest !== worker);
     const running = others.reduce(
-      (sum, { value }) => sum + Number(value.split(" ")[2]),
+      (sum, { value }) => sum + (is.count.read(Number(value.split(" ")[2])) ?? 0),
       claimCount,
     );
     limit = Math.min(want, concurrency - running);

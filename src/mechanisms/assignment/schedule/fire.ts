@@ -23,6 +23,8 @@ import type { ScheduleState, Target } from "./state.ts";
 import { scheduleState } from "./state.ts";
 import type { NextTime } from "./times.ts";
 import { decide, jobId, latestTime, markStarted, plannedTimes } from "./times.ts";
+import * as is from "../../kit/schema.ts";
+import { deadlineProcedure, PAGE_BYTES } from "../../kit/procedure.ts";
 
 /** The maximum number of jobs added per transaction, which may read and write only 96 keys. */
 const PAGE = 6;
@@ -30,21 +32,29 @@ const PAGE = 6;
 const OVERLAP_POLL_MS = 1_000;
 
 export const fire: Procedure<FireArgs, void> = {
-  ...FIRE,
+  ...deadlineProcedure(
+    FIRE.name,
+    is.struct<FireArgs>({ key: is.key, queue: is.text }),
+    addDueJobs,
+    (args) => FIRE.contention(args),
+  ),
   ignoresRevisions: true,
-  run(tx, { key, queue }) {
-    const kv = tx.get(key as Bytes);
-    if (kv === undefined) return;
-    let state = scheduleState.decode(kv);
-    const { times, target } = state.plan;
-    if (target?.queue !== queue || state.paused === true) return;
-    const next = plannedTimes(times, state.since, cronTimes);
-    let dueAt: number | undefined = tx.now;
-    for (let left = PAGE; left > 0 && dueAt === tx.now; left--)
-      [state, dueAt] = advance(tx, next, state, target);
-    tx.put(kv.key, scheduleState.encode(withDue(tx, key, state, dueAt)));
-  },
 };
+
+function addDueJobs(tx: Tx, { key, queue }: FireArgs): void {
+  const kv = tx.get(key as Bytes);
+  if (kv === undefined) return;
+  let state = scheduleState.decode(kv);
+  const { times, target } = state.plan;
+  if (target?.queue !== queue || state.paused === true) return;
+  const next = plannedTimes(times, state.since, cronTimes);
+  let dueAt: number | undefined = tx.now;
+  // Each job holds a copy of the payload, which is part of the schedule's record.
+  const page = Math.min(PAGE, Math.ceil(PAGE_BYTES / kv.value.length));
+  for (let left = page; left > 0 && dueAt === tx.now; left--)
+    [state, dueAt] = advance(tx, next, state, target);
+  tx.put(kv.key, scheduleState.encode(withDue(tx, key, state, dueAt)));
+}
 
 /**
  * Adds the schedule's next job, or skips runs as its policy requires. Returns the new state and the
@@ -87,5 +97,7 @@ function addJob(tx: Tx, target: Target, at: number): string {
 
 function hasEnded(tx: Tx, { queue, job }: NonNullable<ScheduleState["added"]>): boolean {
   const kv = tx.get(`${queuePrefix(queue)}j${job}` as Bytes);
-  return kv === undefined || jobRecord.decode(kv).end !== undefined;
+  // An unreadable job will not run, so the schedule must not wait for it.
+  const found = kv && jobRecord.read(kv);
+  return found === undefined || found.end !== undefined;
 }

@@ -19,8 +19,10 @@ import { prefixOf } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { QUEUE } from "../queue/definition.ts";
 import type { Plan, ScheduleState, Skipped } from "./state.ts";
-import { planSchema, RETRY, scheduleState } from "./state.ts";
+import { planSchema, RETRY, scheduleState, skippedSchema } from "./state.ts";
 import { oneShotTime, markStarted } from "./times.ts";
+import * as is from "../../kit/schema.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
 
 export type ScheduleStep = { readonly key: string } & (
   | { readonly do: "look" }
@@ -57,6 +59,30 @@ export type ScheduleStep = { readonly key: string } & (
   | { readonly do: "delete" }
 );
 
+const scheduleStep = is.variants<ScheduleStep, "do", "key">(
+  "do",
+  { key: is.key },
+  {
+    look: {},
+    define: { plan: planSchema },
+    claim: {
+      last: is.number,
+      at: is.optional(is.instantMs),
+      backfilled: is.optional(is.number),
+      claim: is.text,
+      by: is.text,
+      claimMs: is.durationMs,
+    },
+    skip: { last: is.number, skipped: skippedSchema },
+    extend: { claim: is.text, claimMs: is.durationMs },
+    end: { claim: is.text, how: is.oneOf("done", "failed", "back"), error: is.optional(is.text) },
+    pause: {},
+    resume: {},
+    backfill: { from: is.instantMs, to: is.instantMs },
+    delete: {},
+  },
+);
+
 export interface ScheduleReply {
   readonly now: number;
   /** Absent if the schedule does not exist. */
@@ -87,11 +113,12 @@ export const FIRE: ProcedureName<FireArgs> = {
 /** Applies a batch of schedule operations from the callers in one process. */
 export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchProcedure(
   "assignment/schedule/steps@3",
+  scheduleStep,
   (tx, step) => {
     const key = step.key as Bytes;
     const kv = tx.get(key);
+    if (step.do === "delete") return remove(tx, key, kv);
     const before = kv === undefined ? undefined : scheduleState.decode(kv);
-    if (step.do === "delete") return remove(tx, key, before);
     const after = step.do === "define" ? define(tx, step.plan, before) : change(tx, step, before);
     if (after !== undefined && after !== before) store(tx, key, after);
     const ok = after !== undefined && didClaim(step, after);
@@ -138,10 +165,12 @@ function store(tx: Tx, key: Bytes, state: ScheduleState): void {
   tx.put(key, scheduleState.encode(withDue(tx, key, state, fires ? tx.now : undefined)));
 }
 
-function remove(tx: Tx, key: Bytes, state: ScheduleState | undefined): ScheduleReply {
+/** Also deletes an unreadable schedule. Its timer then finds no record and does nothing. */
+function remove(tx: Tx, key: Bytes, kv: KeyValue | undefined): ScheduleReply {
+  const state = kv && scheduleState.read(kv);
   if (state?.dueAt !== undefined) tx.cancelDue(state.dueAt, key);
   tx.delete(key);
-  return { now: tx.now, ok: state !== undefined, revision: 0, tokenBase: 0 };
+  return { now: tx.now, ok: kv !== undefined, revision: 0, tokenBase: 0 };
 }
 
 /**
@@ -156,8 +185,7 @@ function didClaim(step: ScheduleStep, { run }: ScheduleState): boolean {
  * Applies a schedule's configuration. An identical configuration changes nothing. If the times
  * changed, the schedule restarts from now and any backfill is dropped.
  */
-function define(tx: Tx, given: Plan, state: ScheduleState | undefined): ScheduleState {
-  const plan = planSchema.read(given) ?? given;
+function define(tx: Tx, plan: Plan, state: ScheduleState | undefined): ScheduleState {
   const same = (a: unknown, b: unknown): boolean => JSON.stringify(a) === JSON.stringify(b);
   if (state !== undefined && same(state.plan, plan)) return state;
   if (state !== undefined && same(state.plan.times, plan.times)) return { ...state, plan };

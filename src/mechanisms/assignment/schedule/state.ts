@@ -1,9 +1,9 @@
 /** The stored record of a schedule. */
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
-import type { Schema } from "../../kit/schema.ts";
-import { flag, integer, json, number, oneOf, optional, shape, text } from "../../kit/schema.ts";
 import type { NewJob } from "../queue/jobs.ts";
+import * as is from "../../kit/schema.ts";
+import { newJobSchema } from "../queue/layout.ts";
 
 /** The defaults of the option `retry`. */
 export const RETRY = { attempts: 3, minMs: 1_000, maxMs: 60_000 } as const;
@@ -94,46 +94,65 @@ export interface ScheduleState {
   readonly dueAt?: number | undefined;
 }
 
-export const planSchema: Schema<Plan> = shape({
-  times: shape({
-    cron: optional(text),
-    timeZone: optional(text),
-    everyMs: optional(integer),
-    at: optional(number),
-    delayMs: optional(integer),
+/** Parsed cron expressions are cached. One that lists every value has under 600 characters. */
+const shortText = is.where(
+  is.text,
+  "text of at most 2,000 characters",
+  ({ length }) => length <= 2_000,
+);
+
+export const skippedSchema: is.Schema<Skipped> = is.struct({
+  from: is.instantMs,
+  to: is.instantMs,
+  why: is.oneOf("missed", "overlap", "paused"),
+});
+
+export const planSchema: is.Schema<Plan> = is.shape({
+  times: is.shape({
+    cron: is.optional(shortText),
+    timeZone: is.optional(shortText),
+    everyMs: is.optional(is.positive),
+    at: is.optional(is.instantMs),
+    delayMs: is.optional(is.count),
   }),
-  overlap: oneOf("skip", "wait", "allow"),
-  misfire: oneOf("latest", "all", "skip"),
-  attempts: integer,
-  minMs: optional(number),
-  maxMs: optional(number),
-  target: optional(shape({ queue: text, schedule: text, job: json as Schema<NewJob> })),
+  overlap: is.oneOf("skip", "wait", "allow"),
+  misfire: is.oneOf("latest", "all", "skip"),
+  attempts: is.positive,
+  minMs: is.optional(is.durationMs),
+  maxMs: is.optional(is.durationMs),
+  target: is.optional(is.shape({ queue: is.text, schedule: is.text, job: newJobSchema })),
 });
 
 const run = {
-  at: number,
-  attempt: integer,
-  by: text,
-  startedAt: number,
-  error: optional(text),
-  backfill: optional(flag),
+  at: is.instantMs,
+  attempt: is.integer,
+  by: is.text,
+  startedAt: is.instantMs,
+  error: is.optional(is.text),
+  backfill: is.optional(is.flag),
 };
 
 export const scheduleState: StoredRecord<ScheduleState> = record(
   "schedule",
-  shape({
+  is.shape({
     plan: planSchema,
-    since: number,
-    last: number,
-    run: optional(shape({ ...run, claim: text, until: number })),
-    ended: optional(shape({ ...run, endedAt: number, ok: flag })),
-    skipped: optional(
-      shape({ from: number, to: number, why: oneOf("missed", "overlap", "paused") }),
+    since: is.count,
+    last: is.number,
+    run: is.optional(is.shape({ ...run, claim: is.text, until: is.number })),
+    ended: is.optional(is.shape({ ...run, endedAt: is.instantMs, ok: is.flag })),
+    skipped: is.optional(skippedSchema),
+    paused: is.optional(is.flag),
+    resumedAt: is.optional(is.instantMs),
+    backfill: is.optional(is.shape({ from: is.instantMs, to: is.instantMs, last: is.number })),
+    added: is.optional(
+      is.shape({
+        at: is.instantMs,
+        queue: is.text,
+        job: is.text,
+        addedAt: is.instantMs,
+        backfill: is.flag,
+      }),
     ),
-    paused: optional(flag),
-    resumedAt: optional(number),
-    backfill: optional(shape({ from: number, to: number, last: number })),
-    added: optional(shape({ at: number, queue: text, job: text, addedAt: number, backfill: flag })),
-    dueAt: optional(number),
+    dueAt: is.optional(is.instantMs),
   }),
 );

@@ -14,6 +14,8 @@ type ReadCron = (cron: string, timeZone: string) => NextTime;
 
 /** With `misfire: "skip"`, a planned time is skipped if it is overdue by more than this. */
 const LATE_MS = 60_000;
+/** Enough to search all dates. The bound ends the search even if the times do not increase. */
+const HALVINGS_MAX = 64;
 
 let cronTimes: ReadCron | undefined;
 
@@ -55,7 +57,7 @@ export function latestTime(next: NextTime, first: number, until: number): number
   if ((next(first) ?? Infinity) > until) return first;
   let [low, high] = [first, until];
   // Planned times are whole milliseconds, but the backend's time may be fractional.
-  while (high - low >= 1) {
+  for (let left = HALVINGS_MAX; left > 0 && high - low >= 1; left--) {
     const middle = (low + high) / 2;
     const found = next(middle);
     if (found !== undefined && found <= until) low = found;

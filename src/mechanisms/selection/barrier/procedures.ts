@@ -13,13 +13,14 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { procedure } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
-import { integer, list, shape, text } from "../../kit/schema.ts";
 import type { ContenderRecord, SeenRecord } from "../contention/layout.ts";
 import { decodeRecord, encodeRecord } from "../contention/layout.ts";
 import { prefixEnd } from "../../kit/name.ts";
+import * as is from "../../kit/schema.ts";
+import { newContender } from "../contention/schemas.ts";
+import { procedure } from "../../kit/procedure.ts";
 
 /** Every backend can compare and delete this many keys in one transaction. */
 export const PARTIES_MAX = 90;
@@ -47,7 +48,7 @@ function generationPrefix(prefix: string, generation: number): Bytes {
 
 export const barrierState: StoredRecord<BarrierState> = record(
   "barrier",
-  shape({ parties: integer, generation: integer, met: list(text) }),
+  is.shape({ parties: is.positive, generation: is.count, met: is.list(is.text) }),
 );
 
 /**
@@ -98,6 +99,14 @@ export interface ArriveReply {
 
 export const arrive: Procedure<ArriveArgs, ArriveReply> = procedure(
   "selection/barrier/arrive@1",
+  is.struct<ArriveArgs>({
+    prefix: is.prefix,
+    id: is.key,
+    lease: is.leaseId,
+    record: newContender,
+    parties: is.integerBetween(1, PARTIES_MAX),
+    stays: is.flag,
+  }),
   (tx, args) => {
     const { prefix } = args;
     const before = readState(tx, prefix);
@@ -143,6 +152,7 @@ export interface DepartReply {
 /** Withdraws an arrival, unless all parties of its round have already arrived. */
 export const depart: Procedure<DepartArgs, DepartReply> = procedure(
   "selection/barrier/depart@1",
+  is.struct<DepartArgs>({ prefix: is.prefix, id: is.key, generation: is.count }),
   (tx, { prefix, id, generation }) => {
     const state = readState(tx, prefix);
     const last = state?.generation ?? 0;
@@ -177,6 +187,7 @@ export interface LeaveReply {
  */
 export const leaveGeneration: Procedure<LeaveArgs, LeaveReply> = procedure(
   "selection/barrier/leave@1",
+  is.struct<LeaveArgs>({ prefix: is.prefix, id: is.key, generation: is.count }),
   (tx, { prefix, id, generation }) => {
     const key = (generationPrefix(prefix, generation) + id) as Bytes;
     const arrivals = readArrivals(tx, prefix, generation);
@@ -203,6 +214,7 @@ export interface StoredArrival {
 
 export const survey: Procedure<{ readonly prefix: string }, BarrierSnapshot> = procedure(
   "selection/barrier/survey@1",
+  is.shape({ prefix: is.prefix }),
   (tx, { prefix }) => {
     const state = readState(tx, prefix);
     const generation = state?.generation ?? 0;

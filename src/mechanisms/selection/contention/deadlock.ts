@@ -31,6 +31,11 @@ import { type Place, readWaits } from "./wait-graph.ts";
 
 const OBJECTS_MAX = 28;
 const IN_FRONT_MAX = 256;
+/**
+ * The search gives up after it has examined this many contenders, and reports no deadlock. Without
+ * a bound, its time would grow with the cube of the graph's size.
+ */
+const WORK_MAX = 5_000_000;
 
 /**
  * The waiter that checks for a deadlock: the queues in which it waits, and the keys that it holds.
@@ -102,6 +107,7 @@ class Graph {
   readonly #readRule: ReadRule;
   readonly #objects = new Map<string, Visited | undefined>();
   readonly #released = new Set<string>();
+  #work = 0;
 
   constructor(tx: Tx, created: number, readRule: ReadRule) {
     this.#tx = tx;
@@ -119,7 +125,7 @@ class Graph {
       if (this.#objects.has(each.prefix)) continue;
       const object = this.#objects.size < OBJECTS_MAX ? this.#read(each) : undefined;
       this.#objects.set(each.prefix, object);
-      for (const node of object?.byAge ?? []) open.push(...node.after);
+      for (const node of object?.byAge ?? []) for (const next of node.after) open.push(next);
     }
   }
 
@@ -152,6 +158,7 @@ class Graph {
       before = this.#released.size;
       for (const object of this.#objects.values()) {
         for (const node of object?.byAge ?? []) {
+          if (this.#work > WORK_MAX) return;
           if (this.#released.has(node.key) || !this.#isServed(object, node)) continue;
           if (node.after.every((place) => this.#waiting(place) === undefined))
             this.#released.add(node.key);
@@ -162,6 +169,7 @@ class Graph {
 
   #isServed(object: Visited | undefined, node: Node): boolean {
     if (object === undefined) return true;
+    this.#work += object.byAge.length;
     const left = object.byAge.filter((each) => each === node || !this.#released.has(each.key));
     return findBlocker(object.rule, left, left.indexOf(node)) === undefined;
   }
@@ -172,6 +180,8 @@ class Graph {
    */
   #waiting({ prefix, key }: Place): Node | undefined {
     const object = this.#objects.get(prefix);
+    this.#work += 1 + (object?.byAge.length ?? 0);
+    if (this.#work > WORK_MAX) return undefined;
     const node = object?.byAge.find((each) => each.key === key);
     if (node === undefined || node.kv.createRevision > this.#created) return undefined;
     return this.#isServed(object, node) ? undefined : node;
@@ -195,6 +205,8 @@ class Graph {
     for (let step = open.shift(); step !== undefined; step = open.shift()) {
       for (const blocker of this.#blockers(step.at)) {
         const path = [...step.path, blocker];
+        this.#work += path.length;
+        if (this.#work > WORK_MAX) return undefined;
         if (isEnd(blocker)) return path;
         for (const next of blocker.after) {
           const at = this.#waiting(next);

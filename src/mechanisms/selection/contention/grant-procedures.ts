@@ -13,7 +13,7 @@
  * Cost: reads one range, the grant and one key. Writes the grant and up to three keys.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import { type Procedure, procedure, type Tx } from "../../../contract/procedure.ts";
+import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { READ_LIMIT, type Queue } from "./contenders.ts";
@@ -27,6 +27,9 @@ import {
   touch,
 } from "./grant.ts";
 import { updateRecord, decodeRecord, describe, grantKey, isContender } from "./layout.ts";
+import * as is from "../../kit/schema.ts";
+import { keysSchema } from "./schemas.ts";
+import { procedure } from "../../kit/procedure.ts";
 
 /** Reads the front of the lock's queue (I3), and the grant record that names the holder. */
 function readHead(tx: Tx, prefix: string): Pick<Queue, "present" | "grant"> {
@@ -52,6 +55,7 @@ function grantToNext(tx: Tx, prefix: string, waiters: readonly KeyValue[]): void
  */
 export const promote: Procedure<{ readonly prefix: string }, null> = procedure(
   "selection/contention/promote@2",
+  is.shape({ prefix: is.prefix }),
   (tx, { prefix }) => {
     const head = readHead(tx, prefix);
     const isStale = head.grant !== undefined && currentHolder(tx, head) === undefined;
@@ -75,6 +79,12 @@ export interface ReleaseArgs {
  */
 export const release: Procedure<ReleaseArgs, { readonly left: boolean }> = procedure(
   "selection/contention/release@2",
+  is.struct<ReleaseArgs>({
+    prefix: is.prefix,
+    key: is.key,
+    created: is.count,
+    waits: is.optional(keysSchema),
+  }),
   (tx, { prefix, key, created, waits }) => {
     for (const each of waits ?? []) tx.delete(each as Bytes);
     const own = tx.get(key as Bytes);
@@ -123,6 +133,13 @@ export type HandOverResult =
 /** Passes the lock to a waiter, and records that waiter as the holder. */
 export const handOver: Procedure<HandOverArgs, HandOverResult> = procedure(
   "selection/contention/hand-over@2",
+  is.struct<HandOverArgs>({
+    prefix: is.prefix,
+    key: is.key,
+    created: is.count,
+    number: is.count,
+    to: is.optional(is.text),
+  }),
   (tx, { prefix, key, created, number, to }) => {
     const head = readHead(tx, prefix);
     const { present, grant } = head;
@@ -159,6 +176,7 @@ export interface CancelHandOverArgs {
  */
 export const cancelHandOver: Procedure<CancelHandOverArgs, { readonly owns: boolean }> = procedure(
   "selection/contention/cancel-hand-over@1",
+  is.struct<CancelHandOverArgs>({ key: is.key, created: is.count, number: is.count }),
   (tx, { key, created, number }) => {
     const own = tx.get(key as Bytes);
     // A holder is never preempted, so it holds the lock as long as its key exists.
@@ -190,6 +208,7 @@ export interface RevokeResult {
 /** Writes a revocation into the holder's record, if the holder acquired with `revocable`. */
 export const markRevoked: Procedure<RevokeArgs, RevokeResult> = procedure(
   "selection/contention/revoke@1",
+  is.struct<RevokeArgs>({ prefix: is.prefix, reason: is.text, by: is.text }),
   (tx, { prefix, reason, by }) => {
     const owner = currentHolder(tx, readHead(tx, prefix))?.kv;
     if (owner === undefined) return { state: "free" };

@@ -141,7 +141,8 @@ export function needsGrant({ priority = 0 }: Pick<SeenRecord, "priority">): bool
 
 /** Sorts contenders by priority, highest first. Equal priorities keep their arrival order. */
 export function byPriority(byAge: readonly KeyValue[]): readonly KeyValue[] {
-  return byAge.toSorted((a, b) => priorityOf(b) - priorityOf(a));
+  const ranked = byAge.map((kv) => ({ kv, priority: priorityOf(kv) }));
+  return ranked.sort((a, b) => b.priority - a.priority).map(({ kv }) => kv);
 }
 
 function priorityOf(kv: KeyValue): number {

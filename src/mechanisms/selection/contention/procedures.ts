@@ -7,7 +7,7 @@
  */
 import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import { type Procedure, procedure, type Tx } from "../../../contract/procedure.ts";
+import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { tokenBase } from "../../kit/token.ts";
 import {
@@ -33,6 +33,9 @@ import {
 import { deleteUnusedPermits, permitsKey, readPermits, storePermits } from "./permits.ts";
 import { type Contender, findBlocker, resizeRule, type Rule } from "./rules.ts";
 import { writeWaits, type Within } from "./wait-graph.ts";
+import * as is from "../../kit/schema.ts";
+import { keysSchema, newContender, ruleSchema, withinSchema } from "./schemas.ts";
+import { deadlineProcedure, procedure } from "../../kit/procedure.ts";
 
 export interface EnterArgs {
   readonly prefix: string;
@@ -61,6 +64,19 @@ export interface EnterArgs {
 /** Adds a contender to the queue and returns its position. Idempotent. */
 export const enter: Procedure<EnterArgs, QueuePosition> = procedure(
   "selection/contention/enter@4",
+  is.struct<EnterArgs>({
+    prefix: is.prefix,
+    key: is.key,
+    lease: is.leaseId,
+    record: newContender,
+    rule: ruleSchema,
+    queue: is.flag,
+    ttlMs: is.optional(is.durationMs),
+    within: is.optional(withinSchema),
+    settled: is.optional(is.flag),
+    raw: is.optional(is.bytes),
+    etcdName: is.optional(is.flag),
+  }),
   (tx, args) => {
     const prefix = args.prefix as Bytes;
     const key = args.key as Bytes;
@@ -208,6 +224,14 @@ export interface CheckArgs {
 /** Returns a contender's current position. Writes nothing. */
 export const check: Procedure<CheckArgs, QueuePosition> = procedure(
   "selection/contention/check@1",
+  is.struct<CheckArgs>({
+    prefix: is.prefix,
+    key: is.key,
+    created: is.count,
+    rule: ruleSchema,
+    held: is.optional(keysSchema),
+    etcdName: is.optional(is.flag),
+  }),
   (tx, args) => {
     const queue = readQueue(tx, args.prefix as Bytes);
     const { present } = queue;
@@ -235,17 +259,28 @@ export interface LeaveArgs {
    * For a semaphore: its prefix. The last contender to leave deletes the stored number of permits.
    */
   readonly semaphore?: string | undefined;
+  /** If true, the key is deleted only if `lock.lease` created it. */
+  readonly onlyLease?: boolean | undefined;
 }
 
 /** Removes a holder or waiter from the queue. Idempotent. */
 export const leave: Procedure<LeaveArgs, { readonly left: boolean }> = procedure(
   "selection/contention/leave@3",
+  is.struct<LeaveArgs>({
+    key: is.key,
+    created: is.count,
+    waits: is.optional(keysSchema),
+    semaphore: is.optional(is.prefix),
+    onlyLease: is.optional(is.flag),
+  }),
   (tx, args) => {
     for (const each of args.waits ?? []) tx.delete(each as Bytes);
     const kv = tx.get(args.key as Bytes);
     if (kv === undefined || (args.created !== 0 && kv.createRevision !== args.created))
       return { left: false };
     const { expiresAt } = decodeRecord(kv);
+    if (args.onlyLease === true && isNewer(kv)) throw newerLayoutError(`hold ${args.key}`);
+    if (args.onlyLease === true && expiresAt === undefined) return { left: false };
     if (args.semaphore !== undefined) deleteUnusedPermits(tx, args.semaphore as Bytes, kv.key);
     tx.delete(kv.key);
     if (expiresAt !== undefined) tx.cancelDue(expiresAt, args.key);
@@ -259,8 +294,9 @@ export interface ExpireArgs {
 }
 
 /** Deletes a lease whose deadline has passed. */
-export const expire: Procedure<ExpireArgs, { readonly ended: boolean }> = procedure(
+export const expire: Procedure<ExpireArgs, { readonly ended: boolean }> = deadlineProcedure(
   "selection/contention/expire@1",
+  is.struct<ExpireArgs>({ key: is.key }),
   (tx, args) => {
     const kv = tx.get(args.key as Bytes);
     if (kv === undefined) return { ended: false };
@@ -282,6 +318,7 @@ export interface ExtendArgs {
  */
 export const extend: Procedure<ExtendArgs, { readonly expiresAt?: number }> = procedure(
   "selection/contention/extend@2",
+  is.struct<ExtendArgs>({ key: is.key, ttlMs: is.durationMs }),
   (tx, args) => {
     const kv = tx.get(args.key as Bytes);
     if (kv !== undefined && isNewer(kv)) throw newerLayoutError(`hold ${args.key}`);
@@ -306,6 +343,7 @@ export interface ProclaimArgs {
 /** Changes a leader's published value. Returns `done: false` if the leader's key is gone. */
 export const proclaim: Procedure<ProclaimArgs, { readonly done: boolean }> = procedure(
   "selection/contention/proclaim@1",
+  is.struct<ProclaimArgs>({ key: is.key, created: is.count, value: is.text, raw: is.flag }),
   (tx, args) => {
     const kv = tx.get(args.key as Bytes);
     if (kv === undefined || kv.createRevision !== args.created) return { done: false };
@@ -345,6 +383,7 @@ export interface ListArgs {
 
 export const list: Procedure<ListArgs, Listing> = procedure(
   "selection/contention/list@3",
+  is.struct<ListArgs>({ prefix: is.prefix, permits: is.flag, etcdName: is.optional(is.flag) }),
   (tx, args) => {
     const { present, grant } = readQueue(tx, args.prefix as Bytes);
     const holder = currentHolder(tx, { present, grant });
@@ -371,6 +410,7 @@ export interface ResizeArgs {
 /** Changes the number of permits. Current holders keep their permits. */
 export const resize: Procedure<ResizeArgs, null> = procedure(
   "selection/contention/resize@3",
+  is.struct<ResizeArgs>({ prefix: is.prefix, permits: is.positive }),
   (tx, { prefix, permits }) => {
     const before = readPermits(tx, prefix as Bytes) ?? { kind: "permits", permits };
     const byAge = contendersOf(before, contenders(tx, prefix as Bytes));

@@ -69,6 +69,10 @@ export function resizeRule(
   permits: number,
 ): Rule & { readonly kind: "permits" } {
   // The holders are always the oldest contenders, so the youngest holder identifies them all.
-  const kept = byAge.findLast((_, at) => findBlocker(rule, byAge, at) === undefined)?.created ?? 0;
+  let [kept, taken] = [0, 0];
+  for (const { weight, created } of byAge) {
+    taken += weight;
+    if (taken <= rule.permits || created <= (rule.kept ?? 0)) kept = created;
+  }
   return { kind: "permits", permits, kept };
 }

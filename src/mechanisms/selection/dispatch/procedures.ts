@@ -16,13 +16,13 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { utf8 } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { procedure } from "../../../contract/procedure.ts";
 import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
-import { flag, integer, json, list, oneOf, optional, shape, text } from "../../kit/schema.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
+import * as is from "../../kit/schema.ts";
+import { deadlineProcedure } from "../../kit/procedure.ts";
 
 /**
  * The maximum number of candidates per job. One transaction must be able to read all their records.
@@ -53,6 +53,13 @@ export interface Search {
   readonly payload?: unknown;
 }
 
+const searchSchema = is.struct<Search>({
+  id: is.text,
+  to: is.list(is.text, CANDIDATES_MAX),
+  respondMs: is.count,
+  payload: is.optional(is.json),
+});
+
 export interface Job {
   readonly state: DispatchState;
   readonly search: Search;
@@ -68,19 +75,19 @@ export interface Job {
 
 export const jobRecord: StoredRecord<Job> = record(
   "dispatch",
-  shape({
-    state: oneOf("offered", "waiting", "taken", "completed", "cancelled", "nobody"),
-    search: shape({ id: text, to: list(text), respondMs: integer, payload: optional(json) }),
-    keepMs: integer,
-    asked: list(text),
-    taker: optional(text),
-    since: integer,
-    until: integer,
+  is.shape({
+    state: is.oneOf("offered", "waiting", "taken", "completed", "cancelled", "nobody"),
+    search: searchSchema,
+    keepMs: is.count,
+    asked: is.list(is.text, CANDIDATES_MAX),
+    taker: is.optional(is.text),
+    since: is.integer,
+    until: is.integer,
   }),
 );
 
 export const takerRecord: StoredRecord<{ readonly job: string; readonly accepted: boolean }> =
-  record("dispatch", shape({ job: text, accepted: flag }));
+  record("dispatch", is.shape({ job: is.text, accepted: is.flag }));
 
 export interface JobName {
   /** The key prefix of the dispatch. */
@@ -103,6 +110,18 @@ export type JobStep = JobName &
     | TakerStep
   );
 
+const nameFields = { prefix: is.prefix, job: is.text };
+const takerFields = { taker: is.text, offerId: is.optional(is.text) };
+const jobStep = is.variants<JobStep, "do", keyof JobName>("do", nameFields, {
+  offer: { search: searchSchema, keepMs: is.count },
+  cancel: { keepMs: is.count },
+  poll: {},
+  accept: takerFields,
+  decline: takerFields,
+  complete: takerFields,
+  release: takerFields,
+});
+
 export interface JobReply {
   /** False if the step was refused. */
   readonly ok: boolean;
@@ -117,7 +136,7 @@ const PICKING: ReadonlySet<JobStep["do"]> = new Set(["offer", "decline", "releas
 
 /** Runs a batch of dispatch operations from the callers in one process. */
 export const jobSteps: BatchProcedure<JobStep, JobReply> = {
-  ...batchProcedure("selection/dispatch/steps@2", (tx, step) => {
+  ...batchProcedure("selection/dispatch/steps@2", jobStep, (tx, step) => {
     const before = readJob(tx, step);
     const decided = decide(tx, step, before);
     if (decided !== undefined && decided !== before) store(tx, step, before, decided);
@@ -138,8 +157,9 @@ export const jobSteps: BatchProcedure<JobStep, JobReply> = {
  * Looks for the next candidate when an offer expires, or when it is time for a waiting job to try
  * again.
  */
-export const moveOn: Procedure<JobName, void> = procedure(
+export const moveOn: Procedure<JobName, void> = deadlineProcedure(
   "selection/dispatch/move-on@1",
+  is.struct<JobName>(nameFields),
   (tx, name) => {
     const job = readJob(tx, name);
     if (job !== undefined && isOverdue(tx, job)) store(tx, name, job, nextOffer(tx, name, job));

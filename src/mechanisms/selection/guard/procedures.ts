@@ -5,15 +5,15 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
-import { procedure } from "../../../contract/procedure.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
-import { integer, shape, text } from "../../kit/schema.ts";
 import type { Guarded } from "./guard.ts";
 import { accepts, staleToken } from "./guard.ts";
+import * as is from "../../kit/schema.ts";
+import { procedure } from "../../kit/procedure.ts";
 
 export const guardRecord: StoredRecord<Guarded> = record(
   "guard",
-  shape({ token: integer, holder: text }),
+  is.shape({ token: is.integer, holder: is.text }),
 );
 
 export interface AdmitArgs {
@@ -27,6 +27,7 @@ export interface AdmitArgs {
 /** Admits a holder. Throws STALE_TOKEN (definite) if the holder has been replaced. */
 export const admit: Procedure<AdmitArgs, null> = procedure(
   "selection/guard/admit@1",
+  is.struct<AdmitArgs>({ key: is.key, object: is.text, token: is.integer, holder: is.text }),
   (tx, { key, object, token, holder }) => {
     const kv = tx.get(key as Bytes);
     const last = kv === undefined ? undefined : guardRecord.decode(kv);

@@ -14,7 +14,19 @@
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
 import type { Schema } from "../../kit/schema.ts";
-import { flag, integer, list, number, oneOf, optional, shape, text } from "../../kit/schema.ts";
+import {
+  count,
+  durationMs,
+  flag,
+  integer,
+  list,
+  number,
+  oneOf,
+  optional,
+  shape,
+  text,
+  where,
+} from "../../kit/schema.ts";
 
 /**
  * The maximum number of named units per step. Each unit costs two writes, and a step must fit in
@@ -137,35 +149,39 @@ export const totalsRecord: StoredRecord<Totals> = inventoryRecord(
 );
 
 export const unitRecord: StoredRecord<StoredUnit> = inventoryRecord(
-  shape({ rank: integer, hold: optional(text), sold: optional(flag), withdrawn: optional(flag) }),
+  shape({ rank: count, hold: optional(text), sold: optional(flag), withdrawn: optional(flag) }),
 );
 
 export const holdRecord: StoredRecord<StoredHold> = inventoryRecord(
-  shape({
-    id: text,
-    state: oneOf("held", "confirming", "sold", "expired", "voided", "restocked"),
-    customer: text,
-    line: optional(text),
-    quantity: integer,
-    units: list(text),
-    ranks: list(integer),
-    token: integer,
-    heldAt: integer,
-    expiresAt: integer,
-    keepMs: number,
-    key: optional(text),
-    transaction: optional(text),
-    unsettled: optional(integer),
-    selling: optional(text),
-    refused: optional(flag),
-    until: optional(number),
-  }),
+  where(
+    shape({
+      id: text,
+      state: oneOf("held", "confirming", "sold", "expired", "voided", "restocked"),
+      customer: text,
+      line: optional(text),
+      quantity: count,
+      units: list(text, UNITS_MAX),
+      ranks: list(count, UNITS_MAX),
+      token: integer,
+      heldAt: integer,
+      expiresAt: integer,
+      keepMs: durationMs,
+      key: optional(text),
+      transaction: optional(text),
+      unsettled: optional(integer),
+      selling: optional(text),
+      refused: optional(flag),
+      until: optional(number),
+    }),
+    "a hold with one rank for each unit",
+    ({ units, ranks }) => units.length === ranks.length,
+  ),
 );
 
 export const customerRecord: StoredRecord<Customer> = inventoryRecord(
   shape({
     has: integer,
-    holds: list(shape({ id: text, quantity: integer, line: optional(text) })),
+    holds: list(shape({ id: text, quantity: count, line: optional(text) }), HOLDS_MAX),
   }),
 );
 

@@ -14,7 +14,6 @@ import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { after, text, utf8 } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { procedure } from "../../../contract/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { StoredRecord } from "../../kit/record.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
@@ -29,6 +28,8 @@ import {
   unitRecord,
   waiterRecord,
 } from "./layout.ts";
+import * as is from "../../kit/schema.ts";
+import { deadlineProcedure } from "../../kit/procedure.ts";
 
 /**
  * The maximum number of writes that one pass over expired holds may make. Ending a hold costs
@@ -43,8 +44,9 @@ const EMPTY = { named: false, total: 0, held: 0, sold: 0, token: 0, nextRank: 0,
  * Ends holds that are past their deadline. A backend timer runs it at the inventory's earliest
  * deadline.
  */
-export const expire: Procedure<{ readonly prefix: string }, void> = procedure(
+export const expire: Procedure<{ readonly prefix: string }, void> = deadlineProcedure(
   "selection/inventory/expire@1",
+  is.shape({ prefix: is.prefix }),
   (tx, { prefix }) => new Ledger(tx, prefix).expireSome(),
   ({ prefix }) => prefix,
 );

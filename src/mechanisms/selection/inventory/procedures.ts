@@ -18,6 +18,8 @@ import { batchProcedure } from "../../kit/batch.ts";
 import type { Customer, Portion, StoredHold, Totals, Units } from "./layout.ts";
 import { freeOf, HOLDS_MAX, stateOf, UNITS_MAX } from "./layout.ts";
 import { Ledger } from "./ledger.ts";
+import * as is from "../../kit/schema.ts";
+import { BATCH_KEYS_MAX } from "../../../contract/procedure.ts";
 
 export { expire, sweep } from "./ledger.ts";
 
@@ -91,6 +93,51 @@ export type Step =
   | { readonly do: "get"; readonly id: string }
   | { readonly do: "look"; readonly unit?: string | undefined };
 
+const unitNames = is.list(is.text, UNITS_MAX);
+const someUnits = is.either(is.positive, unitNames);
+const repeatable = { since: is.optional(is.instantMs) };
+const takeFields = { ...repeatable, id: is.text, perCustomer: is.optional(is.positive) };
+const portion = is.struct<Portion>({
+  quantity: is.count,
+  units: unitNames,
+  ranks: is.list(is.count, UNITS_MAX),
+});
+const stepSchema = is.variants<Step, "do">(
+  "do",
+  {},
+  {
+    hold: {
+      ...takeFields,
+      wanted: someUnits,
+      customer: is.text,
+      line: is.optional(is.text),
+      holdMs: is.durationMs,
+      keepMs: is.durationMs,
+    },
+    confirm: {
+      ...takeFields,
+      key: is.text,
+      only: is.optional(someUnits),
+      retake: is.optional(is.flag),
+      transaction: is.optional(is.text),
+    },
+    settle: { id: is.text, transaction: is.text, part: is.optional(portion) },
+    void: { id: is.text },
+    restock: { id: is.text },
+    extend: { id: is.text, holdMs: is.durationMs, maxHoldMs: is.durationMs },
+    stock: {
+      ...repeatable,
+      units: is.either(is.count, is.list(is.text, BATCH_KEYS_MAX)),
+      overwrite: is.optional(is.flag),
+    },
+    withdraw: { ...repeatable, units: is.list(is.text, BATCH_KEYS_MAX) },
+    wait: { id: is.text, wanted: someUnits, forMs: is.durationMs },
+    remove: { isFirst: is.flag },
+    get: { id: is.text },
+    look: { unit: is.optional(is.text) },
+  },
+);
+
 /** The reply when the requested stock is unavailable. */
 export interface Shortage {
   readonly is: "short";
@@ -133,48 +180,52 @@ export type Reply =
 
 /** Runs a batch of inventory operations from the callers in one process. */
 export const inventorySteps: BatchProcedure<readonly [prefix: string, step: Step], Reply> =
-  batchProcedure("selection/inventory/steps@2", (tx, [prefix, step]) => {
-    const ledger = new Ledger(tx, prefix);
-    const { removing = false } = ledger.totals;
-    if (removing && step.do !== "remove") {
-      if (step.do === "look" || step.do === "settle") return stateReply(ledger);
-      throw invalid("is being deleted", "If that was interrupted, call delete() again.");
-    }
-    switch (step.do) {
-      case "remove":
-        // Deletion takes several requests. Stop if the inventory was recreated between two of them.
-        if (!(step.isFirst ? ledger.exists : removing)) return { is: "refused" };
-        ledger.removeSome();
-        return stateReply(ledger);
-      case "hold":
-        return hold(ledger, step);
-      case "confirm":
-        return confirm(ledger, step);
-      case "settle":
-        return settle(ledger, step);
-      case "extend":
-      case "void":
-      case "restock":
-        return change(ledger, step);
-      case "stock":
-      case "withdraw": {
-        const reply = step.do === "stock" ? stock(ledger, step) : withdraw(ledger, step.units);
-        return reply.is === "short" ? (catchUp(ledger, step) ?? reply) : reply;
+  batchProcedure(
+    "selection/inventory/steps@2",
+    is.tuple(is.prefix, stepSchema),
+    (tx, [prefix, step]) => {
+      const ledger = new Ledger(tx, prefix);
+      const { removing = false } = ledger.totals;
+      if (removing && step.do !== "remove") {
+        if (step.do === "look" || step.do === "settle") return stateReply(ledger);
+        throw invalid("is being deleted", "If that was interrupted, call delete() again.");
       }
-      case "wait": {
-        const units = typeof step.wanted === "number" ? [] : step.wanted;
-        ledger.noteWaiter(step.id, { units, until: ledger.now + step.forMs });
-        return stateReply(ledger);
+      switch (step.do) {
+        case "remove":
+          // Deletion takes several requests. Stop if the inventory was recreated between two of them.
+          if (!(step.isFirst ? ledger.exists : removing)) return { is: "refused" };
+          ledger.removeSome();
+          return stateReply(ledger);
+        case "hold":
+          return hold(ledger, step);
+        case "confirm":
+          return confirm(ledger, step);
+        case "settle":
+          return settle(ledger, step);
+        case "extend":
+        case "void":
+        case "restock":
+          return change(ledger, step);
+        case "stock":
+        case "withdraw": {
+          const reply = step.do === "stock" ? stock(ledger, step) : withdraw(ledger, step.units);
+          return reply.is === "short" ? (catchUp(ledger, step) ?? reply) : reply;
+        }
+        case "wait": {
+          const units = typeof step.wanted === "number" ? [] : step.wanted;
+          ledger.noteWaiter(step.id, { units, until: ledger.now + step.forMs });
+          return stateReply(ledger);
+        }
+        case "get":
+          return { ...stateReply(ledger), hold: expireIfOverdue(ledger, ledger.hold(step.id)) };
+        case "look": {
+          const unit = step.unit === undefined ? undefined : ledger.unit(step.unit);
+          const found = unit?.hold === undefined ? undefined : ledger.hold(unit.hold);
+          return { ...stateReply(ledger), state: unit && stateOf(unit), hold: found };
+        }
       }
-      case "get":
-        return { ...stateReply(ledger), hold: expireIfOverdue(ledger, ledger.hold(step.id)) };
-      case "look": {
-        const unit = step.unit === undefined ? undefined : ledger.unit(step.unit);
-        const found = unit?.hold === undefined ? undefined : ledger.hold(unit.hold);
-        return { ...stateReply(ledger), state: unit && stateOf(unit), hold: found };
-      }
-    }
-  });
+    },
+  );
 
 function hold(ledger: Ledger, step: HoldStep): Reply {
   const { id, wanted, keepMs } = step;

@@ -1,12 +1,16 @@
 /** The backend side of the latch. Each latch is one record. */
 import type { Bytes } from "../../../base/bytes.ts";
-import { type Procedure, procedure } from "../../../contract/procedure.ts";
+import type { Procedure } from "../../../contract/procedure.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
-import { integer, shape } from "../../kit/schema.ts";
+import * as is from "../../kit/schema.ts";
+import { procedure } from "../../kit/procedure.ts";
 
 /** `count` is the remaining count, and `of` is the initial count. */
 type State = { readonly count: number; readonly of: number };
-export const state: StoredRecord<State> = record("latch", shape({ count: integer, of: integer }));
+export const state: StoredRecord<State> = record(
+  "latch",
+  is.shape({ count: is.integer, of: is.integer }),
+);
 
 /** `count` is the initial count, used only if the latch is new. */
 type Args = { readonly key: string; readonly count: number; readonly by: number };
@@ -16,6 +20,7 @@ type Args = { readonly key: string; readonly count: number; readonly by: number 
  */
 export const countDown: Procedure<Args, { readonly count: number }> = procedure(
   "selection/latch/count-down@1",
+  is.struct<Args>({ key: is.key, count: is.count, by: is.count }),
   (tx, { key, count: first, by }) => {
     const kv = tx.get(key as Bytes);
     const before = kv === undefined ? { count: first, of: first } : state.decode(kv);

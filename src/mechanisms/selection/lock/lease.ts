@@ -14,6 +14,7 @@ import { type FencingToken, fencingToken } from "../../kit/token.ts";
 import { type NotHeld, notHeld, whyBlocked } from "../contention/api.ts";
 import type { LockObject } from "../contention/lock-object.ts";
 import { enter, extend, leave } from "../contention/procedures.ts";
+import { utf8 } from "../../../base/bytes.ts";
 
 /** The longest TTL that the backends accept. */
 const TTL_MS_MAX = 9_000_000_000_000;
@@ -78,7 +79,7 @@ export async function extendLease(
   options?: CallOptions,
 ): Promise<ExtendLeaseResult> {
   requireTtl(on, ttlMs);
-  const { expiresAt } = await on.run(extend, { key: on.prefix + id, ttlMs }, options);
+  const { expiresAt } = await on.run(extend, { key: leaseKey(on, id), ttlMs }, options);
   return expiresAt === undefined ? notFound(id) : { ok: true, expiresAt: dateOf(expiresAt) };
 }
 
@@ -87,7 +88,8 @@ export async function releaseLease(
   id: string,
   options?: CallOptions,
 ): Promise<ReleaseLeaseResult> {
-  const { left } = await on.run(leave, { key: on.prefix + id, created: 0 }, options);
+  const args = { key: leaseKey(on, id), created: 0, onlyLease: true };
+  const { left } = await on.run(leave, args, options);
   return left ? { ok: true } : notFound(id);
 }
 
@@ -104,6 +106,11 @@ async function releaseOrphan(on: LockObject, id: string, ttlMs: number): Promise
   await undoLateRequest({ clock, signal, delayMsMax: RETRY_MS_MAX }, () => releaseLease(on, id));
   cancel();
   stop();
+}
+
+/** The id often comes from a request, so it can be any text. */
+function leaseKey(on: LockObject, id: string): string {
+  return on.prefix + utf8(String(id));
 }
 
 function requireTtl(on: LockObject, ttlMs: number): void {

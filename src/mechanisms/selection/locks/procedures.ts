@@ -11,7 +11,7 @@
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import { type Procedure, procedure, type Tx } from "../../../contract/procedure.ts";
+import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { tokenBase } from "../../kit/token.ts";
 import {
@@ -24,9 +24,18 @@ import {
 import { refuseDeadlock } from "../contention/deadlock.ts";
 import { type ContenderRecord, encodeRecord, grantKey } from "../contention/layout.ts";
 import { writeWaits, type Within } from "../contention/wait-graph.ts";
+import * as is from "../../kit/schema.ts";
+import { keysSchema, newContender, withinSchema } from "../contention/schemas.ts";
+import { procedure } from "../../kit/procedure.ts";
 
 /** The maximum number of locks per call. This many fit in one transaction on every backend. */
 export const NAMES_MAX = 16;
+
+const prefixesSchema = is.where(
+  is.list(is.prefix, NAMES_MAX),
+  `a list of 1 to ${NAMES_MAX} prefixes`,
+  ({ length }) => length > 0,
+);
 
 /** A call's position in the first queue that blocks it. */
 export interface MultiPosition extends QueuePosition {
@@ -54,6 +63,14 @@ interface Queue {
 
 export const enterAll: Procedure<EnterAllArgs, MultiPosition> = procedure(
   "selection/locks/enter@1",
+  is.struct<EnterAllArgs>({
+    prefixes: prefixesSchema,
+    suffix: is.key,
+    lease: is.leaseId,
+    record: newContender,
+    queue: is.flag,
+    within: is.optional(withinSchema),
+  }),
   (tx, { prefixes, suffix, lease, record, queue, within }) => {
     const limit = Math.floor(READ_LIMIT / prefixes.length);
     const queues = prefixes.map((each): Queue => {
@@ -129,6 +146,12 @@ export interface CheckAllArgs {
 
 export const checkAll: Procedure<CheckAllArgs, MultiPosition> = procedure(
   "selection/locks/check@1",
+  is.struct<CheckAllArgs>({
+    prefixes: prefixesSchema,
+    suffix: is.key,
+    created: is.count,
+    held: is.optional(keysSchema),
+  }),
   (tx, { prefixes, suffix, created, held }) => {
     const queues = prefixes.map((each): Queue => {
       const { present, grant } = readQueue(tx, each as Bytes);
@@ -164,6 +187,7 @@ export interface LeaveAllArgs {
 
 export const leaveAll: Procedure<LeaveAllArgs, { readonly left: number }> = procedure(
   "selection/locks/leave@1",
+  is.struct<LeaveAllArgs>({ keys: keysSchema, created: is.count, waits: keysSchema }),
   (tx, { keys, created, waits }) => {
     for (const each of waits) tx.delete(each as Bytes);
     const existing = keys

@@ -19,12 +19,12 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { utf8 } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { procedure } from "../../../contract/procedure.ts";
 import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
-import { integer, number, oneOf, shape, text } from "../../kit/schema.ts";
+import * as is from "../../kit/schema.ts";
+import { deadlineProcedure } from "../../kit/procedure.ts";
 
 export const DAY_MS = 86_400_000;
 /** The credit that one admission takes from the token bucket. */
@@ -61,6 +61,14 @@ export interface Policy {
   readonly awayMs: number;
 }
 
+const policySchema = is.struct<Policy>({
+  admit: is.text,
+  perDay: is.between(1, 1e20),
+  capacity: is.positive,
+  stayMs: is.positive,
+  awayMs: is.positive,
+});
+
 export interface RoomState {
   policy: Policy;
   /** The ticket number for the next visitor who joins the line. */
@@ -96,34 +104,28 @@ interface Place {
 
 export const roomState: StoredRecord<RoomState> = record(
   "waiting-room",
-  shape({
-    policy: shape({
-      admit: text,
-      perDay: number,
-      capacity: integer,
-      stayMs: integer,
-      awayMs: integer,
-    }),
-    next: integer,
-    front: integer,
-    waiting: integer,
-    inside: integer,
-    credit: number,
-    creditAt: integer,
-    stayMs: number,
-    graceUntil: integer,
-    dueAt: integer,
+  is.shape({
+    policy: policySchema,
+    next: is.count,
+    front: is.integer,
+    waiting: is.integer,
+    inside: is.integer,
+    credit: is.number,
+    creditAt: is.count,
+    stayMs: is.number,
+    graceUntil: is.integer,
+    dueAt: is.integer,
   }),
 );
 
 const placeRecord: StoredRecord<Place> = record(
   "waiting-room",
-  shape({
-    visitor: text,
-    ticket: integer,
-    state: oneOf("waiting", "called", "entered"),
-    since: integer,
-    until: integer,
+  is.shape({
+    visitor: is.text,
+    ticket: is.count,
+    state: is.oneOf("waiting", "called", "entered"),
+    since: is.integer,
+    until: is.integer,
   }),
 );
 
@@ -144,6 +146,12 @@ export type RoomReply =
 /** Runs a batch of waiting room operations from the callers in one process. */
 export const roomSteps: BatchProcedure<RoomStep, RoomReply> = batchProcedure(
   "selection/waiting-room/steps@2",
+  is.struct<RoomStep>({
+    do: is.oneOf("enter", "leave"),
+    prefix: is.prefix,
+    visitor: is.text,
+    policy: policySchema,
+  }),
   (tx, { do: action, prefix, visitor, policy }) => {
     const stored = readRoom(tx, prefix);
     if (stored === undefined && action === "leave") return { is: "absent" };
@@ -157,8 +165,9 @@ export const roomSteps: BatchProcedure<RoomStep, RoomReply> = batchProcedure(
 /**
  * Removes visitors whose time is up and admits waiting visitors. Runs when the room's timer fires.
  */
-export const advance: Procedure<string, void> = procedure(
+export const advance: Procedure<string, void> = deadlineProcedure(
   "selection/waiting-room/advance@1",
+  is.prefix,
   (tx, prefix) => {
     const stored = readRoom(tx, prefix);
     if (stored === undefined) return;

@@ -18,7 +18,7 @@ import { batchProcedure } from "../../kit/batch.ts";
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
-import { flag, integer, json, number, optional, shape, text } from "../../kit/schema.ts";
+import * as is from "../../kit/schema.ts";
 
 export interface OnceState {
   /** The fingerprint of the payload, or "" if there was no payload. */
@@ -42,17 +42,17 @@ export interface OnceState {
 
 export const onceState: StoredRecord<OnceState> = record(
   "once",
-  shape({
-    print: text,
-    claim: text,
-    effect: text,
-    attempt: integer,
-    until: number,
-    keep: number,
-    hold: optional(flag),
-    rerun: optional(flag),
-    done: optional(flag),
-    result: optional(json),
+  is.shape({
+    print: is.text,
+    claim: is.text,
+    effect: is.text,
+    attempt: is.integer,
+    until: is.number,
+    keep: is.number,
+    hold: is.optional(is.flag),
+    rerun: is.optional(is.flag),
+    done: is.optional(is.flag),
+    result: is.optional(is.json),
   }),
 );
 
@@ -75,6 +75,19 @@ export type OnceStep = { readonly key: string; readonly claim: string } & (
   | { readonly do: "decide"; readonly result?: unknown }
 );
 
+const onceStep = is.variants<OnceStep, "do", "key" | "claim">(
+  "do",
+  { key: is.key, claim: is.text },
+  {
+    begin: { print: is.text, claimMs: is.durationMs, keepMs: is.durationMs, hold: is.flag },
+    extend: { claimMs: is.durationMs },
+    finish: { result: is.optional(is.json) },
+    fail: {},
+    forget: {},
+    decide: { result: is.optional(is.json) },
+  },
+);
+
 export type OnceReply =
   | { readonly is: "yours"; readonly attempt: number; readonly effect: string }
   | { readonly is: "done"; readonly result?: unknown }
@@ -89,6 +102,7 @@ export type OnceReply =
 /** Applies a batch of `once` operations from the callers in one process. */
 export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
   "suppression/once/steps@1",
+  onceStep,
   (tx, step) => {
     const key = step.key as Bytes;
     const kv = tx.get(key);

@@ -1,0 +1,55 @@
+/**
+ * Declares the procedures of primitives. Their arguments come from clients and from stored
+ * deadlines, and neither is trusted.
+ *
+ * Invariants:
+ * - I1 A procedure's body sees only a copy of its arguments that matches its schema.
+ * - I2 The check is part of `run`, so it holds on every backend.
+ */
+import { fail } from "../../base/errors.ts";
+import type { Procedure, Tx } from "../../contract/procedure.ts";
+import { describeMismatch, type Schema } from "./schema.ts";
+
+/**
+ * A deadline leaves further records to its next transaction once it has handled this many bytes. No
+ * caller can split its work, so it must stay far below the size limits of a transaction.
+ */
+export const PAGE_BYTES = 262_144;
+
+/** Returns a typed copy of `given`. Throws INVALID (definite), which names the wrong field. */
+export function readArguments<A>(name: string, schema: Schema<A>, given: unknown): A {
+  const args = schema.read(given);
+  if (args !== undefined) return args;
+  throw fail("INVALID", {
+    object: `procedure ${name}`,
+    what: describeMismatch(schema, given, "arguments"),
+    remedy: "Correct the call.",
+  });
+}
+
+/** Declares a procedure that clients call. */
+export function procedure<A, R>(
+  name: string,
+  schema: Schema<A>,
+  run: (tx: Tx, args: A) => R,
+  contention: (args: A) => string,
+): Procedure<A, R> {
+  return {
+    name,
+    run: (tx, given) => run(tx, readArguments(name, schema, given)),
+    contention: (given) => {
+      const args = schema.read(given);
+      return args === undefined ? name : contention(args);
+    },
+  };
+}
+
+/** Declares a procedure that only a deadline may run. */
+export function deadlineProcedure<A, R>(
+  name: string,
+  schema: Schema<A>,
+  run: (tx: Tx, args: A) => R,
+  contention: (args: A) => string,
+): Procedure<A, R> {
+  return { ...procedure(name, schema, run, contention), isDeadline: true };
+}

@@ -1,0 +1,36 @@
+/** The schemas that the procedures of locks, elections and barriers share. */
+import * as is from "../../kit/schema.ts";
+import type { ContenderRecord } from "./layout.ts";
+import type { Rule } from "./rules.ts";
+import type { Place, Within } from "./wait-graph.ts";
+
+export const keysSchema: is.Schema<readonly string[]> = is.list(is.key, 1_024);
+
+export const ruleSchema: is.Schema<Rule> = is.variants<Rule, "kind">(
+  "kind",
+  {},
+  { first: {}, phase: {}, permits: { permits: is.positive, kept: is.optional(is.count) } },
+);
+
+export const withinSchema: is.Schema<Within> = is.struct({
+  held: keysSchema,
+  places: is.list(is.struct<Place>({ prefix: is.prefix, key: is.key }), 1_024),
+  rule: ruleSchema,
+});
+
+/** The fields of its record that a new contender chooses. Procedures write the others. */
+export const newContender: is.Schema<Omit<ContenderRecord, "since">> = is.struct<
+  Omit<ContenderRecord, "since" | "expiresAt" | "revoked" | "bell" | "stays">
+>({
+  layout: is.oneOf(1),
+  service: is.text,
+  host: is.text,
+  pid: is.number,
+  label: is.optional(is.text),
+  mode: is.optional(is.oneOf("read", "write")),
+  weight: is.optional(is.positive),
+  with: is.optional(keysSchema),
+  priority: is.optional(is.integer),
+  revocable: is.optional(is.flag),
+  value: is.optional(is.text),
+});
