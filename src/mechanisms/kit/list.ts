@@ -5,6 +5,8 @@ import type { CallOptions } from "../../contract/keyspace.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { PrimitiveObject } from "./object.ts";
 import { readPages, type Paging } from "./pages.ts";
+import { warn } from "./error-text.ts";
+import type { StoredRecord } from "./record.ts";
 
 export interface ListOptions<S extends string = string> extends CallOptions {
   /** Lists only items in this state. Default: all states. */
@@ -89,4 +91,15 @@ function decodeCursor(cursor: unknown): string | undefined {
   return text(
     hex.replaceAll(/../g, (pair) => String.fromCharCode(Number.parseInt(pair, 16))) as Bytes,
   );
+}
+
+/** Logs the key of an unreadable record, so that a listing can name it and go on. */
+export function isReadable(
+  on: PrimitiveObject,
+  record: Pick<StoredRecord<object>, "read">,
+  kv: KeyValue,
+): boolean {
+  if (record.read(kv) !== undefined) return true;
+  warn(on, "skipped a record that this version cannot read", text(kv.key));
+  return false;
 }

@@ -9,12 +9,16 @@
 import { fail } from "../../base/errors.ts";
 import type { Procedure, Tx } from "../../contract/procedure.ts";
 import { describeMismatch, type Schema } from "./schema.ts";
+import { after, type Bytes } from "../../base/bytes.ts";
+import type { KeyValue } from "../../contract/requests.ts";
 
 /**
  * A deadline leaves further records to its next transaction once it has handled this many bytes. No
  * caller can split its work, so it must stay far below the size limits of a transaction.
  */
 export const PAGE_BYTES = 262_144;
+/** A value has at most 4 MiB, and a transaction may read 16 MiB. */
+const LARGE_VALUES_PER_READ = 3;
 
 /** Returns a typed copy of `given`. Throws INVALID (definite), which names the wrong field. */
 export function readArguments<A>(name: string, schema: Schema<A>, given: unknown): A {
@@ -52,4 +56,25 @@ export function deadlineProcedure<A, R>(
   contention: (args: A) => string,
 ): Procedure<A, R> {
   return { ...procedure(name, schema, run, contention), isDeadline: true };
+}
+
+/**
+ * Reads the start of a range whose values may be large. Stops at `limit` keys or `PAGE_BYTES`.
+ * `more` is true if keys may remain. Cost: one read for every three keys.
+ */
+export function rangeByBytes(
+  tx: Tx,
+  key: Bytes,
+  end: Bytes,
+  limit: number,
+): { readonly kvs: readonly KeyValue[]; readonly more: boolean } {
+  const kvs: KeyValue[] = [];
+  for (let [from, bytes] = [key, 0]; kvs.length < limit && bytes < PAGE_BYTES;) {
+    const wanted = Math.min(LARGE_VALUES_PER_READ, limit - kvs.length);
+    const some = tx.range(from, end, { limit: wanted });
+    for (const kv of some) [from, bytes] = [after(kv.key), bytes + kv.value.length];
+    kvs.push(...some);
+    if (some.length < wanted) return { kvs, more: false };
+  }
+  return { kvs, more: true };
 }

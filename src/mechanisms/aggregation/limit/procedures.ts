@@ -160,7 +160,14 @@ function stateOf(kv: KeyValue | undefined, now: number): State {
   return state.every(Number.isFinite) && time <= now + CLOCK_SKEW_MS_MAX ? state : [];
 }
 
+function isEntry({ value }: KeyValue): boolean {
+  const parts = value.split(" ");
+  return (
+    parts.length % 2 === 0 && parts.every((each) => each !== "" && Number.isFinite(Number(each)))
+  );
+}
+
 export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
   "aggregation/limit/sweep@1",
-  (kv) => Number(kv.value.split(" ", 1)[0]),
+  (kv) => (isEntry(kv) ? Number(kv.value.split(" ", 1)[0]) : undefined),
 );

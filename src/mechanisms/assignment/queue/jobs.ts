@@ -8,6 +8,7 @@
  *   retry or for the key's rate limit. It holds no slot at any other time.
  * - I3 A job is in the `parked` state only while every slot of its key is taken.
  * - I4 A tenant is in the tenant queue if and only if it has ready jobs.
+ * - I5 An unreadable record is never rewritten. Only a cancellation deletes it.
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
@@ -23,6 +24,8 @@ import {
   jobName,
   jobRecord,
   priorityText,
+  readJob,
+  SET_ASIDE,
   STATE_LETTERS,
   triesOf,
   triesText,
@@ -30,6 +33,7 @@ import {
 import { readJson } from "../../kit/record.ts";
 import { count, type Schema, struct } from "../../kit/schema.ts";
 import { fail } from "../../../base/errors.ts";
+import { PAGE_BYTES } from "../../kit/procedure.ts";
 
 /**
  * Timers for delayed jobs are rounded up to a multiple of this interval. Timers that delete old
@@ -102,6 +106,8 @@ export class Jobs {
   readonly tx: Tx;
   readonly prefix: string;
   readonly #deadlines: Deadlines;
+  /** Shared with the queues that `other` returns. */
+  #read = { bytes: 0 };
 
   constructor(tx: Tx, prefix: string, deadlines: Deadlines) {
     [this.tx, this.prefix, this.#deadlines] = [tx, prefix, deadlines];
@@ -109,7 +115,14 @@ export class Jobs {
 
   /** Returns the jobs of another queue in the same transaction. */
   other(prefix: string): Jobs {
-    return new Jobs(this.tx, prefix, this.#deadlines);
+    const other = new Jobs(this.tx, prefix, this.#deadlines);
+    other.#read = this.#read;
+    return other;
+  }
+
+  /** True once a deadline has read so much that it must leave other jobs to its next run. */
+  get isPageFull(): boolean {
+    return this.#read.bytes >= PAGE_BYTES;
   }
 
   /** Returns undefined if the key does not exist or its value does not match `schema`. */
@@ -126,7 +139,9 @@ export class Jobs {
     return numbers.every(Number.isFinite) ? numbers : [];
   }
   get(part: string): KeyValue | undefined {
-    return this.tx.get((this.prefix + part) as Bytes);
+    const kv = this.tx.get((this.prefix + part) as Bytes);
+    this.#read.bytes += kv?.value.length ?? 0;
+    return kv;
   }
   put(part: string, value: string): void {
     this.tx.put((this.prefix + part) as Bytes, value as Bytes);
@@ -144,7 +159,7 @@ export class Jobs {
 
   job(name: string): Job | undefined {
     const kv = this.get(`j${name}`);
-    return kv === undefined ? undefined : jobRecord.decode(kv);
+    return kv === undefined ? undefined : readJob(kv);
   }
 
   /** Creates a job and returns its name. */
@@ -225,6 +240,8 @@ export class Jobs {
    * `hasSlot` is true if the job counts against the concurrency limit of its ordering key.
    */
   end(name: string, job: Job, tries: Tries, { is, result }: End, hasSlot = true): void {
+    if (job.isUnreadable === true && is !== "cancelled")
+      return this.setAside(name, job, tries, hasSlot);
     const [keepResultMs = 0, keepFailedMs = 0] = job.keep;
     const keepMs = is === "done" ? keepResultMs : keepFailedMs;
     this.delete(`x${name}`);
@@ -245,6 +262,18 @@ export class Jobs {
     if (next === undefined) return;
     this.delete(`v${job.id}`);
     this.create(next.job, next);
+  }
+
+  /**
+   * Lists an unreadable job as failed until a user retries or cancels it. Its parent keeps waiting.
+   * The caller must already have deleted the job's state entry.
+   */
+  setAside(name: string, job: Job, { count, expired }: Tries, hasSlot: boolean): void {
+    if (this.get(`x${name}`) !== undefined)
+      return this.end(name, job, { count }, { is: "cancelled" }, hasSlot);
+    const error = `this version cannot read the record ${text(`${this.prefix}j${name}` as Bytes)}`;
+    this.put(SET_ASIDE + name, triesText({ count, expired, error }));
+    if (job.key !== undefined && hasSlot) this.#freeSlot(job.key);
   }
 
   /** Returns the job that replaces the running job with this id. */

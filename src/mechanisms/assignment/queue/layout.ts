@@ -7,7 +7,8 @@
  * - `p<key>/<job>`: parked, because all slots of its ordering key are taken.
  * - `h<job>`: blocked until its children end.
  * - `c<worker>/<job>`: claimed. The fencing token comes from the revision of this entry.
- * - `f<instant><job>`: permanently failed, and kept until the instant.
+ * - `f<instant><job>`: permanently failed, and kept until the instant. A job with an unreadable
+ *   record is set aside here, with an instant that never comes.
  * - `e<instant><job>`: done, and kept until the instant.
  *
  * Other keys:
@@ -32,6 +33,7 @@ import { decodeKeyPart } from "../../kit/name.ts";
 import { readJson, record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import type { Start } from "../../kit/when.ts";
+import { fieldsOf } from "../../kit/fields.ts";
 
 /**
  * Maps each job state to a one-letter key prefix. Jobs in that state are indexed under the prefix.
@@ -84,6 +86,8 @@ export interface Job {
    */
   readonly isParent?: boolean | undefined;
   readonly hasNotes?: boolean | undefined;
+  /** Set by `readJob` if the record is unreadable. Such a job is never run or stored. */
+  readonly isUnreadable?: true | undefined;
   /** How the job ended. `until` is when the record is deleted, in ms. */
   readonly end?:
     | { readonly is: "done" | "failed"; readonly until: number; readonly result?: unknown }
@@ -91,7 +95,7 @@ export interface Job {
 }
 
 /** The fields of a job that its producer chooses. Procedures write the others. */
-type JobRequest = Omit<Job, "addedAt" | "parent" | "hasNotes" | "end">;
+type JobRequest = Omit<Job, "addedAt" | "parent" | "hasNotes" | "isUnreadable" | "end">;
 
 export const PRIORITY_MAX = 500;
 
@@ -121,7 +125,7 @@ export const addFields: is.FieldsOf<Start & { readonly job: JobRequest }> = {
   delayMs: is.durationMs,
 };
 
-const jobFields: is.FieldsOf<Job> = {
+const jobFields: is.FieldsOf<Omit<Job, "isUnreadable">> = {
   ...requestFields,
   addedAt: is.instantMs,
   parent: is.optional(is.shape({ ...refFields, index: is.count })),
@@ -131,7 +135,24 @@ const jobFields: is.FieldsOf<Job> = {
   ),
 };
 
-export const jobRecord: StoredRecord<Job> = record("job", is.struct<Job>(jobFields));
+export const jobRecord: StoredRecord<Job> = record(
+  "job",
+  is.struct<Omit<Job, "isUnreadable">>(jobFields),
+);
+
+/**
+ * Decodes a job. For an unreadable record, returns the fields that are still valid. They let the
+ * queue find the job's state entry and free its ordering key.
+ */
+export function readJob(kv: { readonly value: Bytes }): Job {
+  const job = jobRecord.read(kv);
+  if (job !== undefined) return job;
+  const stored = fieldsOf(kv.value);
+  const valid = Object.entries(jobFields)
+    .map(([name, schema]) => [name, schema.read(stored.get(name))] as const)
+    .filter(([, value]) => value !== undefined);
+  return { addedAt: 0, retry: [], keep: [], ...Object.fromEntries(valid), isUnreadable: true };
+}
 
 /**
  * The progress and log of a job. `lines` is the log of the attempt that reported most recently.
@@ -215,6 +236,9 @@ export function jobAt(letter: string, rest: string): string {
 }
 
 const INSTANT_DIGITS = 9;
+
+/** The start of the state entries of jobs that are set aside. */
+export const SET_ASIDE: string = STATE_LETTERS.failed + encodeInstant(Infinity);
 
 /** Encodes a time for use in keys. Encoded times sort chronologically. */
 export function encodeInstant(atMs: number): string {

@@ -8,7 +8,7 @@
  *
  * Cost: a turn reads and writes about 6 keys for each job that it claims or ends.
  */
-import { utf8 } from "../../../base/bytes.ts";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
@@ -36,15 +36,18 @@ import {
   notesSchema,
   priorityText,
   rateSchema,
+  readJob,
   refFields,
   retryDelay,
+  SET_ASIDE,
   STATE_LETTERS,
   triesOf,
   triesText,
 } from "./layout.ts";
 import * as is from "../../kit/schema.ts";
 import { readJson } from "../../kit/record.ts";
-import { deadlineProcedure } from "../../kit/procedure.ts";
+import { deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
+import { prefixEnd } from "../../kit/name.ts";
 
 /** A worker's report on one of its jobs. */
 export interface Report {
@@ -243,6 +246,7 @@ export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
       const due = front.filter(({ rest }) => instantOf(rest) <= tx.now);
       left -= due.length;
       for (const { rest, value } of due) {
+        if (jobs.isPageFull) return tx.due(tx.now, prefix, ripen, { prefix });
         jobs.delete(letter + rest);
         const name = afterInstant(rest);
         if (letter === "z") jobs.expireKeyUsage(name);
@@ -250,6 +254,7 @@ export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
         const job = letter === "z" ? undefined : jobs.job(name);
         if (job === undefined) continue;
         if (letter === "d") jobs.admit(name, job, triesOf(value));
+        else if (job.isUnreadable === true) jobs.setAside(name, job, triesOf(value), false);
         else jobs.forget(name, job);
       }
     }
@@ -271,9 +276,10 @@ export const expire: Procedure<QueueArgs & { readonly worker: string }, void> = 
     jobs.delete(`w${worker}`);
     jobs.wake(worker);
     const claims = jobs.scan(`c${worker}/`, ENDED_PAGE);
-    for (const { rest: name, value } of claims) {
-      jobs.delete(`c${worker}/${name}`);
+    for (const [at, { rest: name, value }] of claims.entries()) {
       const job = jobs.job(name);
+      if (at > 0 && jobs.isPageFull) return again(tx.now);
+      jobs.delete(`c${worker}/${name}`);
       const tries = triesOf(value);
       const [error, expired] = ["the worker stopped reporting", (tries.expired ?? 0) + 1];
       if (job !== undefined) endAttempt(jobs, name, job, { ...tries, error, expired });
@@ -295,10 +301,17 @@ export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
     const family = familyOf(jobs, name);
     if (family !== undefined) return failIfDue(jobs, name, family);
     if (children === undefined) return;
-    const page = children === "cancel" ? ENDED_PAGE : 8 * PAGE;
-    const entries = jobs.scan(`o${name}/`, page);
-    for (const { rest, value } of entries) {
-      jobs.delete(`o${name}/${rest}`);
+    const from = `${prefix}o${name}/` as Bytes;
+    // An entry holds its child's result, so it can be large.
+    const { kvs, more } = rangeByBytes(
+      tx,
+      from,
+      prefixEnd(from),
+      children === "cancel" ? ENDED_PAGE : 3 * PAGE,
+    );
+    for (const [at, { key, value }] of kvs.entries()) {
+      if (at > 0 && jobs.isPageFull) return jobs.settleAt(tx.now, name, children);
+      tx.delete(key);
       if (children === "forget") continue;
       const child = readJson(value, childSchema);
       if (child === undefined) continue;
@@ -306,7 +319,7 @@ export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
       if (parent?.prefix === prefix && parent.name === name)
         cancel(jobs.other(child.prefix), child.name, "its parent was cancelled");
     }
-    if (entries.length === page) jobs.settleAt(tx.now, name, children);
+    if (more) jobs.settleAt(tx.now, name, children);
   },
   ({ prefix }) => prefix,
 );
@@ -365,7 +378,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
 function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): QueueReply {
   const { id } = job;
   const known = id === undefined ? undefined : jobs.get(`u${id}`)?.value;
-  if (id !== undefined && known !== undefined && jobs.job(known)?.end === undefined) {
+  if (id !== undefined && known !== undefined && isUnfinished(jobs, known)) {
     if (replace !== true) return { is: "taken", name: known };
     if (find(jobs, known)?.state === "running") {
       jobs.putJson(`v${id}`, { job, atMs, delayMs } satisfies JobToAdd);
@@ -376,6 +389,12 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): Queue
   const name = jobs.create(job, { atMs, delayMs });
   if (job.isParent !== true) return { is: "added", name };
   return extend(jobs, [{ prefix: jobs.prefix, name }], parts ?? []);
+}
+
+/** An id can outlive its job, if the job was unreadable when it was cancelled. */
+function isUnfinished(jobs: Jobs, name: string): boolean {
+  const job = jobs.job(name);
+  return job !== undefined && job.end === undefined;
 }
 
 function extend(jobs: Jobs, open: JobRef[], parts: readonly FlowPart[]): QueueReply {
@@ -405,13 +424,18 @@ function find(jobs: Jobs, name: string): FoundJob | undefined {
     const kv = jobs.get(entry);
     return kv && { name, state, job, tries: triesOf(kv.value), entry, runAt };
   };
-  if (end !== undefined) return at(end.is, STATE_LETTERS[end.is] + encodeInstant(end.until) + name);
+  if (end !== undefined)
+    return (
+      at(end.is, STATE_LETTERS[end.is] + encodeInstant(end.until) + name) ??
+      at("failed", SET_ASIDE + name)
+    );
   const delayed = jobs.get(`i${name}`)?.value;
   if (delayed !== undefined) return at("delayed", `d${delayed}${name}`, instantOf(delayed));
   const waits =
     at("ready", `r${tenant}/${priorityText(priority)}${name}`) ??
     (key === undefined ? undefined : at("parked", `p${key}/${name}`)) ??
-    (job.isParent === true ? at("blocked", `h${name}`) : undefined);
+    (job.isParent === true ? at("blocked", `h${name}`) : undefined) ??
+    at("failed", SET_ASIDE + name);
   return waits ?? { name, state: "running", job, tries: { count: 0 } };
 }
 
@@ -440,19 +464,22 @@ function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
   jobs.delete(entry);
   if (state === "ready") jobs.requeueTenant(job.tenant ?? "", 0);
   if (state === "delayed") jobs.delete(`i${name}`);
-  if (state === "failed") jobs.forget(name, job, true);
+  if (job.end !== undefined) jobs.forget(name, job, true);
   else jobs.end(name, job, tries, { is: "cancelled" }, state === "ready" || tries.slot === true);
   return { is: "ok" };
 }
 
-/** Requeues a failed job and resets its attempt count. */
+/** Requeues a failed job and resets its attempt count. Throws LAYOUT if it is unreadable. */
 function retry(jobs: Jobs, name: string): QueueReply {
-  const job = jobs.job(name);
-  if (job?.end?.is !== "failed") return { is: "none", exists: job !== undefined };
+  const kv = jobs.get(`j${name}`);
+  if (kv === undefined) return { is: "none", exists: false };
+  const job = jobRecord.decode(kv);
   const { end, ...fresh } = job;
+  const isSetAside = jobs.get(SET_ASIDE + name) !== undefined;
+  if (end === undefined ? !isSetAside : end.is !== "failed") return { is: "none", exists: true };
   const { id } = job;
   const other = id === undefined ? undefined : jobs.get(`u${id}`)?.value;
-  if (other !== undefined && other !== name && jobs.job(other)?.end === undefined)
+  if (other !== undefined && other !== name && isUnfinished(jobs, other))
     return { is: "taken", name: other };
   const family = job.isParent === true ? familyOf(jobs, name) : undefined;
   if (job.isParent === true && family === undefined)
@@ -462,7 +489,9 @@ function retry(jobs: Jobs, name: string): QueueReply {
     const why = `${family.failing} of its children failed or were cancelled: ${remedy}`;
     return { is: "children", why };
   }
-  jobs.delete(`f${encodeInstant(end.until)}${name}`);
+  jobs.delete(
+    isSetAside || end === undefined ? SET_ASIDE + name : `f${encodeInstant(end.until)}${name}`,
+  );
   jobs.put(`j${name}`, jobRecord.encode(fresh));
   if (id !== undefined) jobs.put(`u${id}`, name);
   notifyParent(jobs, name, job, { state: "pending" });
@@ -511,7 +540,8 @@ function applyReport(jobs: Jobs, job: Job, report: Report, claim: KeyValue): boo
     const earlier = all.slice(Math.max(0, all.length + lines.length - LOG_LINES_MAX));
     const progress = value === undefined ? old?.progress : value;
     jobs.putJson(`l${name}`, { claim: report.claim, progress, earlier, lines });
-    if (old === undefined) jobs.put(`j${name}`, jobRecord.encode({ ...job, hasNotes: true }));
+    if (old === undefined && job.isUnreadable !== true)
+      jobs.put(`j${name}`, jobRecord.encode({ ...job, hasNotes: true }));
     return false;
   }
   const tries = triesOf(claim.value);
@@ -527,7 +557,9 @@ function claimsOf(jobs: Jobs, worker: string, knows: Record<string, number>): Qu
     .scan(`c${worker}/`, CLAIMS_MAX)
     .flatMap(({ rest: name, value, modRevision: claim }) => {
       const job = knows[name] === claim ? undefined : jobs.job(name);
-      return job === undefined ? [] : { name, claim, attempt: triesOf(value).count, job };
+      return job === undefined || job.isUnreadable === true
+        ? []
+        : { name, claim, attempt: triesOf(value).count, job };
     });
   return { is: "claimed", tokenBase: jobs.tx.tokenBase, jobs: unknown };
 }
@@ -572,8 +604,15 @@ function claimJobs(
       if (bytes >= PAYLOAD_BYTES) break;
       const name = rest.slice(2);
       const kv = jobs.get(`j${name}`);
-      const job = kv === undefined ? undefined : jobRecord.decode(kv);
+      const job = kv === undefined ? undefined : readJob(kv);
       const tries = triesOf(value);
+      if (job?.isUnreadable === true) {
+        jobs.delete(`r${tenant}/${rest}`);
+        jobs.setAside(name, job, tries, true);
+        bytes += kv?.value.length ?? 0;
+        served++;
+        continue;
+      }
       const counted = rate === undefined ? started : chargeRate(started, tx.now, rate);
       if (typeof counted === "number") {
         pauseMs = counted - tx.now;

@@ -48,16 +48,18 @@ import {
   type QueueOptions,
 } from "./definition.ts";
 import {
+  formatJobNumber,
   jobAt,
   jobName,
   jobRecord,
   type JobState,
+  SET_ASIDE,
   STATE_LETTERS,
-  formatJobNumber,
 } from "./layout.ts";
 import { type FoundJob, type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
 import { CHILD_STATES, type ChildInfo, childOf, infoOf, type JobInfo, PAGING } from "./job-info.ts";
 import { startWorker, type Handler, type Work, type WorkOptions } from "./worker.ts";
+import { QuorateError } from "../../../base/errors.ts";
 
 /**
  * With `tx`, the job is added about 50 ms after the commit, and `id` defaults to a random id. If
@@ -105,6 +107,8 @@ export interface QueueSummary {
   readonly blocked: number;
   readonly running: number;
   readonly failed: number;
+  /** How many of the failed jobs were set aside as unreadable. Absent if there are none. */
+  readonly unreadable?: number | undefined;
   readonly workers: number;
   readonly paused: boolean;
 }
@@ -305,7 +309,11 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   async retryAll(options: CallOptions = {}): Promise<number> {
     const parents: number[] = [];
     let count = await this.#changeAll("failed", options, async (id) => {
-      const retried = await this.retry(id, options);
+      const retried = await this.retry(id, options).catch((error: unknown) => {
+        if (!QuorateError.is(error, "LAYOUT")) throw error;
+      });
+      // An unreadable job stays set aside.
+      if (retried === undefined) return false;
       if (!retried.ok && retried.reason === "children") parents.push(Number(id.slice(1)));
       return retried.ok;
     });
@@ -364,7 +372,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   async explain(options: CallOptions = {}): Promise<QueueSummary> {
     const on = this.#on;
     requireCallOptions(on.object, options, {});
-    const success = ["r", "d", "p", "h", "c", "f", "w", "q"].map((letter) => {
+    const success = ["r", "d", "p", "h", "c", "f", "w", "q", SET_ASIDE].map((letter) => {
       const key = on.withNamespace(on.key(letter));
       return { kind: "range", key, end: prefixEnd(key), countOnly: true } as const;
     });
@@ -372,9 +380,10 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     const replies = (await withObjectName(on, on.layer.keyspace.call(request, options))).responses;
     const counts = replies.map((each) => (each.kind === "range" ? each.count : 0));
     const [ready = 0, delayed = 0, parked = 0, blocked = 0, ...others] = counts;
-    const [running = 0, failed = 0, workers = 0, pauses] = others;
+    const [running = 0, failed = 0, workers = 0, pauses, unreadable = 0] = others;
     const paused = pauses === 1;
-    return { object: on.object, ready, delayed, parked, blocked, running, failed, workers, paused };
+    const jobs = { ready, delayed, parked, blocked, running, failed };
+    return { object: on.object, ...jobs, ...(unreadable > 0 && { unreadable }), workers, paused };
   }
 
   watch(options: CallOptions = {}): AsyncGenerator<QueueSummary, void> {

@@ -479,7 +479,8 @@ function failureOf(thrown: unknown): Update {
   const failure = { is: "failed", error: errorText(thrown) } as const;
   if (name !== "JobError") return failure;
   if (retry === false) return { ...failure, final: true };
-  if (retry?.at !== undefined) return { ...failure, retryAtMs: Number(retry.at) };
+  const retryAtMs = Number(retry?.at);
+  if (Number.isFinite(retryAtMs)) return { ...failure, retryAtMs };
   // A delay often comes from a response header. If it is invalid, the retry policy applies.
   return isDuration(retry?.delayMs) ? { ...failure, retryAfterMs: retry.delayMs } : failure;
 }

@@ -25,6 +25,7 @@ import { jobKey, jobRecord, takerKey, takerRecord } from "./procedures.ts";
 import { send } from "./steps.ts";
 import type { Offer, TakerOptions, TakerResult } from "./taker.ts";
 import { offerFor, offersFor, respond } from "./taker.ts";
+import { isReadable } from "../../kit/list.ts";
 
 export const DISPATCH: Kind = { name: "dispatch", requires: { consistency: "linearizable" } };
 
@@ -226,7 +227,9 @@ async function explain(on: PrimitiveObject, call?: CallOptions): Promise<Dispatc
   for (let key = first; ;) {
     const range = { kind: "range", key, end: prefixEnd(first), limit: KEYS_PER_READ } as const;
     const { kvs, more } = await withObjectName(on, on.layer.keyspace.call(range, call));
-    for (const kv of kvs) counts[takerRecord.decode(kv).accepted ? "taken" : "offered"]++;
+    for (const kv of kvs)
+      if (isReadable(on, takerRecord, kv))
+        counts[takerRecord.decode(kv).accepted ? "taken" : "offered"]++;
     const last = kvs.at(-1);
     if (!more || last === undefined) return counts;
     key = after(last.key);

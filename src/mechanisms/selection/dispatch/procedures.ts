@@ -20,9 +20,10 @@ import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
-import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
+import { putSwept, sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import * as is from "../../kit/schema.ts";
 import { deadlineProcedure } from "../../kit/procedure.ts";
+import { fieldsOf, stringIn } from "../../kit/fields.ts";
 
 /**
  * The maximum number of candidates per job. One transaction must be able to read all their records.
@@ -137,6 +138,7 @@ const PICKING: ReadonlySet<JobStep["do"]> = new Set(["offer", "decline", "releas
 /** Runs a batch of dispatch operations from the callers in one process. */
 export const jobSteps: BatchProcedure<JobStep, JobReply> = {
   ...batchProcedure("selection/dispatch/steps@2", jobStep, (tx, step) => {
+    if (step.do === "cancel") deleteIfUnreadable(tx, step);
     const before = readJob(tx, step);
     const decided = decide(tx, step, before);
     if (decided !== undefined && decided !== before) store(tx, step, before, decided);
@@ -170,7 +172,10 @@ export const moveOn: Procedure<JobName, void> = deadlineProcedure(
 /** Deletes jobs `keepMs` after their end. */
 export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
   "selection/dispatch/sweep@1",
-  (kv) => keptUntil(jobRecord.decode(kv)),
+  (kv) => {
+    const job = jobRecord.read(kv);
+    return job && keptUntil(job);
+  },
 );
 
 export function jobKey({ prefix, job }: JobName): Bytes {
@@ -249,7 +254,9 @@ function nextOffer(tx: Tx, { prefix }: JobName, job: Job): Job {
         asked: [...job.asked, taker],
         until: now + respondMs,
       };
-    mayBecomeFree ||= kvs.some((kv) => kv !== undefined && !takerRecord.decode(kv).accepted);
+    mayBecomeFree ||= kvs.some(
+      (kv) => kv !== undefined && takerRecord.read(kv)?.accepted === false,
+    );
   }
   const waiting = job.state === "waiting" ? job : withState(tx, job, "waiting");
   // Wait only a limited time for a busy candidate, because other jobs might get that candidate
@@ -266,7 +273,7 @@ function nextOffer(tx: Tx, { prefix }: JobName, job: Job): Job {
 function store(tx: Tx, { prefix, job }: JobName, before: Job | undefined, after: Job): void {
   const key = jobKey({ prefix, job });
   const [freed, occupied] = [occupiedBy(before), occupiedBy(after)];
-  tx.put(key, jobRecord.encode(after));
+  putSwept(tx, sweep, `${prefix}j/`, { key, value: jobRecord.encode(after) });
   if (freed !== undefined) tx.delete(takerKey(prefix, freed));
   if (occupied !== undefined)
     tx.put(
@@ -281,6 +288,15 @@ function store(tx: Tx, { prefix, job }: JobName, before: Job | undefined, after:
 function readJob(tx: Tx, name: JobName): Job | undefined {
   const kv = tx.get(jobKey(name));
   return kv === undefined ? undefined : jobRecord.decode(kv);
+}
+
+/** Deletes an unreadable job. Also frees its taker, if the record still names one. */
+function deleteIfUnreadable(tx: Tx, name: JobName): void {
+  const kv = tx.get(jobKey(name));
+  if (kv === undefined || jobRecord.read(kv) !== undefined) return;
+  tx.delete(kv.key);
+  const taker = tx.get(takerKey(name.prefix, stringIn(fieldsOf(kv.value), "taker") ?? ""));
+  if (taker !== undefined && takerRecord.read(taker)?.job === name.job) tx.delete(taker.key);
 }
 
 function newJob(tx: Tx, search: Search, keepMs: number): Job {

@@ -207,4 +207,6 @@ export interface InventorySummary {
   readonly sold: number;
   /** The number of `hold` calls that wait for stock. */
   readonly waiting: number;
+  /** The ids of up to 16 overdue holds that keep their stock because a record is unreadable. */
+  readonly unreadable?: readonly string[] | undefined;
 }

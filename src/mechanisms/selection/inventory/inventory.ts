@@ -19,7 +19,7 @@ import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
 import { isDefinition } from "../../kit/definition.ts";
-import { type Listed, listItems, type ListOptions } from "../../kit/list.ts";
+import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
 import { confirmInTransaction, holdOrWait, send } from "./calls.ts";
 import type { InventoryDefinition, InventoryOptions } from "./definition.ts";
@@ -172,7 +172,10 @@ class Inventory implements Api.InventoryHandle {
     return listItems(this.#on, options, {
       states: ["held", "confirming", "sold"],
       part: "h",
-      read: (kvs) => kvs.map((kv) => holdOf(holdRecord.decode(kv))),
+      read: (kvs) =>
+        kvs.map((kv) =>
+          isReadable(this.#on, holdRecord, kv) ? holdOf(holdRecord.decode(kv)) : undefined,
+        ),
     });
   }
 

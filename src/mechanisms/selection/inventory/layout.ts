@@ -62,6 +62,8 @@ export interface Totals {
   dueAt?: number | undefined;
   /** True while the inventory is being deleted. Its other records may then be inconsistent. */
   removing?: boolean | undefined;
+  /** The ids of the latest holds that could not expire, because a record was unreadable. */
+  unreadable?: readonly string[] | undefined;
 }
 
 export interface StoredUnit {
@@ -144,6 +146,7 @@ export const totalsRecord: StoredRecord<Totals> = inventoryRecord(
     nextRank: integer,
     firstFree: integer,
     removing: optional(flag),
+    unreadable: optional(list(text)),
     dueAt: optional(integer),
   }),
 );
@@ -187,11 +190,6 @@ export const customerRecord: StoredRecord<Customer> = inventoryRecord(
 
 export const waiterRecord: StoredRecord<Waiter> = inventoryRecord(
   shape({ units: list(text), until: number }),
-);
-
-/** Decodes only the deletion time of an ended hold or a waiter. */
-export const temporaryRecord: StoredRecord<{ readonly until: number }> = inventoryRecord(
-  shape({ until: number }),
 );
 
 /** Encodes an integer as a string that sorts in numeric order. */

@@ -7,7 +7,8 @@
  *   count.
  * - I2 A named unit is either withdrawn, in the index of free units, or linked to a hold. That hold
  *   is the only `h` record that lists the unit.
- * - I3 A hold has a deadline record (`e` key) if and only if its state is "held".
+ * - I3 A hold has a deadline record (`e` key) if and only if its state is "held". An overdue hold
+ *   that cannot be read loses its deadline and keeps its stock, which may have been sold.
  * - I4 `expire` is scheduled no later than the earliest of those deadlines.
  */
 import { must } from "../../../base/assert.ts";
@@ -23,7 +24,6 @@ import {
   DIGITS,
   holdRecord,
   sortable,
-  temporaryRecord,
   totalsRecord,
   unitRecord,
   waiterRecord,
@@ -38,6 +38,7 @@ import { deadlineProcedure } from "../../kit/procedure.ts";
 const EXPIRY_WRITES = 84;
 const WRITES_PER_HOLD = 4;
 const REMOVED_AT_ONCE = 90;
+const UNREADABLE_NAMED_MAX = 16;
 const EMPTY = { named: false, total: 0, held: 0, sold: 0, token: 0, nextRank: 0, firstFree: 0 };
 
 /**
@@ -54,7 +55,7 @@ export const expire: Procedure<{ readonly prefix: string }, void> = deadlineProc
 /** Deletes ended holds after `keepMs`, and the entries of waiters that died. */
 export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
   "selection/inventory/sweep@1",
-  (kv) => temporaryRecord.decode(kv).until,
+  (kv) => (holdRecord.read(kv) ?? waiterRecord.read(kv))?.until,
 );
 
 export class Ledger {
@@ -89,12 +90,14 @@ export class Ledger {
   }
 
   /**
-   * Returns the holds with the listed ids. Reads them all before checking any, so that one round
-   * trip is enough when the procedure runs in the client.
+   * Returns the readable holds with the listed ids. The reads are independent, so one round trip is
+   * enough when the procedure runs in the client.
    */
   openHolds(listed: readonly { readonly id: string }[]): readonly StoredHold[] {
-    const found = listed.map(({ id }) => this.#read(`h${id}`, holdRecord));
-    return found.map((each) => must(each, "an open hold"));
+    return listed.flatMap(({ id }) => {
+      const kv = this.#tx.get(this.#key(`h${id}`));
+      return (kv && holdRecord.read(kv)) ?? [];
+    });
   }
 
   customer(name: string): Customer {
@@ -215,6 +218,7 @@ export class Ledger {
       if (hold.expiresAt < (this.#totals.dueAt ?? Infinity)) this.#setDue(hold.expiresAt);
     }
     this.#tx.put(this.#holdKey(hold), holdRecord.encode(hold));
+    this.#totals.unreadable &&= this.#totals.unreadable.filter((id) => id !== hold.id);
     this.#save();
     return hold;
   }
@@ -226,19 +230,34 @@ export class Ledger {
     const first = this.#key("e");
     const limit = EXPIRY_WRITES / WRITES_PER_HOLD + 1;
     const deadlines = this.#tx.range(first, this.#key("f"), { limit }).map(({ key }) => ({
-      atMs: parseInt(key.slice(first.length, first.length + DIGITS), 36),
+      key,
+      // A damaged key counts as overdue, so that it cannot block the index.
+      atMs: parseInt(key.slice(first.length, first.length + DIGITS), 36) || 0,
       id: text(key.slice(first.length + DIGITS) as Bytes),
     }));
     const overdue = deadlines.filter(({ atMs }) => atMs <= this.now);
     let [writes, ended] = [0, 0];
-    for (const hold of this.openHolds(overdue)) {
-      writes += WRITES_PER_HOLD + 2 * hold.units.length;
+    const holds = this.openHolds(overdue).filter(({ state }) => state === "held");
+    for (const { key, id } of overdue) {
+      const hold = holds.find((each) => this.#deadlineKey(each) === key);
+      writes += WRITES_PER_HOLD + 2 * (hold?.units.length ?? 0);
       if (writes > EXPIRY_WRITES) break;
-      this.end(hold, "expired");
+      if (hold !== undefined && this.#canReadCustomer(hold)) this.end(hold, "expired");
+      else this.#setAside(key, id);
       ended++;
     }
     this.#setDue(deadlines[ended]?.atMs);
     this.#save();
+  }
+
+  #canReadCustomer({ customer }: StoredHold): boolean {
+    const kv = this.#tx.get(this.#key(`c${customer}`));
+    return kv === undefined || customerRecord.read(kv) !== undefined;
+  }
+
+  #setAside(deadlineKey: Bytes, id: string): void {
+    this.#tx.delete(deadlineKey);
+    this.#totals.unreadable = [...(this.#totals.unreadable ?? []), id].slice(-UNREADABLE_NAMED_MAX);
   }
 
   /** Deletes one page of keys. The totals are deleted last. */

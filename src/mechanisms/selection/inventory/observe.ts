@@ -14,12 +14,13 @@ import type { InventorySummary, UnitExplanation, UnitState } from "./handle.ts";
 import type { StoredHold, Waiter } from "./layout.ts";
 import { freeOf, stateOf, unitRecord, waiterRecord } from "./layout.ts";
 import { expectReply, holdOf } from "./results.ts";
+import { isReadable } from "../../kit/list.ts";
 
 const RETRY_MS = 250;
 
 export function unitStateOf(on: PrimitiveObject, kv: KeyValue, exists = true): UnitState {
   const unit = text(kv.key.slice(on.withNamespace(on.key("u")).length) as Bytes);
-  const stored = exists ? unitRecord.decode(kv) : undefined;
+  const stored = exists && isReadable(on, unitRecord, kv) ? unitRecord.decode(kv) : undefined;
   return {
     unit,
     state: stored === undefined || stored.withdrawn === true ? "not-found" : stateOf(stored),
@@ -76,9 +77,10 @@ export async function summaryOf(
   options: CallOptions,
 ): Promise<InventorySummary> {
   const { totals, now } = expectReply(await send(on, { do: "look" }, options), "seen");
-  const { total, held, sold } = totals;
+  const { total, held, sold, unreadable = [] } = totals;
   const waiting = (await waitersOf(on, now, options)).length;
-  return { object: on.object, total, free: freeOf(totals), held, sold, waiting };
+  const summary = { object: on.object, total, free: freeOf(totals), held, sold, waiting };
+  return unreadable.length === 0 ? summary : { ...summary, unreadable };
 }
 
 export async function unitExplanationOf(
@@ -111,6 +113,6 @@ async function waitersOf(
 ): Promise<readonly Waiter[]> {
   const all: Waiter[] = [];
   for await (const { kvs } of readPages(on, "w/", options))
-    all.push(...kvs.map((kv) => waiterRecord.decode(kv)));
+    all.push(...kvs.flatMap((kv) => waiterRecord.read(kv) ?? []));
   return all.filter(({ until }) => until > now);
 }

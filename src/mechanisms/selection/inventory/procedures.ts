@@ -192,7 +192,7 @@ export const inventorySteps: BatchProcedure<readonly [prefix: string, step: Step
       }
       switch (step.do) {
         case "remove":
-          // Deletion takes several requests. Stop if the inventory was recreated between two of them.
+          // Deletion takes several requests. Stop if the inventory was recreated in between.
           if (!(step.isFirst ? ledger.exists : removing)) return { is: "refused" };
           ledger.removeSome();
           return stateReply(ledger);

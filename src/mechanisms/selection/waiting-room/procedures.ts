@@ -12,6 +12,7 @@
  * - I3 No visitor is admitted while an earlier ticket waits, the room is full, or the bucket is
  *   empty.
  * - I4 A stored room has exactly one deadline. An empty room is deleted once its bucket is full.
+ * - I5 An unreadable entry of the line or the index moves to `x/`, and its visitor loses the place.
  *
  * Cost: a poll reads two keys, regardless of the line's length. It renews the place at most once
  * per `awayMs` / 2.
@@ -25,6 +26,7 @@ import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import { deadlineProcedure } from "../../kit/procedure.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
 
 export const DAY_MS = 86_400_000;
 /** The credit that one admission takes from the token bucket. */
@@ -91,6 +93,8 @@ export interface RoomState {
    */
   graceUntil: number;
   dueAt: number;
+  /** The number of entries that were set aside (I5). */
+  unreadable?: number | undefined;
 }
 
 interface Place {
@@ -115,6 +119,7 @@ export const roomState: StoredRecord<RoomState> = record(
     stayMs: is.number,
     graceUntil: is.integer,
     dueAt: is.integer,
+    unreadable: is.optional(is.count),
   }),
 );
 
@@ -154,7 +159,6 @@ export const roomSteps: BatchProcedure<RoomStep, RoomReply> = batchProcedure(
   }),
   (tx, { do: action, prefix, visitor, policy }) => {
     const stored = readRoom(tx, prefix);
-    if (stored === undefined && action === "leave") return { is: "absent" };
     const room = new Room(tx, prefix, stored, policy);
     const reply = action === "enter" ? room.enter(visitor, policy) : room.leave(visitor);
     room.save();
@@ -257,6 +261,8 @@ class Room {
       this.advance();
       place = this.#placeOf(visitor);
     }
+    if (place !== undefined && !this.#isPlainPoll(place) && this.#dropIfSetAside(place))
+      place = undefined;
     if (place !== undefined && this.#hasExpired(place)) {
       this.#remove(place);
       place = undefined;
@@ -268,8 +274,14 @@ class Room {
   }
 
   leave(visitor: string): RoomReply {
-    const place = this.#placeOf(visitor);
-    if (place === undefined || this.#hasExpired(place)) return { is: "absent" };
+    const kv = this.#tx.get(this.#key(`v/${visitor}`));
+    if (kv === undefined) return { is: "absent" };
+    const place = placeRecord.read(kv);
+    if (place === undefined) {
+      this.#tx.delete(kv.key);
+      return { is: "left" };
+    }
+    if (this.#dropIfSetAside(place) || this.#hasExpired(place)) return { is: "absent" };
     this.#remove(place);
     this.#wakeAt(this.#now);
     return { is: "left" };
@@ -281,12 +293,12 @@ class Room {
    */
   advance(): void {
     const state = this.#state;
-    const [inside, line] = [this.#page("i"), this.#page("w")];
     this.#hasChanged = true;
     const { awayMs } = state.policy;
     if (this.#now - state.dueAt > Math.max(OUTAGE_MS_MIN, awayMs / 4))
       state.graceUntil = this.#now + awayMs;
     state.dueAt = Infinity;
+    const [inside, line] = [this.#page("i"), this.#page("w")];
     this.#expire(inside);
     this.#admitFromLine(line);
     const full = fullCredit(state.policy);
@@ -427,9 +439,49 @@ class Room {
     return kv === undefined ? undefined : placeRecord.decode(kv);
   }
 
+  /** Returns the first places of an index, up to the first unreadable entry. */
   #page(index: "i" | "w"): readonly Place[] {
     const kvs = this.#tx.range(this.#key(`${index}/`), this.#key(`${index}0`), { limit: PAGE });
-    return kvs.map((kv) => placeRecord.decode(kv));
+    const places: Place[] = [];
+    for (const kv of kvs) {
+      const place = placeRecord.read(kv);
+      if (place === undefined || this.#indexKey(place) !== kv.key) {
+        this.#setAside(kv);
+        break;
+      }
+      places.push(place);
+    }
+    return places;
+  }
+
+  /** Moves an entry out of its index (I5). A visitor inside first stays until the time is up. */
+  #setAside({ key, value }: KeyValue): void {
+    const state = this.#state;
+    const rest = key.slice(this.#prefix.length);
+    const [, until] = /^i\/([\da-z]{10})\/\d+$/.exec(rest) ?? [];
+    const endsAt = Number.parseInt(until ?? "0", 36);
+    if (endsAt > this.#now) return this.#wakeAt(endsAt);
+    this.#tx.delete(key);
+    this.#tx.put(`${this.#prefix}x/${rest}` as Bytes, value);
+    // The room never counted a key of another form.
+    if (until !== undefined) state.inside = Math.max(0, state.inside - 1);
+    if (/^w\/[\da-z]{10}$/.test(rest)) state.waiting = Math.max(0, state.waiting - 1);
+    state.unreadable = (state.unreadable ?? 0) + 1;
+    this.#wakeAt(this.#now + 1);
+  }
+
+  /** Reports whether a poll leaves the place as it is, and so need not read its index entry. */
+  #isPlainPoll({ state, ticket, until }: Place): boolean {
+    if (state !== "waiting") return state === "entered" && until > this.#now;
+    return ticket >= this.#state.front && until > this.#now + this.#state.policy.awayMs;
+  }
+
+  /** Deletes a visitor's place if its index entry was set aside. Returns whether it did. */
+  #dropIfSetAside(place: Place): boolean {
+    const kv = this.#tx.get(this.#indexKey(place));
+    if (kv !== undefined && placeRecord.read(kv)?.visitor === place.visitor) return false;
+    this.#tx.delete(this.#key(`v/${place.visitor}`));
+    return true;
   }
 
   #put(place: Place): Place {

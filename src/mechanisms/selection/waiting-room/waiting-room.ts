@@ -85,6 +85,8 @@ export interface WaitingRoomExplanation {
   readonly admit: string;
   /** The estimated wait for the last visitor in the line. */
   readonly etaMs: number;
+  /** The number of unreadable places set aside since the room was last empty. Absent if none. */
+  readonly unreadable?: number | undefined;
 }
 
 export interface WaitingRoomHandle {
@@ -141,7 +143,8 @@ export function waitingRoom(
     const { capacity, admit } = state?.policy ?? policy;
     const { waiting = 0, inside: admitted = 0 } = state ?? {};
     const etaMs = state === undefined || waiting === 0 ? 0 : etaMsOf(state, waiting);
-    return { object: object.object, waiting, admitted, capacity, admit, etaMs };
+    const summary = { object: object.object, waiting, admitted, capacity, admit, etaMs };
+    return state?.unreadable === undefined ? summary : { ...summary, unreadable: state.unreadable };
   };
 
   return {

@@ -31,7 +31,7 @@ import { prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf, withObjectName } from "../../kit/object.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { type Listed, listItems, type ListOptions } from "../../kit/list.ts";
+import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
 import { fingerprint } from "./fingerprint.ts";
 import { onceInTransaction } from "./in-transaction.ts";
@@ -346,7 +346,9 @@ function list(on: PrimitiveObject, options: ListOptions = {}): ReturnType<OnceHa
     paging: { limit: LIST_PAGE_SIZE, isSnapshot: false },
     read: async (kvs, call) => {
       const time = await backendTime(on, call);
-      return kvs.map((kv) => toOnceRecord(on, kv, time));
+      return kvs.map((kv) =>
+        isReadable(on, onceState, kv) ? toOnceRecord(on, kv, time) : undefined,
+      );
     },
   });
 }

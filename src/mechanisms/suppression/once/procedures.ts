@@ -17,7 +17,7 @@ import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
-import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
+import { putSwept, sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import * as is from "../../kit/schema.ts";
 
 export interface OnceState {
@@ -113,7 +113,10 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
       return { is: "lost" };
     const { attempt, effect } = found;
     const put = (changed: Partial<OnceState>): void => {
-      tx.put(key, onceState.encode({ ...found, ...changed }));
+      putSwept(tx, sweep, prefixOf(key), {
+        key,
+        value: onceState.encode({ ...found, ...changed }),
+      });
       // With `onUnknown: "hold"`, an unfinished record never expires, so its cleanup may not be
       // scheduled yet.
       if (found.hold === true) sweepLater(tx, sweep, prefixOf(key), found.keep);
@@ -177,7 +180,9 @@ function isExpired({ keep, until, done, hold, rerun }: OnceState, now: number): 
 export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
   "suppression/once/sweep@1",
   (kv) => {
-    const { keep, until, done, hold, rerun } = onceState.decode(kv);
+    const state = onceState.read(kv);
+    if (state === undefined) return undefined;
+    const { keep, until, done, hold, rerun } = state;
     if (done === true) return keep;
     return hold === true && rerun !== true ? Infinity : Math.max(keep, until);
   },

@@ -1,0 +1,78 @@
+/** Tests that deadlines stay within the size limits of a transaction when records are large. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Procedure } from "../../src/contract/procedure.ts";
+import { queueSteps } from "../../src/mechanisms/assignment/queue/procedures.ts";
+import { scheduleSteps } from "../../src/mechanisms/assignment/schedule/procedures.ts";
+import { PAGE_BYTES } from "../../src/mechanisms/kit/procedure.ts";
+import { onceSteps } from "../../src/mechanisms/suppression/once/procedures.ts";
+import { ProcedureStore } from "../support/procedure-store.ts";
+
+const large = "x".repeat(PAGE_BYTES);
+const prefix = "q/d/";
+const job = { payload: large, retry: [1], keep: [0, 60_000] };
+
+/** Records the most keys under `watched` that one transaction has changed. */
+class CountingStore extends ProcedureStore {
+  watched = `${prefix}j`;
+  most = 0;
+
+  keys(start: string): string[] {
+    return [...this.kvs.keys()].filter((key) => key.startsWith(start));
+  }
+
+  override run<A, R>(procedure: Procedure<A, R>, args: A): R {
+    const before = new Map(this.kvs);
+    const result = super.run(procedure, args);
+    const changed = [...new Set([...before.keys(), ...this.kvs.keys()])].filter(
+      (key) => key.startsWith(this.watched) && before.get(key) !== this.kvs.get(key),
+    );
+    this.most = Math.max(this.most, changed.length);
+    return result;
+  }
+}
+
+test("[INPUT-5] the large jobs of a dead worker fail, and are later deleted, one at a time", () => {
+  const store = new CountingStore();
+  for (let i = 0; i < 3; i++) store.run(queueSteps, [{ do: "add", prefix, job, delayMs: 0 }]);
+  store.run(queueSteps, [{ do: "add", prefix, job: { retry: [5], keep: [] }, delayMs: 0 }]);
+  store.run(queueSteps, [
+    { do: "turn", prefix, worker: "w", turn: 1, claimMs: 4_000, reports: [], want: 4 },
+  ]);
+  assert.equal(store.keys(`${prefix}c`).length, 4);
+  store.tick(5_000);
+  assert.deepEqual([store.keys(`${prefix}f`).length, store.keys(`${prefix}r`).length], [3, 1]);
+  store.tick(120_000);
+  assert.deepEqual([store.keys(`${prefix}j`).length, store.most], [1, 1]);
+});
+
+test("[INPUT-5] a schedule adds its missed large jobs one at a time", () => {
+  const store = new CountingStore();
+  const target = { queue: "d", schedule: "s", job };
+  const plan = {
+    times: { everyMs: 1_000 },
+    overlap: "allow",
+    misfire: "all",
+    attempts: 1,
+    target,
+  } as const;
+  store.run(scheduleSteps, [{ do: "define", key: "schedule/s/state", plan }]);
+  store.tick(4_000);
+  assert.deepEqual([store.keys(`${prefix}j`).length, store.most], [4, 1]);
+});
+
+test("[INPUT-5] a sweep deletes large results three at a time, and leaves no key", () => {
+  const store = new CountingStore();
+  store.watched = "o/o/k";
+  for (let i = 0; i < 8; i++) {
+    const own = { key: `o/o/k${i}`, claim: "c" };
+    store.run(onceSteps, [
+      { ...own, do: "begin", print: "", claimMs: 1, keepMs: 1, hold: false },
+      { ...own, do: "finish", result: large },
+    ]);
+  }
+  store.tick(1_000);
+  assert.deepEqual([store.keys("o/o/k"), store.most], [[], 3]);
+  store.tick(60_000);
+  assert.equal(store.kvs.size, 0);
+});
