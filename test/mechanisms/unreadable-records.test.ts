@@ -57,6 +57,7 @@ for (const damage of [later, junk]) {
     assert.deepEqual([running, failed, unreadable, workers], [0, 1, 1, 1]);
     assert.match((await all(jobs.list({ state: "failed" })))[0]?.error ?? "", /q\/g\/ja4/);
     assert.equal(await jobs.retryAll(), 0);
+    await assert.rejects(jobs.add(4, { id: "id4", replace: true }), { code: "LAYOUT" });
     assert.equal(await valueOf(q, "q/g/ja4"), value);
     assert.equal(await jobs.cancelAll("failed"), 1);
     assert.equal(await valueOf(q, "q/g/ja4"), undefined);

@@ -391,10 +391,13 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): Queue
   return extend(jobs, [{ prefix: jobs.prefix, name }], parts ?? []);
 }
 
-/** An id can outlive its job, if the job was unreadable when it was cancelled. */
+/**
+ * Throws LAYOUT for an unreadable job, so that a job with its id is not lost and cannot replace
+ * it. The job may also be gone, because cancelling an unreadable job can leave its id behind.
+ */
 function isUnfinished(jobs: Jobs, name: string): boolean {
-  const job = jobs.job(name);
-  return job !== undefined && job.end === undefined;
+  const kv = jobs.get(`j${name}`);
+  return kv !== undefined && jobRecord.decode(kv).end === undefined;
 }
 
 function extend(jobs: Jobs, open: JobRef[], parts: readonly FlowPart[]): QueueReply {
