@@ -8,6 +8,7 @@
  *   retry or for the key's rate limit. It holds no slot at any other time.
  * - I3 A job is in the `parked` state only while every slot of its key is taken.
  * - I4 A tenant is in the tenant queue if and only if it has ready jobs.
+ * - I5 An unreadable record is never rewritten. Only a cancellation deletes it.
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
@@ -18,14 +19,21 @@ import type { Start } from "../../kit/when.ts";
 import { block, detachChildren, notifyParent } from "./flows.ts";
 import type { Job, Tries } from "./layout.ts";
 import {
+  addFields,
   encodeInstant,
   jobName,
   jobRecord,
-  STATE_LETTERS,
   priorityText,
+  readJob,
+  SET_ASIDE,
+  STATE_LETTERS,
   triesOf,
   triesText,
 } from "./layout.ts";
+import { readJson } from "../../kit/record.ts";
+import { count, type Schema, struct } from "../../kit/schema.ts";
+import { fail } from "../../../base/errors.ts";
+import { PAGE_BYTES } from "../../kit/procedure.ts";
 
 /**
  * Timers for delayed jobs are rounded up to a multiple of this interval. Timers that delete old
@@ -73,6 +81,8 @@ export interface JobToAdd extends Start {
   readonly job: NewJob;
 }
 
+const replacementSchema = struct<JobToAdd>(addFields);
+
 export interface QueueArgs {
   readonly prefix: string;
 }
@@ -96,6 +106,8 @@ export class Jobs {
   readonly tx: Tx;
   readonly prefix: string;
   readonly #deadlines: Deadlines;
+  /** Shared with the queues that `other` returns. */
+  #read = { bytes: 0 };
 
   constructor(tx: Tx, prefix: string, deadlines: Deadlines) {
     [this.tx, this.prefix, this.#deadlines] = [tx, prefix, deadlines];
@@ -103,22 +115,33 @@ export class Jobs {
 
   /** Returns the jobs of another queue in the same transaction. */
   other(prefix: string): Jobs {
-    return new Jobs(this.tx, prefix, this.#deadlines);
+    const other = new Jobs(this.tx, prefix, this.#deadlines);
+    other.#read = this.#read;
+    return other;
   }
 
-  getJson(part: string): unknown {
+  /** True once a deadline has read so much that it must leave other jobs to its next run. */
+  get isPageFull(): boolean {
+    return this.#read.bytes >= PAGE_BYTES;
+  }
+
+  /** Returns undefined if the key does not exist or its value does not match `schema`. */
+  getJson<T>(part: string, schema: Schema<T>): T | undefined {
     const kv = this.get(part);
-    return kv === undefined ? undefined : JSON.parse(text(kv.value));
+    return kv === undefined ? undefined : readJson(kv.value, schema);
   }
   putJson(part: string, value: object): void {
     this.put(part, utf8(JSON.stringify(value)));
   }
-  /** Reads a value of space-separated numbers. Returns an empty array if the key does not exist. */
+  /** Reads a value of space-separated numbers. Returns an empty array if there is no such value. */
   numbers(part: string): readonly number[] {
-    return this.get(part)?.value.split(" ").map(Number) ?? [];
+    const numbers = this.get(part)?.value.split(" ").map(Number) ?? [];
+    return numbers.every(Number.isFinite) ? numbers : [];
   }
   get(part: string): KeyValue | undefined {
-    return this.tx.get((this.prefix + part) as Bytes);
+    const kv = this.tx.get((this.prefix + part) as Bytes);
+    this.#read.bytes += kv?.value.length ?? 0;
+    return kv;
   }
   put(part: string, value: string): void {
     this.tx.put((this.prefix + part) as Bytes, value as Bytes);
@@ -136,13 +159,19 @@ export class Jobs {
 
   job(name: string): Job | undefined {
     const kv = this.get(`j${name}`);
-    return kv === undefined ? undefined : jobRecord.decode(kv);
+    return kv === undefined ? undefined : readJob(kv);
   }
 
   /** Creates a job and returns its name. */
   create(given: NewJob, { atMs, delayMs }: Start): string {
     const runAt = atMs ?? this.tx.now + delayMs;
     const number = Number(this.get("n")?.value ?? 0) + 1;
+    if (count.read(number) === undefined)
+      throw fail("LAYOUT", {
+        object: `queue ${text(this.prefix as Bytes)}n`,
+        what: "is not a job number",
+        remedy: "Set the key to the highest job number in use.",
+      });
     const [name, job] = [jobName(number), { ...given, addedAt: this.tx.now }];
     this.put("n", String(number));
     this.put(`j${name}`, jobRecord.encode(job));
@@ -211,6 +240,8 @@ export class Jobs {
    * `hasSlot` is true if the job counts against the concurrency limit of its ordering key.
    */
   end(name: string, job: Job, tries: Tries, { is, result }: End, hasSlot = true): void {
+    if (job.isUnreadable === true && is !== "cancelled")
+      return this.setAside(name, job, tries, hasSlot);
     const [keepResultMs = 0, keepFailedMs = 0] = job.keep;
     const keepMs = is === "done" ? keepResultMs : keepFailedMs;
     this.delete(`x${name}`);
@@ -226,11 +257,28 @@ export class Jobs {
       result,
       error: is === "failed" ? tries.error : undefined,
     });
-    const next = job.id === undefined ? undefined : this.get(`v${job.id}`);
+    if (job.id === undefined) return;
+    const next = this.replacement(job.id);
     if (next === undefined) return;
-    this.tx.delete(next.key);
-    const { job: replacement, ...start } = JSON.parse(text(next.value)) as JobToAdd;
-    this.create(replacement, start);
+    this.delete(`v${job.id}`);
+    this.create(next.job, next);
+  }
+
+  /**
+   * Lists an unreadable job as failed until a user retries or cancels it. Its parent keeps waiting.
+   * The caller must already have deleted the job's state entry.
+   */
+  setAside(name: string, job: Job, { count, expired }: Tries, hasSlot: boolean): void {
+    if (this.get(`x${name}`) !== undefined)
+      return this.end(name, job, { count }, { is: "cancelled" }, hasSlot);
+    const error = `this version cannot read the record ${text(`${this.prefix}j${name}` as Bytes)}`;
+    this.put(SET_ASIDE + name, triesText({ count, expired, error }));
+    if (job.key !== undefined && hasSlot) this.#freeSlot(job.key);
+  }
+
+  /** Returns the job that replaces the running job with this id. */
+  replacement(id: string): JobToAdd | undefined {
+    return this.getJson(`v${id}`, replacementSchema);
   }
 
   /**
@@ -318,7 +366,9 @@ export class Jobs {
     const tenant = first.rest.slice(TICKET_DIGITS + 1);
     if (second === undefined) return { tenant, turns: Infinity };
     const ahead = ticketOf(second) - ticketOf(first);
-    return { tenant, turns: Math.floor(ahead / ticketsFor(1, Number(first.value))) + 1 };
+    const turns = Math.floor(ahead / ticketsFor(1, Number(first.value))) + 1;
+    // A damaged ticket or weight gives NaN or a negative number.
+    return { tenant, turns: turns >= 1 ? turns : 1 };
   }
 
   /**

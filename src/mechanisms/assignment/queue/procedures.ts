@@ -8,27 +8,46 @@
  *
  * Cost: a turn reads and writes about 6 keys for each job that it claims or ends.
  */
-import { text, utf8 } from "../../../base/bytes.ts";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import { procedure, type Procedure, type Tx } from "../../../contract/procedure.ts";
+import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
-import type { ChildEntry, FlowPart } from "./flows.ts";
-import { addParts, block, failIfDue, familyOf, notifyParent } from "./flows.ts";
+import type { FlowPart } from "./flows.ts";
+import {
+  addParts,
+  block,
+  childSchema,
+  failIfDue,
+  familyOf,
+  notifyParent,
+  partSchema,
+} from "./flows.ts";
 import { chargeRate, Jobs, type QueueArgs, type JobToAdd, type SettleArgs } from "./jobs.ts";
 import type { Job, JobRef, JobState, Notes, Tries } from "./layout.ts";
 import {
+  addFields,
   afterInstant,
   encodeInstant,
   instantOf,
   jobRecord,
+  linesSchema,
   LOG_LINES_MAX,
-  STATE_LETTERS,
+  notesSchema,
   priorityText,
+  rateSchema,
+  readJob,
+  refFields,
   retryDelay,
+  SET_ASIDE,
+  STATE_LETTERS,
   triesOf,
   triesText,
 } from "./layout.ts";
+import * as is from "../../kit/schema.ts";
+import { readJson } from "../../kit/record.ts";
+import { deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
+import { prefixEnd } from "../../kit/name.ts";
 
 /** A worker's report on one of its jobs. */
 export interface Report {
@@ -94,6 +113,44 @@ export type QueueStep = QueueArgs &
     | { readonly do: "retry" | "look"; readonly name: string }
     | { readonly do: "pause" | "resume" }
   );
+
+/** The idle list separates workers with spaces, and the key of a claim ends the worker with `/`. */
+const workerId = is.where(is.key, "an id without spaces or /", (id) => !/[ /]/.test(id));
+const reportSchema = is.struct<Report>({
+  job: is.bytes,
+  claim: is.count,
+  is: is.oneOf("done", "failed", "release", "progress"),
+  value: is.optional(is.json),
+  error: is.optional(is.text),
+  final: is.optional(is.flag),
+  retryAfterMs: is.optional(is.durationMs),
+  retryAtMs: is.optional(is.number),
+  lines: is.optional(linesSchema),
+});
+const queueStep = is.variants<QueueStep, "do", "prefix">(
+  "do",
+  { prefix: is.prefix },
+  {
+    turn: {
+      worker: workerId,
+      turn: is.count,
+      claimMs: is.durationMs,
+      reports: is.list(reportSchema),
+      want: is.count,
+      leaves: is.optional(is.flag),
+      concurrency: is.optional(is.positive),
+      rate: is.optional(rateSchema),
+    },
+    add: { ...addFields, replace: is.optional(is.flag), parts: is.optional(is.list(partSchema)) },
+    extend: { open: is.list(is.struct<JobRef>(refFields)), parts: is.list(partSchema) },
+    claims: { worker: workerId, knows: is.numbersByName },
+    cancel: { name: is.bytes, reason: is.text },
+    retry: { name: is.bytes },
+    look: { name: is.bytes },
+    pause: {},
+    resume: {},
+  },
+);
 
 export interface ClaimedJob {
   readonly name: string;
@@ -178,8 +235,9 @@ export const RULES: QueueRules = {
 };
 
 /** Releases jobs whose delay has passed, and deletes expired job records and rate-limit state. */
-export const ripen: Procedure<QueueArgs, void> = procedure(
+export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
   "assignment/queue/ripen@1",
+  is.shape({ prefix: is.prefix }),
   (tx, { prefix }) => {
     const jobs = jobsOf(tx, prefix);
     let left = PAGE;
@@ -188,6 +246,7 @@ export const ripen: Procedure<QueueArgs, void> = procedure(
       const due = front.filter(({ rest }) => instantOf(rest) <= tx.now);
       left -= due.length;
       for (const { rest, value } of due) {
+        if (jobs.isPageFull) return tx.due(tx.now, prefix, ripen, { prefix });
         jobs.delete(letter + rest);
         const name = afterInstant(rest);
         if (letter === "z") jobs.expireKeyUsage(name);
@@ -195,6 +254,7 @@ export const ripen: Procedure<QueueArgs, void> = procedure(
         const job = letter === "z" ? undefined : jobs.job(name);
         if (job === undefined) continue;
         if (letter === "d") jobs.admit(name, job, triesOf(value));
+        else if (job.isUnreadable === true) jobs.setAside(name, job, triesOf(value), false);
         else jobs.forget(name, job);
       }
     }
@@ -204,8 +264,9 @@ export const ripen: Procedure<QueueArgs, void> = procedure(
 );
 
 /** Expires the claims of a worker that has stopped reporting. */
-export const expire: Procedure<QueueArgs & { readonly worker: string }, void> = procedure(
+export const expire: Procedure<QueueArgs & { readonly worker: string }, void> = deadlineProcedure(
   "assignment/queue/expire@1",
+  is.shape({ prefix: is.prefix, worker: workerId }),
   (tx, { prefix, worker }) => {
     const jobs = jobsOf(tx, prefix);
     const [until = 0] = jobs.numbers(`w${worker}`);
@@ -215,9 +276,10 @@ export const expire: Procedure<QueueArgs & { readonly worker: string }, void> = 
     jobs.delete(`w${worker}`);
     jobs.wake(worker);
     const claims = jobs.scan(`c${worker}/`, ENDED_PAGE);
-    for (const { rest: name, value } of claims) {
-      jobs.delete(`c${worker}/${name}`);
+    for (const [at, { rest: name, value }] of claims.entries()) {
       const job = jobs.job(name);
+      if (at > 0 && jobs.isPageFull) return again(tx.now);
+      jobs.delete(`c${worker}/${name}`);
       const tries = triesOf(value);
       const [error, expired] = ["the worker stopped reporting", (tries.expired ?? 0) + 1];
       if (job !== undefined) endAttempt(jobs, name, job, { ...tries, error, expired });
@@ -231,24 +293,33 @@ export const expire: Procedure<QueueArgs & { readonly worker: string }, void> = 
  * Propagates a job's failure or removal one level through its job tree. Going up, it fails the
  * parent. Going down, it detaches or cancels one page of children.
  */
-export const settle: Procedure<SettleArgs, void> = procedure(
+export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
   "assignment/queue/settle@1",
+  is.struct<SettleArgs>({ ...refFields, children: is.optional(is.oneOf("cancel", "forget")) }),
   (tx, { prefix, name, children }) => {
     const jobs = jobsOf(tx, prefix);
     const family = familyOf(jobs, name);
     if (family !== undefined) return failIfDue(jobs, name, family);
     if (children === undefined) return;
-    const page = children === "cancel" ? ENDED_PAGE : 8 * PAGE;
-    const entries = jobs.scan(`o${name}/`, page);
-    for (const { rest, value } of entries) {
-      jobs.delete(`o${name}/${rest}`);
+    const from = `${prefix}o${name}/` as Bytes;
+    // An entry holds its child's result, so it can be large.
+    const { kvs, more } = rangeByBytes(
+      tx,
+      from,
+      prefixEnd(from),
+      children === "cancel" ? ENDED_PAGE : 3 * PAGE,
+    );
+    for (const [at, { key, value }] of kvs.entries()) {
+      if (at > 0 && jobs.isPageFull) return jobs.settleAt(tx.now, name, children);
+      tx.delete(key);
       if (children === "forget") continue;
-      const child = JSON.parse(text(value)) as ChildEntry;
+      const child = readJson(value, childSchema);
+      if (child === undefined) continue;
       const parent = jobs.other(child.prefix).job(child.name)?.parent;
       if (parent?.prefix === prefix && parent.name === name)
         cancel(jobs.other(child.prefix), child.name, "its parent was cancelled");
     }
-    if (entries.length === page) jobs.settleAt(tx.now, name, children);
+    if (more) jobs.settleAt(tx.now, name, children);
   },
   ({ prefix }) => prefix,
 );
@@ -259,7 +330,7 @@ function jobsOf(tx: Tx, prefix: string): Jobs {
 
 /** Ends an unsuccessful attempt. The retry is delayed only if the worker reported a `failure`. */
 function endAttempt(jobs: Jobs, name: string, job: Job, tries: Tries, failure?: Report): void {
-  const isReplaced = job.id !== undefined && jobs.get(`v${job.id}`) !== undefined;
+  const isReplaced = job.id !== undefined && jobs.replacement(job.id) !== undefined;
   if (isReplaced || jobs.get(`x${name}`) !== undefined)
     return jobs.end(name, job, tries, { is: "cancelled" });
   if (failure?.final === true || tries.count >= (job.retry[0] ?? 1))
@@ -273,6 +344,7 @@ function endAttempt(jobs: Jobs, name: string, job: Job, tries: Tries, failure?: 
 /** Applies a batch of queue operations from the producers and workers in one process. */
 export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
   "assignment/queue/steps@3",
+  queueStep,
   (tx, step) => {
     const jobs = jobsOf(tx, step.prefix);
     switch (step.do) {
@@ -306,7 +378,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
 function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): QueueReply {
   const { id } = job;
   const known = id === undefined ? undefined : jobs.get(`u${id}`)?.value;
-  if (id !== undefined && known !== undefined && jobs.job(known)?.end === undefined) {
+  if (id !== undefined && known !== undefined && isUnfinished(jobs, known)) {
     if (replace !== true) return { is: "taken", name: known };
     if (find(jobs, known)?.state === "running") {
       jobs.putJson(`v${id}`, { job, atMs, delayMs } satisfies JobToAdd);
@@ -317,6 +389,15 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): Queue
   const name = jobs.create(job, { atMs, delayMs });
   if (job.isParent !== true) return { is: "added", name };
   return extend(jobs, [{ prefix: jobs.prefix, name }], parts ?? []);
+}
+
+/**
+ * Throws LAYOUT for an unreadable job, so that a job with its id is not lost and cannot replace
+ * it. The job may also be gone, because cancelling an unreadable job can leave its id behind.
+ */
+function isUnfinished(jobs: Jobs, name: string): boolean {
+  const kv = jobs.get(`j${name}`);
+  return kv !== undefined && jobRecord.decode(kv).end === undefined;
 }
 
 function extend(jobs: Jobs, open: JobRef[], parts: readonly FlowPart[]): QueueReply {
@@ -346,20 +427,25 @@ function find(jobs: Jobs, name: string): FoundJob | undefined {
     const kv = jobs.get(entry);
     return kv && { name, state, job, tries: triesOf(kv.value), entry, runAt };
   };
-  if (end !== undefined) return at(end.is, STATE_LETTERS[end.is] + encodeInstant(end.until) + name);
+  if (end !== undefined)
+    return (
+      at(end.is, STATE_LETTERS[end.is] + encodeInstant(end.until) + name) ??
+      at("failed", SET_ASIDE + name)
+    );
   const delayed = jobs.get(`i${name}`)?.value;
   if (delayed !== undefined) return at("delayed", `d${delayed}${name}`, instantOf(delayed));
   const waits =
     at("ready", `r${tenant}/${priorityText(priority)}${name}`) ??
     (key === undefined ? undefined : at("parked", `p${key}/${name}`)) ??
-    (job.isParent === true ? at("blocked", `h${name}`) : undefined);
+    (job.isParent === true ? at("blocked", `h${name}`) : undefined) ??
+    at("failed", SET_ASIDE + name);
   return waits ?? { name, state: "running", job, tries: { count: 0 } };
 }
 
 function inspect(jobs: Jobs, name: string): QueueReply {
   const found = find(jobs, name);
   if (found === undefined) return { is: "none" };
-  const notes = found.job.hasNotes === true ? (jobs.getJson(`l${name}`) as Notes) : undefined;
+  const notes = found.job.hasNotes === true ? jobs.getJson(`l${name}`, notesSchema) : undefined;
   let claim: KeyValue | undefined;
   if (found.state === "running")
     for (const { rest } of jobs.scan("w", WORKERS_MAX)) claim ??= jobs.get(`c${rest}/${name}`);
@@ -381,19 +467,22 @@ function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
   jobs.delete(entry);
   if (state === "ready") jobs.requeueTenant(job.tenant ?? "", 0);
   if (state === "delayed") jobs.delete(`i${name}`);
-  if (state === "failed") jobs.forget(name, job, true);
+  if (job.end !== undefined) jobs.forget(name, job, true);
   else jobs.end(name, job, tries, { is: "cancelled" }, state === "ready" || tries.slot === true);
   return { is: "ok" };
 }
 
-/** Requeues a failed job and resets its attempt count. */
+/** Requeues a failed job and resets its attempt count. Throws LAYOUT if it is unreadable. */
 function retry(jobs: Jobs, name: string): QueueReply {
-  const job = jobs.job(name);
-  if (job?.end?.is !== "failed") return { is: "none", exists: job !== undefined };
+  const kv = jobs.get(`j${name}`);
+  if (kv === undefined) return { is: "none", exists: false };
+  const job = jobRecord.decode(kv);
   const { end, ...fresh } = job;
+  const isSetAside = jobs.get(SET_ASIDE + name) !== undefined;
+  if (end === undefined ? !isSetAside : end.is !== "failed") return { is: "none", exists: true };
   const { id } = job;
   const other = id === undefined ? undefined : jobs.get(`u${id}`)?.value;
-  if (other !== undefined && other !== name && jobs.job(other)?.end === undefined)
+  if (other !== undefined && other !== name && isUnfinished(jobs, other))
     return { is: "taken", name: other };
   const family = job.isParent === true ? familyOf(jobs, name) : undefined;
   if (job.isParent === true && family === undefined)
@@ -403,7 +492,9 @@ function retry(jobs: Jobs, name: string): QueueReply {
     const why = `${family.failing} of its children failed or were cancelled: ${remedy}`;
     return { is: "children", why };
   }
-  jobs.delete(`f${encodeInstant(end.until)}${name}`);
+  jobs.delete(
+    isSetAside || end === undefined ? SET_ASIDE + name : `f${encodeInstant(end.until)}${name}`,
+  );
   jobs.put(`j${name}`, jobRecord.encode(fresh));
   if (id !== undefined) jobs.put(`u${id}`, name);
   notifyParent(jobs, name, job, { state: "pending" });
@@ -447,12 +538,13 @@ function takeTurn(jobs: Jobs, step: Turn & QueueArgs): QueueReply {
 function applyReport(jobs: Jobs, job: Job, report: Report, claim: KeyValue): boolean {
   const { job: name, is, value, error, lines = [] } = report;
   if (is === "progress") {
-    const old = jobs.getJson(`l${name}`) as Notes | undefined;
+    const old = jobs.getJson(`l${name}`, notesSchema);
     const all = old?.earlier.concat(old.claim === report.claim ? [] : old.lines) ?? [];
     const earlier = all.slice(Math.max(0, all.length + lines.length - LOG_LINES_MAX));
     const progress = value === undefined ? old?.progress : value;
     jobs.putJson(`l${name}`, { claim: report.claim, progress, earlier, lines });
-    if (old === undefined) jobs.put(`j${name}`, jobRecord.encode({ ...job, hasNotes: true }));
+    if (old === undefined && job.isUnreadable !== true)
+      jobs.put(`j${name}`, jobRecord.encode({ ...job, hasNotes: true }));
     return false;
   }
   const tries = triesOf(claim.value);
@@ -468,7 +560,9 @@ function claimsOf(jobs: Jobs, worker: string, knows: Record<string, number>): Qu
     .scan(`c${worker}/`, CLAIMS_MAX)
     .flatMap(({ rest: name, value, modRevision: claim }) => {
       const job = knows[name] === claim ? undefined : jobs.job(name);
-      return job === undefined ? [] : { name, claim, attempt: triesOf(value).count, job };
+      return job === undefined || job.isUnreadable === true
+        ? []
+        : { name, claim, attempt: triesOf(value).count, job };
     });
   return { is: "claimed", tokenBase: jobs.tx.tokenBase, jobs: unknown };
 }
@@ -496,7 +590,7 @@ function claimJobs(
   if (concurrency !== undefined) {
     const others = jobs.scan("w", WORKERS_MAX).filter(({ rest }) => rest !== worker);
     const running = others.reduce(
-      (sum, { value }) => sum + Number(value.split(" ")[2]),
+      (sum, { value }) => sum + (is.count.read(Number(value.split(" ")[2])) ?? 0),
       claimCount,
     );
     limit = Math.min(want, concurrency - running);
@@ -513,8 +607,15 @@ function claimJobs(
       if (bytes >= PAYLOAD_BYTES) break;
       const name = rest.slice(2);
       const kv = jobs.get(`j${name}`);
-      const job = kv === undefined ? undefined : jobRecord.decode(kv);
+      const job = kv === undefined ? undefined : readJob(kv);
       const tries = triesOf(value);
+      if (job?.isUnreadable === true) {
+        jobs.delete(`r${tenant}/${rest}`);
+        jobs.setAside(name, job, tries, true);
+        bytes += kv?.value.length ?? 0;
+        served++;
+        continue;
+      }
       const counted = rate === undefined ? started : chargeRate(started, tx.now, rate);
       if (typeof counted === "number") {
         pauseMs = counted - tx.now;
