@@ -65,7 +65,7 @@ export interface Policy {
 
 const policySchema = is.struct<Policy>({
   admit: is.text,
-  perDay: is.between(1, 1e20),
+  perDay: is.between(1 / 366, 1e20),
   capacity: is.positive,
   stayMs: is.positive,
   awayMs: is.positive,
