@@ -163,10 +163,11 @@ function codePoint(bytes: Bytes, at: number, first: number, extra: number): numb
  * Reports whether every character fits in one byte. Use it to check untyped strings at API
  * boundaries.
  */
-export function isBytes(value: string): value is Bytes {
-  // oxlint-disable-next-line no-control-regex -- the range is the definition of a byte
-  return /^[\x00-\xff]*$/.test(value);
+export function isBytes(value: unknown): value is Bytes {
+  return typeof value === "string" && !WIDE.test(value);
 }
+
+const WIDE = /[\u0100-\uffff]/;
 
 /**
  * Formats `bytes` for a message. Escapes backslashes and all bytes outside printable ASCII as \xNN.

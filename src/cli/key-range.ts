@@ -5,9 +5,9 @@
  * - I1 An empty key with `--prefix` matches every key.
  * - I2 A prefix range ends at the smallest key that sorts after all keys with that prefix.
  */
-import { type Bytes, EMPTY } from "../base/bytes.ts";
+import type { Bytes } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";
-import { OPEN_END } from "../contract/requests.ts";
+import { prefixRange } from "../contract/range.ts";
 import type { Flags } from "./flags.ts";
 import { argumentBytes } from "./output.ts";
 
@@ -29,17 +29,7 @@ export function keyRange(operand: string, flags: Flags): KeyRange {
       remedy: "Give only one of them.",
     });
   }
-  if (flags.on("prefix"))
-    return key === EMPTY ? { key: OPEN_END, end: OPEN_END } : { key, end: successor(key) };
+  if (flags.on("prefix")) return prefixRange(key);
   if (end === undefined) return { key };
   return { key, end: argumentBytes(end, escapes) };
-}
-
-/** Returns the smallest key that sorts after all keys with this prefix. */
-function successor(prefix: Bytes): Bytes {
-  for (let at = prefix.length - 1; at >= 0; at--) {
-    const code = prefix.charCodeAt(at);
-    if (code < 0xff) return (prefix.slice(0, at) + String.fromCharCode(code + 1)) as Bytes;
-  }
-  return OPEN_END;
 }

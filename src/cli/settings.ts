@@ -46,6 +46,7 @@ export interface ServeSettings extends ClusterSettings {
   readonly minLeaseTtlS: number | undefined;
   /** How long past revisions stay readable, in seconds. */
   readonly historyKeep: number | undefined;
+  readonly pauseDeadlines: boolean;
   readonly insecureBind: boolean;
   readonly certFile: string | undefined;
   readonly keyFile: string | undefined;
@@ -125,6 +126,12 @@ export const SETTINGS: readonly Setting[] = [
     meaning: "How long past revisions stay readable: 90s, 10m, 2h.",
     defaultValue: "10m",
     read: parseDuration,
+  },
+  {
+    key: "pauseDeadlines",
+    meaning: "Fire no deadlines, so that you can repair data. Set it on every member.",
+    defaultValue: "off",
+    read: (value) => parseBoolean(value),
   },
   {
     key: "insecureBind",
@@ -304,6 +311,7 @@ export function resolveServeSettings(sources: Sources): ServeSettings {
     quotaBytes: undefined,
     minLeaseTtlS: undefined,
     historyKeep: undefined,
+    pauseDeadlines: false,
     insecureBind: false,
     certFile: undefined,
     keyFile: undefined,

@@ -32,12 +32,26 @@ export const COMMIT_REVISION: CommitRevision = new Placeholder() as unknown as C
 /**
  * Encodes `result` as JSON and replaces each placeholder with `revision`. Throws INVALID for values
  * that JSON cannot represent (functions, bigints, cycles), so that an embedded backend behaves like
- * a remote backend.
+ * a remote backend. Throws TOO_LARGE as soon as the encoding exceeds `bytesMax`.
  */
-export function encodeResult(result: unknown, revision: number, name: string): Bytes {
+export function encodeResult(
+  result: unknown,
+  revision: number,
+  name: string,
+  bytesMax: number = Infinity,
+): Bytes {
   try {
-    return utf8(write(result, revision, 0) ?? "");
+    const encoded = utf8(write(result, { revision, charactersLeft: bytesMax }, 0) ?? "");
+    if (encoded.length > bytesMax) throw new TooLarge();
+    return encoded;
   } catch (error) {
+    if (error instanceof TooLarge) {
+      throw fail("TOO_LARGE", {
+        object: `procedure ${name}`,
+        what: `would return more than ${bytesMax} bytes; it wrote nothing`,
+        remedy: "Split the work into several transactions.",
+      });
+    }
     if (!(error instanceof NotJson)) throw error;
     throw fail("INVALID", {
       object: `procedure ${name}`,
@@ -47,12 +61,21 @@ export function encodeResult(result: unknown, revision: number, name: string): B
   }
 }
 
+interface Encoding {
+  readonly revision: number;
+  /** Stops the encoding early, because a small result can refer to one large value many times. */
+  charactersLeft: number;
+}
+
 class NotJson extends Error {}
+class TooLarge extends Error {}
 const DEPTH_MAX = DATA_DEPTH_MAX + 56;
 
 /** Encodes `value` as JSON. Returns undefined if `value` is undefined. */
-function write(value: unknown, revision: number, depth: number): string | undefined {
-  if ((value as unknown) === COMMIT_REVISION) return String(revision);
+function write(value: unknown, encoding: Encoding, depth: number): string | undefined {
+  encoding.charactersLeft -= typeof value === "string" ? value.length : 1;
+  if (encoding.charactersLeft < 0) throw new TooLarge();
+  if ((value as unknown) === COMMIT_REVISION) return String(encoding.revision);
   if (depth > DEPTH_MAX) throw new NotJson("data nested too deeply or in a cycle");
   switch (typeof value) {
     case "string":
@@ -66,18 +89,19 @@ function write(value: unknown, revision: number, depth: number): string | undefi
       return String(value);
     case "object":
       if (value === null) return "null";
-      if (!Array.isArray(value)) return writeObject(value, revision, depth);
-      return `[${value.map((each) => write(each, revision, depth + 1) ?? "null").join(",")}]`;
+      if (!Array.isArray(value)) return writeObject(value, encoding, depth);
+      return `[${value.map((each) => write(each, encoding, depth + 1) ?? "null").join(",")}]`;
     default:
       throw new NotJson(`a ${typeof value}`);
   }
 }
 
-function writeObject(value: object, revision: number, depth: number): string {
+function writeObject(value: object, encoding: Encoding, depth: number): string {
   let fields = "";
   for (const [key, each] of Object.entries(value)) {
-    const text = write(each, revision, depth + 1);
+    const text = write(each, encoding, depth + 1);
     if (text === undefined) continue;
+    encoding.charactersLeft -= key.length;
     fields += `${fields === "" ? "" : ","}${JSON.stringify(key)}:${text}`;
   }
   return `{${fields}}`;

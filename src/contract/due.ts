@@ -10,18 +10,27 @@
  *   exactly once, even if several pollers see the record.
  * - I2 Records sort by time, so a poller reads only the start of the index.
  * - I3 Each record stores its namespace, so one poller serves all namespaces.
+ * - I4 Each record stores the permissions of its setter, unless they cover the whole namespace.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { text, utf8 } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";
+import type { KeyRange } from "./auth.ts";
 import type { Procedure, ProcedureName, ProcedureSet, Tx } from "./procedure.ts";
 import { procedure } from "./procedure.ts";
+import { requireBytes } from "./validate.ts";
 
 export const DUE_PREFIX: Bytes = utf8("due/");
 export const DUE_END: Bytes = utf8("due0");
 /** The name of the procedure that fires a stored timer. See `fireDue`. */
 export const FIRE_DUE = "ordering/due/fire@1";
 const TIME_DIGITS = 16;
+
+/** The keys that a deadline may read and write. The ranges include the namespace prefix. */
+export interface DueScope {
+  readonly read: readonly KeyRange[];
+  readonly write: readonly KeyRange[];
+}
 
 /** A stored timer: the procedure to run at a deadline, and its arguments. */
 export interface DueRecord {
@@ -30,6 +39,8 @@ export interface DueRecord {
   readonly args: unknown;
   /** The namespace prefix for the procedure's keys, as a byte string. */
   readonly prefix: string;
+  /** Absent if the procedure may read and write every key below `prefix`. */
+  readonly scope?: DueScope | undefined;
 }
 
 /**
@@ -37,7 +48,8 @@ export interface DueRecord {
  * is rounded down.
  */
 export function dueKey(atMs: number, object: string): Bytes {
-  const time = String(Math.max(0, Math.floor(atMs))).padStart(TIME_DIGITS, "0");
+  const wholeMs = Math.min(Math.max(0, Math.floor(atMs)), Number.MAX_SAFE_INTEGER);
+  const time = String(wholeMs).padStart(TIME_DIGITS, "0");
   return utf8(`due/${time}/${object}`);
 }
 
@@ -57,7 +69,8 @@ export function parseDue(key: Bytes, value: Bytes): DueRecord {
       remedy: "Run the version that wrote it, or a newer one.",
     });
   }
-  return { layout: 1, procedure: record.procedure, args: record.args, prefix: record.prefix ?? "" };
+  const { args, prefix = "", scope } = record;
+  return { layout: 1, procedure: record.procedure, args, prefix, scope };
 }
 
 export interface FireArgs {
@@ -68,11 +81,12 @@ export interface FireArgs {
 
 /**
  * Returns the procedure that fires a stored timer. In one transaction, it deletes the timer and
- * runs the procedure that the timer names.
+ * runs the procedure that the timer names. `confine` must limit the rest of the transaction to the
+ * record's scope. Without it, a record that has a scope is refused.
  */
 export function fireDue(
   procedures: ProcedureSet,
-  within: (tx: Tx, prefix: Bytes) => Tx,
+  confine: (key: Bytes, record: DueRecord) => void = refuseScope,
 ): Procedure<FireArgs, "fired" | "gone" | "early"> {
   return procedure(
     FIRE_DUE,
@@ -90,11 +104,21 @@ export function fireDue(
         });
       }
       tx.delete(found.key);
-      target.run(within(tx, record.prefix as Bytes), record.args as never);
+      confine(found.key, record);
+      target.run(withKeyPrefix(tx, record.prefix as Bytes), record.args as never);
       return "fired";
     },
     ({ key }) => key,
   );
+}
+
+function refuseScope(key: Bytes, { scope }: DueRecord): void {
+  if (scope === undefined) return;
+  throw fail("PERMISSION_DENIED", {
+    object: `due record ${text(key)}`,
+    what: "was set by a user with limited permissions, which only the server can enforce",
+    remedy: "Let the server fire it.",
+  });
 }
 
 /**
@@ -107,7 +131,7 @@ export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
     ...kv,
     key: kv.key.slice(prefix.length) as Bytes,
   });
-  const within = (key: Bytes): Bytes => (prefix + key) as Bytes;
+  const within = (key: string): Bytes => (prefix + requireBytes(key, "key")) as Bytes;
   return {
     get: (key) => {
       const found = tx.get(within(key));
@@ -127,13 +151,19 @@ export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
       return tx.tokenBase;
     },
     due: (atMs, object, target, args, below = "" as Bytes) =>
-      tx.due(atMs, prefix + object, target, args, within(below)),
-    cancelDue: (atMs, object) => tx.cancelDue(atMs, prefix + object),
+      tx.due(atMs, within(object), target, args, within(below)),
+    cancelDue: (atMs, object) => tx.cancelDue(atMs, within(object)),
+    atomically: (step) => tx.atomically(step),
   };
 }
 
 /** Encodes a timer that will run the procedure `target` with `args`. */
-export function dueValue<A>(target: ProcedureName<A>, args: A, prefix: Bytes): Bytes {
-  const record: DueRecord = { layout: 1, procedure: target.name, args, prefix };
+export function dueValue<A>(
+  target: ProcedureName<A>,
+  args: A,
+  prefix: Bytes,
+  scope: DueScope | undefined,
+): Bytes {
+  const record: DueRecord = { layout: 1, procedure: target.name, args, prefix, scope };
   return utf8(JSON.stringify(record));
 }

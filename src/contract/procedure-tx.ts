@@ -8,16 +8,27 @@
  *   1,024.
  * - I3 A `Suspension` poisons the transaction. Every later read or write throws again, and the
  *   evaluator discards the transaction.
+ * - I4 Keys and values are byte strings, whatever the procedure passes.
+ * - I5 A procedure reads at most 16 MiB and writes at most 4 MiB.
+ * - I6 A transaction that exceeded a limit fails, even if the procedure catches the error.
  */
 import type { Bytes } from "../base/bytes.ts";
-import { fail } from "../base/errors.ts";
+import type { Failure } from "../base/errors.ts";
+import { fail, failure, QuorateError } from "../base/errors.ts";
 import { COMMIT_REVISION } from "./commit-revision.ts";
+import type { DueScope } from "./due.ts";
 import { dueKey, dueValue } from "./due.ts";
 import type { CommitRevision, Procedure, ProcedureName, Tx, TxRangeOptions } from "./procedure.ts";
-import { BATCH_KEYS_MAX, PROCEDURE_KEYS_MAX } from "./procedure.ts";
+import {
+  BATCH_KEYS_MAX,
+  PROCEDURE_KEYS_MAX,
+  READ_BYTES_MAX,
+  WRITE_BYTES_MAX,
+} from "./procedure.ts";
 import type { KeyValue } from "./requests.ts";
 import { Suspension } from "./suspension.ts";
 import { toKeyValue } from "./range.ts";
+import { requireBytes } from "./validate.ts";
 
 /**
  * Reads keys at a fixed revision. Each method may throw `Suspension` if the data must be fetched
@@ -29,6 +40,10 @@ export interface ReadSource {
   get(key: Bytes): KeyValue | undefined;
   range(key: Bytes, end: Bytes, options: TxRangeOptions): readonly KeyValue[];
   byAge(key: Bytes, end: Bytes, limit: number | undefined): readonly KeyValue[];
+  /** Throws unless the caller may set and cancel deadlines of `object`. Absent if everyone may. */
+  authorizeDue?(object: Bytes): void;
+  /** Returns the caller's permissions below `prefix`, or undefined if they cover all of it. */
+  scopeWithin?(prefix: Bytes): DueScope | undefined;
 }
 
 /**
@@ -39,13 +54,24 @@ export type Write =
   | { readonly kind: "put"; readonly key: Bytes; readonly value: Bytes; readonly lease: bigint }
   | { readonly kind: "delete"; readonly key: Bytes };
 
+/** The state of a key in the transaction before a write. */
+interface Undo {
+  readonly key: Bytes;
+  readonly write: Write | undefined;
+  readonly isDeadline: boolean;
+}
+
 export class ProcedureTx implements Tx {
   readonly #source: ReadSource;
   readonly #name: string;
   readonly #keysMax: number;
   readonly #writes = new Map<Bytes, Write>();
   readonly #deadlines = new Set<Bytes>();
+  readonly #undo: Undo[] = [];
   #reads = 0;
+  #readBytes = 0;
+  #writeBytes = 0;
+  #exceeded: Error | undefined;
   #poisoned = false;
   readonly now: number;
 
@@ -63,7 +89,9 @@ export class ProcedureTx implements Tx {
   get poisoned(): boolean {
     return this.#poisoned;
   }
+  /** The writes to commit. Throws if the transaction exceeded a limit. */
   get writes(): readonly Write[] {
+    if (this.#exceeded !== undefined) throw this.#exceeded;
     return [...this.#writes.values()];
   }
   /** The keys of the timers that this transaction set with `due` or removed with `cancelDue`. */
@@ -79,9 +107,10 @@ export class ProcedureTx implements Tx {
   }
 
   get(key: Bytes): KeyValue | undefined {
-    const own = this.#writes.get(key);
+    const own = this.#writes.get(requireBytes(key, "key"));
     if (own?.kind === "delete") return undefined;
     const stored = this.#read(() => this.#source.get(key));
+    this.#countRead(sizeOf(own ?? stored));
     if (own !== undefined) return applyPut(own, stored);
     return stored === undefined ? undefined : toKeyValue(stored);
   }
@@ -112,7 +141,9 @@ export class ProcedureTx implements Tx {
   }
 
   put(key: Bytes, value: Bytes, options: { readonly lease?: bigint | undefined } = {}): void {
-    this.#write({ kind: "put", key, value, lease: options.lease ?? 0n });
+    const lease = options.lease ?? 0n;
+    if (typeof lease !== "bigint") throw this.#invalid("names a lease that is not a bigint");
+    this.#write({ kind: "put", key, value: requireBytes(value, "value"), lease });
   }
 
   delete(key: Bytes): void {
@@ -126,37 +157,64 @@ export class ProcedureTx implements Tx {
     args: A,
     prefix: Bytes = "" as Bytes,
   ): void {
+    this.#checkDue(atMs, object);
+    requireBytes(prefix, "prefix");
     // Keys store whole milliseconds. Round a future deadline up so that it never fires early. Round
     // any other deadline down so that it fires at once.
     const key = dueKey(atMs > this.now ? Math.ceil(atMs) : atMs, object);
-    this.put(key, dueValue(procedure, args, prefix));
+    this.put(key, dueValue(procedure, args, prefix, this.#source.scopeWithin?.(prefix)));
     this.#deadlines.add(key);
   }
 
   cancelDue(atMs: number, object: string): void {
+    this.#checkDue(atMs, object);
     for (const key of [dueKey(atMs, object), dueKey(Math.ceil(atMs), object)]) {
       this.delete(key);
       this.#deadlines.add(key);
     }
   }
 
-  #write(write: Write): void {
-    if (this.#poisoned) throw new Suspension();
-    this.#deadlines.delete(write.key);
-    if (write.key === "") {
-      throw fail("INVALID", {
-        object: this.#object(),
-        what: "writes an empty key",
-        remedy: "Name a key.",
-      });
+  atomically<T>(step: () => T): T {
+    const start = this.#undo.length;
+    try {
+      return step();
+    } catch (error) {
+      for (const { key, write, isDeadline } of this.#undo.splice(start).reverse()) {
+        this.#writeBytes += sizeOf(write) - sizeOf(this.#writes.get(key));
+        if (write === undefined) this.#writes.delete(key);
+        else this.#writes.set(key, write);
+        if (isDeadline) this.#deadlines.add(key);
+        else this.#deadlines.delete(key);
+      }
+      throw error;
     }
-    this.#writes.set(write.key, write);
-    if (this.#writes.size > this.#keysMax) this.#throwTooMany("writes");
+  }
+
+  #checkDue(atMs: number, object: string): void {
+    if (typeof atMs !== "number" || Number.isNaN(atMs))
+      throw this.#invalid("names a deadline whose time is not a number");
+    const key = requireBytes(object, "key");
+    this.#source.authorizeDue?.(key);
+  }
+
+  #write(write: Write): void {
+    this.#checkUsable();
+    const key = requireBytes(write.key, "key");
+    if (key === "") throw this.#invalid("writes an empty key");
+    const before = this.#writes.get(key);
+    this.#undo.push({ key, write: before, isDeadline: this.#deadlines.delete(key) });
+    this.#writes.set(key, write);
+    this.#writeBytes += sizeOf(write) - sizeOf(before);
+    if (this.#writes.size > this.#keysMax)
+      this.#exceed("TOO_MANY_OPERATIONS", `needs more than ${this.#keysMax} writes`);
+    if (this.#writeBytes > WRITE_BYTES_MAX)
+      this.#exceed("TOO_LARGE", `writes more than ${WRITE_BYTES_MAX} bytes`);
   }
 
   #read<T>(read: () => T): T {
-    if (this.#poisoned) throw new Suspension();
-    if (++this.#reads > this.#keysMax) this.#throwTooMany("reads");
+    this.#checkUsable();
+    if (++this.#reads > this.#keysMax)
+      this.#exceed("TOO_MANY_OPERATIONS", `needs more than ${this.#keysMax} reads`);
     try {
       return read();
     } catch (error) {
@@ -165,12 +223,25 @@ export class ProcedureTx implements Tx {
     }
   }
 
-  #throwTooMany(what: string): never {
-    throw fail("TOO_MANY_OPERATIONS", {
-      object: this.#object(),
-      what: `needs more than ${this.#keysMax} ${what}`,
-      remedy: "Split the work into several transactions.",
-    });
+  #countRead(bytes: number): void {
+    this.#readBytes += bytes;
+    if (this.#readBytes > READ_BYTES_MAX)
+      this.#exceed("TOO_LARGE", `reads more than ${READ_BYTES_MAX} bytes`);
+  }
+
+  #checkUsable(): void {
+    if (this.#poisoned) throw new Suspension();
+    if (this.#exceeded !== undefined) throw this.#exceeded;
+  }
+
+  #exceed(code: "TOO_LARGE" | "TOO_MANY_OPERATIONS", what: string): never {
+    const remedy = "Split the work into several transactions.";
+    this.#exceeded = fail(code, { object: this.#object(), what, remedy });
+    throw this.#exceeded;
+  }
+
+  #invalid(what: string): Error {
+    return fail("INVALID", { object: this.#object(), what, remedy: "Check its arguments." });
   }
 
   #object(): string {
@@ -178,10 +249,14 @@ export class ProcedureTx implements Tx {
   }
 
   #writesInRange(key: Bytes, end: Bytes): readonly Write[] {
+    requireBytes(key, "key");
+    requireBytes(end, "range end");
     return [...this.#writes.values()].filter((write) => write.key >= key && write.key < end);
   }
 
   #merge(stored: readonly KeyValue[], own: readonly Write[]): KeyValue[] {
+    for (const kv of stored) this.#countRead(sizeOf(kv));
+    for (const write of own) this.#countRead(sizeOf(write));
     if (own.length === 0) return stored.map(toKeyValue);
     const byKey = new Map(stored.map((kv) => [kv.key, toKeyValue(kv)]));
     for (const write of own) {
@@ -190,6 +265,16 @@ export class ProcedureTx implements Tx {
     }
     return [...byKey.values()];
   }
+}
+
+/** Converts what a procedure threw into the error for its caller. It never includes a stack. */
+export function thrownBy(object: string, error: unknown): Failure {
+  if (QuorateError.is(error)) return error.failure;
+  return failure("INVALID", {
+    object,
+    what: `threw ${error instanceof Error ? error.message : String(error)}; it wrote nothing`,
+    remedy: "Fix the function or its arguments.",
+  });
 }
 
 /**
@@ -205,6 +290,10 @@ function applyPut(write: Write & { readonly kind: "put" }, before: KeyValue | un
     version: (before?.version ?? 0) + 1,
     lease: write.lease,
   };
+}
+
+function sizeOf(entry: { readonly key: Bytes; readonly value?: Bytes } | undefined): number {
+  return entry === undefined ? 0 : entry.key.length + (entry.value?.length ?? 0);
 }
 
 function ageOf(kv: KeyValue): number {

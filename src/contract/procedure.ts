@@ -17,6 +17,10 @@ import type { KeyValue } from "./requests.ts";
 export const PROCEDURE_KEYS_MAX = 96;
 /** The read and write limit of a batch procedure, which combines many calls of one process. */
 export const BATCH_KEYS_MAX = 1_024;
+/** The maximum size of the keys and values that a procedure reads. Repeated reads count again. */
+export const READ_BYTES_MAX: number = 16 << 20;
+/** The maximum size of the keys and values that a transaction writes. */
+export const WRITE_BYTES_MAX: number = 4 << 20;
 
 /**
  * A placeholder for the transaction's revision, filled in after the commit. It cannot be compared
@@ -63,7 +67,8 @@ export interface Tx {
   readonly tokenBase: number;
   /**
    * Schedules `procedure` to run exactly once with `args`, at `atMs` or soon after. The caller need
-   * not stay connected.
+   * not stay connected. The caller needs write permission on the key `object`, and `procedure` runs
+   * with the permissions that the caller has now.
    */
   due<A>(
     atMs: number,
@@ -78,6 +83,8 @@ export interface Tx {
   ): void;
   /** Cancels the deadline that `due` set for the same time and object. */
   cancelDue(atMs: number, object: string): void;
+  /** Calls `step`. If it throws, undoes its writes and deadlines, and rethrows the error. */
+  atomically<T>(step: () => T): T;
 }
 
 /** A named procedure. Any change in its behaviour requires a new version in its name. */
@@ -100,6 +107,8 @@ export interface Procedure<A, R> {
    * that another call creates in the same commit.
    */
   readonly ignoresRevisions?: true | undefined;
+  /** Only a deadline may run this procedure. A server refuses calls from clients. */
+  readonly isDeadline?: true | undefined;
 }
 
 /**

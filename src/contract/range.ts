@@ -44,6 +44,15 @@ export function scanEnd(end: Bytes): Bytes | undefined {
   return end === OPEN_END ? undefined : end;
 }
 
+/** Returns the range of all keys that start with `prefix`. */
+export function prefixRange(prefix: Bytes): { readonly key: Bytes; readonly end: Bytes } {
+  let last = prefix.length - 1;
+  while (last >= 0 && prefix.charCodeAt(last) === 0xff) last--;
+  if (last < 0) return { key: prefix === "" ? OPEN_END : prefix, end: OPEN_END };
+  const end = prefix.slice(0, last) + String.fromCharCode(prefix.charCodeAt(last) + 1);
+  return { key: prefix, end: end as Bytes };
+}
+
 /** Returns an error if `revision` is in the future or has been compacted. */
 export function checkRevision(
   key: Bytes,

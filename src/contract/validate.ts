@@ -5,9 +5,9 @@
  * Source: etcd v3 `api/v3rpc/key.go`, for the rules on operation counts and duplicate keys.
  */
 import type { Bytes } from "../base/bytes.ts";
-import { printable } from "../base/bytes.ts";
+import { isBytes, printable } from "../base/bytes.ts";
 import type { Failure } from "../base/errors.ts";
-import { failure } from "../base/errors.ts";
+import { failure, QuorateError } from "../base/errors.ts";
 import type { AuthCommand, KeyRange } from "./auth.ts";
 import type { Command, PutRequest, RangeRequest, TxnOperation, TxnRequest } from "./requests.ts";
 import { scanEnd } from "./range.ts";
@@ -24,6 +24,7 @@ export const LEASE_TTL_MS_MAX = 9e12;
 
 /** Returns the first validation error, or undefined if `command` is valid. */
 export function validateRequest(command: Command | RangeRequest): Failure | undefined {
+  if (!hasOnlyBytes(command)) return notBytes("key or value");
   if (requestBytes(command) > REQUEST_BYTES_MAX) {
     return failure("TOO_LARGE", {
       object: "request",
@@ -44,6 +45,51 @@ export function validateRequest(command: Command | RangeRequest): Failure | unde
     default:
       return undefined;
   }
+}
+
+/**
+ * Returns `value` if it is a byte string, and throws INVALID otherwise. A wider character would
+ * sort differently in memory and on disk, which makes snapshots unreadable.
+ */
+export function requireBytes(value: unknown, object: string): Bytes {
+  if (isBytes(value)) return value;
+  throw new QuorateError(notBytes(object));
+}
+
+function notBytes(object: string): Failure {
+  return failure("INVALID", {
+    object,
+    what: "is not a byte string",
+    remedy: "Encode text as UTF-8, with one byte in each character.",
+  });
+}
+
+/** The wire can only carry bytes, but a caller in the same process can pass anything. */
+function hasOnlyBytes(request: Command | RangeRequest): boolean {
+  switch (request.kind) {
+    case "put":
+      return isBytes(request.key) && isBytes(request.value);
+    case "deleteRange":
+    case "range":
+      return isByteRange(request);
+    case "txn":
+      return (
+        request.compare.every(
+          (each) =>
+            isByteRange(each) && (each.target.kind !== "value" || isBytes(each.target.value)),
+        ) &&
+        request.success.every(hasOnlyBytes) &&
+        request.failure.every(hasOnlyBytes)
+      );
+    case "run":
+      return isBytes(request.args) && isBytes(request.prefix ?? "");
+    default:
+      return true;
+  }
+}
+
+function isByteRange({ key, end }: KeyRange): boolean {
+  return isBytes(key) && (end === undefined || isBytes(end));
 }
 
 const NUMBER_BYTES = 8;

@@ -64,8 +64,8 @@ export interface ConnectOptions {
    */
   readonly credentials?: UserCredentials | undefined;
   /**
-   * Receives warnings about lost sessions, failed jobs and stalled workers. `console` and pino both
-   * work. By default, nothing is logged.
+   * Receives warnings about lost sessions, failed jobs, failed deadlines and stalled workers.
+   * `console` and pino both work. By default, nothing is logged.
    */
   readonly logger?: Logger | undefined;
   /**
@@ -136,7 +136,8 @@ async function openChecked(backend: Backend, options: ConnectOptions): Promise<K
   const keyspace = await backend.open(options.signal, options.logger);
   try {
     requireLevels(keyspace, options.atLeast ?? {});
-    if (backend.foreign) await (await import("./deadline-poller.ts")).pollDeadlines(keyspace);
+    if (backend.foreign)
+      await (await import("./deadline-poller.ts")).pollDeadlines(keyspace, options.logger);
   } catch (error) {
     await keyspace.close();
     throw error;
@@ -319,6 +320,7 @@ function localOptions(label: string, options: ConnectOptions): LocalOptions {
     label,
     program: options.service ?? programName(),
     strict: options.strict === true,
+    logger: options.logger,
     evaluate: createEvaluator(),
   };
 }

@@ -9,15 +9,20 @@
  *   lock.
  * - I3 Each client polls at least every 600 ms, so a killed client delays a deadline by at most 900
  *   ms.
- * - I4 A record that cannot be fired stays in the index and does not block later records.
+ * - I4 A record that cannot be fired stays in the index and does not block later records. It is
+ *   logged, and retried after a growing pause.
  * - I5 Waiting for the next poll does not keep the process alive.
  *
  * Cost: about two reads per second for each client.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { after } from "../base/bytes.ts";
-import { DUE_END, DUE_PREFIX, dueTime, fireDue, parseDue, withKeyPrefix } from "../contract/due.ts";
+import { asFailure, QuorateError } from "../base/errors.ts";
+import { DueFailures } from "../contract/due-failures.ts";
+import type { FireArgs } from "../contract/due.ts";
+import { DUE_END, DUE_PREFIX, dueTime, fireDue, parseDue } from "../contract/due.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
+import type { CommitmentLayer } from "../contract/layer.ts";
 import { procedure, procedureSet } from "../contract/procedure.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import { hostClock, idleClock } from "../host/clock.ts";
@@ -46,13 +51,21 @@ interface Due {
   readonly ignoresRevisions: true | undefined;
 }
 
+interface Poller {
+  readonly keyspace: Keyspace;
+  readonly signal: AbortSignal;
+  readonly failures: DueFailures;
+  readonly logger: CommitmentLayer["logger"];
+}
+
 const readEarliest = procedure(
   "ordering/due/front@1",
   (tx, { from, limit }: { readonly from: Bytes; readonly limit: number }) =>
     tx.range(from, DUE_END, { limit }).map((kv): Due => ({
       key: kv.key,
       modRevision: kv.modRevision,
-      inMs: dueTime(kv.key) - tx.now,
+      // A key without a time counts as due, so that it is reported and then skipped.
+      inMs: (dueTime(kv.key) || 0) - tx.now,
       ignoresRevisions: ignoresRevisions(kv),
     })),
   () => "due front",
@@ -62,23 +75,29 @@ const readEarliest = procedure(
  * Deadlines of the same object would conflict if they were committed separately. Giving them the
  * same `contention` key batches them into shared commits.
  */
-const fire = { ...fireDue(procedures, withKeyPrefix), contention: () => "due" };
+const fire = { ...fireDue(procedures), contention: () => "due" };
 
 /**
  * Processes expired deadlines in the background until `keyspace` is closed. Resolves after the
  * first poll, or after one second at most. This keeps a program's first call from seeing a lock
  * that expired while no client was connected.
  */
-export async function pollDeadlines(keyspace: Keyspace): Promise<void> {
+export async function pollDeadlines(keyspace: Keyspace, logger?: Poller["logger"]): Promise<void> {
   const polled = new AbortController();
-  void pollLoop(keyspace, () => polled.abort());
+  void pollLoop(keyspace, logger, () => polled.abort());
   await sleep(hostClock, FIRST_POLL_MS, polled.signal);
 }
 
-async function pollLoop(keyspace: Keyspace, onPolled: () => void): Promise<void> {
+async function pollLoop(
+  keyspace: Keyspace,
+  logger: Poller["logger"],
+  onPolled: () => void,
+): Promise<void> {
   const closed = new AbortController();
   const { signal } = closed;
   keyspace.observe((state) => state === "closed" && closed.abort());
+  const poller = { keyspace, signal, logger, failures: new DueFailures() };
+  let retrying: Promise<void> | undefined;
   let isInCharge = true;
   let firedAt = -Infinity;
   let firstKey: Bytes | undefined;
@@ -92,7 +111,7 @@ async function pollLoop(keyspace: Keyspace, onPolled: () => void): Promise<void>
     const waitMs = (first?.inMs ?? Infinity) + (isInCharge ? 0 : TAKEOVER_MS);
     if (!isInCharge && hasMoved) return Math.max(waitMs, TAKEOVER_MS);
     if (waitMs > 0) return waitMs;
-    const { lead, nextInMs } = await fireDueRecords(keyspace, signal);
+    const { lead, nextInMs } = await fireDueRecords(poller);
     if (lead !== 0) isInCharge = lead > 0;
     if (lead <= 0) return nextInMs;
     firedAt = idleClock.monotonicMs();
@@ -104,6 +123,7 @@ async function pollLoop(keyspace: Keyspace, onPolled: () => void): Promise<void>
   while (!signal.aborted) {
     const waitMs = await poll().catch(() => Infinity);
     onPolled();
+    retrying ??= retryFailed(poller).finally(() => (retrying = undefined));
     const isBusy = isInCharge && idleClock.monotonicMs() - firedAt < BUSY_MS;
     const pauseMs = isBusy ? BUSY_POLL_MS : POLL_MS * (0.7 + 0.3 * Math.random());
     await sleep(idleClock, Math.min(waitMs, pauseMs), signal);
@@ -115,21 +135,18 @@ async function pollLoop(keyspace: Keyspace, onPolled: () => void): Promise<void>
  * is the number that this client processed, minus the number that other clients processed first.
  */
 async function fireDueRecords(
-  keyspace: Keyspace,
-  signal: AbortSignal,
+  poller: Poller,
 ): Promise<{ readonly lead: number; readonly nextInMs: number }> {
+  const { keyspace, signal, failures } = poller;
   let lead = 0;
   for (let from = DUE_PREFIX; ;) {
     const { result: records } = await keyspace.run(readEarliest, { from, limit: PAGE }, { signal });
     const due = records.filter(({ inMs }) => inMs <= 0);
     const before = lead;
-    const firing = due.map(async ({ key, modRevision, ignoresRevisions }) => {
-      const { result } = await keyspace.run(
-        { ...fire, ignoresRevisions },
-        { key, modRevision },
-        { signal },
-      );
-      lead += result === "fired" ? 1 : -1;
+    const firing = due.map(async (record) => {
+      if (failures.has(record)) return;
+      const result = await fireRecord(poller, record);
+      if (result !== "failed") lead += result === "fired" ? 1 : -1;
     });
     await Promise.allSettled(firing);
     const nextInMs = records[due.length]?.inMs ?? Infinity;
@@ -137,6 +154,37 @@ async function fireDueRecords(
     const last = due[PAGE - 1];
     if (last === undefined) return { lead, nextInMs };
     from = after(last.key);
+  }
+}
+
+/** Retries the failed records whose pause is over, one at a time. */
+async function retryFailed(poller: Poller): Promise<void> {
+  const { failures } = poller;
+  try {
+    while (failures.next !== undefined && failures.next.atMs <= idleClock.monotonicMs())
+      await fireRecord(poller, failures.next);
+  } catch {
+    // The next poll continues with the same record.
+  }
+}
+
+/** Fires one record, and logs it if it fails. Throws if the fault lies with the backend. */
+async function fireRecord(
+  { keyspace, signal, failures, logger }: Poller,
+  { key, modRevision, ignoresRevisions }: FireArgs & Partial<Pick<Due, "ignoresRevisions">>,
+): Promise<"fired" | "gone" | "early" | "failed"> {
+  const record = { key, modRevision };
+  try {
+    const { result } = await keyspace.run({ ...fire, ignoresRevisions }, record, { signal });
+    failures.delete(key);
+    return result;
+  } catch (error) {
+    const isTransient =
+      QuorateError.is(error) && (error.retry !== "never" || error.code === "CLOSED");
+    if (signal.aborted || isTransient) throw error;
+    const warning = failures.add(record, asFailure(error, "procedure"), idleClock.monotonicMs());
+    if (warning !== undefined) logger?.warn(`${keyspace.label}: ${warning}`);
+    return "failed";
   }
 }
 

@@ -4,8 +4,9 @@
  */
 import { after } from "../base/bytes.ts";
 import { prng } from "../base/prng.ts";
-import { DUE_PREFIX, dueKey, fireDue, withKeyPrefix } from "../contract/due.ts";
+import { DUE_PREFIX, dueKey, fireDue } from "../contract/due.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
+import type { CommitmentLayer } from "../contract/layer.ts";
 import { procedureSet } from "../contract/procedure.ts";
 import { openDriver } from "../store/driver/driver.ts";
 import type { Driver } from "../store/driver/api.ts";
@@ -48,6 +49,7 @@ export interface LocalOptions {
   readonly program: string;
   readonly strict: boolean;
   readonly evaluate: RemoteOptions["evaluate"];
+  readonly logger?: CommitmentLayer["logger"];
   /** `clock` and `entropy` default to those of the host. */
   readonly clock?: Clock | undefined;
   readonly entropy?: Entropy | undefined;
@@ -74,6 +76,7 @@ export async function openReplica(
     entropy,
     procedures,
     label,
+    onDeadlineFailed: (warning) => options.logger?.warn(`${label}: ${warning}`),
     snapshotLogBytes: SNAPSHOT_LOG_BYTES,
     historyBytes: hostHeapBytes() * HISTORY_HEAP_SHARE,
     strict: options.strict ? prng(entropy.u32()) : undefined,
@@ -89,7 +92,7 @@ export async function openReplica(
  * reservation that expired while the store was closed.
  */
 async function fireOverdue(keyspace: Keyspace, time: number): Promise<void> {
-  const fire = fireDue(procedureSet(allProcedures), withKeyPrefix);
+  const fire = fireDue(procedureSet(allProcedures));
   const overdue = { kind: "range", end: dueKey(time, ""), limit: OVERDUE_PAGE } as const;
   for (let from = DUE_PREFIX; ;) {
     const { kvs } = await keyspace.call({ ...overdue, key: from });

@@ -1,6 +1,6 @@
 /**
- * Logs events for the operator: leader changes, lost sessions, slow disks, alarms and membership
- * changes. Requests are never logged.
+ * Logs events for the operator: leader changes, lost sessions, slow disks, failed deadlines, alarms
+ * and membership changes. Requests are never logged.
  *
  * Invariants:
  * - I1 The leader reports each lost session only once. It first waits until the session's expiry is
@@ -28,6 +28,7 @@ export interface ServerEvent {
     | "leader-missing"
     | "session-lost"
     | "disk-slow"
+    | "deadline-failed"
     | "alarm-raised"
     | "alarm-cleared"
     | "member-joined"
@@ -110,6 +111,10 @@ export class OperatorLog {
     const message = `the disk is slow: one flush of the log took ${ms} ms`;
     this.#emit({ level: "warn", event: "disk-slow", message, details: { flushMs: ms } });
   }
+
+  readonly deadlineFailed = (message: string): void => {
+    this.#emit({ level: "warn", event: "deadline-failed", message, details: {} });
+  };
 
   /** Called just before a lease expires. `held` lists its keys. */
   readonly expired = (held: readonly KeyValue[], ttlMs: number): void => {

@@ -30,6 +30,11 @@ export interface ServerOptions extends TlsOptions, MemberOptions {
   readonly historyKeep?: number | undefined;
   /** Maximum number of revisions to keep for reads and watches. Default: no limit. */
   readonly historyRevisions?: number | undefined;
+  /**
+   * Fires no deadlines while this server leads, so that an operator can repair data. Sessions still
+   * expire, but timed holds, delayed jobs and schedules wait.
+   */
+  readonly pauseDeadlines?: boolean | undefined;
   /** Allows listening on a non-loopback address without TLS or authentication. */
   readonly insecureBind?: boolean | undefined;
   /**
@@ -93,6 +98,8 @@ export function driverOptions(
     snapshotLogShare: 1 / 2,
     meter: log?.wrapMeter(dashboardMeter(meter)) ?? dashboardMeter(meter),
     onExpired: log?.expired,
+    onDeadlineFailed: log?.deadlineFailed,
+    pauseDeadlines: options.pauseDeadlines,
     cluster,
     formats: options.formats,
   };

@@ -4,7 +4,7 @@
  */
 import type { Bytes } from "../../src/base/bytes.ts";
 import { encodeResult } from "../../src/contract/commit-revision.ts";
-import { DUE_PREFIX, dueTime, fireDue, withKeyPrefix } from "../../src/contract/due.ts";
+import { DUE_PREFIX, dueTime, fireDue } from "../../src/contract/due.ts";
 import { decodeData } from "../../src/contract/json-data.ts";
 import type { Procedure } from "../../src/contract/procedure.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
@@ -12,7 +12,7 @@ import type { KeyValue } from "../../src/contract/requests.ts";
 import { ProcedureTx } from "../../src/contract/procedure-tx.ts";
 import { allProcedures } from "../../src/mechanisms/procedures.ts";
 
-const fire = fireDue(procedureSet(allProcedures), withKeyPrefix);
+const fire = fireDue(procedureSet(allProcedures));
 
 export class ProcedureStore {
   readonly kvs = new Map<Bytes, KeyValue>();

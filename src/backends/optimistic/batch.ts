@@ -14,7 +14,7 @@
  * - I4 The numbers of conditions, reads and writes stay within the backend's limit per transaction.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import { asFailure, fail } from "../../base/errors.ts";
+import { fail } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
 import { withKeyPrefix } from "../../contract/due.ts";
 import { decodeData } from "../../contract/json-data.ts";
@@ -22,7 +22,7 @@ import type { CommitRevision, Procedure } from "../../contract/procedure.ts";
 import type { Compare, KeyValue } from "../../contract/requests.ts";
 import { Suspension } from "../../contract/suspension.ts";
 import type { ReadSource, Write } from "../../contract/procedure-tx.ts";
-import { ProcedureTx } from "../../contract/procedure-tx.ts";
+import { ProcedureTx, thrownBy } from "../../contract/procedure-tx.ts";
 import type { ReadResult, Read } from "./reads.ts";
 import {
   readConditions,
@@ -247,7 +247,7 @@ class Attempt implements ReadSource {
       this.writes = new Map(tx.writes.map((write) => [write.key, write]));
       outcome = { kind: "returned", result, wrote: this.writes.size > 0, overtaken: false };
     } catch (error) {
-      const failed = asFailure(error, `procedure ${procedure.name}`);
+      const failed = thrownBy(`procedure ${procedure.name}`, error);
       outcome = { kind: "thrown", failure: { ...failed, outcome: "definite" }, error };
     }
     this.usesCommitRevision = tx.usesCommitRevision;

@@ -5,8 +5,8 @@
  * Invariants:
  * - I1 Steps run in the order in which they were submitted.
  * - I2 A step that has not been sent has certainly not run.
- * - I3 A step that throws changes nothing, and the other steps of its batch still commit. A step
- *   must therefore throw before its first write.
+ * - I3 A step that throws changes nothing, and the other steps of its batch still commit.
+ * - I4 A batcher is kept only while it has steps, so an idle namespace takes no memory.
  *
  * Cost: one round trip and one flush per batch.
  */
@@ -26,8 +26,8 @@ type StepResult<R> = { readonly result: R } | { readonly failure: Failure };
 export type BatchProcedure<S, R> = Procedure<readonly S[], readonly StepResult<R>[]>;
 
 /**
- * Declares a procedure that takes a list of operations, called steps. `run` executes one step, and
- * must not throw after it has written.
+ * Declares a procedure that takes a list of operations, called steps. `run` executes one step. If
+ * it throws, its writes are undone.
  */
 export function batchProcedure<S, R>(
   name: string,
@@ -40,11 +40,10 @@ export function batchProcedure<S, R>(
     run: (tx, steps) =>
       steps.map((step) => {
         try {
-          return { result: run(tx, step) };
+          return { result: tx.atomically(() => run(tx, step)) };
         } catch (error) {
-          // A step that exceeds the operation limit may be half done. Fail the whole batch, so that
-          // the client resends it in smaller parts.
-          if (!QuorateError.is(error) || error.code === "TOO_MANY_OPERATIONS") throw error;
+          // The limits apply to the whole batch. Fail it, so that the client resends it in parts.
+          if (!QuorateError.is(error) || exceedsLimit(error)) throw error;
           return { failure: asFailure(error, name) };
         }
       }),
@@ -75,6 +74,7 @@ interface PendingStep<S, R> {
 class Batcher<S, R> {
   readonly #layer: Pick<CommitmentLayer, "keyspace" | "prefix" | "clock">;
   readonly #procedure: BatchProcedure<S, R>;
+  readonly #onBusy: (isBusy: boolean) => void;
   #waiting: PendingStep<S, R>[] = [];
   #sent: readonly PendingStep<S, R>[] = [];
   /**
@@ -86,7 +86,12 @@ class Batcher<S, R> {
   #isBusy = false;
   #batchSize = STEPS_MAX;
 
-  constructor({ keyspace, prefix, clock }: CommitmentLayer, procedure: BatchProcedure<S, R>) {
+  constructor(
+    { keyspace, prefix, clock }: CommitmentLayer,
+    procedure: BatchProcedure<S, R>,
+    onBusy: (isBusy: boolean) => void,
+  ) {
+    this.#onBusy = onBusy;
     this.#layer = { keyspace, prefix, clock };
     this.#procedure = procedure;
   }
@@ -169,6 +174,7 @@ class Batcher<S, R> {
 
   async #sendAll(): Promise<void> {
     this.#isBusy = true;
+    this.#onBusy(true);
     // Wait one microtask, so that calls made in the same tick share the first batch.
     await Promise.resolve();
     while (this.#waiting.length > 0) {
@@ -176,6 +182,7 @@ class Batcher<S, R> {
       if (steps.length > 0) await this.#send(steps);
     }
     this.#isBusy = false;
+    this.#onBusy(false);
     this.#sent = [];
     this.#cancelTimer();
     this.#timerAt = Infinity;
@@ -209,8 +216,11 @@ class Batcher<S, R> {
 
 /** Reports whether the batch was refused because it is too large or contains an invalid step. */
 function shouldSplit(error: unknown): boolean {
-  const codes = ["TOO_MANY_OPERATIONS", "TOO_LARGE", "INVALID"] as const;
-  return codes.some((code) => QuorateError.is(error, code));
+  return exceedsLimit(error) || QuorateError.is(error, "INVALID");
+}
+
+function exceedsLimit(error: unknown): boolean {
+  return QuorateError.is(error, "TOO_MANY_OPERATIONS") || QuorateError.is(error, "TOO_LARGE");
 }
 
 type AnyBatcher = Batcher<never, unknown>;
@@ -218,6 +228,7 @@ const BATCHERS = new WeakMap<Keyspace, Map<string, AnyBatcher>>();
 
 /**
  * Returns the batcher for `procedure`. All callers on the same connection and namespace share it.
+ * Use it at once and do not keep it, because an idle batcher is replaced.
  */
 export function batcherFor<S, R>(
   layer: CommitmentLayer,
@@ -227,10 +238,11 @@ export function batcherFor<S, R>(
   let ofConnection = BATCHERS.get(keyspace);
   if (ofConnection === undefined) BATCHERS.set(keyspace, (ofConnection = new Map()));
   const name = `${procedure.name} ${prefix}`;
-  let found = ofConnection.get(name);
-  if (found === undefined) {
-    found = new Batcher(layer, procedure) as unknown as AnyBatcher;
-    ofConnection.set(name, found);
-  }
-  return found as unknown as Batcher<S, R>;
+  const busy = ofConnection.get(name);
+  if (busy !== undefined) return busy as unknown as Batcher<S, R>;
+  const batcher: Batcher<S, R> = new Batcher(layer, procedure, (isBusy) => {
+    if (isBusy) ofConnection.set(name, batcher as unknown as AnyBatcher);
+    else ofConnection.delete(name);
+  });
+  return batcher;
 }

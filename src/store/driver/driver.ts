@@ -94,6 +94,10 @@ export interface DriverOptions {
   readonly meter?: Meter | undefined;
   /** Called on the leader when a lease with keys expires. `held` lists at most 100 of the keys. */
   readonly onExpired?: ((held: readonly KeyValue[], ttlMs: number) => void) | undefined;
+  /** Receives a warning when a deadline fails, at most once a second. */
+  readonly onDeadlineFailed?: ((warning: string) => void) | undefined;
+  /** Fires no deadlines. They stay stored. */
+  readonly pauseDeadlines?: boolean | undefined;
   /**
    * Makes the replica a cluster member, which requires `disk`. If absent, the replica is
    * standalone.
@@ -199,7 +203,10 @@ function boundsOf(options: DriverOptions, quotaBytes: number): Bounds {
     },
     tailBytes: cluster?.tailBytes ?? TAIL_BYTES,
     // The data of one flush must fit in a segment.
-    dueBytesMax: Math.min(DUE_BYTES_MAX, (options.segmentBytes ?? SEGMENT_BYTES) / 4),
+    dueBytesMax:
+      options.pauseDeadlines === true
+        ? 0
+        : Math.min(DUE_BYTES_MAX, (options.segmentBytes ?? SEGMENT_BYTES) / 4),
     newest: (options.formats ?? FORMATS).newest,
   };
 }

@@ -7,7 +7,10 @@
  *   It does not keep the process alive.
  */
 import type { Cancel, Clock } from "../../base/ports/clock.ts";
+import type { Counter, Gauge } from "../../base/ports/meter.ts";
+import { silentMeter } from "../../base/ports/meter.ts";
 import type { Replica } from "../replica/replica.ts";
+import type { DriverOptions } from "./driver.ts";
 import { SLICE_MS } from "./slices.ts";
 import { MAINTAIN_MS } from "./ticker.ts";
 
@@ -21,16 +24,41 @@ export class Deadlines {
   readonly #clock: Clock;
   readonly #replica: Replica;
   readonly #fireNext: () => void;
+  readonly #failures: Counter;
+  readonly #overdueMs: Gauge;
+  readonly #warn: DriverOptions["onDeadlineFailed"];
   /** When the timer fires, by the monotonic clock. */
   #wakeMs = Infinity;
   #cancel: Cancel = () => {};
   #isStopped = false;
 
   /** `fireNext` makes the replica run the next scheduled procedure call that is due. */
-  constructor(clock: Clock, replica: Replica, fireNext: () => void) {
+  constructor(options: DriverOptions, replica: Replica, fireNext: () => void) {
+    const { clock, meter = silentMeter } = options;
     this.#clock = clock;
     this.#replica = replica;
     this.#fireNext = fireNext;
+    this.#warn = options.onDeadlineFailed;
+    this.#failures = meter.counter("quorate_deadline_failures_total", "Failed runs of deadlines.");
+    this.#overdueMs = meter.gauge(
+      "quorate_deadline_overdue_ms",
+      "Age of the oldest deadline that is due, ms.",
+    );
+  }
+
+  /** Counts a failed call, and logs `warning` if there is one. */
+  failed(warning: string | undefined): void {
+    this.#failures.add();
+    try {
+      if (warning !== undefined) this.#warn?.(warning);
+    } catch {
+      // A broken logger must not stop the store.
+    }
+  }
+
+  /** Updates the age of the oldest call that is due. */
+  measure(): void {
+    this.#overdueMs.set(this.#replica.overdueMs);
   }
 
   /**

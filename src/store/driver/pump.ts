@@ -122,7 +122,7 @@ export class Pump implements Driver {
     );
     this.#entries = meter.counter("quorate_log_entries_total", "Entries written to the log.");
     this.#ticker = new Ticker(this.#clock, parts.tickMs, () => this.#tick());
-    this.#deadlines = new Deadlines(this.#clock, replica, () => this.#step({ kind: "fire" }));
+    this.#deadlines = new Deadlines(options, replica, () => this.#step({ kind: "fire" }));
     const broken = (error: unknown): void => this.#stop(bug(this.label, error));
     this.#long = new LongQueries(
       this.#clock,
@@ -409,6 +409,8 @@ export class Pump implements Driver {
         return;
       case "expired":
         return this.#options.onExpired?.(output.held, output.ttlMs);
+      case "deadlineFailed":
+        return this.#deadlines.failed(output.warning);
       case "members":
         this.#raiseFormat();
         return this.#updatePeers();
@@ -491,6 +493,7 @@ export class Pump implements Driver {
     if (!this.#ticker.isMaintenanceDue(nowMs)) return this.#step({ kind: "tick", count: 0 });
     this.#step({ kind: "maintain" });
     this.#deadlines.schedule();
+    this.#deadlines.measure();
   }
 
   #stop(reason: Failure): void {

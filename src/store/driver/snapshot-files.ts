@@ -1,9 +1,9 @@
 /**
  * Snapshot files. Each record is framed with its length and checksum. A snapshot is written to a
- * temporary file, flushed and renamed. Then the directory is flushed.
+ * temporary file, flushed, read back and renamed. Then the directory is flushed.
  *
- * Invariant: a file with a snapshot name is complete. Partial files have another name and are
- * removed at startup.
+ * Invariant: a file with a snapshot name is complete and was verified. Other files have another
+ * name and are removed at startup.
  *
  * A snapshot streamed to an etcd client ends with the trailer that the client expects: zero padding
  * to a page boundary, then a SHA-256 of all earlier bytes. This module checks only the trailer's
@@ -29,6 +29,8 @@ const RECORD_BYTES_MAX: number = 64 << 20;
  * Size of one read. It is small, so that loading a snapshot yields to the event loop frequently.
  */
 const READ_BYTES: number = 256 << 10;
+
+const NOT_REPLACED = "The log and the older snapshots are kept. Check the disk, then restart.";
 
 const PAGE_BYTES = 512;
 /** Size of a SHA-256 digest. */
@@ -144,6 +146,7 @@ async function writeFrames(
   } finally {
     await file.close();
   }
+  await importFile(disk, `${name}.new`, new Importer("verify"), NOT_REPLACED);
   await disk.rename(`${name}.new`, name);
   await disk.syncDirectory();
   return at;
@@ -153,14 +156,19 @@ async function writeFrames(
  * Loads a snapshot file and returns the state that it contains. Throws DAMAGED with `remedy` if the
  * file is corrupt.
  */
-export async function readSnapshot(
+export function readSnapshot(disk: Disk, name: string, remedy: string = RESTORE): Promise<Base> {
+  return importFile(disk, name, new Importer(), remedy);
+}
+
+async function importFile(
   disk: Disk,
   name: string,
-  remedy: string = RESTORE,
+  importer: Importer,
+  remedy: string,
 ): Promise<Base> {
   const file = await disk.open(name, { mode: "read" });
   try {
-    return await readFrames(file);
+    return await readFrames(file, importer);
   } catch (error) {
     if (!(error instanceof Malformed)) throw error;
     throw fail(
@@ -198,8 +206,7 @@ export async function readMembership(disk: Disk, name: string): Promise<Membersh
   }
 }
 
-async function readFrames(file: DiskFile): Promise<Base> {
-  const importer = new Importer();
+async function readFrames(file: DiskFile, importer: Importer): Promise<Base> {
   const size = await file.size();
   let pending = new Uint8Array(0);
   for (let at = 0; at < size;) {

@@ -14,12 +14,13 @@
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
-import { asFailure, fail, failure, QuorateError } from "../../base/errors.ts";
+import { fail, failure, QuorateError } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { AuthCommand, Identity } from "../../contract/auth.ts";
 import { NOBODY } from "../../contract/auth.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
-import { fireDue, withKeyPrefix } from "../../contract/due.ts";
+import { DUE_PREFIX, FIRE_DUE, fireDue } from "../../contract/due.ts";
+import { thrownBy } from "../../contract/procedure-tx.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type {
   CallerStamp,
@@ -31,6 +32,7 @@ import type {
 } from "../../contract/requests.ts";
 import { Authority } from "./auth/authority.ts";
 import { evaluateAuthCommand } from "./auth/commands.ts";
+import { deadlineAccess, userAccess } from "./auth/procedure-access.ts";
 import type { Base } from "./base.ts";
 import type { Effects, MetaChange, Outcome } from "./effects.ts";
 import { HeadCallers } from "./head-callers.ts";
@@ -39,7 +41,7 @@ import type { GrantOptions } from "./meta-commands.ts";
 import { compact, grantLease, revokeLease, switchAlarm } from "./meta-commands.ts";
 import { metaBytes, Overlay, TRANSACTION_BYTES } from "./overlay.ts";
 import type { RangeSource } from "../../contract/range.ts";
-import { REPLY_BYTES_MAX } from "./reply-bytes.ts";
+import { REPLY_BYTES_MAX, replyBytes, shortened } from "./reply-bytes.ts";
 import { Scratch } from "./scratch.ts";
 import type { TransactionScope } from "./transaction.ts";
 import { evaluateDelete, evaluatePut, evaluateTxn } from "./transaction.ts";
@@ -81,19 +83,17 @@ interface CommandContext {
 export class Head {
   readonly #base: Base;
   readonly #options: HeadOptions;
-  readonly #procedures: ProcedureSet;
   #overlay: Overlay;
   /** Checks permissions against the latest users and roles, including uncommitted changes. */
   #authority: Authority;
   #callers: HeadCallers;
+  #lowestDueKey: Bytes | undefined;
   readonly procedureNames: readonly string[];
 
   constructor(base: Base, options: HeadOptions) {
     this.#base = base;
     this.#options = options;
-    const fire = fireDue(options.procedures, withKeyPrefix) as Procedure<never, unknown>;
-    this.#procedures = new Map([...options.procedures, [fire.name, fire]]);
-    this.procedureNames = [...this.#procedures.keys()].sort();
+    this.procedureNames = [...options.procedures.keys(), FIRE_DUE].sort();
     [this.#overlay, this.#authority, this.#callers] = createHeadState(base);
   }
 
@@ -110,6 +110,13 @@ export class Head {
   /** Visits the keys in [from, end), including uncommitted changes, until `visit` returns false. */
   scan(from: Bytes, end: Bytes, visit: (kv: KeyValue) => boolean): boolean {
     return this.#overlay.layer.scan(from, end, visit);
+  }
+
+  /** Returns the lowest key of the due records that were put since the last call. */
+  takeLowestDueKey(): Bytes | undefined {
+    const key = this.#lowestDueKey;
+    this.#lowestDueKey = undefined;
+    return key;
   }
 
   /** Finishes the log entry being built and returns its transactions, to be logged at `index`. */
@@ -151,7 +158,10 @@ export class Head {
       : evaluation;
   }
 
-  #record(command: Command, caller: CallerStamp, { reply }: Evaluation): Evaluation {
+  #record(command: Command, caller: CallerStamp, evaluation: Evaluation): Evaluation {
+    const { reply } = evaluation;
+    // A larger reply might not fit into a log entry.
+    if (replyBytes(reply) > REPLY_BYTES_MAX) return evaluation;
     this.propose([replyRecord(caller, command.kind, reply)]);
     return { reply, wrote: true };
   }
@@ -167,8 +177,8 @@ export class Head {
     } catch (error) {
       const object = command.kind === "run" ? `procedure ${command.procedure}` : command.kind;
       if (!QuorateError.is(error) && command.kind !== "run") throw error;
-      const reason = QuorateError.is(error) ? error.failure : thrownBy(object, error);
-      return { reply: { ok: false, failure: reason }, wrote: false };
+      const reason = thrownBy(object, error);
+      return { reply: { ok: false, failure: shortened(reason) }, wrote: false };
     }
   }
 
@@ -240,6 +250,9 @@ export class Head {
     const full = this.#checkQuota(command, effects, bytes);
     if (full !== undefined) return full;
     this.#overlay.add(effects, scratch.states(), bytes);
+    for (const { kind, key } of changes)
+      if (kind === "put" && key.startsWith(DUE_PREFIX) && key <= (this.#lowestDueKey ?? key))
+        this.#lowestDueKey = key;
     return { reply, wrote: true };
   }
 
@@ -329,21 +342,34 @@ export class Head {
     return { response: { revision: this.#overlay.revision }, meta };
   }
 
-  #run(command: RunRequest, scratch: Scratch, time: number, identity: Identity): Response {
-    const procedure = this.#procedures.get(command.procedure);
-    if (procedure === undefined) {
-      throw new QuorateError(
-        failure("PROCEDURE_UNKNOWN", {
-          object: `procedure ${command.procedure}`,
-          what: "is not known to this version",
-          remedy: "Upgrade the server, or let the client evaluate it.",
-        }),
-      );
+  /** Returns the procedure called `name`. Throws if it is unknown or `identity` may not call it. */
+  #procedure(name: string, identity: Identity, reads: GuardedReads): Procedure<never, unknown> {
+    const { procedures } = this.#options;
+    const procedure = procedures.get(name);
+    if ((name === FIRE_DUE || procedure?.isDeadline === true) && identity.kind !== "system") {
+      throw fail("PERMISSION_DENIED", {
+        object: `procedure ${name}`,
+        what: "runs only when a deadline passes, and cannot be called by a client",
+        remedy: "Use the methods of the primitive.",
+      });
     }
+    if (name === FIRE_DUE) {
+      return fireDue(procedures, (key, record) => {
+        reads.access = deadlineAccess(key, record, (id) => this.#overlay.leaseKeys(id));
+      });
+    }
+    if (procedure !== undefined) return procedure;
+    throw fail("PROCEDURE_UNKNOWN", {
+      object: `procedure ${name}`,
+      what: "is not known to this version",
+      remedy: "Upgrade the server, or let the client evaluate it.",
+    });
+  }
+
+  #run(command: RunRequest, scratch: Scratch, time: number, identity: Identity): Response {
     const source = new HeadReads(scratch, this.#overlay.tokenBase);
-    const reads = new GuardedReads(source, (operation) =>
-      this.#authority.authorize(identity, operation),
-    );
+    const reads = new GuardedReads(source, userAccess(this.#authority, identity));
+    const procedure = this.#procedure(command.procedure, identity, reads);
     const { strict } = this.#options;
     const run = runGuarded(reads, () => runProcedure(procedure, command, reads, time, strict));
     for (const write of run.writes) {
@@ -351,7 +377,10 @@ export class Head {
       else this.#putFor(scratch, write.key, write.value, write.lease);
     }
     const revision = scratch.changes.length > 0 ? scratch.revision : this.#overlay.revision;
-    return { revision, result: encodeResult(run.result, revision, command.procedure) };
+    return {
+      revision,
+      result: encodeResult(run.result, revision, command.procedure, REPLY_BYTES_MAX),
+    };
   }
 
   #putFor(scratch: Scratch, key: Bytes, value: Bytes, lease: bigint): void {
@@ -413,14 +442,5 @@ function replyTooLarge(command: Command): QuorateError {
     object: command.kind === "run" ? `procedure ${command.procedure}` : command.kind,
     what: `would have a reply of more than ${REPLY_BYTES_MAX} bytes, which is too large to store for a retry; it wrote nothing`,
     remedy: "Change less at a time, or omit previous values and other reads.",
-  });
-}
-
-function thrownBy(object: string, error: unknown): Failure {
-  const seen = asFailure(error, object);
-  return failure("INVALID", {
-    object,
-    what: `threw ${error instanceof Error ? error.message : seen.what}; it wrote nothing`,
-    remedy: "Fix the function or its arguments.",
   });
 }

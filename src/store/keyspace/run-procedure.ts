@@ -9,21 +9,26 @@ import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
+import type { DueScope } from "../../contract/due.ts";
 import { withKeyPrefix } from "../../contract/due.ts";
 import type { Procedure, TxRangeOptions } from "../../contract/procedure.ts";
 import type { KeyValue, RunRequest } from "../../contract/requests.ts";
 import { decodeData } from "../../contract/json-data.ts";
 import { Suspension } from "../../contract/suspension.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
-import type { Operation } from "./auth/authority.ts";
+import type { KeyOperation, ProcedureAccess } from "./auth/procedure-access.ts";
 import type { ReadSource, Write } from "../../contract/procedure-tx.ts";
 import { ProcedureTx } from "../../contract/procedure-tx.ts";
 import type { RangeSource } from "../../contract/range.ts";
+
+/** The most keys that one call may scan. A read by age or in reverse scans its whole range. */
+const SCANNED_KEYS_MAX = 1_000_000;
 
 /** Serves a procedure's reads from the latest state, including uncommitted changes. */
 export class HeadReads implements ReadSource {
   readonly #source: RangeSource;
   readonly tokenBase: number;
+  #scanned = 0;
   constructor(source: RangeSource, tokenBase: number) {
     this.#source = source;
     this.tokenBase = tokenBase;
@@ -38,8 +43,15 @@ export class HeadReads implements ReadSource {
     if (limit === 0) return found;
     this.#source.scan(key, end, (kv) => {
       found.push(kv);
-      return !forward || found.length < limit;
+      return ++this.#scanned <= SCANNED_KEYS_MAX && (!forward || found.length < limit);
     });
+    if (this.#scanned > SCANNED_KEYS_MAX) {
+      throw fail("TOO_MANY_OPERATIONS", {
+        object: "procedure",
+        what: `scans more than ${SCANNED_KEYS_MAX} keys`,
+        remedy: "Split the work into several transactions.",
+      });
+    }
     return forward ? found : found.reverse().slice(0, limit);
   }
   byAge(key: Bytes, end: Bytes, limit: number | undefined): readonly KeyValue[] {
@@ -55,12 +67,13 @@ export class HeadReads implements ReadSource {
  */
 export class GuardedReads implements ReadSource {
   readonly #reads: ReadSource;
-  readonly #authorize: (operation: Operation) => Failure | undefined;
+  /** Replaced when a due record hands over to the procedure that it names. */
+  access: ProcedureAccess;
   refused: Failure | undefined;
 
-  constructor(reads: ReadSource, authorize: (operation: Operation) => Failure | undefined) {
+  constructor(reads: ReadSource, access: ProcedureAccess) {
     this.#reads = reads;
-    this.#authorize = authorize;
+    this.access = access;
   }
   get tokenBase(): number {
     return this.#reads.tokenBase;
@@ -77,18 +90,24 @@ export class GuardedReads implements ReadSource {
     this.#check({ kind: "range", key, end });
     return this.#reads.byAge(key, end, limit);
   }
-  #check(operation: Operation): void {
-    this.refused ??= this.#authorize(operation);
+  authorizeDue(object: Bytes): void {
+    this.#check({ kind: "deleteRange", key: object });
+  }
+  scopeWithin(prefix: Bytes): DueScope | undefined {
+    return this.access.scopeWithin(prefix);
+  }
+  #check(operation: KeyOperation): void {
+    this.refused ??= this.access.authorize(operation);
     if (this.refused !== undefined) throw new QuorateError(this.refused);
   }
 
   /** Checks permission for the run's writes. Throws if any read or write was denied. */
   approve({ writes, deadlines }: Run): void {
     for (const { key, ...write } of writes) {
-      // Deadlines are stored under `due/`, and a procedure needs no permission to set one. If the
+      // Deadlines are stored under `due/`, and `authorizeDue` has already checked them. If the
       // procedure writes to that prefix directly, the write is still checked.
       if (deadlines.has(key)) continue;
-      this.refused ??= this.#authorize(
+      this.refused ??= this.access.authorize(
         write.kind === "delete"
           ? { kind: "deleteRange", key }
           : { kind: "put", key, value: "" as Bytes, lease: write.lease },

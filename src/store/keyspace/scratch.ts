@@ -11,6 +11,7 @@
 import type { Bytes } from "../../base/bytes.ts";
 import { printable } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
+import { WRITE_BYTES_MAX } from "../../contract/procedure.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { Change } from "./effects.ts";
 import { Layer, tombstone } from "./layer.ts";
@@ -19,7 +20,7 @@ import type { RangeSource } from "../../contract/range.ts";
 
 /** Maximum number of keys and bytes that one transaction may change. */
 export const CHANGES_MAX = 10_000;
-export const CHANGE_BYTES_MAX: number = 4 << 20;
+export const CHANGE_BYTES_MAX: number = WRITE_BYTES_MAX;
 
 export class Scratch implements RangeSource {
   readonly #layer: Layer;

@@ -404,14 +404,6 @@ export class Versions {
     // key's first change is usually a put.
     this.#setNewest(entry, version, before?.deleted === true);
   }
-
-  /**
-   * Reports whether a loaded entry has no version yet. If such an entry remains after the import,
-   * the snapshot is corrupt.
-   */
-  static hasNoVersion(entry: KeyEntry): boolean {
-    return entry.newest === NO_VERSION;
-  }
 }
 
 const NO_VERSION = new Version(

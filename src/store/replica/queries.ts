@@ -80,9 +80,11 @@ function toWorkResult(
 
 /** Returns the error for any request to a stopped replica. */
 export function stoppedError(reason: Failure): Failure {
+  // Any further lines are a stack trace, which is for the operator and not for clients.
+  const [summary] = reason.what.split("\n", 1);
   return failure("SHUTDOWN", {
     object: "replica",
-    what: `has stopped: ${reason.code} ${reason.what}`,
+    what: `has stopped: ${reason.code} ${summary}`,
     remedy: "Start it again, or connect to another one.",
   });
 }

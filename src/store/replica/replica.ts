@@ -34,7 +34,7 @@ import { NOBODY as NO_MEMBER } from "../raft/messages.ts";
 import type { Raft } from "../raft/raft.ts";
 import { PendingReplies } from "./pending-replies.ts";
 import { Clocks } from "./clocks.ts";
-import { DueRecords } from "./due-records.ts";
+import { DueRecords, overdueMs } from "./due-records.ts";
 import { keyspaceEntry } from "./entries.ts";
 import type { LeaderHint } from "./errors.ts";
 import { leaderChanged, notLeader } from "./errors.ts";
@@ -169,6 +169,11 @@ export class Replica {
     return at === Infinity ? at : at - this.#advance();
   }
 
+  /** How long the oldest scheduled procedure call has been due. */
+  get overdueMs(): number {
+    return overdueMs(this.#base, Math.max(this.#base.time, this.#time));
+  }
+
   #mayFire(): boolean {
     const { dueBytesMax = Infinity } = this.#parts;
     if (this.#due.uncommittedBytes(this.#base) >= dueBytesMax) return false;
@@ -176,7 +181,7 @@ export class Replica {
   }
 
   #fire(): void {
-    if (this.#mayFire()) this.#due.fireNext(this.#base, this.#head, this.#advance());
+    if (this.#mayFire()) this.#due.fireNext(this.#base, this.#head, this.#advance(), this.#outputs);
   }
 
   step(input: ReplicaInput, now: Now): readonly ReplicaOutput[] {

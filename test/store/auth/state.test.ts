@@ -180,8 +180,8 @@ const cancelDeadline = proc("test/store/auth/taken-back@1", (tx, key: string) =>
   tx.cancelDue(5, key),
 );
 const forged = proc("test/store/auth/forged@1", (tx, key: string) => {
-  tx.due(5, "x", later, key);
-  tx.put(b("due/0000000000000005/x"), b("forged"));
+  tx.due(5, key, later, key);
+  tx.put(b(`due/0000000000000005/${key}`), b("forged"));
 });
 
 test("[AUTH-8] a procedure can set deadlines on its user's writable keys, but cannot edit deadline records directly", async () => {
@@ -211,11 +211,7 @@ test("[AUTH-8] a procedure can set deadlines on its user's writable keys, but ca
   assert.equal(await send({ kind: "deleteRange", key: DUE_PREFIX, end: DUE_END }), "ok");
   const fire = encodeArgs({ key: "b/1", modRevision: 1 }, "fire");
   const named = { kind: "run", procedure: "ordering/due/fire@1", args: fire } as const;
-  assert.equal(
-    await send(named),
-    "PERMISSION_DENIED",
-    "the procedure reads a key that the user may not read",
-  );
+  assert.equal(await send(named), "PERMISSION_DENIED", "only the store fires deadlines");
   await replica.driver.close();
 });
 

@@ -19,8 +19,8 @@
  * Stricter than etcd:
  * - A put in a transaction needs the same permissions as a single put.
  * - Listing leases needs read permission on every key.
- * - Only root may put a key under `due/`. Those keys schedule procedure calls, which run with
- *   system privileges.
+ * - Only root may put a key under `due/`. Those keys schedule procedure calls, and state the
+ *   permissions of those calls.
  *
  * Cost: checking a lease is linear in the number of its keys.
  */
@@ -62,13 +62,13 @@ const USER_NEEDED: Requirement = { kind: "user" };
 const EVERY_KEY: KeyRange = { key: OPEN_END, end: OPEN_END };
 
 /** The union of a user's permissions. */
-interface Rights {
+export interface Rights {
   readonly read: Intervals;
   readonly write: Intervals;
 }
 
 /** Returns the keys attached to a lease. */
-type LeaseKeys = (id: bigint) => Iterable<Bytes>;
+export type LeaseKeys = (id: bigint) => Iterable<Bytes>;
 
 export class Authority {
   readonly #view: AuthView;
@@ -93,6 +93,14 @@ export class Authority {
       if (refused !== undefined) return refused;
     }
     return undefined;
+  }
+
+  /** Returns the keys that `identity` may read and write, or undefined if it has no limits. */
+  rights(identity: Identity): Rights | undefined {
+    if (this.#isExempt(identity)) return undefined;
+    const user = this.#user(identity, false);
+    if ("code" in user) return { read: new Intervals([]), write: new Intervals([]) };
+    return user.roles.includes(ROOT) ? undefined : this.#rightsOf(user);
   }
 
   /** Returns an error if `identity` may no longer watch `range`. */
@@ -240,7 +248,7 @@ function* needsOfPut(put: PutRequest, leaseKeys: LeaseKeys): Iterable<Requiremen
 
 /**
  * Returns the permissions needed to put `key`. Keys under `due/` need root, because they schedule
- * procedure calls that run with system privileges.
+ * procedure calls and state their permissions.
  */
 function needsOfWrite(key: Bytes): readonly Requirement[] {
   return key >= DUE_PREFIX && key < DUE_END ? [ROOT_NEEDED] : [{ kind: "write", key }];

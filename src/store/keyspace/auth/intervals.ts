@@ -7,6 +7,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { after } from "../../../base/bytes.ts";
 import type { KeyRange } from "../../../contract/auth.ts";
 import { scanEnd } from "../../../contract/range.ts";
+import { OPEN_END } from "../../../contract/requests.ts";
 
 /** The interval [from, to). It has no upper bound if `to` is undefined. */
 interface Interval {
@@ -53,6 +54,16 @@ export class Intervals {
     const to = empty ? after(requested.from) : requested.to;
     const found = this.#last(requested.from);
     return found !== undefined && reaches(found.to, to);
+  }
+
+  /** Returns the parts of the set that lie within `range`. */
+  within(range: KeyRange): readonly KeyRange[] {
+    const bounds = intervalOf(range);
+    return this.#all.flatMap(({ from, to }) => {
+      const key = from > bounds.from ? from : bounds.from;
+      const end = reaches(to, bounds.to) ? bounds.to : to;
+      return end === undefined || key < end ? [{ key, end: end ?? OPEN_END }] : [];
+    });
   }
 
   /** Returns the last interval that starts at or before `key`. */

@@ -6,6 +6,7 @@
  *   missing.
  * - I2 Invalid input throws only `Malformed`.
  */
+import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { ByteReader, Malformed, textCodec } from "../../../base/codec.ts";
 import { Sequence } from "../../../base/sequence.ts";
@@ -15,7 +16,7 @@ import { Base } from "../base.ts";
 import type { StoredReply } from "../callers.ts";
 import { NO_MEMBERS } from "../members.ts";
 import type { KeyEntry } from "../versions.ts";
-import { Version, Versions } from "../versions.ts";
+import { Version } from "../versions.ts";
 import type { SnapshotMeta } from "./meta.ts";
 import { decodeMeta, clusterMetadataOf } from "./meta.ts";
 import { ORDER, readKey, RECORD, USERS } from "./records.ts";
@@ -30,8 +31,8 @@ export class Importer {
   /** The keys and their entries, indexed by their position in the snapshot. */
   #keys = new Sequence<Bytes>();
   #entries = new Sequence<KeyEntry>();
-  /** Number of keys that have no version yet. */
-  #versionless = 0;
+  /** For each key, whether a version of it has been read. */
+  #hasVersion: boolean[] = [];
   /** Number of user and role records still expected. */
   #usersLeft = 0;
   /** The keys that have at least one version attached to a lease. */
@@ -39,6 +40,12 @@ export class Importer {
   #lastKey: Bytes | undefined;
   #lastKind = 0;
   #lastRevision = 0;
+  readonly #keepsKeys: boolean;
+
+  /** With `verify`, keys and values are checked and then dropped, so they take almost no memory. */
+  constructor(purpose: "load" | "verify" = "load") {
+    this.#keepsKeys = purpose === "load";
+  }
 
   get meta(): SnapshotMeta {
     if (this.#meta === undefined) throw new Malformed("a snapshot without its first record");
@@ -107,28 +114,25 @@ export class Importer {
     const kv = readKey(reader, key);
     if (kv !== undefined && kv.modRevision > this.meta.compactRevision)
       throw new Malformed("a base version newer than the compacted revision");
+    this.#hasVersion.push(kv !== undefined);
+    if (!this.#keepsKeys) return;
     const version = kv === undefined ? undefined : new Version(kv, undefined);
     const entry = this.base.versions.loadKey(key, version);
     this.#keys.push(key);
     this.#entries.push(entry);
-    if (version === undefined) this.#versionless++;
-    else if (version.lease !== 0n) this.#leased.add(entry);
+    if (version !== undefined && version.lease !== 0n) this.#leased.add(entry);
   }
 
   #addEdge(reader: ByteReader): void {
     const key = reader.bytes();
     const gone = { key, value: "" as Bytes, createRevision: 0, version: 0, lease: 0n };
-    this.base.versions.loadEdge({
-      ...(readKey(reader, key) ?? gone),
-      modRevision: this.meta.compactRevision,
-    });
+    const kv = { ...(readKey(reader, key) ?? gone), modRevision: this.meta.compactRevision };
+    if (this.#keepsKeys) this.base.versions.loadEdge(kv);
   }
 
   #addChange(reader: ByteReader): void {
     const ordinal = reader.uint();
-    const entry = this.#entries.at(ordinal);
-    const key = this.#keys.at(ordinal);
-    if (entry === undefined || key === undefined) throw new Malformed("a change of an unknown key");
+    if (ordinal >= this.#hasVersion.length) throw new Malformed("a change of an unknown key");
     const modRevision = reader.uint();
     const version = reader.uint();
     const { compactRevision, revision } = this.meta;
@@ -140,21 +144,14 @@ export class Importer {
       throw new Malformed("changes out of order");
     }
     this.#lastRevision = modRevision;
-    if (Versions.hasNoVersion(entry)) this.#versionless--;
-    if (version === 0) {
-      this.base.versions.loadChange(entry, {
-        key,
-        value: "" as Bytes,
-        createRevision: 0,
-        modRevision,
-        version,
-        lease: 0n,
-      });
-      return;
-    }
-    const createRevision = reader.uint();
-    const value = reader.bytes();
-    const lease = reader.int64();
+    this.#hasVersion[ordinal] = true;
+    const isDelete = version === 0;
+    const createRevision = isDelete ? 0 : reader.uint();
+    const value = isDelete ? ("" as Bytes) : reader.bytes();
+    const lease = isDelete ? 0n : reader.int64();
+    if (!this.#keepsKeys) return;
+    const entry = must(this.#entries.at(ordinal), "every key has an entry");
+    const key = must(this.#keys.at(ordinal), "every key was kept");
     const kv = { key, value, createRevision, modRevision, version, lease };
     this.base.versions.loadChange(entry, kv);
     if (lease !== 0n) this.#leased.add(entry);
@@ -201,7 +198,7 @@ export class Importer {
   #finish(): void {
     const { base } = this;
     const { meta } = this;
-    if (this.#versionless > 0) throw new Malformed("a key without a version");
+    if (this.#hasVersion.includes(false)) throw new Malformed("a key without a version");
     if (this.#usersLeft !== 0) throw new Malformed("missing or duplicate users");
     for (const { newest } of this.#leased)
       if (newest.lease !== 0n) base.leases.attach(newest.lease, newest.key);
@@ -216,6 +213,7 @@ export class Importer {
     base.members.load(clusterMetadataOf(meta));
     this.#keys = new Sequence();
     this.#entries = new Sequence();
+    this.#hasVersion = [];
     this.#leased.clear();
   }
 }
