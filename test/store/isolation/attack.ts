@@ -45,7 +45,7 @@ export function check(sample: Sample, seed: number): boolean {
 
 function prepare(sample: Sample, attack: Attack, victims: readonly string[]): SharedStore {
   const store = new SharedStore();
-  store.time = Math.ceil(sample.now);
+  store.time = Math.ceil(sample.now) + attack.lateMs;
   // The victims' keys share one revision with a key of the tenant, so both runs count alike.
   const values = new Map<string, string>([[`${HOME}first`, ""]]);
   for (const victim of victims) {

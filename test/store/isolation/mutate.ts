@@ -8,6 +8,8 @@ export interface Attack {
   /** The prefix of the call. If it is shorter than the namespace, the keys carry the rest. */
   readonly prefix: string;
   readonly args: unknown;
+  /** How much later than the recorded call the attack runs. */
+  readonly lateMs: number;
   /** What the tenant has stored before the call. */
   readonly records: readonly StoredRecord[];
 }
@@ -51,7 +53,7 @@ export function attackOf(sample: Sample, random: Prng): Attack {
     if (record === undefined) args = mutate(args, random);
     else records.splice(at, 1, ...mutateRecord(record, random));
   }
-  return { prefix, args, records };
+  return { prefix, args, records, lateMs: random.pick([0, 0, 1_500, 3_600_000]) };
 }
 
 function mutateRecord(record: StoredRecord, random: Prng): readonly StoredRecord[] {
@@ -92,7 +94,7 @@ function* places(data: unknown): Generator<readonly [Record<string, unknown>, st
 function replacement(value: unknown, random: Prng): unknown {
   if (random.chance(1, 10)) return [value];
   if (random.chance(1, 5)) return random.pick<unknown>([...OTHERS, ...NUMBERS, ...STRINGS]);
-  if (typeof value === "number") return random.pick([...NUMBERS, -value, value + 1, value - 1]);
+  if (typeof value === "number") return random.pick([...NUMBERS, -value, -value, -value, value + 1, value - 1]);
   if (typeof value === "boolean") return !value;
   if (Array.isArray(value) && value.length < 10)
     return Array.from({ length: random.pick([0, 2, 100]) }, () => value as unknown[]).flat();

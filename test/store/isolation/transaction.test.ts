@@ -9,6 +9,8 @@ import { procedureSet } from "../../../src/contract/procedure.ts";
 import { take } from "../../../src/mechanisms/aggregation/limit/procedures.ts";
 import { queueSteps } from "../../../src/mechanisms/assignment/queue/procedures.ts";
 import { FIRE } from "../../../src/mechanisms/assignment/schedule/procedures.ts";
+import { batchProcedure } from "../../../src/mechanisms/kit/batch.ts";
+import * as is from "../../../src/mechanisms/kit/schema.ts";
 import { onceSteps } from "../../../src/mechanisms/suppression/once/procedures.ts";
 import { ProcedureStore } from "../../support/procedure-store.ts";
 import { b, proc, put, run } from "../keyspace/head-fixture.ts";
@@ -152,19 +154,14 @@ test("[PROC-SIZE] keys that are scanned but not returned count too", () => {
 });
 
 test("[PROC-STEP] a step that throws leaves the earlier writes and deadlines as they were", () => {
-  const store = storeWith((tx) => {
-    tx.put(b("k"), b("first"));
-    tx.due(5, "k", BODY, null);
-    const step = (): never => {
-      tx.put(b("k"), b("second"));
-      tx.put(b("new"), b(""));
-      tx.cancelDue(5, "k");
-      tx.due(6, "k", BODY, null);
-      throw fail("LAYOUT", { object: "", what: "", remedy: "" });
-    };
-    assert.throws(() => tx.atomically(step));
+  const steps = batchProcedure("steps", is.integer, (tx, at) => {
+    tx.put(b("k"), b(String(at)));
+    tx.cancelDue(at - 1, "k");
+    tx.due(at, "k", BODY, null);
+    if (at === 6) throw fail("LAYOUT", { object: "", what: "", remedy: "" });
   });
-  store.asTenant(run("body", null, HOME));
+  const store = new SharedStore([steps]);
+  store.asTenant(run("steps", [5, 6], HOME));
   assert.deepEqual(keysOf(store), ["due/0000000000000005/ns/a/k", "ns/a/k"]);
-  assert.equal(store.read("ns/a/k"), "first");
+  assert.equal(store.read("ns/a/k"), "5");
 });

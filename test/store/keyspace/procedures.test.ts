@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { prng } from "../../../src/base/prng.ts";
+import { SYSTEM } from "../../../src/contract/auth.ts";
 import { dueKey } from "../../../src/contract/due.ts";
 import { decodeData } from "../../../src/contract/json-data.ts";
 import type { Tx } from "../../../src/contract/procedure.ts";
@@ -136,6 +137,8 @@ test("[PROC-PREFIX] a prefix applies to a procedure's keys and to the procedures
   const record = fixture.base.get(key);
   assert.ok(record !== undefined, "the due record must be in the global index");
   const fire = run("ordering/due/fire@1", { key, modRevision: record.modRevision });
+  fixture.assertRejects(fire, "PERMISSION_DENIED");
+  fixture.identity = SYSTEM;
   assert.equal(fixture.result(fire), "early");
   fixture.time = 5_000;
   assert.equal(fixture.result(fire), "fired");
