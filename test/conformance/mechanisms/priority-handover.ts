@@ -1,5 +1,7 @@
 /** Conformance tests for priorities, revocation and handover. */
 import assert from "node:assert/strict";
+import { utf8 } from "../../../src/base/bytes.ts";
+import { cancelHandOver } from "../../../src/mechanisms/selection/contention/grant-procedures.ts";
 import { text, utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
@@ -158,6 +160,18 @@ export function grantedConformance(variant: Variant): void {
       );
       assert.deepEqual(await listKeys(a, "lock/hand/"), []);
       await c.close();
+    });
+
+    test("[GNT-7] cancelling a handover that got no reply tells whether the lock is still held", async ({
+      a,
+    }) => {
+      const { keyspace } = a.commitment;
+      const held = await a.lock("in-doubt").acquire();
+      const { kvs } = await keyspace.call({ kind: "range", key: utf8(held.key) });
+      const args = { key: held.key, created: kvs[0]?.createRevision ?? 0, number: 1 };
+      assert.equal((await keyspace.run(cancelHandOver, args)).result.owns, true);
+      await held.release();
+      assert.equal((await keyspace.run(cancelHandOver, args)).result.owns, false);
     });
 
     test("[GNT-7] handover with waitMs waits for a successor to arrive", async ({ a, b }) => {

@@ -94,7 +94,8 @@ function* places(data: unknown): Generator<readonly [Record<string, unknown>, st
 function replacement(value: unknown, random: Prng): unknown {
   if (random.chance(1, 10)) return [value];
   if (random.chance(1, 5)) return random.pick<unknown>([...OTHERS, ...NUMBERS, ...STRINGS]);
-  if (typeof value === "number") return random.pick([...NUMBERS, -value, -value, -value, value + 1, value - 1]);
+  if (typeof value === "number")
+    return random.pick([...NUMBERS, -value, -value, -value, value + 1, value - 1]);
   if (typeof value === "boolean") return !value;
   if (Array.isArray(value) && value.length < 10)
     return Array.from({ length: random.pick([0, 2, 100]) }, () => value as unknown[]).flat();
