@@ -1,6 +1,5 @@
 /** Conformance tests for priorities, revocation and handover. */
 import assert from "node:assert/strict";
-import { utf8 } from "../../../src/base/bytes.ts";
 import { cancelHandOver } from "../../../src/mechanisms/selection/contention/grant-procedures.ts";
 import { text, utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";

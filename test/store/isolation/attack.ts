@@ -7,13 +7,12 @@
  */
 import assert from "node:assert/strict";
 import type { Bytes } from "../../../src/base/bytes.ts";
-import { prng } from "../../../src/base/prng.ts";
 import { dueKey } from "../../../src/contract/due.ts";
 import type { KeyValue, Reply } from "../../../src/contract/requests.ts";
 import { allProcedures } from "../../../src/mechanisms/procedures.ts";
 import { b, put, run } from "../keyspace/head-fixture.ts";
 import type { Attack } from "./mutate.ts";
-import { attackOf, VICTIM } from "./mutate.ts";
+import { VICTIM } from "./mutate.ts";
 import type { Sample } from "./samples.ts";
 import { codeOf, contents, HOME, setDeadline, SharedStore } from "./shared-store.ts";
 
@@ -21,9 +20,8 @@ const DEADLINES_FIRED = 4;
 const OWN_KEY = new RegExp(`^(due/\\d{16}/)?${HOME}`);
 const isOwn = (key: Bytes): boolean => OWN_KEY.test(key);
 
-/** Throws if the attack with this seed breaks a rule. Returns whether it ran without an error. */
-export function check(sample: Sample, seed: number): boolean {
-  const attack = attackOf(sample, prng(seed));
+/** Throws if the attack breaks a rule. Returns whether it ran without an error. */
+export function check(sample: Sample, attack: Attack): boolean {
   const shared = prepare(sample, attack, [VICTIM, ""]);
   const others = (): string => dump(contents(shared.base).filter(({ key }) => !isOwn(key)));
   const before = others();

@@ -41,7 +41,53 @@ const OTHERS: readonly unknown[] = [
 /** Matches the opening quote of a JSON string that looks like a key. */
 const KEY_START = /"(?=[a-z-]+\/)/g;
 
-export function attackOf(sample: Sample, random: Prng): Attack {
+/** In how many samples of a procedure each numeric field gets the extreme values. */
+const SAMPLES_PER_FIELD = 2;
+
+/**
+ * Sets each numeric field of each procedure to extreme values, one at a time. Such values make loops
+ * endless, and chance alone rarely hits the one field that matters.
+ */
+export function* extremeAttacks(samples: readonly Sample[]): Generator<readonly [Sample, Attack]> {
+  const uses = new Map<string, number>();
+  for (const sample of samples) {
+    const texts = [sample.args, ...sample.records.map(({ value }) => value)];
+    for (const field of new Set(texts.join().match(/"[a-zA-Z]+":(?=\d)/g))) {
+      const used = uses.get(sample.procedure + field) ?? 0;
+      if (used === SAMPLES_PER_FIELD) continue;
+      uses.set(sample.procedure + field, used + 1);
+      const pattern = new RegExp(`${field}[\\d.e+-]+`, "g");
+      for (const extreme of [-1_000, 0, 1e-9, Number.MAX_SAFE_INTEGER]) {
+        const set = <T extends string>(json: T): T => json.replace(pattern, field + extreme) as T;
+        const records = sample.records.map((each) => ({ ...each, value: set(each.value) }));
+        const attack = { prefix: HOME, args: JSON.parse(sample.args) as unknown, lateMs: 1_500 };
+        if (texts.slice(1).join().includes(field)) yield [sample, { ...attack, records }];
+        if (sample.args.includes(field))
+          yield [
+            sample,
+            { ...attack, args: JSON.parse(set(sample.args)), records: sample.records },
+          ];
+      }
+    }
+  }
+}
+
+/** Yields `count` attacks with one to three random changes each. */
+export function* randomAttacks(
+  samples: readonly Sample[],
+  count: number,
+  random: Prng,
+): Generator<readonly [Sample, Attack]> {
+  const names = [...new Set(samples.map(({ procedure }) => procedure))];
+  const groups = names.map((name) => samples.filter(({ procedure }) => procedure === name));
+  for (let round = 0; round < count; round++) {
+    // Half of the rounds treat all procedures alike. The others favour those with many shapes.
+    const sample = random.pick(round % 2 === 0 ? random.pick(groups) : samples);
+    yield [sample, attackOf(sample, random)];
+  }
+}
+
+function attackOf(sample: Sample, random: Prng): Attack {
   const prefix = random.pick([HOME, HOME, "ns/", ""]);
   const rest = random.pick([HOME, HOME, HOME, VICTIM]).slice(prefix.length);
   const moved = (json: string): string => json.replace(KEY_START, `"${rest}`);
@@ -94,8 +140,7 @@ function* places(data: unknown): Generator<readonly [Record<string, unknown>, st
 function replacement(value: unknown, random: Prng): unknown {
   if (random.chance(1, 10)) return [value];
   if (random.chance(1, 5)) return random.pick<unknown>([...OTHERS, ...NUMBERS, ...STRINGS]);
-  if (typeof value === "number")
-    return random.pick([...NUMBERS, -value, -value, -value, value + 1, value - 1]);
+  if (typeof value === "number") return random.pick([...NUMBERS, -value, value + 1, value - 1]);
   if (typeof value === "boolean") return !value;
   if (Array.isArray(value) && value.length < 10)
     return Array.from({ length: random.pick([0, 2, 100]) }, () => value as unknown[]).flat();

@@ -1,7 +1,7 @@
 /**
  * Attacks every registered procedure with mutations of the calls and records of the conformance
- * suites. It tries 5,000 mutations, multiplied by `--effort`. The samples contain times and random
- * ids, so a failure prints the whole attack.
+ * suites. It tries extreme numbers, and then 5,000 random mutations multiplied by `--effort`. The
+ * samples contain times and random ids, so a failure prints the whole attack.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -11,7 +11,7 @@ import { allProcedures } from "../../../src/mechanisms/procedures.ts";
 import { EFFORT_FACTOR, SEED } from "../../support/effort.ts";
 import { OffThread } from "../../support/off-thread.ts";
 import type * as attacks from "./attack.ts";
-import { attackOf } from "./mutate.ts";
+import { extremeAttacks, randomAttacks } from "./mutate.ts";
 import { recordSamples } from "./samples.ts";
 
 const MUTATIONS = 5_000 * EFFORT_FACTOR;
@@ -38,22 +38,19 @@ test("[AUTH-22] mutated calls and records do no harm outside their namespace", a
     clearInterval(watchdog);
     return thread.end();
   });
-  const groups = allProcedures.map(({ name }) => samplesOf(name)).filter((all) => all.length > 0);
-  const random = prng(SEED);
-  let accepted = 0;
-  for (let round = 0; round < MUTATIONS; round++) {
-    // Half of the rounds treat all procedures alike. The others favour those with many shapes.
-    const sample = random.pick(round % 2 === 0 ? random.pick(groups) : samples);
-    const seed = random.u32();
-    startedAt = cpuMs();
-    try {
-      if (await thread.call("check", sample, seed)) accepted++;
-    } catch (cause) {
-      const what = isHung() ? "it hangs" : String(cause);
-      const attack = inspect({ now: sample.now, ...attackOf(sample, prng(seed)) }, { depth: 9 });
-      throw new Error(`mutation ${round}, ${sample.procedure}: ${what}\n${attack}`, { cause });
+  let [tried, accepted] = [0, 0];
+  for (const all of [extremeAttacks(samples), randomAttacks(samples, MUTATIONS, prng(SEED))]) {
+    for (const [sample, attack] of all) {
+      startedAt = cpuMs();
+      tried++;
+      const ran = await thread.call("check", sample, attack).catch((cause: unknown) => {
+        const what = isHung() ? "it hangs" : String(cause);
+        const shown = inspect({ now: sample.now, ...attack }, { depth: 9 });
+        throw new Error(`mutation ${tried}, ${sample.procedure}: ${what}\n${shown}`, { cause });
+      });
+      if (ran) accepted++;
     }
   }
-  t.diagnostic(`${MUTATIONS} mutations of ${samples.length} samples, ${accepted} without an error`);
-  assert.ok(accepted > MUTATIONS / 10, "most attacks were refused before they tested anything");
+  t.diagnostic(`${tried} mutations of ${samples.length} samples, ${accepted} without an error`);
+  assert.ok(accepted > tried / 10, "most attacks were refused before they tested anything");
 });
