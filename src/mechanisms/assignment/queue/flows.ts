@@ -10,7 +10,7 @@
  * - I4 A state change crosses at most one parent-child link. Scheduled procedures propagate it
  *   further, so transaction size does not depend on flow size.
  * - I5 A link is valid only if parent and child refer to each other. This matters because users can
- *   forge records, and scheduled procedures run with full permissions.
+ *   forge records, and a user with more permissions may act on them.
  */
 import type { Jobs, JobToAdd } from "./jobs.ts";
 import type { ChildPolicy, Job, JobRef } from "./layout.ts";

@@ -159,7 +159,7 @@ export function withDue(
 function store(tx: Tx, key: Bytes, state: ScheduleState): void {
   const { target } = state.plan;
   const fires = target !== undefined && state.paused !== true;
-  // The timer later adds jobs with full permissions, so check the caller's permission now. This
+  // The timer adds jobs with the caller's permissions, so report a missing one now. This
   // no-op delete fails unless the caller may write to the queue.
   if (fires) tx.delete(`${queuePrefix(target.queue)}-${key}` as Bytes);
   tx.put(key, scheduleState.encode(withDue(tx, key, state, fires ? tx.now : undefined)));
