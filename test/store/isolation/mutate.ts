@@ -42,7 +42,7 @@ const OTHERS: readonly unknown[] = [
 const KEY_START = /"(?=[a-z-]+\/)/g;
 
 /** In how many samples of a procedure each numeric field gets the extreme values. */
-const SAMPLES_PER_FIELD = 2;
+const SAMPLES_PER_FIELD = 6;
 
 /**
  * Sets each numeric field of each procedure to extreme values, one at a time. Such values make loops
