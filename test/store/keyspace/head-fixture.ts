@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { ErrorCode } from "../../../src/base/errors.ts";
+import type { Identity } from "../../../src/contract/auth.ts";
 import { encodeArgs, decodeData } from "../../../src/contract/json-data.ts";
 import type { Procedure, Tx } from "../../../src/contract/procedure.ts";
 import { procedure, procedureSet } from "../../../src/contract/procedure.ts";
@@ -29,6 +30,7 @@ export class HeadFixture {
   readonly head: Head;
   index = 0;
   time = 1_000;
+  identity: Identity | undefined;
 
   constructor(
     options: Partial<HeadOptions> = {},
@@ -44,7 +46,7 @@ export class HeadFixture {
     });
   }
   send(command: Command, caller?: CallerStamp): Reply {
-    return this.head.evaluate(command, caller, this.time).reply;
+    return this.head.evaluate(command, caller, this.time, this.identity).reply;
   }
   ok<C extends Command>(command: C, caller?: CallerStamp): ResponseOf[C["kind"]] {
     const reply = this.send(command, caller);

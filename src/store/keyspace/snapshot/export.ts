@@ -132,7 +132,7 @@ function* exportKeys(
   meta: SnapshotMeta,
   ordinals: Ordinals,
 ): Generator<Uint8Array, undefined> {
-  const writer = new ByteWriter(RECORD_BYTES * 2);
+  const writer = new ByteWriter(4_096);
   let ordinal = 0;
   let visits = 0;
   /** Finishes and returns the current record if it has reached the size or work limit. */
@@ -180,7 +180,7 @@ function* exportChanges(
   meta: SnapshotMeta,
   ordinals: Ordinals,
 ): Generator<Uint8Array, undefined> {
-  const writer = new ByteWriter(RECORD_BYTES * 2);
+  const writer = new ByteWriter(4_096);
   const end = base.changesFrom(meta.revision + 1);
   for (let at = base.changesFrom(meta.compactRevision + 1); ;) {
     writer.reset();

@@ -1,0 +1,56 @@
+/**
+ * Attacks every registered procedure with mutations of the calls and records of the conformance
+ * suites. It tries extreme numbers, and then 5,000 random mutations multiplied by `--effort`. The
+ * samples contain times and random ids, so a failure prints the whole attack.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { inspect } from "node:util";
+import { prng } from "../../../src/base/prng.ts";
+import { allProcedures } from "../../../src/mechanisms/procedures.ts";
+import { EFFORT_FACTOR, SEED } from "../../support/effort.ts";
+import { OffThread } from "../../support/off-thread.ts";
+import type * as attacks from "./attack.ts";
+import { extremeAttacks, randomAttacks } from "./mutate.ts";
+import { recordSamples } from "./samples.ts";
+
+const MUTATIONS = 5_000 * EFFORT_FACTOR;
+/** The CPU time after which an attack counts as hung. A busy machine does not use it up. */
+const HUNG_CPU_MS = 5_000;
+
+const cpuMs = (): number => process.cpuUsage().user / 1_000;
+const samples = await recordSamples();
+const samplesOf = (name: string) => samples.filter(({ procedure }) => procedure === name);
+
+test("[AUTH-22] the conformance suites call or schedule every registered procedure", () => {
+  const missing = allProcedures
+    .map(({ name }) => name)
+    .filter((name) => samplesOf(name).length === 0);
+  assert.deepEqual(missing, []);
+});
+
+test("[AUTH-22] mutated calls and records do no harm outside their namespace", async (t) => {
+  const thread = new OffThread<typeof attacks>(import.meta.resolve("./attack.js"));
+  let startedAt = cpuMs();
+  const isHung = (): boolean => cpuMs() - startedAt > HUNG_CPU_MS;
+  const watchdog = setInterval(() => isHung() && void thread.end(), 500);
+  t.after(() => {
+    clearInterval(watchdog);
+    return thread.end();
+  });
+  let [tried, accepted] = [0, 0];
+  for (const all of [extremeAttacks(samples), randomAttacks(samples, MUTATIONS, prng(SEED))]) {
+    for (const [sample, attack] of all) {
+      startedAt = cpuMs();
+      tried++;
+      const ran = await thread.call("check", sample, attack).catch((cause: unknown) => {
+        const what = isHung() ? "it hangs" : String(cause);
+        const shown = inspect({ now: sample.now, ...attack }, { depth: 9 });
+        throw new Error(`mutation ${tried}, ${sample.procedure}: ${what}\n${shown}`, { cause });
+      });
+      if (ran) accepted++;
+    }
+  }
+  t.diagnostic(`${tried} mutations of ${samples.length} samples, ${accepted} without an error`);
+  assert.ok(accepted > tried / 10, "most attacks were refused before they tested anything");
+});
