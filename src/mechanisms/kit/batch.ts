@@ -16,6 +16,7 @@ import type { CallOptions, Keyspace } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { BATCH_KEYS_MAX, type Procedure, type Tx } from "../../contract/procedure.ts";
+import { deferCall, type DeferredCall } from "../../contract/sql.ts";
 import { readArguments } from "./procedure.ts";
 import { json, list, type Schema } from "./schema.ts";
 
@@ -27,7 +28,13 @@ const ANY_STEPS = list(json, BATCH_KEYS_MAX);
 
 type StepResult<R> = { readonly result: R } | { readonly failure: Failure };
 
-export type BatchProcedure<S, R> = Procedure<readonly S[], readonly StepResult<R>[]>;
+export interface BatchProcedure<S, R> extends Procedure<readonly S[], readonly StepResult<R>[]> {
+  /**
+   * Returns a call of `step` to run after an SQL transaction. Throws INVALID now if the step is
+   * invalid, because no caller would see that error later.
+   */
+  defer(step: S): DeferredCall;
+}
 
 /**
  * Declares a procedure that takes a list of operations, called steps. `run` executes one step. If
@@ -38,7 +45,7 @@ export function batchProcedure<S, R>(
   schema: Schema<S>,
   run: (tx: Tx, step: S) => R,
 ): BatchProcedure<S, R> {
-  return {
+  const batch: BatchProcedure<S, R> = {
     name,
     isBatch: true,
     contention: () => name,
@@ -52,7 +59,9 @@ export function batchProcedure<S, R>(
           return { failure: asFailure(error, name) };
         }
       }),
+    defer: (step) => deferCall(batch, [readArguments(name, schema, step)]),
   };
+  return batch;
 }
 
 /** Returns the result of a step, or throws the step's error. */

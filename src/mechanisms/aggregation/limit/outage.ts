@@ -7,7 +7,8 @@
  *
  * Invariants:
  * - I1 A reply to any call ends the silence for all calls.
- * - I2 A blocked event loop adds at most two ticks to the silence, however long it is blocked.
+ * - I2 A blocked event loop adds at most two ticks to the silence, however long it is blocked. This
+ *   holds for the first `BLOCKS_EXCUSED` blocks of one silence.
  * - I3 An outage is known only while a request is waiting to notice its end.
  * - I4 At most one probe is in flight. Probing stops when no more calls arrive.
  */
@@ -19,6 +20,11 @@ import type { Reply, TakeStep } from "./procedures.ts";
 import { take } from "./procedures.ts";
 
 const TICK_MS = 10;
+/**
+ * Replies are read between blocks of the event loop, and a call needs only a few round trips. If
+ * nothing arrives across this many blocks, the backend is the cause.
+ */
+const BLOCKS_EXCUSED = 10;
 /** How much longer than its `timeoutMs` a call may be delayed in this process. */
 const DELAY_MS_MAX = 10_000;
 const PROBE_TIMEOUT_MS = 5_000;
@@ -40,6 +46,7 @@ export class OutageDetector {
   readonly #clock: Clock;
   readonly #groups = new Map<number, Group>();
   #silentMs = 0;
+  #blocks = 0;
   #countedAt = 0;
   #cancelTick: (() => void) | undefined;
   #isProbing = false;
@@ -99,7 +106,9 @@ export class OutageDetector {
   #scheduleTick(): void {
     this.#countedAt = this.#clock.monotonicMs();
     this.#cancelTick = this.#clock.after(TICK_MS, () => {
-      this.#silentMs += Math.min(this.#clock.monotonicMs() - this.#countedAt, 2 * TICK_MS);
+      const elapsedMs = this.#clock.monotonicMs() - this.#countedAt;
+      const isExcused = elapsedMs > 2 * TICK_MS && ++this.#blocks <= BLOCKS_EXCUSED;
+      this.#silentMs += isExcused ? 2 * TICK_MS : elapsedMs;
       this.#scheduleTick();
       for (const [timeoutMs, { giveUp }] of this.#groups) {
         if (this.#silentMs < timeoutMs) continue;
@@ -111,6 +120,7 @@ export class OutageDetector {
 
   #endSilence(): void {
     this.#silentMs = 0;
+    this.#blocks = 0;
     this.#countedAt = this.#clock.monotonicMs();
   }
 
@@ -118,7 +128,7 @@ export class OutageDetector {
     if (this.#groups.size > 0 || this.#isProbing) return;
     this.#cancelTick?.();
     this.#cancelTick = undefined;
-    this.#silentMs = 0;
+    this.#endSilence();
   }
 
   #onSilence(on: PrimitiveObject, step: TakeStep, timeoutMs: number): Outcome {

@@ -14,7 +14,6 @@ import {
   requireCallback,
   formatValue,
 } from "../../../contract/call-options.ts";
-import { deferCall } from "../../../contract/sql.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
@@ -229,7 +228,8 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     if (options.tx !== undefined) {
       const named = { ...job, id: job.id ?? randomId(on.layer.entropy) };
       const step = { do: "add", prefix: on.prefix, job: named, ...start, replace } as const;
-      await (await joinTransaction(on, options)).stage(deferCall(queueSteps, [step]));
+      const deferred = queueSteps.defer(step);
+      await (await joinTransaction(on, options)).stage(deferred);
       return { ok: true, duplicate: false, id: id ?? named.id };
     }
     let call: CallOptions = { signal: options.signal, timeoutMs: options.timeoutMs };

@@ -7,7 +7,6 @@
  */
 import { QuorateError } from "../../../base/errors.ts";
 import type { DeferredCall } from "../../../contract/sql.ts";
-import { deferCall } from "../../../contract/sql.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
@@ -75,7 +74,7 @@ export async function confirmInTransaction(
 ): Promise<Reply> {
   const joined = await joinTransaction(on, options);
   const settle = (transaction: string, part?: Portion): DeferredCall =>
-    deferCall(inventorySteps, [[on.prefix, { do: "settle", id: first.id, transaction, part }]]);
+    inventorySteps.defer([on.prefix, { do: "settle", id: first.id, transaction, part }]);
   const attempt = async (step: ConfirmStep): Promise<Reply> => {
     const [outcome] = await joined.prepare(
       inventorySteps,

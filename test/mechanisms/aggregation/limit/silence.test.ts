@@ -49,6 +49,18 @@ for (const [blockedMs, admitted] of [
     assert.deepEqual(lines, []);
   });
 
+test("[LIM-15] a process that is blocked again and again still notices a real outage", async (t) => {
+  const { clock, client, backend, flood } = await setUp(t);
+  backend.isHung = true;
+  let admitted: number | undefined;
+  void flood(1).then((count) => (admitted = count));
+  for (let block = 0; block < 20; block++) {
+    client.pause(300);
+    await clock.advance(301);
+  }
+  assert.equal(admitted, 1);
+});
+
 test("[LIM-15] calls that queue behind other calls see no outage", async (t) => {
   const { clock, backend, lines, flood } = await setUp(t);
   backend.latencyMs = 600;
