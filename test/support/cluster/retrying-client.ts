@@ -169,7 +169,9 @@ export class RetryingClient {
     request: Request,
     stamp: CallerStamp | undefined,
   ): Promise<Reply | undefined> {
-    const { scheduler, timeoutMs, replyDelayMs } = this.world;
+    const { scheduler, timeoutMs } = this.world;
+    // Delayed replies are a fault. They must end, or a client with a short timeout may never finish.
+    const replyDelayMs = this.isStopped ? 1 : this.world.replyDelayMs;
     return new Promise((resolve) => {
       const { driver, incarnation } = node;
       const cancelTimeout = scheduler.at(scheduler.nowMs + timeoutMs, () => resolve(undefined));

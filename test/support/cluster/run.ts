@@ -61,8 +61,11 @@ export const HEALED_MS: number = 10 * ELECTION_MS;
 const CAUGHT_UP_MS: number = 3 * ELECTION_MS;
 /** Extra time for a member to notice that its disk has stalled. */
 const STALL_SLACK_MS = 100;
-/** The time limit for all members to catch up after the faults end. */
-const SETTLED_MS = 30_000;
+/**
+ * The time limit for all members to catch up after the faults end. A member may need two snapshots,
+ * and with chunks of 200 bytes each can take 20 s.
+ */
+const SETTLED_MS = 90_000;
 
 export interface RunOptions {
   readonly seed: number;

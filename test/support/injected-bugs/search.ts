@@ -27,10 +27,18 @@ export async function searchForBug(
       else await runCluster({ seed, injection: bug.injection });
     } catch (error) {
       if (!(error instanceof AssertionFailure) && !(error instanceof Violation)) throw error;
-      if (bug.swarm === "raft") simulate({ seed });
-      else await runCluster({ seed });
+      await checkWithoutBug(bug, seed);
       return { seed, violation: error.message.split("\n")[0] ?? "" };
     }
   }
   return undefined;
+}
+
+async function checkWithoutBug({ swarm }: InjectedBug, seed: number): Promise<void> {
+  try {
+    if (swarm === "raft") simulate({ seed });
+    else await runCluster({ seed });
+  } catch (cause) {
+    throw new Error(`seed ${seed} of the ${swarm} simulation fails without a bug`, { cause });
+  }
 }
