@@ -1,24 +1,24 @@
 /**
- * Follows a key: reads its current value, then watches for changes.
+ * Follows a key or a range: reads its current state, then watches for changes.
  *
  * Invariants:
- * - I1 If the watch ends, the key is read again, so the latest state is never missed.
+ * - I1 If the watch ends, the state is read again, so the latest state is never missed.
  * - I2 Following continues across backend restarts. A retryable error is thrown only by the first
  *   read.
  */
-import type { Bytes } from "../../base/bytes.ts";
+import { after, type Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { requireCallOptions } from "../../contract/call-options.ts";
-import type { CallOptions } from "../../contract/keyspace.ts";
+import type { CallOptions, WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import { hasMissedEvents } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import type { KeyValue } from "../../contract/requests.ts";
+import { Backoff } from "../../base/ports/backoff.ts";
 import { sleep } from "../../base/ports/clock.ts";
 import { CallTime } from "./call-time.ts";
-import type { PrimitiveObject } from "./object.ts";
-
-const RETRY_MS = 100;
-const RETRY_MS_MAX = 5_000;
+import { prefixEnd } from "./name.ts";
+import { attachObjectName, type PrimitiveObject } from "./object.ts";
+import { readPages } from "./pages.ts";
 
 export interface Change {
   /** Undefined if the key does not exist. */
@@ -34,6 +34,11 @@ export interface FollowOptions extends CallOptions {
   readonly after?: number | undefined;
 }
 
+/** What `followRange` yields: all keys of the range, or the events of one or more commits. */
+export type RangeUpdate =
+  | { readonly kind: "current"; readonly revision: number; readonly kvs: readonly KeyValue[] }
+  | { readonly kind: "changes"; readonly revision: number; readonly events: readonly WatchEvent[] };
+
 /**
  * Yields the current value of `key` and then each change, until `signal` aborts. Cost: one round
  * trip and one watch.
@@ -41,35 +46,75 @@ export interface FollowOptions extends CallOptions {
 export async function* follow(
   on: PrimitiveObject,
   key: Bytes,
-  { signal, timeoutMs, after }: FollowOptions = {},
+  options: FollowOptions = {},
 ): AsyncGenerator<Change, void> {
-  const { keyspace, clock, closing } = on.layer;
+  const { signal, timeoutMs } = options;
+  const read = async (): Promise<Current> => {
+    const { kv, revision } = await on.read(key, { signal, timeoutMs });
+    return { kvs: kv === undefined ? [] : [kv], revision };
+  };
+  for await (const update of readAndWatch(on, read, { key: on.withNamespace(key) }, options))
+    if (update.kind === "current") yield { kv: update.kvs[0], revision: update.revision };
+    else
+      for (const { kind, kv } of update.events)
+        yield { kv: kind === "put" ? kv : undefined, revision: kv.modRevision };
+}
+
+/**
+ * Yields the object's keys that start with `part`, and then their changes, until `signal` aborts.
+ * After an outage or a compaction it yields `current` again, which replaces all earlier updates.
+ * Keys include the namespace. Cost: one round trip per 1,000 keys, and one watch.
+ */
+export function followRange(
+  on: PrimitiveObject,
+  part: string,
+  { signal, timeoutMs, prevKv }: CallOptions & Pick<WatchRequest, "prevKv"> = {},
+): AsyncGenerator<RangeUpdate, void> {
+  const read = async (): Promise<Current> => {
+    const current = { kvs: [] as KeyValue[], revision: 0 };
+    for await (const { kvs, revision } of readPages(on, part, { signal, timeoutMs })) {
+      current.kvs.push(...kvs);
+      current.revision = revision;
+    }
+    return current;
+  };
+  const prefix = on.withNamespace(on.key(part));
+  return readAndWatch(on, read, { key: after(prefix), end: prefixEnd(prefix), prevKv }, { signal });
+}
+
+type Current = Omit<RangeUpdate & { readonly kind: "current" }, "kind">;
+
+async function* readAndWatch(
+  on: PrimitiveObject,
+  read: () => Promise<Current>,
+  range: WatchRequest,
+  { signal, after: known }: FollowOptions,
+): AsyncGenerator<RangeUpdate, void> {
+  const { keyspace, closing } = on.layer;
   const isStopped = (): boolean => signal?.aborted === true;
-  let retryMs = RETRY_MS;
-  let from = after;
-  let isFirst = after === undefined;
+  const backoff = new Backoff(on.layer);
+  let from = known;
+  let isFirst = known === undefined;
   while (!isStopped()) {
     try {
       if (from === undefined) {
-        const { kv, revision } = await on.read(key, { signal, timeoutMs });
-        yield { kv, revision };
-        from = revision;
+        const current = await read();
+        yield { kind: "current", ...current };
+        from = current.revision;
         isFirst = false;
       }
-      const request = { key: on.withNamespace(key), startRevision: from + 1 };
+      const request = { ...range, startRevision: from + 1 };
       from = undefined;
-      for await (const batch of keyspace.watch(request, { signal })) {
-        retryMs = RETRY_MS;
-        for (const { kind, kv: changed } of batch.events)
-          yield { kv: kind === "put" ? changed : undefined, revision: changed.modRevision };
+      for await (const { events, revision } of keyspace.watch(request, { signal })) {
+        backoff.reset();
+        if (events.length > 0) yield { kind: "changes", revision, events };
       }
     } catch (error) {
       if (isStopped()) return;
-      if (isFirst || closing.aborted || !QuorateError.is(error)) throw error;
+      if (closing.aborted || !QuorateError.is(error)) throw error;
       if (hasMissedEvents(error.failure)) continue;
-      if (error.retry === "never") throw error;
-      await sleep(clock, retryMs, signal);
-      retryMs = Math.min(2 * retryMs, RETRY_MS_MAX);
+      if (isFirst || error.retry === "never") throw attachObjectName(on, error);
+      await backoff.pause(signal);
     }
   }
 }
@@ -142,7 +187,7 @@ export interface WaitOptions extends CallOptions {
 
 /**
  * Follows `key` until `check` returns a value, and returns that value. Returns undefined when
- * `waitMs` elapses. See `FollowOptions` for `after`.
+ * `waitMs` elapses. For `afterRevision`, see `after` in `FollowOptions`.
  *
  * Throws ABORTED (definite) when `signal` aborts, TIMEOUT (definite) when `timeoutMs` elapses, and
  * any error of the first read.
@@ -152,7 +197,7 @@ export async function waitForKey<T>(
   key: Bytes,
   options: WaitOptions | undefined,
   check: (kv: KeyValue | undefined) => T | undefined,
-  after?: number | undefined,
+  afterRevision?: number | undefined,
 ): Promise<T | undefined> {
   requireCallOptions(on.object, options, { waitMs: true });
   const { layer } = on;
@@ -168,8 +213,12 @@ export async function waitForKey<T>(
   };
   const done = layer.keepProcessAlive();
   try {
-    if (after !== undefined) restartTimer();
-    for await (const { kv } of follow(on, key, { signal: following.signal, timeoutMs, after })) {
+    if (afterRevision !== undefined) restartTimer();
+    for await (const { kv } of follow(on, key, {
+      signal: following.signal,
+      timeoutMs,
+      after: afterRevision,
+    })) {
       const result = check(kv);
       if (result !== undefined) return result;
       if (time.waitMs <= 0) break;

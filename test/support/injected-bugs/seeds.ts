@@ -1,11 +1,11 @@
 /** A seed that finds each injected bug. `npm run injected-bugs` rewrites this file. */
 export const SEEDS: Readonly<Record<string, number>> = {
-  E1: 8,
+  E1: 24,
   E2: 73,
-  E3: 7,
-  E4: 153,
+  E3: 159,
+  E4: 438,
   E5: 16,
-  E6: 8,
+  E6: 44,
   E7: 271,
   E8: 188,
   E9: 1972,
