@@ -16,7 +16,7 @@ export function encodeArgs(args: unknown, name: string): Bytes {
       {
         object: `procedure ${name}`,
         what: "was given arguments that JSON cannot represent",
-        remedy: "Pass plain objects, arrays, strings, finite numbers, booleans and null.",
+        remedy: JSON_REMEDY,
       },
       error,
     );
@@ -31,15 +31,82 @@ export function decodeData(json: Bytes): unknown {
 /** The maximum nesting depth of user data. A result that wraps user data may be deeper. */
 export const DATA_DEPTH_MAX = 200;
 
-/** Copies user data through JSON. Throws if the data cannot be encoded or is nested too deeply. */
-export function jsonCopy(value: unknown): unknown {
-  if (value === undefined) return undefined;
-  const copy: unknown = JSON.parse(JSON.stringify(value));
-  if (isTooDeep(copy)) throw new RangeError(`it is nested deeper than ${DATA_DEPTH_MAX} levels`);
-  return copy;
+/**
+ * The type that a value of type `T` has after it was stored as JSON. A value with `toJSON` takes
+ * the form that this method returns, so a `Date` becomes a string. Methods are left out.
+ */
+export type JsonOf<T> = unknown extends T
+  ? T
+  : T extends string | number | boolean | null | undefined | void
+    ? T
+    : T extends { toJSON(): infer Form }
+      ? Form
+      : T extends bigint | symbol | Method | ReadonlyMap<unknown, unknown> | ReadonlySet<unknown>
+        ? never
+        : T extends readonly (infer Item)[]
+          ? Item[] extends T
+            ? T extends unknown[]
+              ? JsonOf<Item>[]
+              : readonly JsonOf<Item>[]
+            : { [At in keyof T]: JsonOf<T[At]> }
+          : {
+              [
+                N in keyof T as T[N] extends Method ? (unknown extends T[N] ? N : never) : N
+              ]: JsonOf<T[N]>;
+            };
+
+type Method = (...args: never[]) => unknown;
+
+/**
+ * Returns the JSON form of a user's value, or a problem if JSON would lose a part of it. The
+ * problem starts with the path of that part below `name`: `result.parcel is a bigint`. A field that
+ * is undefined is left out. Never throws.
+ */
+export function toJsonData(
+  value: unknown,
+  name: string,
+): { readonly value: unknown } | { readonly problem: string } {
+  const path = [name];
+  try {
+    return { value: copy(value, path) };
+  } catch (error) {
+    if (path.length > DATA_DEPTH_MAX + 1)
+      return { problem: `${name} is circular, or nested deeper than ${DATA_DEPTH_MAX} levels` };
+    const what = typeof error === "string" ? `is ${error}` : `cannot be read: ${String(error)}`;
+    return { problem: `${path.join(".").slice(0, 200)} ${what}` };
+  }
 }
 
-export function isTooDeep(data: unknown, levelsLeft: number = DATA_DEPTH_MAX): boolean {
-  if (typeof data !== "object" || data === null) return false;
-  return levelsLeft === 0 || Object.values(data).some((each) => isTooDeep(each, levelsLeft - 1));
+export const JSON_REMEDY =
+  "Use plain objects, arrays, strings, finite numbers, booleans, null, and values with toJSON.";
+
+/** Throws a description of the first part that JSON would lose. `path` then leads to that part. */
+function copy(given: unknown, path: string[]): unknown {
+  const toJSON: unknown = (given as { readonly toJSON?: unknown } | null | undefined)?.toJSON;
+  const value: unknown = typeof toJSON === "function" ? toJSON.call(given) : given;
+  if (value === null && given !== null && classOf(given) === "Date") throw "an invalid Date";
+  if (value === null || value === undefined) return value;
+  if (typeof value === "string" || typeof value === "boolean") return value;
+  if (typeof value === "number") {
+    if (Number.isFinite(value)) return value;
+    throw String(value);
+  }
+  if (typeof value !== "object") throw `a ${typeof value}`;
+  if (path.length > DATA_DEPTH_MAX) throw path.push("");
+  const isList = Array.isArray(value);
+  if (!isList && classOf(value) !== "Object") throw `of type ${classOf(value)}`;
+  const fields: [string, unknown][] = [];
+  for (const [name, field] of isList ? value.entries() : Object.entries(value)) {
+    path.push(String(name));
+    const copied = copy(field, path);
+    if (copied !== undefined) fields.push([String(name), copied]);
+    else if (isList) throw "undefined";
+    path.pop();
+  }
+  return isList ? fields.map(([, item]) => item) : Object.fromEntries(fields);
+}
+
+/** Returns the built-in class of a value, such as `Map`. A user's own class counts as `Object`. */
+export function classOf(value: unknown): string {
+  return Object.prototype.toString.call(value).slice("[object ".length, -1);
 }

@@ -58,6 +58,8 @@ export interface CommitmentLayer {
   readonly accept?: Guarantee["consistency"] | undefined;
   /** Receives errors from background work. */
   readonly logger?: { warn(message: string): void } | undefined;
+  /** Receives work that has failed for good, if there is no `logger` and no `onError`. */
+  readonly standardError?: CommitmentLayer["logger"];
   /** The namespace prefix of every key. Empty by default. */
   readonly prefix: Bytes;
   /**

@@ -1,4 +1,4 @@
-/** The option `retry`, which has the same form wherever work is retried. */
+/** The options `retry` and `timeoutMs`, which have the same form wherever a handler runs. */
 import { fail } from "../base/errors.ts";
 import { requireKnownOptions, formatValue } from "./call-options.ts";
 
@@ -13,7 +13,8 @@ export interface RetryOptions {
 
 type RetryPolicy = Readonly<Record<keyof RetryOptions, number>>;
 
-const CENTURY_MS = 36_525 * 86_400_000;
+const DAY_MS = 86_400_000;
+const CENTURY_MS = 36_525 * DAY_MS;
 
 /** Fills in the defaults. Throws INVALID for an unknown option or an invalid value. */
 export function parseRetry(
@@ -30,6 +31,14 @@ export function parseRetry(
   for (const [name, ms] of Object.entries({ minMs, maxMs }))
     if (!isDuration(ms)) throw invalid(name, ms, "Give milliseconds, up to 100 years.");
   return { attempts, minMs, maxMs };
+}
+
+/** Throws INVALID unless `timeoutMs` is undefined, or a time limit that a timer can measure. */
+export function requireHandlerTimeout(object: string, timeoutMs: unknown): void {
+  if (timeoutMs === undefined) return;
+  if (isDuration(timeoutMs) && timeoutMs > 0 && timeoutMs <= 24 * DAY_MS) return;
+  const remedy = "Give a positive duration in milliseconds, at most 24 days.";
+  throw fail("INVALID", { object, what: `timeoutMs is ${formatValue(timeoutMs)}`, remedy });
 }
 
 /** Reports whether `given` is a duration in ms between 0 and 100 years. */

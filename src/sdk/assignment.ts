@@ -1,21 +1,13 @@
 /** The entry point `quorate/assignment`. */
 export { schedule } from "../mechanisms/assignment/schedule/schedule.ts";
-export type {
-  Backfilled,
-  ScheduleHandle,
-  ScheduleWorker,
-} from "../mechanisms/assignment/schedule/schedule.ts";
+export type { Backfilled, ScheduleHandle } from "../mechanisms/assignment/schedule/schedule.ts";
 export type { ScheduleOptions, ScheduleTimes } from "../mechanisms/assignment/schedule/plan.ts";
 export type {
   ScheduleExplanation,
   ScheduleRun,
   ScheduleStatus,
 } from "../mechanisms/assignment/schedule/status.ts";
-export type {
-  ScheduledRun,
-  ScheduledWork,
-  ScheduleWorkOptions,
-} from "../mechanisms/assignment/schedule/worker.ts";
+export type { ScheduledRun, ScheduledWork } from "../mechanisms/assignment/schedule/worker.ts";
 export { define } from "./define.ts";
 export { queue } from "../mechanisms/assignment/queue/queue.ts";
 export type {
@@ -30,15 +22,13 @@ export type {
 export type { ChildJob } from "../mechanisms/assignment/queue/producer.ts";
 export type { ChildPolicy, JobState } from "../mechanisms/assignment/queue/layout.ts";
 export type { ChildInfo, JobInfo } from "../mechanisms/assignment/queue/job-info.ts";
-export { JobError } from "../mechanisms/assignment/queue/worker.ts";
+export { JobError } from "../mechanisms/kit/outcome.ts";
+export type { AttemptInfo } from "../mechanisms/kit/attempts.ts";
+export type { Work, WorkOptions } from "../mechanisms/kit/worker.ts";
+export type { OnSuccess } from "../mechanisms/assignment/queue/on-success.ts";
 export type { BatchHandler, BatchOptions } from "../mechanisms/assignment/queue/batches.ts";
 export type { QueueDefinition, QueueOptions } from "../mechanisms/assignment/queue/definition.ts";
-export type {
-  Handler,
-  RunningJob,
-  Work,
-  WorkOptions,
-} from "../mechanisms/assignment/queue/worker.ts";
+export type { Handler, RunningJob } from "../mechanisms/assignment/queue/worker.ts";
 export { anchorHash } from "../structures/assignment/anchor.ts";
 export type { AnchorHash, AnchorOptions } from "../structures/assignment/anchor.ts";
 export { jumpHash } from "../structures/assignment/jump.ts";

@@ -210,6 +210,7 @@ function quorateOptions(options: ConnectOptions): ConstructorParameters<typeof Q
     sessionTtlMs: options.sessionTtlMs ?? SESSION_TTL_MS,
     accept: options.accept,
     logger: options.logger,
+    standardError: console,
   };
 }
 

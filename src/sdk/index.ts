@@ -9,7 +9,9 @@ export { QuorateError } from "../base/errors.ts";
 export type { ErrorCode, Failure, Outcome, Retry } from "../base/errors.ts";
 export type { Guarantee } from "../contract/guarantee.ts";
 export type { SqlTransaction } from "../contract/sql.ts";
-export { JobError } from "../mechanisms/assignment/queue/worker.ts";
+export { JobError } from "../mechanisms/kit/outcome.ts";
+export type { Work, WorkOptions } from "../mechanisms/kit/worker.ts";
+export type { JsonOf } from "../contract/json-data.ts";
 export { define } from "./define.ts";
 export type { Explained, ExplainOptions, Primitive } from "../mechanisms/explain.ts";
 export type {

@@ -33,6 +33,7 @@ export interface LayerOptions {
    */
   readonly accept?: Guarantee["consistency"] | undefined;
   readonly logger?: CommitmentLayer["logger"];
+  readonly standardError?: CommitmentLayer["logger"];
 }
 
 /** A commitment layer with the lifecycle methods that its connection needs. */
@@ -103,6 +104,7 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
     identity: options.identity,
     accept: options.accept,
     logger: options.logger,
+    standardError: options.standardError,
     prefix: "" as Bytes,
     session,
     onLost: (listener) => {

@@ -14,6 +14,7 @@ import type { LimitOptions } from "../mechanisms/aggregation/limit/policy.ts";
 import type { ScheduleOptions } from "../mechanisms/assignment/schedule/plan.ts";
 import type { ScheduleHandle } from "../mechanisms/assignment/schedule/schedule.ts";
 import { schedule } from "../mechanisms/assignment/schedule/schedule.ts";
+import type { JsonOf } from "../contract/json-data.ts";
 import type { QueueDefinition, QueueOptions } from "../mechanisms/assignment/queue/definition.ts";
 import type { QueueHandle } from "../mechanisms/assignment/queue/queue.ts";
 import { queue } from "../mechanisms/assignment/queue/queue.ts";
@@ -168,7 +169,7 @@ export class Primitives implements OnCommitment {
     name: Name,
     options: OutboxOptions<Out> & { readonly payload: StandardSchema<In, Out> },
   ): OutboxHandle<In, Out>;
-  outbox<T = unknown>(name: Name, options?: OutboxOptions<T>): OutboxHandle<T>;
+  outbox<T = unknown>(name: Name, options?: OutboxOptions<JsonOf<T>>): OutboxHandle<T, JsonOf<T>>;
   outbox(given: OutboxDefinition | Name, options?: OutboxOptions<unknown>): OutboxHandle {
     return outbox(this, given as Name, options);
   }
@@ -206,7 +207,7 @@ export class Primitives implements OnCommitment {
     name: Name,
     options: QueueOptions<Out> & { readonly payload: StandardSchema<In, Out> },
   ): QueueHandle<In, Out>;
-  queue<T = unknown>(name: Name, options?: QueueOptions<T>): QueueHandle<T>;
+  queue<T = unknown>(name: Name, options?: QueueOptions<JsonOf<T>>): QueueHandle<T, JsonOf<T>>;
   queue(given: QueueDefinition | Name, options?: QueueOptions<unknown>): QueueHandle {
     return queue(this, given as Name, options);
   }

@@ -27,7 +27,6 @@ export type {
   Message,
   OutboxHandle,
   PublishOptions,
-  RelayOptions,
 } from "../mechanisms/suppression/outbox/outbox.ts";
 export type {
   OutboxDefinition,

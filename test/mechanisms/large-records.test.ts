@@ -32,16 +32,21 @@ class CountingStore extends ProcedureStore {
   }
 }
 
-test("[INPUT-5] the large jobs of a dead worker fail, and are later deleted, one at a time", () => {
+test("[INPUT-5] the large jobs of a dead worker become ready, and failed ones are deleted one at a time", () => {
   const store = new CountingStore();
+  const turn = { do: "turn", prefix, by: "w", turn: 1, claimMs: 4_000, want: 4 } as const;
   for (let i = 0; i < 3; i++) store.run(queueSteps, [{ do: "add", prefix, job, delayMs: 0 }]);
   store.run(queueSteps, [{ do: "add", prefix, job: { retry: [5], keep: [] }, delayMs: 0 }]);
-  store.run(queueSteps, [
-    { do: "turn", prefix, worker: "w", turn: 1, claimMs: 4_000, reports: [], want: 4 },
-  ]);
+  store.run(queueSteps, [{ ...turn, worker: "dead", reports: [] }]);
   assert.equal(store.keys(`${prefix}c`).length, 4);
-  store.tick(5_000);
-  assert.deepEqual([store.keys(`${prefix}f`).length, store.keys(`${prefix}r`).length], [3, 1]);
+  store.tick(4_500);
+  assert.deepEqual([store.keys(`${prefix}c`).length, store.keys(`${prefix}r`).length], [0, 4]);
+  store.run(queueSteps, [{ ...turn, worker: "next", want: 3, reports: [] }]);
+  const claim = store.revision;
+  const reports = ["a1", "a2", "a3"].map((name) => ({ job: name, claim, is: "failed" as const }));
+  store.run(queueSteps, [{ ...turn, worker: "next", turn: 2, want: 0, reports }]);
+  assert.equal(store.keys(`${prefix}f`).length, 3);
+  store.most = 0;
   store.tick(120_000);
   assert.deepEqual([store.keys(`${prefix}j`).length, store.most], [1, 1]);
 });

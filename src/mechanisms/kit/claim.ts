@@ -1,106 +1,104 @@
 /**
- * Renews a claim while work runs. A claim expires unless it is renewed, so another process can take
- * over after a crash.
+ * The holder's side of a deadline hold. The backend ends a claim unless it is renewed, so another
+ * process can take over after a crash.
  *
  * Invariants:
- * - I1 The work's signal aborts before another process can take the claim, even if the backend is
- *   unreachable.
- * - I2 Work never starts under a claim that may have expired.
- * - I3 Closing the connection aborts the signal. The claim is still renewed until the work ends.
+ * - I1 A claim counts as lost here before the backend can give it to another process, even if the
+ *   backend is unreachable. Time is measured from when the last successful request was sent.
+ * - I2 A lost claim stays lost.
  */
-import { fail, QuorateError } from "../../base/errors.ts";
+import { fail, type QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
-import { onAbort } from "../../base/ports/on-abort.ts";
 import { liveSignal } from "./live-signal.ts";
 import type { PrimitiveObject } from "./object.ts";
 
-/**
- * A claim is renewed every `EXTEND_SHARE * claimMs`. The work may rely on each renewal for
- * `SAFE_SHARE * claimMs`.
- */
-const EXTEND_SHARE = 1 / 3;
+/** A claim is renewed after this share of `claimMs`. */
+export const RENEW_SHARE: number = 1 / 3;
+/** The holder may rely on a renewal for this share of `claimMs`. */
 const SAFE_SHARE = 0.9;
 
-export interface Claim {
-  /** How long the claim lasts after each extension, in ms. */
-  readonly claimMs: number;
-  /** The monotonic time at which the request for the claim was sent, in ms. */
-  readonly takenAt: number;
-  /** Extends the claim. Returns false if another process has taken it over. */
-  readonly extend: () => Promise<boolean>;
+export class Claim {
+  readonly #on: PrimitiveObject;
+  readonly #claimMs: number;
+  readonly #onLost: (reason: QuorateError) => void;
+  #safeUntil = Infinity;
+  #cancelTimer: Cancel = () => {};
+
+  /** `sentAt` is the monotonic time at which the request for the claim was sent, in ms. */
+  constructor(
+    on: PrimitiveObject,
+    claimMs: number,
+    sentAt: number,
+    onLost: (reason: QuorateError) => void,
+  ) {
+    this.#on = on;
+    this.#claimMs = claimMs;
+    this.#onLost = onLost;
+    this.renewed(sentAt);
+  }
+
+  /** Checks the clock, so the result is right even just after the process was paused. */
+  isHeld(): boolean {
+    if (this.#on.layer.clock.monotonicMs() < this.#safeUntil) return true;
+    this.lose("its claim could not be renewed in time");
+    return false;
+  }
+
+  /** Records that the backend confirmed a renewal that was sent at `sentAt`. */
+  renewed(sentAt: number): void {
+    if (!this.isHeld()) return;
+    this.#safeUntil = sentAt + this.#claimMs * SAFE_SHARE;
+    this.#setTimer();
+  }
+
+  lose(what: string): void {
+    if (this.#safeUntil === -Infinity) return;
+    this.end();
+    const remedy = "Throw to stop the work: another process may have begun it.";
+    this.#onLost(fail("LOST", { object: this.#on.object, what, remedy }));
+  }
+
+  /** Gives up the claim without calling `onLost`. */
+  end(): void {
+    this.#cancelTimer();
+    this.#safeUntil = -Infinity;
+  }
+
+  #setTimer(): void {
+    const { clock } = this.#on.layer;
+    const check = (): void => {
+      // A timer can fire a little early.
+      if (this.isHeld()) this.#setTimer();
+    };
+    const leftMs = Math.ceil(this.#safeUntil - clock.monotonicMs());
+    this.#cancelTimer();
+    this.#cancelTimer = clock.after(leftMs, check, { idle: true });
+  }
 }
 
-/**
- * Runs `work` while renewing the claim. The work's signal is created on first use, and aborts with
- * LOST if the claim is lost. Returns undefined if the claim was lost before the work could start.
- */
-export async function whileClaimed<T>(
-  on: PrimitiveObject,
-  { claimMs, takenAt, extend }: Claim,
-  work: (signal: () => AbortSignal) => Promise<T>,
-): Promise<T | undefined> {
-  const { clock, closing } = on.layer;
-  let controller: AbortController | undefined;
-  let reason: unknown;
-  const abort = (why: unknown): void => {
-    reason ??= why;
-    controller?.abort(reason);
-  };
-  const signal = (): AbortSignal => {
-    if (controller === undefined) {
-      controller = new AbortController();
-      liveSignal(controller.signal, isLost);
-      if (reason !== undefined) controller.abort(reason);
-    }
-    return controller.signal;
-  };
-  let safeUntil = takenAt + claimMs * SAFE_SHARE;
-  let isExtending = false;
-  let cancel: Cancel = () => {};
-  const lose = (what: string): void => {
-    cancel();
-    safeUntil = -Infinity;
-    const remedy = "Stop the work: another process may have begun it.";
-    abort(fail("LOST", { object: on.object, what, remedy }));
-  };
-  const isLost = (): boolean => {
-    if (safeUntil > clock.monotonicMs()) return false;
-    if (safeUntil !== -Infinity) lose("its claim could not be extended in time");
-    return true;
-  };
-  const renew = async (): Promise<void> => {
-    isExtending = true;
-    const sentAt = clock.monotonicMs();
-    try {
-      if (!(await extend())) lose("its claim was taken over");
-      else if (safeUntil !== -Infinity) safeUntil = sentAt + claimMs * SAFE_SHARE;
-    } catch (error) {
-      // After a retryable error, the timer tries again until the deadline. After any other error,
-      // the claim counts as lost.
-      if (!QuorateError.is(error) || error.retry === "never") lose("its claim cannot be extended");
-    } finally {
-      isExtending = false;
-    }
-  };
-  const onTimer = (): void => {
-    if (isLost()) return;
-    if (!isExtending) void renew();
-    const leftMs = safeUntil - clock.monotonicMs();
-    cancel = clock.after(Math.min(leftMs, claimMs * EXTEND_SHARE), onTimer);
-  };
-  // If the claim's reply arrived late, the claim may have expired already. Renew it before
-  // starting.
-  if (safeUntil <= clock.monotonicMs()) {
-    safeUntil = Infinity;
-    await renew();
-    if (isLost() || safeUntil === Infinity) return undefined;
+/** The abort signal of a handler. It is created on first use, because short work rarely reads it. */
+export class HandlerSignal {
+  /** The reason of the first abort. */
+  reason: QuorateError | undefined;
+  readonly #check: () => void;
+  #controller: AbortController | undefined;
+
+  /** `check` runs whenever the handler reads the signal's state, and may call `abort`. */
+  constructor(check: () => void) {
+    this.#check = check;
   }
-  cancel = clock.after(claimMs * EXTEND_SHARE, onTimer);
-  const stopClosing = onAbort(closing, () => abort(closing.reason));
-  try {
-    return await work(signal);
-  } finally {
-    cancel();
-    stopClosing();
+
+  get(): AbortSignal {
+    if (this.#controller === undefined) {
+      this.#controller = new AbortController();
+      liveSignal(this.#controller.signal, this.#check);
+      if (this.reason !== undefined) this.#controller.abort(this.reason);
+    }
+    return this.#controller.signal;
+  }
+
+  abort(reason: QuorateError): void {
+    this.reason ??= reason;
+    this.#controller?.abort(this.reason);
   }
 }

@@ -1,8 +1,10 @@
 /** Formats values thrown by user code, for stored records and logs. */
+import type { CommitmentLayer } from "../../contract/layer.ts";
 import type { PrimitiveObject } from "./object.ts";
 
 const LINE_LENGTH_MAX = 1_000;
 const CAUSES_MAX = 4;
+const FRAMES_MAX = 5;
 
 /**
  * Formats any value in at most 1,000 characters. Errors include their causes, and plain objects
@@ -22,16 +24,30 @@ export function errorText(value: unknown, causesLeft: number = CAUSES_MAX): stri
   }
 }
 
-/** Logs a warning with the stack of `thrown`, if the connection has a logger. Never throws. */
-export function warn(on: PrimitiveObject, what: string, thrown: unknown): void {
+/** Returns the first frames of an error's stack, or undefined if it has none. Never throws. */
+export function shortStack(thrown: unknown): string | undefined {
+  const frames = framesOf(thrown).trim().split(/\n\s*/, FRAMES_MAX);
+  return frames.join("\n").slice(0, LINE_LENGTH_MAX) || undefined;
+}
+
+/** Logs a warning with the stack of `thrown`, if there is a logger. Never throws. */
+export function warn(
+  on: PrimitiveObject,
+  what: string,
+  thrown: unknown,
+  logger: CommitmentLayer["logger"] = on.layer.logger,
+): void {
   try {
-    on.layer.logger?.warn(`${on.object}: ${what}: ${errorText(thrown)}${framesOf(thrown)}`);
+    logger?.warn(`${on.object}: ${what}: ${errorText(thrown)}${framesOf(thrown)}`);
   } catch {
     // A broken logger must not stop a worker.
   }
 }
 
 function framesOf(thrown: unknown): string {
-  const { stack } = (thrown ?? {}) as Partial<Error>;
-  return /\n\s+at .*/s.exec(stack ?? "")?.[0] ?? "";
+  try {
+    return /\n\s+at .*/s.exec((thrown as Partial<Error> | undefined)?.stack ?? "")?.[0] ?? "";
+  } catch {
+    return "";
+  }
 }

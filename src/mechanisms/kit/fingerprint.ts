@@ -1,9 +1,10 @@
 /** Payload fingerprints. Equal JSON values have the same fingerprint, regardless of field order. */
 import { fromArray, toArray, utf8 } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
+import { classOf } from "../../contract/json-data.ts";
 import type { Sha256 } from "../../base/ports/digest.ts";
 
-/** Returns the fingerprint, or "" if there is no payload. Throws INVALID for a circular payload. */
+/** Returns the fingerprint, or "" if there is no payload. Throws INVALID if JSON loses a part. */
 export function fingerprint(payload: unknown, sha256: Sha256): string {
   if (payload === undefined) return "";
   const digest = sha256();
@@ -15,12 +16,14 @@ export function fingerprint(payload: unknown, sha256: Sha256): string {
 
 /** Serialises `payload` as JSON, with the fields of each object sorted by name. */
 function canonicalJson(payload: unknown): string {
-  const sorted = (_name: string, value: unknown): unknown =>
-    typeof value === "object" && value !== null && !Array.isArray(value)
-      ? Object.fromEntries(Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1)))
-      : typeof value === "bigint"
-        ? `${value}n`
-        : value;
+  const sorted = (name: string, value: unknown): unknown => {
+    if (typeof value === "bigint") return `${value}n`;
+    if (typeof value !== "object" || value === null || Array.isArray(value)) return value;
+    // JSON turns a Map or FormData into {}, so all such payloads would be equal.
+    if (classOf(value) !== "Object" && !(value instanceof Uint8Array))
+      throw new Error(`${name || "it"} is of type ${classOf(value)}`);
+    return Object.fromEntries(Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1)));
+  };
   try {
     return JSON.stringify(payload, sorted) ?? "";
   } catch (error) {

@@ -24,6 +24,8 @@ export interface Change {
   /** Undefined if the key does not exist. */
   readonly kv: KeyValue | undefined;
   readonly revision: number;
+  /** True if the key was read rather than watched, so earlier changes may have been missed. */
+  readonly isRead?: true | undefined;
 }
 
 export interface FollowOptions extends CallOptions {
@@ -54,7 +56,8 @@ export async function* follow(
     return { kvs: kv === undefined ? [] : [kv], revision };
   };
   for await (const update of readAndWatch(on, read, { key: on.withNamespace(key) }, options))
-    if (update.kind === "current") yield { kv: update.kvs[0], revision: update.revision };
+    if (update.kind === "current")
+      yield { kv: update.kvs[0], revision: update.revision, isRead: true };
     else
       for (const { kind, kv } of update.events)
         yield { kv: kind === "put" ? kv : undefined, revision: kv.modRevision };

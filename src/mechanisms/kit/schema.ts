@@ -65,6 +65,12 @@ export const durationMs: Schema<number> = between(0, Number.MAX_SAFE_INTEGER);
 /** A time in ms since 1970 that a `Date` can hold. */
 export const instantMs: Schema<number> = between(-8.64e15, 8.64e15);
 
+export const shortText: Schema<string> = where(
+  text,
+  "text of at most 2,000 characters",
+  ({ length }) => length <= 2_000,
+);
+
 const NOT_A_BYTE = /[\u0100-\uffff]/;
 export const bytes: Schema<string> = where(
   text,

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
-import type { ClaimedJob, Report } from "../../../src/mechanisms/assignment/queue/procedures.ts";
+import type { ClaimedJob, Report } from "../../../src/mechanisms/assignment/queue/turn.ts";
 import { queueSteps } from "../../../src/mechanisms/assignment/queue/procedures.ts";
 import type {
   Handler,
@@ -64,7 +64,10 @@ export class TestQueue<T> {
     // heartbeats rare. Frequent heartbeats would hide a missed wake-up, because a heartbeat also
     // finds new jobs.
     const defaults = { claimMs: HOUR_MS, keepResultMs: HOUR_MS, retry: { attempts: 1 } };
-    this.definition = define.queue<T>(`queue-${++lastId}`, { ...defaults, ...options });
+    this.definition = define.queue(`queue-${++lastId}`, {
+      ...defaults,
+      ...(options as QueueOptions<unknown>),
+    }) as QueueDefinition<T>;
     this.jobs = sessions.a.queue(this.definition);
     this.remote = sessions.b.queue(this.definition);
     this.#sessions = sessions;
@@ -93,7 +96,15 @@ export class TestQueue<T> {
       reports: readonly Report[],
     ): Promise<readonly ClaimedJob[] | undefined> => {
       const [prefix, want] = [`q/${this.definition.name}/`, 1 - reports.length];
-      const step = { prefix, worker, turn: 1 + reports.length, claimMs: 20, want, reports };
+      const step = {
+        prefix,
+        worker,
+        by: worker,
+        turn: 1 + reports.length,
+        claimMs: 20,
+        want,
+        reports,
+      };
       const { keyspace } = this.#sessions.b.commitment;
       const [outcome] = (await keyspace.run(queueSteps, [{ do: "turn", ...step }])).result;
       assert.ok(outcome !== undefined && "result" in outcome);

@@ -5,7 +5,6 @@ import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { TestContext } from "node:test";
 
 const cli = join(import.meta.dirname, "../../../src/cli/main.js");
 
@@ -15,7 +14,9 @@ export interface ServerProcess {
 }
 
 /** Starts a server. The server is killed when the test ends, even if it is paused. */
-export async function serve(test: TestContext): Promise<ServerProcess> {
+export async function serve(test: {
+  after(cleanup: () => Promise<void>): void;
+}): Promise<ServerProcess> {
   const directory = mkdtempSync(join(tmpdir(), "quorate-serving-"));
   const flags = ["serve", "--data-dir", directory, "--listen", "127.0.0.1:0", "--output", "json"];
   const child = spawn(process.execPath, [cli, ...flags], { stdio: ["ignore", "pipe", "inherit"] });

@@ -46,7 +46,10 @@ test("[QUE-36] any value that a handler throws is stored as readable text and lo
     assert.deepEqual(await jobs.result(id), { ok: false, reason: "failed", why });
   }
   assert.equal(warned.length, 3);
-  assert.match(warned[0] ?? "", /^queue j: job #1, attempt 1: .*refused\n.*errors\.test/);
+  assert.match(
+    warned[0] ?? "",
+    /^queue j: job #1, attempt 1 of 1, failed for good: .*refused\n.*errors\.test/,
+  );
 });
 
 test("[QUE-36] a job that times out and a scheduled run that throws are logged once each", async () => {
@@ -58,7 +61,7 @@ test("[QUE-36] a job that times out and a scheduled run that throws are logged o
   schedule(on, "s", { everyMs: 1_000 }).work(() => assert.fail("broken"));
   await world.clock.advance(1_500);
   assert.equal(state.warned.length, 2);
-  assert.match(state.warned.join("\n"), /longer than 100 ms\nschedule s: .*broken/);
+  assert.match(state.warned.join("\n"), /longer than 100 ms.*\nschedule s: .*broken/);
 });
 
 test("[QUE-37] queue and schedule workers wait while the store is full, then resume", async () => {

@@ -112,6 +112,7 @@ test("[PROC-BYTES] a wide key of once, or a list as a worker's name, leaves snap
   const steps = ["o/x/\u0141", "o/x/B"].map((key) => ({ ...begin, key }));
   const turn = {
     do: "turn",
+    by: "tenant",
     prefix: "q/x/",
     worker: ["w"],
     turn: 1,

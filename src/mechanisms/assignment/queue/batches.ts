@@ -1,5 +1,6 @@
 /** Passes many jobs to one handler call. Each job keeps its own claim, retries and result. */
 import type { Clock } from "../../../base/ports/clock.ts";
+import type { WorkOptions } from "../../kit/worker.ts";
 import type { Handler, RunningJob } from "./worker.ts";
 
 /**
@@ -10,12 +11,11 @@ export type BatchHandler<T> = (
   jobs: readonly RunningJob<T>[],
 ) => void | readonly unknown[] | Promise<void | readonly unknown[]>;
 
-export interface BatchOptions {
+export interface BatchOptions<T = unknown> extends Omit<WorkOptions<RunningJob<T>>, "concurrency"> {
   /** The maximum number of jobs in a batch. */
   readonly size: number;
   /** How long to wait for a batch to fill after its first job arrives. Default: 50. */
   readonly waitMs?: number | undefined;
-  readonly signal?: AbortSignal | undefined;
 }
 
 interface Batch<T> {
@@ -28,7 +28,8 @@ interface Batch<T> {
 export function inBatches<T>(
   clock: Clock,
   handler: BatchHandler<T>,
-  { size, waitMs = 50 }: BatchOptions,
+  size: number,
+  waitMs = 50,
 ): Handler<T> {
   let open: Batch<T> | undefined;
   const start = (): Batch<T> => {

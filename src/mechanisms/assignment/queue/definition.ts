@@ -5,11 +5,17 @@
 import { fail } from "../../../base/errors.ts";
 import type { OptionNames } from "../../../contract/call-options.ts";
 import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
+import type { JsonOf } from "../../../contract/json-data.ts";
 import { parseRate, type Rate, RATE_REMEDY } from "../../kit/rate.ts";
 import { nameText, type Name } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
-import { isDuration, parseRetry, type RetryOptions } from "../../../contract/retry-options.ts";
+import {
+  isDuration,
+  parseRetry,
+  requireHandlerTimeout,
+  type RetryOptions,
+} from "../../../contract/retry-options.ts";
 import { isDefinition } from "../../kit/definition.ts";
 
 export const QUEUE: Kind = {
@@ -46,7 +52,8 @@ export interface QueueOptions<T> {
   readonly rate?: Rate | undefined;
   /**
    * The retry policy. A job gets 5 attempts by default. The delay between attempts doubles from
-   * `minMs` (default 1,000) up to `maxMs` (default 60,000).
+   * `minMs` (default 1,000) up to `maxMs` (default 60,000). Lost claims are counted apart: a job
+   * may lose as many claims as it has attempts, and at least three.
    */
   readonly retry?: RetryOptions | undefined;
   /**
@@ -96,7 +103,10 @@ export function defineQueue<In, Out = In>(
   name: Name,
   options: QueueOptions<Out> & { readonly payload: StandardSchema<In, Out> },
 ): QueueDefinition<In, Out>;
-export function defineQueue<T = unknown>(name: Name, options?: QueueOptions<T>): QueueDefinition<T>;
+export function defineQueue<T = unknown>(
+  name: Name,
+  options?: QueueOptions<JsonOf<T>>,
+): QueueDefinition<T, JsonOf<T>>;
 export function defineQueue(name: Name, options: QueueOptions<never> = {}): object {
   const definition = { ...options, kind: "queue", name: nameText(name, "queue") } as const;
   requireKnownOptions(`queue ${definition.name}`, options, NAMES);
@@ -163,15 +173,7 @@ function readPolicy(definition: Named, label: string): QueuePolicy {
       throw invalid(what, given, "Give a duration in milliseconds, at most 100 years.");
   if (!(claimMs >= 100 && isDuration(claimMs)))
     throw invalid("claimMs", claimMs, "Give at least 100 milliseconds.");
-  if (
-    timeoutMs !== undefined &&
-    !(isDuration(timeoutMs) && timeoutMs > 0 && timeoutMs <= 24 * DAY_MS)
-  )
-    throw invalid(
-      "timeoutMs",
-      timeoutMs,
-      "Give a positive duration in milliseconds, at most 24 days.",
-    );
+  requireHandlerTimeout(label, timeoutMs);
   for (const what of ["key", "fairBy", "weight"] as const)
     if (!["function", "undefined"].includes(typeof definition[what]))
       throw invalid(what, definition[what], "Give a function.");

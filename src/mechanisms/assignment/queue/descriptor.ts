@@ -38,13 +38,16 @@ export const queueDescriptor: Descriptor = {
     shape: "centralised: each job has a record and one state entry",
     what: "which worker runs which job, and in what order",
     how: "a worker claims jobs for a short time and keeps renewing its claims",
-    failure: "other workers take the jobs of an unresponsive worker; its late results are rejected",
+    failure:
+      "other workers take the jobs of an unresponsive worker; its late outcome counts unless the job was claimed again",
     speed: "a process batches all of its operations into one request at a time",
   },
   guarantee:
     "a job completes at least once, unless it is cancelled or all of its attempts fail; only one worker at a time has a valid claim on it",
   failureModes: [
     "if a worker dies between the effect and its report, the job runs again with the same id and a higher token",
+    "a job that has lost two claims runs alone in its worker, so a job that kills its process fails alone",
+    "a payload that the worker's schema refuses waits up to an hour for another worker, and then fails",
     "a permanently failed job needs a manual retry, and is deleted after keepFailedMs",
     "if a process dies while adding a large flow, the parent fails after 30 s, and some children may have run",
     "all jobs are kept in memory: about 400 bytes per job, plus the payload",

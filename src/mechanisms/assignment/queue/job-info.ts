@@ -6,7 +6,10 @@ import { readPages, type Paging } from "../../kit/pages.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { childSchema, type Outcome } from "./flows.ts";
 import { type JobState, queueOf, formatJobId, formatJobNumber } from "./layout.ts";
-import type { FoundJob } from "./procedures.ts";
+import type { FoundJob } from "./jobs.ts";
+import { type AttemptInfo, attemptInfoOf } from "../../kit/attempts.ts";
+import { decodeKeyPart } from "../../kit/name.ts";
+import { type Bytes, text } from "../../../base/bytes.ts";
 import { readJson } from "../../kit/record.ts";
 
 export const PAGING: Paging = { limit: 32, isSnapshot: false };
@@ -31,15 +34,24 @@ export interface JobInfo {
   readonly plannedAt?: Date | undefined;
   /** When a delayed job becomes due. */
   readonly runAt?: Date | undefined;
+  /** When the running attempt began, and its process, such as `billing@pod-7`. */
+  readonly startedAt?: Date | undefined;
+  readonly by?: string | undefined;
   readonly endedAt?: Date | undefined;
+  /** The job's ordering key. */
+  readonly key?: string | undefined;
+  /** The number of the job that a parked job waits for, such as `#4`. */
+  readonly waitsFor?: string | undefined;
   /**
-   * The number of attempts started. `expired` counts those that ended because the worker stopped
-   * responding.
+   * The number of attempts started. `lostClaims` counts those whose worker stopped responding. They
+   * do not count against `retry.attempts`.
    */
   readonly attempts: number;
-  readonly expired: number;
-  /** The error of the last failed attempt. */
+  readonly lostClaims: number;
+  /** The most recent error. */
   readonly error?: string | undefined;
+  /** The attempts that have ended: the first, and up to nine of the latest. */
+  readonly history?: readonly AttemptInfo[] | undefined;
   /** The last progress that a handler reported. `logs` holds the most recent log lines. */
   readonly progress?: unknown;
   readonly logs?: readonly string[] | undefined;
@@ -53,7 +65,7 @@ export interface ChildInfo extends Outcome {
   readonly number: string;
 }
 
-export function infoOf({ name, state, job, tries, runAt, notes }: FoundJob): JobInfo {
+export function infoOf({ name, state, job, tries, runAt, notes, by, ahead }: FoundJob): JobInfo {
   const { payload, parent, end, keep } = job;
   const info = {
     id: formatJobId(name, job),
@@ -64,9 +76,14 @@ export function infoOf({ name, state, job, tries, runAt, notes }: FoundJob): Job
     plannedAt: job.plannedAt === undefined ? undefined : dateOf(job.plannedAt),
     runAt: runAt === undefined ? undefined : dateOf(runAt),
     endedAt: end && dateOf(end.until - (keep[end.is === "done" ? 0 : 1] ?? 0)),
+    startedAt: tries.startedAt === undefined ? undefined : dateOf(tries.startedAt),
+    by,
+    key: job.key === undefined ? undefined : decodeKeyPart(text(job.key as Bytes)),
+    waitsFor: ahead === undefined ? undefined : formatJobNumber(ahead),
     attempts: tries.count,
-    expired: tries.expired ?? 0,
+    lostClaims: tries.lost ?? 0,
     error: tries.error,
+    history: tries.history?.map(attemptInfoOf),
     progress: notes?.progress,
     logs: notes && [...notes.earlier, ...notes.lines],
     result: end?.result,

@@ -17,11 +17,13 @@ import { RULES, type Policy, type State } from "../../aggregation/limit/algorith
 import { prefixEnd } from "../../kit/name.ts";
 import type { Start } from "../../kit/when.ts";
 import { block, detachChildren, notifyParent } from "./flows.ts";
-import type { Job, Tries } from "./layout.ts";
+import type { Job, JobState, Notes, Tries } from "./layout.ts";
 import {
   addFields,
   encodeInstant,
+  instantOf,
   jobName,
+  jobNumber,
   jobRecord,
   priorityText,
   readJob,
@@ -41,6 +43,8 @@ import { PAGE_BYTES } from "../../kit/procedure.ts";
  */
 const DELAYED_STEP_MS = 100;
 const KEPT_STEP_MS = 1_000;
+/** If a woken worker takes no job, all idle workers are woken after one to two such periods. */
+const WAKE_ALL_MS = 1_000;
 /** An ended job may be deleted late, by up to this fraction of its retention period. */
 const LATE_SHARE = 1 / 64;
 /**
@@ -66,11 +70,29 @@ export interface Entry {
  */
 interface KeyUsage {
   readonly slots: number;
+  /** The number of the job that took a slot most recently. */
+  readonly holder: number;
   readonly rate: State;
 }
 
 /** How a job ended. A cancelled job is deleted immediately. */
 type End = { readonly is: "done" | "failed" | "cancelled"; readonly result?: unknown };
+
+export interface FoundJob {
+  readonly name: string;
+  readonly state: JobState;
+  readonly job: Job;
+  readonly tries: Tries;
+  /** The key that records the job's state. Undefined while the job is running. */
+  readonly entry?: string | undefined;
+  /** When a delayed job becomes due, in ms. */
+  readonly runAt?: number | undefined;
+  readonly notes?: Notes | undefined;
+  /** The process that runs the job. */
+  readonly by?: string | undefined;
+  /** The job that a parked job waits for. */
+  readonly ahead?: string | undefined;
+}
 
 export type NewJob = Omit<Job, "addedAt">;
 
@@ -162,6 +184,45 @@ export class Jobs {
     return kv === undefined ? undefined : readJob(kv);
   }
 
+  /** Returns the name of the job that has this id. */
+  ownerOf(id: string): string | undefined {
+    return this.get(`u${id}`)?.value;
+  }
+
+  /**
+   * Finds a job and its state. For a running job, `tries` is left empty, because finding it would
+   * require a search of all workers.
+   */
+  find(name: string): FoundJob | undefined {
+    const job = this.job(name);
+    if (job === undefined) return undefined;
+    const { end, tenant = "", priority, key } = job;
+    const at = (state: JobState, entry: string, runAt?: number): FoundJob | undefined => {
+      const kv = this.get(entry);
+      return kv && { name, state, job, tries: triesOf(kv.value), entry, runAt };
+    };
+    if (end !== undefined)
+      return (
+        at(end.is, STATE_LETTERS[end.is] + encodeInstant(end.until) + name) ??
+        at("failed", SET_ASIDE + name)
+      );
+    const delayed = this.get(`i${name}`)?.value;
+    if (delayed !== undefined) return at("delayed", `d${delayed}${name}`, instantOf(delayed));
+    const waits =
+      at("ready", `r${tenant}/${priorityText(priority)}${name}`) ??
+      (key === undefined ? undefined : at("parked", `p${key}/${name}`)) ??
+      (job.isParent === true ? at("blocked", `h${name}`) : undefined) ??
+      at("failed", SET_ASIDE + name);
+    return waits ?? { name, state: "running", job, tries: { count: 0 } };
+  }
+
+  /** Deletes the state entry of a job that is not running. */
+  removeEntry({ name, state, job, entry = "" }: FoundJob): void {
+    this.delete(entry);
+    if (state === "ready") this.requeueTenant(job.tenant ?? "", 0);
+    if (state === "delayed") this.delete(`i${name}`);
+  }
+
   /** Creates a job and returns its name. */
   create(given: NewJob, { atMs, delayMs }: Start): string {
     const runAt = atMs ?? this.tx.now + delayMs;
@@ -192,7 +253,7 @@ export class Jobs {
       const usage = this.#keyUsage(key);
       if (usage.slots >= (job.slots ?? 1) || this.scan(`p${key}/`, 1).length > 0)
         return this.put(`p${key}/${name}`, triesText(tries));
-      this.#setKeyUsage(key, { ...usage, slots: usage.slots + 1 });
+      this.#setKeyUsage(key, { ...usage, slots: usage.slots + 1, holder: jobNumber(name) });
     }
     this.ready(name, job, tries);
   }
@@ -213,11 +274,27 @@ export class Jobs {
     this.wake();
   }
 
-  /** Wakes `worker`, or by default the first idle worker, by removing it from the idle list. */
-  wake(worker?: string): void {
-    const waiting = this.get("b")?.value.split(" ") ?? [];
-    const left = waiting.filter((each, at) => (worker === undefined ? at > 0 : each !== worker));
-    if (left.length === waiting.length) return;
+  /** Wakes the first idle worker, by removing it from the idle list. */
+  wake(): void {
+    const [first, ...others] = this.get("b")?.value.split(" ") ?? [];
+    if (first === undefined) return;
+    this.unmarkIdle(first);
+    if (others.length === 0) return;
+    // That worker may be dead or paused.
+    const dueAt = (Math.ceil(this.tx.now / WAKE_ALL_MS) + 1) * WAKE_ALL_MS;
+    this.tx.due(dueAt, this.prefix, this.#deadlines.ripen, { prefix: this.prefix });
+  }
+
+  /** Wakes all idle workers if jobs are ready, and the queue is not paused. */
+  wakeAllIfNeeded(): void {
+    if (this.get("b") === undefined || this.get("q") !== undefined) return;
+    if (this.scan("t", 1).length > 0) this.delete("b");
+  }
+
+  unmarkIdle(worker: string): void {
+    const idle = this.get("b")?.value.split(" ") ?? [];
+    const left = idle.filter((each) => each !== worker);
+    if (left.length === idle.length) return;
     if (left.length === 0) this.delete("b");
     else this.put("b", left.join(" "));
   }
@@ -245,6 +322,7 @@ export class Jobs {
     const [keepResultMs = 0, keepFailedMs = 0] = job.keep;
     const keepMs = is === "done" ? keepResultMs : keepFailedMs;
     this.delete(`x${name}`);
+    if (tries.refusedAt !== undefined) this.delete(`y${name}`);
     if (is !== "cancelled" && keepMs > 0) {
       const until = this.tx.now + keepMs;
       this.put(`j${name}`, jobRecord.encode({ ...job, end: { is, result, until } }));
@@ -268,11 +346,12 @@ export class Jobs {
    * Lists an unreadable job as failed until a user retries or cancels it. Its parent keeps waiting.
    * The caller must already have deleted the job's state entry.
    */
-  setAside(name: string, job: Job, { count, expired }: Tries, hasSlot: boolean): void {
+  setAside(name: string, job: Job, { count, lost, refusedAt }: Tries, hasSlot: boolean): void {
+    if (refusedAt !== undefined) this.delete(`y${name}`);
     if (this.get(`x${name}`) !== undefined)
       return this.end(name, job, { count }, { is: "cancelled" }, hasSlot);
     const error = `this version cannot read the record ${text(`${this.prefix}j${name}` as Bytes)}`;
-    this.put(SET_ASIDE + name, triesText({ count, expired, error }));
+    this.put(SET_ASIDE + name, triesText({ count, lost, error }));
     if (job.key !== undefined && hasSlot) this.#freeSlot(job.key);
   }
 
@@ -289,7 +368,7 @@ export class Jobs {
     if (isParent === true) detachChildren(this, name, isCancelled);
     if (hasNotes === true) this.delete(`l${name}`);
     this.delete(`j${name}`);
-    if (id !== undefined && this.get(`u${id}`)?.value === name) this.delete(`u${id}`);
+    if (id !== undefined && this.ownerOf(id) === name) this.delete(`u${id}`);
   }
 
   settleAt(atMs: number, name: string, children?: SettleArgs["children"]): void {
@@ -309,13 +388,20 @@ export class Jobs {
   }
 
   #keyUsage(key: string): KeyUsage {
-    const [slots = 0, ...rate] = this.numbers(`k${key}`);
-    return { slots, rate };
+    const [slots = 0, holder = 0, ...rate] = this.numbers(`k${key}`);
+    return { slots, holder, rate };
   }
 
-  #setKeyUsage(key: string, { slots, rate }: KeyUsage): void {
+  /** Returns the job that took a slot of `key` most recently, unless it has ended. */
+  slotHolder(key: string): string | undefined {
+    const name = jobName(this.#keyUsage(key).holder);
+    const job = this.job(name);
+    return job === undefined || job.end !== undefined ? undefined : name;
+  }
+
+  #setKeyUsage(key: string, { slots, holder, rate }: KeyUsage): void {
     const [until = 0] = rate;
-    if (slots > 0 || until > this.tx.now) this.put(`k${key}`, [slots, ...rate].join(" "));
+    if (slots > 0 || until > this.tx.now) this.put(`k${key}`, [slots, holder, ...rate].join(" "));
     else this.delete(`k${key}`);
     // If no job uses the ordering key, schedule its usage record to be deleted when the rate-limit
     // state expires.
@@ -332,16 +418,16 @@ export class Jobs {
 
   #freeSlot(key: string): void {
     const usage = this.#keyUsage(key);
-    let slots = Math.max(0, usage.slots - 1);
+    let [slots, { holder }] = [Math.max(0, usage.slots - 1), usage];
     for (const { rest: name, value } of this.scan(`p${key}/`, UNPARK_MAX)) {
       const job = this.job(name);
       if (job !== undefined && slots >= (job.slots ?? 1)) break;
       this.delete(`p${key}/${name}`);
       if (job === undefined) continue;
-      slots++;
+      [slots, holder] = [slots + 1, jobNumber(name)];
       this.ready(name, job, triesOf(value));
     }
-    this.#setKeyUsage(key, { ...usage, slots });
+    this.#setKeyUsage(key, { ...usage, slots, holder });
   }
 
   /**

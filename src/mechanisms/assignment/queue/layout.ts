@@ -15,13 +15,14 @@
  * - `n`: the last job number assigned.
  * - `u<id>`: the job that has this id.
  * - `v<id>`: the replacement for the running job with this id.
- * - `k<key>`: the slots in use and the rate-limit state of an ordering key.
+ * - `k<key>`: the slots in use, their latest holder and the rate-limit state of an ordering key.
  * - `z<instant><key>`: when the rate-limit state of an idle key expires.
  * - `t<ticket>/<tenant>`: the tenant queue, which orders the tenants that have ready jobs.
  * - `g<tenant>`: a tenant's ticket, which is its position in the tenant queue.
- * - `w<worker>`: a worker's claim deadline, last turn number and claim count.
+ * - `w<worker>`: a worker and the deadline of its claims.
  * - `b`: the list of idle workers. A worker polls for jobs when it is removed from the list.
  * - `x<job>`: why a running job was cancelled.
+ * - `y<job>`: exists while workers refuse the job's payload.
  * - `l<job>`: a job's progress and log.
  * - `m<job>`: a parent's child counts.
  * - `o<job>/<index>`: the outcome of one child.
@@ -29,6 +30,7 @@
  * - `a`: the rate-limit state of the whole queue.
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
+import { type AttemptRecord, historySchema } from "../../kit/attempts.ts";
 import { decodeKeyPart } from "../../kit/name.ts";
 import { readJson, record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
@@ -175,30 +177,40 @@ export const notesSchema: is.Schema<Notes> = is.struct({
   lines: linesSchema,
 });
 
-/** The attempt history of a job. It is the value of the key that records the job's state. */
+/** The attempts of a job. This is the value of the key that records the job's state. */
 export interface Tries {
-  /** The number of attempts started. */
+  /** The number of attempts started, including the `lost` ones. */
   readonly count: number;
-  /** The number of attempts that ended because the worker stopped reporting. */
-  readonly expired?: number | undefined;
-  /** The error of the last failed attempt. */
+  /** The number of attempts that ended because their claim was lost. */
+  readonly lost?: number | undefined;
+  /** The revision of the expired claim, until the job is claimed again. Its outcome still counts. */
+  readonly lostClaim?: number | undefined;
+  /** When the running attempt was claimed. */
+  readonly startedAt?: number | undefined;
+  /** When a worker first refused the payload. Cleared when a handler has run. */
+  readonly refusedAt?: number | undefined;
+  /** The most recent error. */
   readonly error?: string | undefined;
+  readonly history?: readonly AttemptRecord[] | undefined;
   /** Set if this delayed job still counts against the concurrency limit of its ordering key. */
   readonly slot?: true | undefined;
 }
 
 export function triesText(tries: Tries): Bytes {
-  const { count, expired, error, slot } = tries;
-  const isPlain = (expired ?? error ?? slot) === undefined;
-  return utf8(isPlain ? String(count) : JSON.stringify(tries));
+  const isNew = tries.count === 0 && (tries.error ?? tries.slot) === undefined;
+  return utf8(isNew ? "0" : JSON.stringify(tries));
 }
 
 const triesSchema = is.either(
   is.count,
   is.struct<Tries>({
     count: is.count,
-    expired: is.optional(is.count),
+    lost: is.optional(is.count),
+    lostClaim: is.optional(is.count),
+    startedAt: is.optional(is.instantMs),
+    refusedAt: is.optional(is.instantMs),
     error: is.optional(is.text),
+    history: is.optional(historySchema),
     slot: is.optional(is.oneOf(true)),
   }),
 );
@@ -209,15 +221,46 @@ export function triesOf(value: Bytes): Tries {
   return typeof read === "number" ? { count: read } : read;
 }
 
+export interface WorkerRecord {
+  /** The worker's process, such as `billing@pod-7`. */
+  readonly by: string;
+  /** The number of the worker's latest turn, and of the jobs that it holds. */
+  readonly turn: number;
+  readonly claims: number;
+  /** When the claims expire, and when the deadline that checks this fires next. */
+  readonly until: number;
+  readonly dueAt: number;
+  /** How long the claims are extended after an outage. 0 once that has happened. */
+  readonly graceMs: number;
+}
+
+const workerSchema = is.struct<WorkerRecord>({
+  by: is.shortText,
+  turn: is.count,
+  claims: is.count,
+  until: is.number,
+  dueAt: is.number,
+  graceMs: is.durationMs,
+});
+
+/** An unreadable worker counts as gone. */
+export function workerOf(kv: { readonly value: Bytes } | undefined): WorkerRecord | undefined {
+  return kv && readJson(kv.value, workerSchema);
+}
+
 /** Encodes a job number as the name used in keys. Names sort in numeric order. */
 export function jobName(number: number): string {
   const digits = number.toString(36);
   return String.fromCharCode(96 + digits.length) + digits;
 }
 
+export function jobNumber(name: string): number {
+  return Number.parseInt(name.slice(1), 36);
+}
+
 /** Formats a job name as the number that users see, such as `#17`. */
 export function formatJobNumber(name: string): string {
-  return `#${Number.parseInt(name.slice(1), 36)}`;
+  return `#${jobNumber(name)}`;
 }
 
 /** Returns the id that the caller chose, or else the job number. */
@@ -273,6 +316,6 @@ export function retryDelay(
 ): number {
   // Each job has a fixed jitter factor from 0.5 to 1, so jobs that fail together do not retry
   // together.
-  const jitter = 0.5 + ((Number.parseInt(name.slice(1), 36) * 0.618_033_988_749_895) % 1) / 2;
+  const jitter = 0.5 + ((jobNumber(name) * 0.618_033_988_749_895) % 1) / 2;
   return Math.ceil(Math.min(maxMs, minMs * 2 ** Math.min(attempt - 1, 64)) * jitter);
 }

@@ -6,7 +6,7 @@ import { utf8 } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { jsonCopy } from "../../../contract/json-data.ts";
+import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { keyPart, type Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
@@ -70,12 +70,9 @@ export async function prepareJob<Out>(
     );
   if (!Array.isArray(children))
     throw on.invalid(`children is ${formatValue(children)}`, "Give a list of { queue, payload }.");
-  let payload: unknown;
-  try {
-    payload = jsonCopy(given);
-  } catch (error) {
-    throw on.invalid(`the payload is not JSON data: ${String(error)}`, "Give JSON data.");
-  }
+  const copy = toJsonData(given, "payload");
+  if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
+  const payload = copy.value;
   const parsed = await validateWithSchema(definition.payload, payload);
   if ("problem" in parsed)
     throw on.invalid(

@@ -55,9 +55,12 @@ import {
   SET_ASIDE,
   STATE_LETTERS,
 } from "./layout.ts";
-import { type FoundJob, type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
+import type { FoundJob } from "./jobs.ts";
+import { type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
 import { CHILD_STATES, type ChildInfo, childOf, infoOf, type JobInfo, PAGING } from "./job-info.ts";
-import { startWorker, type Handler, type Work, type WorkOptions } from "./worker.ts";
+import { type Handler, QueueSource, type RunningJob } from "./worker.ts";
+import { startWorker, type Work, type WorkOptions } from "../../kit/worker.ts";
+import type { JsonOf } from "../../../contract/json-data.ts";
 import { QuorateError } from "../../../base/errors.ts";
 
 /**
@@ -80,8 +83,13 @@ export interface AddOptions extends TxOptions, JobOptions {
 /** `duplicate` is true if nothing was added because a job with this id is waiting or running. */
 export type Added = Accepted & { readonly id: string };
 
-/** "done": the job has already succeeded. */
-export type Cancelled = Accepted | Refused<"not-found" | "done">;
+/**
+ * `started` is true if a worker has claimed the job, now or earlier, so its handler may have had an
+ * effect. "done": the job has already succeeded.
+ */
+export type Cancelled = (Accepted & { readonly started: boolean }) | Refused<"not-found" | "done">;
+
+const OLDEST_AMONG = 256;
 
 type CancelOptions = CallOptions & { readonly reason?: string | undefined };
 
@@ -108,6 +116,14 @@ export interface QueueSummary {
   readonly failed: number;
   /** How many of the failed jobs were set aside as unreadable. Absent if there are none. */
   readonly unreadable?: number | undefined;
+  /** Jobs whose payload a worker's schema has refused. Absent if there are none. */
+  readonly refused?: number | undefined;
+  /**
+   * The oldest job that is ready or running. With many tenants or priorities, it is the oldest of the
+   * first 256 jobs in each of these states.
+   */
+  readonly oldest?: Pick<JobInfo, "id" | "state" | "addedAt" | "startedAt" | "by"> | undefined;
+  /** A worker that died while it was idle still counts for up to 90 s. */
   readonly workers: number;
   readonly paused: boolean;
 }
@@ -127,20 +143,20 @@ export interface QueueHandle<In = unknown, Out = In> {
   add(payload: In, options?: AddOptions): Promise<Added>;
   /**
    * Starts a worker in this process that calls `handler` for each job. If `handler` throws, the job
-   * is retried later.
+   * is retried later. `concurrency` is 1 by default. Throws INVALID for invalid options.
    */
-  work(handler: Handler<Out>, options?: WorkOptions): Work;
+  work(handler: Handler<Out>, options?: WorkOptions<RunningJob<Out>>): Work;
   /**
    * Starts a worker that handles one batch of jobs at a time. If `handler` throws, the attempt
    * fails for every job in the batch.
    */
-  workBatches(handler: BatchHandler<Out>, options: BatchOptions): Work;
+  workBatches(handler: BatchHandler<Out>, options: BatchOptions<Out>): Work;
   get(id: string, options?: CallOptions): Promise<JobInfo | undefined>;
   /** Waits for a job to end and returns its result. Requires `keepResultMs`. */
   result(id: string, options?: WaitOptions): Promise<JobResult>;
   /**
    * Cancels a job, and then its children. A waiting job never runs. A running job has its signal
-   * aborted and is not retried. A failed job is deleted.
+   * aborted, and ends as cancelled even if its handler returns. A failed job is deleted.
    */
   cancel(id: string, options?: CancelOptions): Promise<Cancelled>;
   /** Requeues a failed job and resets its attempt count. */
@@ -186,8 +202,8 @@ export function queue<In, Out = In>(
 export function queue<T = unknown>(
   on: OnCommitment,
   name: Name,
-  options?: QueueOptions<T>,
-): QueueHandle<T>;
+  options?: QueueOptions<JsonOf<T>>,
+): QueueHandle<T, JsonOf<T>>;
 export function queue(
   on: OnCommitment,
   given: QueueDefinition | Name,
@@ -242,20 +258,19 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     return { ok: true, duplicate: reply.is !== "added", id: id ?? number };
   }
 
-  work(handler: Handler<Out>, options: WorkOptions = {}): Work {
-    const on = this.#on;
-    requireKnownOptions(on.object, options, { concurrency: true, signal: true });
-    on.requireCount("concurrency", options.concurrency ?? 1);
-    requireCallback(on.object, handler);
-    return startWorker(on, this.#definition, handler, options);
+  work(handler: Handler<Out>, options: WorkOptions<RunningJob<Out>> = {}): Work {
+    const [on, definition] = [this.#on, this.#definition];
+    return startWorker(on, (events) => new QueueSource(on, definition, events), handler, options);
   }
 
-  workBatches(handler: BatchHandler<Out>, options: BatchOptions): Work {
-    requireKnownOptions(this.#on.object, options, { size: true, waitMs: true, signal: true });
-    this.#on.requireCount("size", options.size);
+  workBatches(handler: BatchHandler<Out>, options: BatchOptions<Out>): Work {
+    const names = { size: true, waitMs: true, signal: true, drainMs: true, onError: true };
+    requireKnownOptions(this.#on.object, options, names);
+    const { size, waitMs, ...shared } = options;
+    this.#on.requireCount("size", size);
     requireCallback(this.#on.object, handler);
-    const each = inBatches(this.#on.layer.clock, handler, options);
-    return this.work(each, { concurrency: options.size, signal: options.signal });
+    const each = inBatches(this.#on.layer.clock, handler, size, waitMs);
+    return this.work(each, { ...shared, concurrency: size });
   }
 
   async get(id: string, options?: CallOptions): Promise<JobInfo | undefined> {
@@ -287,7 +302,8 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     const { reason = "no reason given", signal, timeoutMs } = options;
     const step = { do: "cancel", name: this.#nameOf(id), reason: errorText(reason) } as const;
     const reply = await this.#step(step, { signal, timeoutMs });
-    if (reply.is !== "none") return toAccepted(reply);
+    if (reply.is !== "none")
+      return { ...toAccepted(reply), started: reply.is === "ok" && reply.started === true };
     if (reply.exists !== true) return notFound(`${this.#on.itemName} ${id}`);
     return { ok: false, reason: "done", why: `${this.#on.itemName} ${id} is already done` };
   }
@@ -372,7 +388,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   async explain(options: CallOptions = {}): Promise<QueueSummary> {
     const on = this.#on;
     requireCallOptions(on.object, options, {});
-    const success = ["r", "d", "p", "h", "c", "f", "w", "q", SET_ASIDE].map((letter) => {
+    const success = ["r", "d", "p", "h", "c", "f", "w", "q", SET_ASIDE, "y"].map((letter) => {
       const key = on.withNamespace(on.key(letter));
       return { kind: "range", key, end: prefixEnd(key), countOnly: true } as const;
     });
@@ -380,10 +396,26 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     const replies = (await withObjectName(on, on.layer.keyspace.call(request, options))).responses;
     const counts = replies.map((each) => (each.kind === "range" ? each.count : 0));
     const [ready = 0, delayed = 0, parked = 0, blocked = 0, ...others] = counts;
-    const [running = 0, failed = 0, workers = 0, pauses, unreadable = 0] = others;
+    const [running = 0, failed = 0, workers = 0, pauses, unreadable = 0, refused = 0] = others;
     const paused = pauses === 1;
     const jobs = { ready, delayed, parked, blocked, running, failed };
-    return { object: on.object, ...jobs, ...(unreadable > 0 && { unreadable }), workers, paused };
+    const oldest = ready + running > 0 ? await this.#oldest(options) : undefined;
+    const rare = { ...(unreadable > 0 && { unreadable }), ...(refused > 0 && { refused }) };
+    return { object: on.object, ...jobs, ...rare, ...(oldest && { oldest }), workers, paused };
+  }
+
+  async #oldest(call: CallOptions): Promise<QueueSummary["oldest"]> {
+    const numbers: number[] = [];
+    for (const letter of [STATE_LETTERS.ready, STATE_LETTERS.running]) {
+      const pages = readPages(this.#on, letter, call, { limit: OLDEST_AMONG, isSnapshot: false });
+      for (const { key } of (await pages.next()).value?.kvs ?? [])
+        numbers.push(Number(this.#numberAt(letter, key).slice(1)));
+    }
+    const valid = numbers.filter(Number.isSafeInteger);
+    const job = valid.length === 0 ? undefined : await this.get(`#${Math.min(...valid)}`, call);
+    if (job === undefined) return undefined;
+    const { id, state, addedAt, startedAt, by } = job;
+    return { id, state, addedAt, ...(startedAt && { startedAt, by }) };
   }
 
   watch(options: CallOptions = {}): AsyncGenerator<QueueSummary, void> {

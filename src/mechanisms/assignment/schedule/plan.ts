@@ -1,7 +1,11 @@
 /** The options of a schedule and their validation. */
 import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { parseRetry, type RetryOptions } from "../../../contract/retry-options.ts";
+import {
+  parseRetry,
+  requireHandlerTimeout,
+  type RetryOptions,
+} from "../../../contract/retry-options.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
 import { type Plan, RETRY } from "./state.ts";
 import { loadPlannedTimes } from "./times.ts";
@@ -44,10 +48,16 @@ export type ScheduleOptions = ScheduleTimes & {
    */
   readonly misfire?: "latest" | "all" | "skip" | undefined;
   /**
-   * Retries a planned time if the work throws or its process dies. Default: 3 attempts, with a
-   * backoff from 1,000 to 60,000 ms. Only for `work`: with `addTo`, the queue's options apply.
+   * Retries a planned time if the work throws. Default: 3 attempts, with a backoff from 1,000 to
+   * 60,000 ms. Lost claims are counted apart: a run may lose as many claims as it has attempts, and
+   * at least three. Only for `work`: with `addTo`, the queue's options apply.
    */
   readonly retry?: RetryOptions | undefined;
+  /**
+   * The timeout of one attempt. On timeout, the attempt fails and its signal aborts. Later runs do
+   * not wait for the work to return. Default: no limit. Only for `work`.
+   */
+  readonly timeoutMs?: number | undefined;
   /** How long an unresponsive process keeps its claim. Default: 30,000. Only for `work`. */
   readonly claimMs?: number | undefined;
 };
@@ -71,7 +81,14 @@ export async function requireCron(on: PrimitiveObject, times: Plan["times"]): Pr
 
 const EVERY_MS_MAX = 100 * 365 * 86_400_000;
 const TIMES = { cron: true, timeZone: true, everyMs: true, at: true, delayMs: true };
-const NAMES = { ...TIMES, overlap: true, misfire: true, retry: true, claimMs: true };
+const NAMES = {
+  ...TIMES,
+  overlap: true,
+  misfire: true,
+  retry: true,
+  timeoutMs: true,
+  claimMs: true,
+};
 
 /**
  * Converts the options to the configuration that `work()` stores. Throws INVALID for invalid
@@ -79,7 +96,7 @@ const NAMES = { ...TIMES, overlap: true, misfire: true, retry: true, claimMs: tr
  */
 export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
   requireKnownOptions(on.object, options, NAMES);
-  const { overlap = "skip", misfire = "latest", retry, claimMs, ...given } = options;
+  const { overlap = "skip", misfire = "latest", retry, timeoutMs, claimMs, ...given } = options;
   const { cron, timeZone, everyMs, at, delayMs } = given as When & {
     readonly [N in "cron" | "timeZone" | "everyMs"]?: unknown;
   };
@@ -90,6 +107,7 @@ export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
     );
   if (everyMs !== undefined) on.requireCount("everyMs", everyMs);
   if (claimMs !== undefined) on.requireCount("claimMs", claimMs);
+  requireHandlerTimeout(on.object, timeoutMs);
   const { atMs } = parseWhen(on.object, { at, delayMs });
   const invalid = (what: string, value: unknown, accepted: string): Error =>
     on.invalid(`${what} is ${formatValue(value)}`, `Give ${accepted}.`);

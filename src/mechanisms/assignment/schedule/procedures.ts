@@ -18,7 +18,14 @@ import { batchProcedure } from "../../kit/batch.ts";
 import { prefixOf } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { QUEUE } from "../queue/definition.ts";
-import type { Plan, ScheduleState, Skipped } from "./state.ts";
+import {
+  type Failure,
+  failureFields,
+  hasLostTooMany,
+  LOST_ERROR,
+  withAttempt,
+} from "../../kit/attempts.ts";
+import type { CurrentRun, Plan, ScheduleState, Skipped } from "./state.ts";
 import { planSchema, RETRY, scheduleState, skippedSchema } from "./state.ts";
 import { oneShotTime, markStarted } from "./times.ts";
 import * as is from "../../kit/schema.ts";
@@ -43,16 +50,12 @@ export type ScheduleStep = { readonly key: string } & (
     }
   | { readonly do: "skip"; readonly last: number; readonly skipped: Skipped }
   | { readonly do: "extend"; readonly claim: string; readonly claimMs: number }
-  /**
-   * Ends an attempt. With `back`, the attempt is not counted and another process can take over the
-   * run.
-   */
-  | {
+  /** Ends an attempt. `Outcome` in the kit explains the values of `how`. */
+  | ({
       readonly do: "end";
       readonly claim: string;
-      readonly how: "done" | "failed" | "back";
-      readonly error?: string | undefined;
-    }
+      readonly how: "done" | "failed" | "lost" | "release";
+    } & Failure)
   | { readonly do: "pause" }
   | { readonly do: "resume" }
   | { readonly do: "backfill"; readonly from: number; readonly to: number }
@@ -70,12 +73,12 @@ const scheduleStep = is.variants<ScheduleStep, "do", "key">(
       at: is.optional(is.instantMs),
       backfilled: is.optional(is.number),
       claim: is.text,
-      by: is.text,
+      by: is.shortText,
       claimMs: is.durationMs,
     },
     skip: { last: is.number, skipped: skippedSchema },
     extend: { claim: is.text, claimMs: is.durationMs },
-    end: { claim: is.text, how: is.oneOf("done", "failed", "back"), error: is.optional(is.text) },
+    end: { claim: is.text, how: is.oneOf("done", "failed", "lost", "release"), ...failureFields },
     pause: {},
     resume: {},
     backfill: { from: is.instantMs, to: is.instantMs },
@@ -112,7 +115,7 @@ export const FIRE: ProcedureName<FireArgs> = {
 
 /** Applies a batch of schedule operations from the callers in one process. */
 export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchProcedure(
-  "assignment/schedule/steps@3",
+  "assignment/schedule/steps@4",
   scheduleStep,
   (tx, step) => {
     const key = step.key as Bytes;
@@ -174,8 +177,8 @@ function remove(tx: Tx, key: Bytes, kv: KeyValue | undefined): ScheduleReply {
 }
 
 /**
- * Returns false if `step` tried to claim a run and did not get it. This happens when the run has no
- * attempts left.
+ * Returns false if `step` tried to claim a run and did not get it. This happens when the run has
+ * lost too many claims.
  */
 function didClaim(step: ScheduleStep, { run }: ScheduleState): boolean {
   return step.do !== "claim" || run?.claim === step.claim;
@@ -202,8 +205,7 @@ function change(
 ): ScheduleState | undefined {
   const { now } = tx;
   if (state === undefined || step.do === "look") return state;
-  const { run, plan } = state;
-  const { paused = false } = state;
+  const { run, paused = false } = state;
   if (step.do === "pause") return paused ? undefined : { ...state, paused: true };
   if (step.do === "resume")
     return paused ? { ...state, paused: undefined, resumedAt: now } : undefined;
@@ -216,13 +218,31 @@ function change(
   }
   if (run === undefined || run.claim !== step.claim) return undefined;
   if (step.do === "extend") return { ...state, run: { ...run, until: now + step.claimMs } };
-  const { how, error } = step;
-  if (how === "back")
-    return { ...state, run: { ...run, attempt: run.attempt - 1, claim: "", until: now } };
-  if (how === "done" || run.attempt >= plan.attempts) return endRun(now, state, error);
-  const { minMs = RETRY.minMs, maxMs = RETRY.maxMs } = plan;
-  const delayMs = Math.min(minMs * 2 ** Math.min(run.attempt - 1, 64), maxMs);
-  return { ...state, run: { ...run, claim: "", until: now + delayMs, error } };
+  return endAttempt(now, state, run, step);
+}
+
+function endAttempt(
+  now: number,
+  state: ScheduleState,
+  run: CurrentRun,
+  { how, ...failure }: Pick<ScheduleStep & { readonly do: "end" }, "how"> & Failure,
+): ScheduleState {
+  const free = { ...run, claim: "", until: now };
+  if (how === "release")
+    return { ...state, run: { ...free, attempt: Math.max(0, run.attempt - 1) } };
+  const { attempts, minMs = RETRY.minMs, maxMs = RETRY.maxMs } = state.plan;
+  const { attempt, by, claimedAt: startedAt } = run;
+  const error = how === "lost" ? LOST_ERROR : how === "failed" ? (failure.error ?? "") : undefined;
+  const record = { attempt, by, startedAt, endedAt: now, error, stack: failure.stack };
+  const lost = (run.lost ?? 0) + (how === "lost" ? 1 : 0);
+  const ended = { ...free, lost, error, history: withAttempt(run.history, record) };
+  if (how === "lost")
+    return hasLostTooMany(lost, attempts) ? endRun(now, state, ended) : { ...state, run: ended };
+  const failures = attempt - lost;
+  if (how === "done" || failure.final === true || failures >= attempts)
+    return endRun(now, state, ended);
+  const delayMs = failure.retryAfterMs ?? Math.min(minMs * 2 ** Math.min(failures - 1, 64), maxMs);
+  return { ...state, run: { ...ended, until: failure.retryAtMs ?? now + delayMs } };
 }
 
 /** Starts a backfill if none is in progress. Repeating the current backfill changes nothing. */
@@ -243,29 +263,29 @@ function claim(
     if (at === undefined || plan.target !== undefined) return undefined;
     const backfill = backfilled !== undefined;
     if (backfill && state.backfill?.last !== backfilled) return undefined;
-    const begun = { at, attempt: 1, claim: id, by, startedAt: now, until, backfill };
+    const begun = {
+      at,
+      attempt: 1,
+      claim: id,
+      by,
+      startedAt: now,
+      claimedAt: now,
+      until,
+      backfill,
+    };
     return { ...markStarted(state, at, backfill), run: begun };
   }
   // The worker is resending its claim after a lost reply, so this is not a new attempt.
   if (run.claim === id) return { ...state, run: { ...run, until } };
   if (run.until > now) return undefined;
-  if (run.attempt >= plan.attempts) return endRun(now, state, "its process ended during the run");
-  return { ...state, run: { ...run, attempt: run.attempt + 1, claim: id, by, until } };
+  const after = run.claim === "" ? state : endAttempt(now, state, run, { how: "lost" });
+  if (after.run === undefined) return after;
+  const attempt = run.attempt + 1;
+  return { ...after, run: { ...after.run, attempt, claim: id, by, claimedAt: now, until } };
 }
 
-function endRun(now: number, state: ScheduleState, error: string | undefined): ScheduleState {
-  const { run, ...others } = state;
-  if (run === undefined) return state;
-  const { at, attempt, by, startedAt, backfill } = run;
-  const last = {
-    at,
-    attempt,
-    by,
-    startedAt,
-    endedAt: now,
-    ok: error === undefined,
-    error,
-    backfill,
-  };
-  return { ...others, ended: last };
+function endRun(now: number, state: ScheduleState, run: CurrentRun): ScheduleState {
+  const { at, attempt, lost, history, by, startedAt, backfill, error } = run;
+  const ended = { at, attempt, lost, history, by, startedAt, backfill, error };
+  return { ...state, run: undefined, ended: { ...ended, endedAt: now, ok: error === undefined } };
 }

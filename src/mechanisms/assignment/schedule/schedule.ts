@@ -7,7 +7,6 @@
  *
  * Source: "Distributed Periodic Scheduling with Cron" (Google, Site Reliability Engineering, 2016).
  */
-import { requireKnownOptions, requireCallback } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { dateOf } from "../../kit/date-of.ts";
@@ -20,6 +19,8 @@ import type { QueueDefinition } from "../queue/definition.ts";
 import { definitionOf, QUEUE } from "../queue/definition.ts";
 import { type Accepted, type Deleted, deleteResult, notFound } from "../../kit/results.ts";
 import { instantMs } from "../../kit/when.ts";
+import type { WorkerEvents } from "../../kit/work-source.ts";
+import { startWorker, type Work, type WorkOptions } from "../../kit/worker.ts";
 import type { ScheduleOptions } from "./plan.ts";
 import { planOf, requireCron } from "./plan.ts";
 import { scheduleSteps } from "./procedures.ts";
@@ -28,18 +29,9 @@ import { scheduleState } from "./state.ts";
 import type { ScheduleExplanation, ScheduleStatus } from "./status.ts";
 import { explanationOf, statusOf } from "./status.ts";
 import { loadPlannedTimes } from "./times.ts";
-import type { ScheduledWork, ScheduleWorkOptions, WorkerOptions } from "./worker.ts";
-import { Worker } from "./worker.ts";
+import { type ScheduledRun, type ScheduledWork, ScheduleSource } from "./worker.ts";
 
 export const SCHEDULE: Kind = { name: "schedule", requires: { consistency: "linearizable" } };
-
-export interface ScheduleWorker {
-  /**
-   * Resolves when the worker stops because its signal aborted, the connection closed, or no planned
-   * time is left. Rejects with INVALID for invalid times, or with a non-retryable backend error.
-   */
-  readonly done: Promise<void>;
-}
 
 export type Backfilled =
   /** The backfill was accepted. `count` is the number of runs that it covers. */
@@ -57,9 +49,12 @@ export interface ScheduleHandle {
    * other process has claimed, one run at a time. The most recently stored schedule applies to all
    * processes.
    *
+   * The worker also stops when no planned time is left. `done` rejects with INVALID if the cron
+   * expression or time zone is invalid.
+   *
    * Cost per run: two flushes, and about five round trips per process.
    */
-  work(work: ScheduledWork, options?: ScheduleWorkOptions): ScheduleWorker;
+  work(work: ScheduledWork, options?: WorkOptions<ScheduledRun>): Work;
   /**
    * Stores a schedule that adds one job to `queue` at each planned time, even after this process
    * has exited. The job's `plannedAt` holds the time.
@@ -129,23 +124,20 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
   return {
     name: object.name,
     work: (work, given = {}) => {
-      requireCallback(object.object, work);
-      requireKnownOptions(object.object, given, { signal: true, onError: true });
+      const remedy = "For concurrent runs, use addTo and a queue.";
+      if ((given?.concurrency ?? 1) !== 1) throw object.invalid("runs one run at a time", remedy);
       if (plan?.overlap === "allow")
-        throw object.invalid(
-          'overlap "allow" cannot be used with work()',
-          "For concurrent runs, use addTo and a queue.",
-        );
-      const { signal, onError } = given;
-      return {
-        done: begin(object, requirePlan(), work, { signal, onError, claimMs: options?.claimMs }),
-      };
+        throw object.invalid('overlap "allow" cannot be used with work()', remedy);
+      const stored = requirePlan();
+      const createSource = (events: WorkerEvents): ScheduleSource =>
+        new ScheduleSource(object, stored, options ?? {}, events);
+      return startWorker(object, createSource, work, given);
     },
     addTo: async (queue, payload, call) => {
-      const { overlap = "allow", retry, claimMs } = options ?? {};
-      if (retry !== undefined || claimMs !== undefined)
+      const { overlap = "allow", retry, timeoutMs, claimMs } = options ?? {};
+      if ((retry ?? timeoutMs ?? claimMs) !== undefined)
         throw object.invalid(
-          "cannot use retry or claimMs with addTo",
+          "cannot use retry, timeoutMs or claimMs with addTo",
           "Give them in the definition of the queue.",
         );
       const definition = definitionOf(queue);
@@ -174,16 +166,6 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
     watch: (call) =>
       watchKey(object, key, call, ({ kv }) => statusOf(kv && scheduleState.decode(kv))),
   };
-}
-
-async function begin(
-  on: PrimitiveObject,
-  plan: Plan,
-  work: ScheduledWork,
-  options: WorkerOptions,
-): Promise<void> {
-  await requireCron(on, plan.times);
-  await new Worker(on, work, options).run(plan);
 }
 
 /** Returns the past planned times in a range, or undefined if the schedule does not exist. */

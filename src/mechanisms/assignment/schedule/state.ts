@@ -1,4 +1,5 @@
 /** The stored record of a schedule. */
+import { type AttemptRecord, historySchema } from "../../kit/attempts.ts";
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
 import type { NewJob } from "../queue/jobs.ts";
@@ -55,12 +56,21 @@ interface AddedJob {
 interface Run {
   /** The planned time. */
   readonly at: number;
+  /** The number of attempts started. `lost` counts those whose claim was lost. */
   readonly attempt: number;
+  readonly lost?: number | undefined;
+  readonly history?: readonly AttemptRecord[] | undefined;
   readonly by: string;
   /** When the first attempt started. */
   readonly startedAt: number;
   readonly error?: string | undefined;
   readonly backfill?: boolean | undefined;
+}
+
+export interface CurrentRun extends Run {
+  readonly claim: string;
+  readonly claimedAt: number;
+  readonly until: number;
 }
 
 /** An inclusive range of planned times that were skipped, and the reason. */
@@ -81,7 +91,7 @@ export interface ScheduleState {
    * The current run. The worker's claim expires at `until`. After that, the worker can still report
    * its outcome unless another worker has taken over. `claim` is "" between attempts.
    */
-  readonly run?: (Run & { readonly claim: string; readonly until: number }) | undefined;
+  readonly run?: CurrentRun | undefined;
   /** The most recently ended run. */
   readonly ended?: (Run & { readonly endedAt: number; readonly ok: boolean }) | undefined;
   readonly skipped?: Skipped | undefined;
@@ -94,13 +104,6 @@ export interface ScheduleState {
   readonly dueAt?: number | undefined;
 }
 
-/** Parsed cron expressions are cached. One that lists every value has under 600 characters. */
-const shortText = is.where(
-  is.text,
-  "text of at most 2,000 characters",
-  ({ length }) => length <= 2_000,
-);
-
 export const skippedSchema: is.Schema<Skipped> = is.struct({
   from: is.instantMs,
   to: is.instantMs,
@@ -109,8 +112,9 @@ export const skippedSchema: is.Schema<Skipped> = is.struct({
 
 export const planSchema: is.Schema<Plan> = is.shape({
   times: is.shape({
-    cron: is.optional(shortText),
-    timeZone: is.optional(shortText),
+    // Parsed expressions are cached. One that lists every value has under 600 characters.
+    cron: is.optional(is.shortText),
+    timeZone: is.optional(is.shortText),
     everyMs: is.optional(is.positive),
     at: is.optional(is.instantMs),
     delayMs: is.optional(is.count),
@@ -125,8 +129,10 @@ export const planSchema: is.Schema<Plan> = is.shape({
 
 const run = {
   at: is.instantMs,
-  attempt: is.integer,
-  by: is.text,
+  attempt: is.count,
+  lost: is.optional(is.count),
+  history: is.optional(historySchema),
+  by: is.shortText,
   startedAt: is.instantMs,
   error: is.optional(is.text),
   backfill: is.optional(is.flag),
@@ -138,7 +144,9 @@ export const scheduleState: StoredRecord<ScheduleState> = record(
     plan: planSchema,
     since: is.count,
     last: is.number,
-    run: is.optional(is.shape({ ...run, claim: is.text, until: is.number })),
+    run: is.optional(
+      is.shape({ ...run, claim: is.text, claimedAt: is.instantMs, until: is.number }),
+    ),
     ended: is.optional(is.shape({ ...run, endedAt: is.instantMs, ok: is.flag })),
     skipped: is.optional(skippedSchema),
     paused: is.optional(is.flag),

@@ -1,4 +1,5 @@
 /** The public view of a schedule, as returned by `explain` and `watch`. */
+import { type AttemptInfo, attemptInfoOf } from "../../kit/attempts.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import type { ScheduleTimes } from "./plan.ts";
@@ -15,6 +16,10 @@ export interface ScheduleRun {
   readonly by: string;
   /** The error of the last attempt. */
   readonly error?: string | undefined;
+  /** The number of attempts whose process stopped responding. They do not count against `retry`. */
+  readonly lostClaims: number;
+  /** The attempts that have ended: the first, and up to nine of the latest. */
+  readonly history: readonly AttemptInfo[];
 }
 
 export interface ScheduleStatus {
@@ -73,8 +78,10 @@ export async function explanationOf(
 
 export function statusOf(state: ScheduleState | undefined): ScheduleStatus {
   const { run, ended, skipped, added, backfill, plan, paused = false } = state ?? {};
-  const runOf = ({ at, startedAt, attempt, by, error }: NonNullable<typeof run | typeof ended>) => {
-    return { plannedAt: dateOf(at), startedAt: dateOf(startedAt), attempt, by, error };
+  const runOf = (stored: NonNullable<typeof run | typeof ended>): ScheduleRun => {
+    const { at, startedAt, attempt, by, error, lost = 0, history = [] } = stored;
+    const attempts = { attempt, lostClaims: lost, history: history.map(attemptInfoOf) };
+    return { plannedAt: dateOf(at), startedAt: dateOf(startedAt), by, error, ...attempts };
   };
   return {
     paused,

@@ -2,7 +2,7 @@
 import { must } from "../../../base/assert.ts";
 import { fail } from "../../../base/errors.ts";
 import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
-import { encodeArgs, DATA_DEPTH_MAX, decodeData, isTooDeep } from "../../../contract/json-data.ts";
+import { encodeArgs, JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
@@ -137,17 +137,14 @@ function parseSearch(on: PrimitiveObject, options: OfferOptions): Search {
     );
   for (const each of to) requireId(on, "a candidate", each);
   requireDuration(on, "respondMs", respondMs);
-  const payload = encodeArgs(options.payload, jobSteps.name);
+  const copy = toJsonData(options.payload, "payload");
+  if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
+  const data = copy.value;
+  const payload = encodeArgs(data, jobSteps.name);
   if (payload.length > PAYLOAD_BYTES_MAX)
     throw on.invalid(
       `payload has ${payload.length} bytes`,
       `Give at most ${PAYLOAD_BYTES_MAX}, and store the rest elsewhere.`,
-    );
-  const data = decodeData(payload);
-  if (isTooDeep(data))
-    throw on.invalid(
-      `payload is nested deeper than ${DATA_DEPTH_MAX} levels`,
-      "Give flatter data.",
     );
   return {
     id: id63(on.layer.entropy).toString(36),

@@ -27,6 +27,7 @@ export const onceDescriptor: Descriptor = {
     "one process at a time works on a key; later calls get the stored result. An effect happens exactly once only if its receiver honours effectKey",
   failureModes: [
     "a process that dies during the work leaves an unknown outcome: rerun it with the same effectKey, or let a person decide",
+    "if the backend is away when the work ends, the call waits until its result is stored: timeoutMs limits that wait",
     "after keepMs, a duplicate counts as a new call",
     "all records are kept in memory: about 300 bytes per key, plus the result",
   ],

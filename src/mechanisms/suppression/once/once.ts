@@ -11,7 +11,9 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { after, text } from "../../../base/bytes.ts";
-import { QuorateError } from "../../../base/errors.ts";
+import { fail, QuorateError } from "../../../base/errors.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
+import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-data.ts";
 import {
   requireCallOptions,
   requireKnownOptions,
@@ -22,7 +24,6 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { whileClaimed } from "../../kit/claim.ts";
 import { pollChanges, waitForKey } from "../../kit/follow.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
 import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
@@ -36,8 +37,17 @@ import { type Accepted, notFound } from "../../kit/results.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
 import { fingerprint } from "../../kit/fingerprint.ts";
 import { onceInTransaction } from "./in-transaction.ts";
-import type { OnceStep } from "./procedures.ts";
+import {
+  type Finished,
+  type OnceAttempt,
+  perform,
+  type Performed,
+  releaseClaim,
+  unstorableError,
+} from "./perform.ts";
 import { onceState, onceSteps } from "./procedures.ts";
+
+export type { OnceAttempt };
 
 export const ONCE: Kind = {
   name: "once",
@@ -65,22 +75,6 @@ export interface OnceOptions {
    * Default: 10,000.
    */
   readonly claimMs?: number | undefined;
-}
-
-/** The argument passed to the work function. */
-export interface OnceAttempt {
-  /** Identical for all attempts. Pass it to the downstream service as the idempotency key. */
-  readonly effectKey: string;
-  /** The attempt number, starting at 1. It increases after an attempt with an unknown outcome. */
-  readonly attempt: number;
-  /** Aborts when this process has lost the claim. */
-  readonly signal: AbortSignal;
-  /**
-   * Declares that this attempt definitely had no effect. The result is not stored, so the next call
-   * runs the work again. If an earlier attempt had an unknown outcome, the next call reuses the
-   * same `effectKey`.
-   */
-  readonly forget: () => void;
 }
 
 /**
@@ -130,8 +124,13 @@ export interface OnceExplanation {
 export interface OnceHandle {
   readonly name: string;
   /**
-   * Runs `work`, or returns the stored result if `key` is already done. The result must be JSON
-   * data. Rethrows any error from `work`.
+   * Runs `work`, or returns the stored result if `key` is already done. Rethrows any error from
+   * `work`. The result has its JSON form, the first time too, so a `Date` becomes a string.
+   *
+   * One call runs `work` at most once. After `work` has returned, the call waits until the backend
+   * has stored the result, and every error is indefinite. If `signal` or `timeoutMs` ends that wait,
+   * the result is still stored later. If the result is not JSON data, this call and its duplicates
+   * throw INVALID, and the work does not run again.
    *
    * If `work` calls `run` with the same key, the inner call blocks until `waitMs` has passed.
    * Without `waitMs`, it blocks forever.
@@ -143,7 +142,7 @@ export interface OnceHandle {
     key: string,
     work: (once: OnceAttempt) => T | Promise<T>,
     options?: OnceRunOptions,
-  ): Promise<OnceResult<T>>;
+  ): Promise<OnceResult<JsonOf<T>>>;
   get(key: string, options?: CallOptions): Promise<OnceRecord | undefined>;
   /** Lists the keys in name order, optionally by state. Cost: one round trip per 1,000 keys. */
   list(options?: ListOptions<OnceRecord["state"]>): AsyncGenerator<Listed<OnceRecord>, void>;
@@ -180,12 +179,16 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
   };
   return {
     name: object.name,
-    run: async (key, work, given) => {
+    run: async <T>(
+      key: string,
+      work: (once: OnceAttempt) => T | Promise<T>,
+      given?: OnceRunOptions,
+    ) => {
       const { layer } = object;
       if (layer.closing.aborted) throw layer.closing.reason;
       const ended = layer.trackCallback();
       const runner = given?.tx === undefined ? run : runInTransaction;
-      return await runner(object, options, key, work, given).finally(ended);
+      return await runner<JsonOf<T>>(object, options, key, work, given).finally(ended);
     },
     get: async (key, given) => {
       const { kv } = await object.read(recordKey(object, key), given);
@@ -202,7 +205,7 @@ async function run<T>(
   on: PrimitiveObject,
   { keepMs, onUnknown, inFlight = "attach", claimMs = CLAIM_MS }: OnceOptions,
   name: string,
-  work: (once: OnceAttempt) => T | Promise<T>,
+  work: (once: OnceAttempt) => unknown,
   options: OnceRunOptions = {},
 ): Promise<OnceResult<T>> {
   const key = recordKey(on, name);
@@ -211,57 +214,142 @@ async function run<T>(
   const { clock, sha256, entropy } = on.layer;
   const { payload, waitMs = Infinity, signal, timeoutMs } = options;
   const print = fingerprint(payload, sha256);
-  const hold = onUnknown === "hold";
+  const [hold, claim] = [onUnknown === "hold", randomId(entropy)];
+  const begin = { do: "begin", key, claim, print, claimMs, keepMs, hold } as const;
   const beganAt = clock.monotonicMs();
-  for (;;) {
-    const takenAt = clock.monotonicMs();
-    const leftOfCallMs = timeoutMs && Math.max(1, Math.ceil(timeoutMs - (takenAt - beganAt)));
-    const call = { signal, timeoutMs: leftOfCallMs };
-    const claim = randomId(entropy);
-    const begin = { do: "begin", key, claim, print, claimMs, keepMs, hold } as const;
-    const reply = await on.step(onceSteps, begin, call).catch((error: unknown) => {
+  const wait: Wait = {
+    until: inFlight === "reject" ? 0 : beganAt + waitMs,
+    call: () => {
+      const leftMs = timeoutMs && Math.max(1, Math.ceil(beganAt + timeoutMs - clock.monotonicMs()));
+      return { signal, timeoutMs: leftMs };
+    },
+  };
+  for (let isClaimed = false; ;) {
+    const sentAt = clock.monotonicMs();
+    const reply = await on.step(onceSteps, begin, wait.call()).catch((error: unknown) => {
       // The claim may have succeeded despite the error. Release it, since the work never started.
-      if (!QuorateError.is(error) || error.outcome === "indefinite")
-        on.step(onceSteps, { do: "forget", key, claim }).catch(() => {});
+      if (isClaimed || !QuorateError.is(error) || error.outcome === "indefinite")
+        releaseClaim(on, begin);
       throw error;
     });
     switch (reply.is) {
       case "done":
-        return { ok: true, value: reply.result as T, duplicate: true };
+        return resultOf(on, name, reply, true);
       case "mismatch":
         return refusal("mismatch", `${name} was used with another payload`);
       case "unknown":
         return refusal("unknown", `${name} may have happened: its process ended during the work`);
       case "yours": {
-        const ended = await perform(on, { key, claim, claimMs, takenAt, ...reply }, work);
-        if (ended !== undefined) return ended;
-        // Another process took over the key. Loop again to get the result of that process.
+        const performed = await perform(on, { key, claim, claimMs, sentAt, ...reply }, work);
+        if (performed !== undefined) return await afterWork(on, name, key, performed, wait);
+        // The reply came too late to rely on the claim, so renew it.
+        isClaimed = true;
         break;
       }
-      case "running": {
-        const leftMs = beganAt + waitMs - clock.monotonicMs();
-        if (inFlight === "reject" || leftMs <= 0) {
-          const retryAfterMs = Math.min(reply.leftMs, RETRY_MS);
-          return { ...refusal("in-flight", `${name} is being worked on`), retryAfterMs };
-        }
-        const wait = { ...call, waitMs: Math.min(leftMs, reply.leftMs) };
-        await waitForKey(on, key, wait, (kv) => {
-          const state = kv === undefined ? undefined : onceState.decode(kv);
-          return state === undefined || state.done === true ? true : undefined;
-        });
+      case "running":
+        if (!(await waitForOther(on, key, reply.leftMs, wait)))
+          return refuseInFlight(name, reply.leftMs);
         break;
-      }
       case "lost":
         throw new Error('a begin step cannot return "lost"');
     }
   }
 }
 
+/** How long a call may wait for another call's work, and its remaining call options. */
+interface Wait {
+  readonly until: number;
+  readonly call: () => CallOptions;
+}
+
+/** Waits until a running key ends or its claim may have expired. False if the call may not wait. */
+async function waitForOther(
+  on: PrimitiveObject,
+  key: Bytes,
+  claimLeftMs: number,
+  { until, call }: Wait,
+): Promise<boolean> {
+  const waitMs = Math.min(until - on.layer.clock.monotonicMs(), claimLeftMs);
+  if (waitMs <= 0) return false;
+  await waitForKey(on, key, { ...call(), waitMs }, (kv) =>
+    kv === undefined || onceState.decode(kv).done === true ? true : undefined,
+  );
+  return true;
+}
+
+/**
+ * Waits until the result of this call's work is stored. If another call has taken over the key,
+ * waits for that result instead. The work has run, so every error is indefinite.
+ */
+async function afterWork<T>(
+  on: PrimitiveObject,
+  name: string,
+  key: Bytes,
+  { own, stored }: Performed,
+  wait: Wait,
+): Promise<OnceResult<T>> {
+  try {
+    const finished = await untilInterrupted(on, stored, wait.call());
+    if (finished !== undefined) return resultOf(on, name, finished, false);
+    for (;;) {
+      const { kv } = await on.read(key, wait.call());
+      const state = kv && onceState.decode(kv);
+      if (state?.done === true) return resultOf(on, name, state, true);
+      // Without a record, `keepMs` has passed and there is no other result to agree with.
+      if (state === undefined) return resultOf(on, name, own, false);
+      const leftMs = state.until - (await backendTime(on, wait.call()));
+      if (leftMs <= 0) return refusal("unknown", `${name} ran, but its claim was lost meanwhile`);
+      if (!(await waitForOther(on, key, leftMs, wait))) return refuseInFlight(name, leftMs);
+    }
+  } catch (error) {
+    if (!QuorateError.is(error) || error.code === "INVALID") throw error;
+    const what = `the work for ${name} is done, but its result is not confirmed: ${error.failure.what}`;
+    const remedy = "Call again with the same key to get the result.";
+    const failure = { ...error.failure, object: on.object, what, remedy };
+    throw new QuorateError({ ...failure, outcome: "indefinite" }, error.cause);
+  }
+}
+
+/** Waits for `stored` until the call is aborted or times out. `stored` goes on either way. */
+function untilInterrupted<T>(
+  { object, layer }: PrimitiveObject,
+  stored: Promise<T>,
+  { signal, timeoutMs = Infinity }: CallOptions,
+): Promise<T> {
+  if (signal === undefined && timeoutMs === Infinity) return stored;
+  return new Promise((resolve, reject) => {
+    const stop = (code: "ABORTED" | "TIMEOUT", what: string): void =>
+      reject(fail(code, { object, what, remedy: "" }, signal?.reason));
+    const timeOut = (): void => stop("TIMEOUT", "timeoutMs has passed");
+    const cancel = timeoutMs === Infinity ? undefined : layer.clock.after(timeoutMs, timeOut);
+    const stopListening = onAbort(signal, () => stop("ABORTED", "the call was aborted"));
+    stored.then(resolve, reject).finally(() => {
+      cancel?.();
+      stopListening();
+    });
+  });
+}
+
+function resultOf<T>(
+  on: PrimitiveObject,
+  name: string,
+  { result, problem }: Finished,
+  duplicate: boolean,
+): OnceResult<T> {
+  if (problem !== undefined) throw unstorableError(on, name, problem);
+  return { ok: true, value: result as T, duplicate };
+}
+
+function refuseInFlight(name: string, claimLeftMs: number): OnceResult<never> {
+  const retryAfterMs = Math.min(claimLeftMs, RETRY_MS);
+  return { ...refusal("in-flight", `${name} is being worked on`), retryAfterMs };
+}
+
 async function runInTransaction<T>(
   on: PrimitiveObject,
   { keepMs, onUnknown, inFlight }: OnceOptions,
   name: string,
-  work: (once: OnceAttempt) => T | Promise<T>,
+  work: (once: OnceAttempt) => unknown,
   options: OnceRunOptions = {},
 ): Promise<OnceResult<T>> {
   const key = recordKey(on, name);
@@ -276,60 +364,20 @@ async function runInTransaction<T>(
   // attempts.
   const effectKey = fingerprint(on.withNamespace(key), sha256);
   const joined = await joinTransaction(on, options);
-  const { is, result } = await onceInTransaction(joined, { key, print, keepMs, waitMs }, (forget) =>
-    work({ effectKey, attempt: 1, signal, forget }),
+  const { is, result } = await onceInTransaction(
+    joined,
+    { key, print, keepMs, waitMs },
+    async (forget) => {
+      const copy = toJsonData(await work({ effectKey, attempt: 1, signal, forget }), "result");
+      if (!("problem" in copy)) return copy.value;
+      const remedy = `Roll the transaction back. ${JSON_REMEDY}`;
+      const what = `the work for ${name} ran, but its ${copy.problem}`;
+      throw fail("INVALID", { object: on.object, what, remedy, outcome: "indefinite" });
+    },
   );
   if (is === "mismatch") return refusal("mismatch", `${name} was used with another payload`);
-  if (is === "running")
-    return { ...refusal("in-flight", `${name} is being worked on`), retryAfterMs: RETRY_MS };
+  if (is === "running") return refuseInFlight(name, RETRY_MS);
   return { ok: true, value: result as T, duplicate: is === "done" };
-}
-
-interface Claimed {
-  readonly key: Bytes;
-  readonly claim: string;
-  readonly claimMs: number;
-  readonly takenAt: number;
-  readonly attempt: number;
-  readonly effect: string;
-}
-
-/** Runs the work and stores its result. Returns undefined if the claim was lost in the meantime. */
-async function perform<T>(
-  on: PrimitiveObject,
-  { key, claim, claimMs, takenAt, attempt, effect }: Claimed,
-  work: (once: OnceAttempt) => T | Promise<T>,
-): Promise<OnceResult<T> | undefined> {
-  const step = async (given: Partial<OnceStep> & Pick<OnceStep, "do">): Promise<boolean> => {
-    const reply = await on.step(onceSteps, { key, claim, ...given } as OnceStep);
-    return reply.is === "yours";
-  };
-  let isForgotten = false;
-  const forget = (): void => void (isForgotten = true);
-  const extend = (): Promise<boolean> => step({ do: "extend", claimMs });
-  return await whileClaimed(on, { claimMs, takenAt, extend }, async (signal) => {
-    let value: T;
-    try {
-      value = await work({
-        ...{ effectKey: effect, attempt, forget },
-        get signal() {
-          return signal();
-        },
-      });
-    } catch (error) {
-      // If this request is lost, the outcome becomes unknown when the claim expires.
-      await step({ do: isForgotten ? "forget" : "fail" }).catch(() => {});
-      throw error;
-    }
-    const end = isForgotten ? { do: "forget" as const } : { do: "finish" as const, result: value };
-    const isMine = await step(end).catch((error: unknown) => {
-      if (!QuorateError.is(error) || error.retry === "never") throw error;
-      // The result may not have been stored. The work is done, so return the result to this caller
-      // anyway. Later calls may see an unknown outcome.
-      return !signal().aborted;
-    });
-    return isMine || isForgotten ? { ok: true, value, duplicate: false } : undefined;
-  });
 }
 
 function refusal(
@@ -360,6 +408,8 @@ async function resolve(
   options: CallOptions = {},
 ): Promise<Resolved> {
   const key = recordKey(on, name);
+  const copy = toJsonData(decision, "decision");
+  if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
   const { kv } = await on.read(key, options);
   if (kv === undefined) return notFound(`key ${name}`);
   const { claim, done = false, rerun = false, result } = onceState.decode(kv);

@@ -38,6 +38,8 @@ export interface OnceState {
   readonly rerun?: boolean | undefined;
   readonly done?: boolean | undefined;
   readonly result?: unknown;
+  /** Why the result of a finished record could not be stored. */
+  readonly problem?: string | undefined;
 }
 
 export const onceState: StoredRecord<OnceState> = record(
@@ -53,6 +55,7 @@ export const onceState: StoredRecord<OnceState> = record(
     rerun: is.optional(is.flag),
     done: is.optional(is.flag),
     result: is.optional(is.json),
+    problem: is.optional(is.shortText),
   }),
 );
 
@@ -66,7 +69,7 @@ export type OnceStep = { readonly key: string; readonly claim: string } & (
       readonly hold: boolean;
     }
   | { readonly do: "extend"; readonly claimMs: number }
-  | { readonly do: "finish"; readonly result?: unknown }
+  | { readonly do: "finish"; readonly result?: unknown; readonly problem?: string | undefined }
   /** The work threw, so its outcome becomes unknown. */
   | { readonly do: "fail" }
   /** This attempt had no effect. The key returns to its previous state, free or unknown. */
@@ -81,7 +84,7 @@ const onceStep = is.variants<OnceStep, "do", "key" | "claim">(
   {
     begin: { print: is.text, claimMs: is.durationMs, keepMs: is.durationMs, hold: is.flag },
     extend: { claimMs: is.durationMs },
-    finish: { result: is.optional(is.json) },
+    finish: { result: is.optional(is.json), problem: is.optional(is.shortText) },
     fail: {},
     forget: {},
     decide: { result: is.optional(is.json) },
@@ -90,7 +93,7 @@ const onceStep = is.variants<OnceStep, "do", "key" | "claim">(
 
 export type OnceReply =
   | { readonly is: "yours"; readonly attempt: number; readonly effect: string }
-  | { readonly is: "done"; readonly result?: unknown }
+  | { readonly is: "done"; readonly result?: unknown; readonly problem?: string | undefined }
   /** Another caller holds the claim, which expires in `leftMs`. */
   | { readonly is: "running"; readonly leftMs: number }
   | { readonly is: "unknown" }
@@ -101,7 +104,7 @@ export type OnceReply =
 
 /** Applies a batch of `once` operations from the callers in one process. */
 export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
-  "suppression/once/steps@1",
+  "suppression/once/steps@2",
   onceStep,
   (tx, step) => {
     const key = step.key as Bytes;
@@ -109,9 +112,11 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     const state = kv === undefined ? undefined : onceState.decode(kv);
     const found = state === undefined || isExpired(state, tx.now) ? undefined : state;
     if (step.do === "begin") return begin(tx, key, step, found);
-    if (found === undefined || found.claim !== step.claim || found.done === true)
-      return { is: "lost" };
+    if (found === undefined || found.claim !== step.claim) return { is: "lost" };
     const { attempt, effect } = found;
+    // A repeated `finish` succeeds again. `decide` clears the claim, so its result never counts here.
+    if (found.done === true)
+      return step.do === "finish" ? { is: "yours", attempt, effect } : { is: "lost" };
     const put = (changed: Partial<OnceState>): void => {
       putSwept(tx, sweep, prefixOf(key), {
         key,
@@ -126,7 +131,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
         put({ until: tx.now + step.claimMs });
         break;
       case "finish":
-        put({ done: true, result: step.result });
+        put({ done: true, result: step.result, problem: step.problem });
         break;
       case "fail":
         put({ until: tx.now });
@@ -139,7 +144,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
         break;
       case "decide":
         if (found.until > tx.now) return { is: "lost" };
-        put("result" in step ? { done: true, result: step.result } : { rerun: true });
+        put("result" in step ? { done: true, result: step.result, claim: "" } : { rerun: true });
         break;
     }
     return { is: "yours", attempt, effect };
@@ -155,7 +160,12 @@ function begin(
   const { claim, print, hold, claimMs, keepMs } = step;
   if (state !== undefined) {
     if (state.print !== print) return { is: "mismatch" };
-    if (state.done === true) return { is: "done", result: state.result };
+    if (state.done === true) return { is: "done", result: state.result, problem: state.problem };
+    // The same claim again renews it: the caller's work has not begun.
+    if (state.claim === claim) {
+      tx.put(key, onceState.encode({ ...state, until: tx.now + claimMs }));
+      return { is: "yours", attempt: state.attempt, effect: state.effect };
+    }
     if (state.until > tx.now) return { is: "running", leftMs: state.until - tx.now };
     if (hold && state.rerun !== true) return { is: "unknown" };
   }

@@ -1,5 +1,6 @@
 /** The name and policy of an outbox: a plain value that publishers and relays share. */
 import { requireKnownOptions } from "../../../contract/call-options.ts";
+import type { JsonOf } from "../../../contract/json-data.ts";
 import type { QueueDefinition, QueueOptions } from "../../assignment/queue/definition.ts";
 import { policyOf, QUEUE } from "../../assignment/queue/definition.ts";
 import { type Name, nameText } from "../../kit/name.ts";
@@ -50,8 +51,8 @@ export function defineOutbox<In, Out = In>(
 ): OutboxDefinition<In, Out>;
 export function defineOutbox<T = unknown>(
   name: Name,
-  options?: OutboxOptions<T>,
-): OutboxDefinition<T>;
+  options?: OutboxOptions<JsonOf<T>>,
+): OutboxDefinition<T, JsonOf<T>>;
 export function defineOutbox(given: Name, options: OutboxOptions<never> = {}): object {
   const name = nameText(given, "outbox");
   const names = { payload: true, key: true, retry: true, timeoutMs: true, claimMs: true };

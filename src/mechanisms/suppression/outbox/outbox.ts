@@ -16,7 +16,10 @@ import {
 } from "../../../contract/call-options.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { type Added, Queue, type QueueHandle } from "../../assignment/queue/queue.ts";
-import type { RunningJob, Work } from "../../assignment/queue/worker.ts";
+import type { JsonOf } from "../../../contract/json-data.ts";
+import type { RunningJob } from "../../assignment/queue/worker.ts";
+import { type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
+import { requireSuccess } from "./response.ts";
 import type { Name } from "../../kit/name.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { isDefinition } from "../../kit/definition.ts";
@@ -35,13 +38,6 @@ export interface PublishOptions extends TxOptions {
   readonly id?: string | undefined;
 }
 
-export interface RelayOptions {
-  /** The maximum number of messages that this relay sends concurrently. Default: 16. */
-  readonly concurrency?: number | undefined;
-  /** Stops the relay once the messages in flight have been sent. */
-  readonly signal?: AbortSignal | undefined;
-}
-
 type Shared = "name" | "get" | "list" | "retry" | "cancel" | "explain" | "watch" | "follow";
 
 /** All methods except `publish` and `relay` behave as they do on a queue. */
@@ -56,8 +52,9 @@ export interface OutboxHandle<In = unknown, Out = In> extends Pick<QueueHandle, 
   /**
    * Calls `send` at least once for each message. Any number of processes may relay. A message is
    * sent again if `send` throws, or returns an HTTP response whose status is not 2xx.
+   * `concurrency` is 16 by default.
    */
-  relay(send: (message: Message<Out>) => unknown, options?: RelayOptions): Work;
+  relay(send: (message: Message<Out>) => unknown, options?: WorkOptions<Message<Out>>): Work;
 }
 
 /** Returns the outbox with this name or definition. Does no I/O. */
@@ -73,8 +70,8 @@ export function outbox<In, Out = In>(
 export function outbox<T = unknown>(
   on: OnCommitment,
   name: Name,
-  options?: OutboxOptions<T>,
-): OutboxHandle<T>;
+  options?: OutboxOptions<JsonOf<T>>,
+): OutboxHandle<T, JsonOf<T>>;
 export function outbox(
   on: OnCommitment,
   given: OutboxDefinition | Name,
@@ -96,11 +93,11 @@ export function outbox(
     },
     relay: (send, options = {}) => {
       requireCallback(`outbox ${name}`, send);
-      requireKnownOptions(`outbox ${name}`, options, { concurrency: true, signal: true });
-      const { concurrency = 16, signal } = options;
+      requireKnownOptions(`outbox ${name}`, options, WORK_OPTIONS);
+      const { concurrency = 16 } = options;
       const deliver = async (job: Message<unknown>): Promise<void> =>
-        requireSuccess(await send(job));
-      return messages.work(deliver, { concurrency, signal });
+        await requireSuccess(on.commitment.clock, await send(job));
+      return messages.work(deliver, { ...options, concurrency });
     },
     get: (id, options) => messages.get(id, options),
     list: (options) => messages.list(options),
@@ -110,24 +107,4 @@ export function outbox(
     follow: (id, options) => messages.follow(id, options),
     watch: (options) => messages.watch(options),
   };
-}
-
-/** A response of `fetch`, axios, undici or `node:http`. */
-interface AnyResponse {
-  readonly status?: unknown;
-  readonly statusCode?: unknown;
-  readonly headers?: unknown;
-  readonly resume?: unknown;
-  readonly body?: { readonly cancel?: unknown; readonly dump?: unknown } | null;
-}
-
-function requireSuccess(returned: unknown): void {
-  const response = (returned ?? {}) as AnyResponse;
-  const { statusCode, status = statusCode, headers, body } = response;
-  if (typeof status !== "number" || headers === undefined) return;
-  // Discard the body, because an unread body keeps its connection busy.
-  const discard = body?.cancel ?? body?.dump;
-  if (typeof discard === "function") Promise.resolve(discard.call(body)).catch(() => {});
-  else if (typeof response.resume === "function") response.resume();
-  if (status < 200 || status > 299) throw new Error(`the receiver responded with status ${status}`);
 }

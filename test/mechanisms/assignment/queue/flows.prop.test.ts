@@ -145,7 +145,7 @@ class Comparison {
   #work(ready: Node | undefined, is: string): void {
     if (ready === undefined) return;
     const { prefix } = ready;
-    const turn = { do: "turn", prefix, worker: `w${++this.#workers}`, claimMs: 5 };
+    const turn = { do: "turn", prefix, worker: `w${++this.#workers}`, by: "test", claimMs: 5 };
     const reply = this.#step({ ...turn, turn: 1, want: 1, reports: [] });
     assert.ok(reply?.is === "claimed");
     const { name, claim } = reply.jobs[0] ?? assert.fail("a ready job was not handed out");
@@ -154,6 +154,8 @@ class Comparison {
     // Report twice, as a worker does after a lost reply.
     for (const at of is === "expired" ? [] : [2, 3])
       this.#step({ ...turn, turn: at, want: 0, reports: [{ job: name, claim, is }] });
+    // A job fails when it has lost its third claim.
+    if (is === "expired" && (reply.jobs[0]?.lost ?? 0) < 2) return;
     if (is === "done") [node.state, node.outcome] = ["gone", "good"];
     else fail(node);
   }

@@ -2,7 +2,11 @@
 import assert from "node:assert/strict";
 import type { Bytes } from "../../../../src/base/bytes.ts";
 import { utf8 } from "../../../../src/base/bytes.ts";
-import { jobRecord, triesOf } from "../../../../src/mechanisms/assignment/queue/layout.ts";
+import {
+  jobRecord,
+  triesOf,
+  workerOf,
+} from "../../../../src/mechanisms/assignment/queue/layout.ts";
 import type { Quorate } from "../../../../src/sdk/quorate.ts";
 
 interface Entry {
@@ -49,8 +53,8 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string): void 
     if (letter === "k" && !value.startsWith("0"))
       add(slotsTaken, rest, Number(value.split(" ")[0]));
     if (letter === "t") tickets.set(after, before);
-    if (letter === "w" && !value.endsWith(" 0")) add(holds, rest, Number(value.split(" ")[2]));
-    if ("ilmx".includes(letter)) assert.ok(jobs.has(rest), `${letter}${rest} has no job`);
+    if (letter === "w") add(holds, rest, workerOf({ value })?.claims ?? NaN);
+    if ("ilmxy".includes(letter)) assert.ok(jobs.has(rest), `${letter}${rest} has no job`);
     if (letter === "m") {
       const outcomes = all.filter((each) => each.key.startsWith(`${prefix}o${rest}/`));
       const pending = outcomes.filter((each) => each.value.includes('"state":"pending"'));
@@ -63,7 +67,8 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string): void 
     assert.equal(states.get(name)?.length, 1, `${name} is in ${String(states.get(name))}`);
   assert.deepEqual(slotsTaken, slots, "slots of ordering keys");
   assert.deepEqual(new Set(tickets.keys()), ready, "tenants in the tenant queue");
-  for (const [worker, count] of holds) assert.equal(held.get(worker), count, "claims of a worker");
+  for (const [worker, count] of holds)
+    assert.equal(held.get(worker) ?? 0, count, "claims of a worker");
   for (const key of parked)
     assert.ok(slots.has(key), `${key} has parked jobs, but no slot is taken`);
 }

@@ -4,12 +4,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type {
-  ClaimedJob,
   QueueReply,
   QueueStep,
-  Report,
 } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
-import { queueSteps, RULES } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
+import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
+import {
+  type ClaimedJob,
+  IDLE_MS,
+  type Report,
+  RULES,
+} from "../../../../src/mechanisms/assignment/queue/turn.ts";
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { anyClaim } from "./injected-bugs.ts";
@@ -41,7 +45,11 @@ interface ModelJob {
    * True if the job still counts against its key's concurrency limit while it waits for a retry.
    */
   hasSlot: boolean;
+  /** The attempts that were started, and how many of them lost their claim. */
   attempts: number;
+  lost: number;
+  /** The expired claim whose outcome still counts. */
+  lostClaim: number | undefined;
   claim: { readonly worker: string; readonly claim: number } | undefined;
   isCancelled: boolean;
   /** The replacement that was added while this job was running. */
@@ -82,6 +90,8 @@ class Comparison {
   readonly model: ModelJob[] = [];
   /** Each worker's own view of its claims, which may be stale. */
   readonly workers = new Map<number, Incarnation>();
+  /** The job that has used each id most recently. */
+  readonly #owners = new Map<string | undefined, string>();
   #incarnations = 0;
 
   step(step: object): QueueReply {
@@ -99,22 +109,56 @@ class Comparison {
   }
 
   pass(ms: number): void {
-    const before = this.store.now;
     this.store.tick(ms);
-    for (const incarnation of this.workers.values())
-      if (incarnation.until > before && incarnation.until <= this.store.now) {
-        for (const job of this.model)
-          if (job.claim?.worker === incarnation.name) this.#end(job, incarnation.until, 0);
-        incarnation.isLost = true;
+    const { now } = this.store;
+    for (const incarnation of this.workers.values()) {
+      if (incarnation.isLost || incarnation.turn === 0 || incarnation.until > now) continue;
+      const claimed = this.#claimsOf(incarnation);
+      // The store fires deadlines only after a tick, so a long tick is an outage.
+      if (claimed.length > 0 && !incarnation.hadGrace && now - incarnation.until > 1_000) {
+        [incarnation.until, incarnation.hadGrace] = [now + CLAIM_MS, true];
+        continue;
       }
+      incarnation.isLost = true;
+      for (const job of claimed) {
+        job.lostClaim = job.claim?.claim;
+        this.#end(job, incarnation.until, 0, ++job.lost >= 3 && claimed.length === 1);
+      }
+    }
+  }
+
+  #claimsOf({ name }: Incarnation): ModelJob[] {
+    return this.model.filter((job) => job.claim?.worker === name);
+  }
+
+  /** Applies an outcome if it refers to the job's latest claim. */
+  #applyOutcome({ job: name, claim, is }: Report): void {
+    const job = this.model.find((each) => each.name === name);
+    if (job === undefined || job.state === "gone" || is === "progress") return;
+    if (job.lostClaim === claim) {
+      const isOwner = job.id === undefined || this.#owners.get(job.id) === name;
+      if (job.state === "failed" && !(is === "done" && isOwner)) return;
+      [job.lost, job.lostClaim] = [job.lost - 1, undefined];
+    } else if (job.claim?.claim !== claim) return;
+    const failures = job.attempts - job.lost;
+    if (is === "done") {
+      [job.state, job.claim, job.hasSlot] = ["gone", undefined, false];
+      this.#addReplacement(job);
+    } else if (is === "release") {
+      job.attempts--;
+      this.#end(job, this.store.now - LATE_MS, 0, false);
+    } else {
+      const delayMs = Math.min(RETRY[2], RETRY[1] * 2 ** (failures - 1));
+      this.#end(job, this.store.now, delayMs, failures >= RETRY[0]);
+    }
   }
 
   /** Ends an unsuccessful attempt. */
-  #end(job: ModelJob, at: number, delayMs: number): void {
+  #end(job: ModelJob, at: number, delayMs: number, isFinal: boolean): void {
     job.claim = undefined;
     [job.from, job.latest] = [at + delayMs / 2, at + delayMs + LATE_MS];
     job.hasSlot = true;
-    job.state = job.isCancelled ? "gone" : job.attempts >= RETRY[0] ? "failed" : "waiting";
+    job.state = job.isCancelled ? "gone" : isFinal ? "failed" : "waiting";
     if (job.next !== undefined) job.state = "gone";
     if (job.state !== "waiting") job.hasSlot = false;
     this.#addReplacement(job);
@@ -159,15 +203,30 @@ class Comparison {
 
   #addToModel(name: string, { key, tenant, priority, id, delayMs }: Added): void {
     const from = this.store.now + delayMs;
+    this.#owners.set(id, name);
     this.model.push({
       ...{ name, key, tenant, priority, id, state: "waiting", from },
       ...{ latest: delayMs === 0 ? from : from + LATE_MS, isMoved: delayMs > 0, hasSlot: false },
-      ...{ attempts: 0, claim: undefined, isCancelled: false, next: undefined },
+      ...{
+        attempts: 0,
+        lost: 0,
+        lostClaim: undefined,
+        claim: undefined,
+        isCancelled: false,
+        next: undefined,
+      },
     });
   }
 
   turn(worker: number, want: number, outcomes: readonly string[]): void {
-    const fresh = { name: `w${++this.#incarnations}`, turn: 0, until: 0, isLost: false, has: [] };
+    const fresh = {
+      name: `w${++this.#incarnations}`,
+      turn: 0,
+      until: 0,
+      isLost: false,
+      hadGrace: false,
+      has: [],
+    };
     const incarnation: Incarnation = this.workers.get(worker) ?? fresh;
     this.workers.set(worker, incarnation);
     const reports = outcomes.flatMap((is, at): Report[] => {
@@ -178,6 +237,7 @@ class Comparison {
     });
     const turn = {
       worker: incarnation.name,
+      by: "test",
       turn: ++incarnation.turn,
       claimMs: CLAIM_MS,
       reports,
@@ -192,23 +252,20 @@ class Comparison {
       return;
     }
     assert.ok(reply.is === "claimed");
-    incarnation.until = this.store.now + CLAIM_MS;
-    for (const { job: name, claim, is } of reports) {
-      const job = this.model.find((each) => each.name === name);
-      if (job?.claim?.worker !== incarnation.name || job.claim.claim !== claim || is === "progress")
-        continue;
-      if (is === "release") job.attempts--;
-      if (is === "done") {
-        [job.state, job.claim] = ["gone", undefined];
-        this.#addReplacement(job);
-      } else if (is === "release") this.#end(job, this.store.now - LATE_MS, 0);
-      else this.#end(job, this.store.now, Math.min(RETRY[2], RETRY[1] * 2 ** (job.attempts - 1)));
-    }
+    for (const report of reports) this.#applyOutcome(report);
     const reported = new Set(reports.filter(({ is }) => is !== "progress").map(({ job }) => job));
     incarnation.has = incarnation.has.filter(({ name }) => !reported.has(name));
     for (const claimed of reply.jobs) this.#checkClaim(claimed, incarnation.name);
     incarnation.has.push(...reply.jobs);
-    if (reply.jobs.length < want) {
+    incarnation.until =
+      this.store.now + (this.#claimsOf(incarnation).length > 0 ? CLAIM_MS : IDLE_MS);
+    incarnation.hadGrace = false;
+    const aloneAt = reply.jobs.findIndex(({ lost = 0 }) => lost >= 2);
+    assert.ok(
+      aloneAt === -1 || aloneAt === reply.jobs.length - 1,
+      "a job follows one that runs alone",
+    );
+    if (reply.jobs.length < want && aloneAt === -1) {
       const left = this.model.find((job) => job.latest < this.store.now && this.#mayStart(job));
       assert.equal(left, undefined, "a ready job was not handed out");
     }
@@ -232,7 +289,7 @@ class Comparison {
       assert.ok(!waitsBefore || !isOrdered, `${name} overtakes ${other.name} of its key`);
     }
     [job.state, job.attempts, job.hasSlot] = ["running", attempt, false];
-    job.claim = { worker, claim };
+    [job.claim, job.lostClaim] = [{ worker, claim }, undefined];
   }
 
   #mayStart(job: ModelJob): boolean {
@@ -259,7 +316,13 @@ class Comparison {
       assert.equal(reply.is, isTaken ? "taken" : "ok");
       if (isTaken) return;
       [job.state, job.attempts, job.isMoved] = ["waiting", 0, true];
-      [job.from, job.latest] = [this.store.now, this.store.now];
+      [job.from, job.latest, job.lost, job.lostClaim] = [
+        this.store.now,
+        this.store.now,
+        0,
+        undefined,
+      ];
+      this.#owners.set(job.id, job.name);
     }
   }
 
@@ -285,6 +348,7 @@ interface Incarnation {
   turn: number;
   until: number;
   isLost: boolean;
+  hadGrace: boolean;
   has: ClaimedJob[];
 }
 

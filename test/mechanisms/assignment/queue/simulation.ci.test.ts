@@ -7,7 +7,8 @@ import { setTimeout } from "node:timers/promises";
 import { test } from "node:test";
 import { EFFORT_FACTOR, isLong } from "../../../support/effort.ts";
 import { jobName } from "../../../../src/mechanisms/assignment/queue/layout.ts";
-import { queueSteps, RULES } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
+import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
+import { RULES } from "../../../../src/mechanisms/assignment/queue/turn.ts";
 import { define } from "../../../../src/sdk/define.ts";
 import type { Incarnation, Scenario } from "../../../../src/testing/index.ts";
 import { simulate } from "../../../../src/testing/index.ts";
@@ -49,7 +50,15 @@ class Receiver {
 async function acknowledgeLate(q: Incarnation["q"], id: string, token: number): Promise<void> {
   const job = jobName(Number(id.slice(1)));
   const reports = [{ job, claim: 0, is: "done", value: "expired" } as const];
-  const turn = { worker: `late${token}`, turn: 1, claimMs: 100, want: 0, leaves: true, reports };
+  const turn = {
+    worker: `late${token}`,
+    by: "late",
+    turn: 1,
+    claimMs: 100,
+    want: 0,
+    leaves: true,
+    reports,
+  };
   for (let time = 0; time < 8; time++) {
     await q.commitment.keyspace.run(queueSteps, [{ do: "turn", prefix: "q/jobs/", ...turn }]);
     await setTimeout(150);

@@ -76,7 +76,7 @@ describe("queue workers", () => {
     assert.equal((await q.queue(Jobs).explain()).running, 0);
   });
 
-  test("[QUE-7] an expired claim counts as one failed attempt, and the job is retried", async () => {
+  test("[QUE-7] an expired claim is counted, and the job is retried", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const Jobs = define.queue("crashes", { claimMs: 1_000, retry: { attempts: 5 } });
@@ -98,7 +98,7 @@ describe("queue workers", () => {
       );
     });
     const [attempt, info] = (await clock.runUntil(fifth)) as [number, JobInfo];
-    assert.deepEqual([attempt, info.attempts, info.expired], [5, 5, 4]);
+    assert.deepEqual([attempt, info.attempts, info.lostClaims], [5, 5, 4]);
     assert.match(info.error ?? "", /stopped reporting/);
   });
 

@@ -8,6 +8,8 @@ import { fc } from "../../../support/properties.ts";
 import { CLAIM_MS, ScheduleStore } from "./fixture.ts";
 
 const ATTEMPTS = 2;
+/** A run with fewer than three attempts may still lose three claims. */
+const LOST_MAX = 3;
 const EVERY_MS = 7;
 
 /** Whether a scheduled run happened or was skipped. */
@@ -15,7 +17,7 @@ type Fate = "ran" | "skipped";
 
 class Model {
   readonly fates = new Map<number, Fate>();
-  run: { at: number; who: string; until: number; attempt: number; startedAt: number } | undefined;
+  run: { at: number; who: string; until: number; lost: number; startedAt: number } | undefined;
   ended = { startedAt: -1, endedAt: -1 };
   resumedAt = 0;
   isPaused = false;
@@ -32,8 +34,9 @@ class Model {
     const { run } = this;
     if (run !== undefined) {
       if (run.until > now) return false;
-      if (run.attempt < ATTEMPTS) {
-        this.run = { ...run, who, until: now + CLAIM_MS, attempt: run.attempt + 1 };
+      const lost = run.lost + (run.who === "" ? 0 : 1);
+      if (lost < LOST_MAX) {
+        this.run = { ...run, who, until: now + CLAIM_MS, lost };
         return true;
       }
       this.end(now);
@@ -50,7 +53,7 @@ class Model {
     if (at === undefined) return false;
     for (const each of waiting) if (each < at) this.fates.set(each, "skipped");
     this.fates.set(at, "ran");
-    this.run = { at, who, until: now + CLAIM_MS, attempt: 1, startedAt: now };
+    this.run = { at, who, until: now + CLAIM_MS, lost: 0, startedAt: now };
     return true;
   }
 
@@ -67,7 +70,7 @@ const action = fc.record({
     "pass",
     "pass",
     "done",
-    "back",
+    "release",
     "extend",
     "pause",
     "resume",
@@ -106,7 +109,7 @@ test("[SCH-1] every scheduled run happens once or is skipped, as in the referenc
           if (!isMine) continue;
           if (what === "extend") run.until = now + CLAIM_MS;
           else if (what === "done") model.end(now);
-          else model.run = { ...run, who: "", until: now, attempt: run.attempt - 1 };
+          else model.run = { ...run, who: "", until: now };
         }
         const ran = [...model.fates].filter(([, fate]) => fate === "ran");
         assert.deepEqual(

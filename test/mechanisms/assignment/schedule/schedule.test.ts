@@ -104,7 +104,7 @@ describe("schedules in virtual time", () => {
     await clock.runUntil(q.schedule("once", { at }).work(() => assert.fail("again")).done);
   });
 
-  test("[SCH-2] [SCH-3] a run that keeps throwing or crashing fails after retry.attempts, and the schedule continues", async () => {
+  test("[SCH-2] [SCH-3] a run that keeps throwing or crashing fails, and the schedule continues", async () => {
     await using world = await virtual({ strict: true });
     const { clock } = world;
     const errors: unknown[] = [];
@@ -127,7 +127,7 @@ describe("schedules in virtual time", () => {
     assert.equal((await report.explain()).last?.ok, true);
 
     const at = new Date(clock.now().getTime());
-    for (const name of ["x", "y"]) {
+    for (const name of ["x", "y", "z"]) {
       const dying = await world.another(name);
       const { done } = dying.q
         .schedule("deadly", { ...brief, at, retry: { attempts: 2 } })
@@ -143,8 +143,11 @@ describe("schedules in virtual time", () => {
       .schedule("deadly", { ...brief, at, retry: { attempts: 2 } })
       .work(() => assert.fail());
     await clock.runUntil(done);
-    assert.deepEqual(attempts.slice(4), [0, 0]);
-    assert.match((await world.q.schedule("deadly").explain()).last?.error ?? "", /process ended/);
+    assert.deepEqual(attempts.slice(4), [0, 0, 0]);
+    assert.match(
+      (await world.q.schedule("deadly").explain()).last?.error ?? "",
+      /stopped reporting/,
+    );
   });
 
   test("[SCH-4] a process paused until its claim expires sees its signal aborted, and its outcome is ignored", async () => {
@@ -183,7 +186,7 @@ describe("schedules in virtual time", () => {
         reasons.push(signal.reason);
         throw signal.reason;
       },
-      { signal: ending.signal },
+      { signal: ending.signal, drainMs: 500 },
     );
     await clock.advance(1_000);
     const next = other.q.schedule("once", { at }).work(({ attempt }) => void reasons.push(attempt));
@@ -195,7 +198,7 @@ describe("schedules in virtual time", () => {
       clock.elapsedMs - endedAt < 1_000,
       "the next worker should not wait for the claim to expire",
     );
-    assert.ok(QuorateError.is(reasons[0], "CANCELLED"));
+    assert.ok(QuorateError.is(reasons[0], "SHUTDOWN"));
     assert.equal(reasons[1], 1);
   });
 

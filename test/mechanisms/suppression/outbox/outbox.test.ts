@@ -72,6 +72,15 @@ test("[BOX-2] the relay checks the status of a node:http response and frees the 
   assert.equal(ports[1], ports[0]);
 });
 
+test("[BOX-2] the error of a refused message shows the start of the response body", async () => {
+  await using world = await virtual();
+  const hooks = world.q.outbox("hooks", { retry: { attempts: 1 } });
+  const { id } = await hooks.publish(1);
+  hooks.relay(() => new Response(`{"missing":"zip"}${" ".repeat(1e6)}`, { status: 422 }));
+  await world.clock.advance(100);
+  assert.match((await hooks.get(id))?.error ?? "", /status 422: \{"missing":"zip"\}$/);
+});
+
 test("[BOX-3] after its last attempt a message is kept as failed, and the next one is sent", async () => {
   await using world = await virtual();
   const { q, clock } = world;

@@ -1,0 +1,86 @@
+/** Collects the changes that commit in the same transaction as a job's success. */
+import { utf8 } from "../../../base/bytes.ts";
+import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
+import { type Name, nameText } from "../../kit/name.ts";
+import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
+import { errorText } from "../../kit/error-text.ts";
+import { unstorableResult } from "../../kit/outcome.ts";
+import { definitionOf, QUEUE, type QueueDefinition } from "./definition.ts";
+import { type JobOptions, prepareJob } from "./producer.ts";
+import { type Change, CHANGES_MAX } from "./turn.ts";
+
+/**
+ * Up to 8 changes that take effect exactly once, if and when the job succeeds. They are dropped if
+ * the attempt fails, the job is cancelled, or another worker has claimed it.
+ *
+ * The methods do no I/O, and throw INVALID for invalid arguments. If the backend refuses the
+ * changes, the job fails for good. Cost: none, because they travel with the job's outcome.
+ */
+export interface OnSuccess {
+  /** Writes a key of `q.kv`. */
+  put(key: Name, value: string): void;
+  /** Deletes a key of `q.kv`. */
+  delete(key: Name): void;
+  /** Adds a job to a queue. Resolves when its payload has been validated. */
+  add<In, Out>(
+    queue: QueueDefinition<In, Out> | Name,
+    payload: NoInfer<In>,
+    options?: Omit<JobOptions, "children">,
+  ): Promise<void>;
+}
+
+export class StagedChanges implements OnSuccess {
+  readonly #on: PrimitiveObject;
+  readonly #changes: (Change | Promise<Change>)[] = [];
+  #isFinished = false;
+
+  constructor(on: PrimitiveObject) {
+    this.#on = on;
+  }
+
+  put(key: Name, value: string): void {
+    if (typeof value !== "string")
+      throw this.#on.invalid(`value is ${formatValue(value)}`, "Give a string.");
+    this.#stage(() => ({ do: "write", key: utf8(nameText(key, "key")), value: utf8(value) }));
+  }
+
+  delete(key: Name): void {
+    this.#stage(() => ({ do: "write", key: utf8(nameText(key, "key")) }));
+  }
+
+  async add<In, Out>(
+    queue: QueueDefinition<In, Out> | Name,
+    payload: In,
+    options: Omit<JobOptions, "children"> = {},
+  ): Promise<void> {
+    const definition = definitionOf(queue);
+    const target = objectOf({ commitment: this.#on.layer }, QUEUE, definition.name);
+    requireKnownOptions(target.object, options, { at: true, delayMs: true, priority: true });
+    await this.#stage(async () => {
+      const job = await prepareJob(target, definition, payload, options);
+      return { do: "add", prefix: target.prefix, ...job };
+    });
+  }
+
+  /** Returns all changes. A handler cannot succeed with only some of them. */
+  async finish(): Promise<readonly Change[]> {
+    this.#isFinished = true;
+    const changes = this.#changes.map(async (each) => await each);
+    return await Promise.all(changes).catch((error: unknown) => {
+      throw unstorableResult(errorText(error));
+    });
+  }
+
+  #stage<C extends Change | Promise<Change>>(create: () => C): C {
+    if (this.#isFinished)
+      throw this.#on.invalid("onSuccess was used after the handler returned", "Use it earlier.");
+    if (this.#changes.length >= CHANGES_MAX)
+      throw this.#on.invalid(
+        `onSuccess has more than ${CHANGES_MAX} changes`,
+        "Add one job that makes the other changes.",
+      );
+    const change = create();
+    this.#changes.push(change);
+    return change;
+  }
+}

@@ -1,0 +1,467 @@
+/**
+ * The backend's side of a worker: its turns, and the expiry of its claims. A turn stores outcomes,
+ * renews all of the worker's claims and claims new jobs.
+ *
+ * Invariants:
+ * - I1 An outcome counts only if its claim is the job's latest. That claim may have expired.
+ * - I2 A turn has no effect if it arrives out of order, or after the worker's claims have expired.
+ * - I3 A cancelled job ends as cancelled, whatever its handler does.
+ * - I4 Lost claims fail a job only if its worker held no other job.
+ *
+ * Cost: a turn reads and writes about 6 keys for each job that it claims or ends.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import type { ProcedureName } from "../../../contract/procedure.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import {
+  type Failure,
+  failureFields,
+  hasLostTooMany,
+  LOST_BEFORE_ALONE,
+  LOST_ERROR,
+  outageGraceMs,
+  withAttempt,
+} from "../../kit/attempts.ts";
+import * as is from "../../kit/schema.ts";
+import { chargeRate, type Jobs, type JobToAdd, type QueueArgs } from "./jobs.ts";
+import type { Job, Tries, WorkerRecord } from "./layout.ts";
+import {
+  addFields,
+  jobRecord,
+  linesSchema,
+  LOG_LINES_MAX,
+  notesSchema,
+  rateSchema,
+  readJob,
+  retryDelay,
+  triesOf,
+  triesText,
+  workerOf,
+} from "./layout.ts";
+
+/** A change that commits together with a job's success. A key without a value is deleted. */
+export type Change =
+  | { readonly do: "write"; readonly key: string; readonly value?: string | undefined }
+  | ({ readonly do: "add" } & QueueArgs & JobToAdd);
+
+/** A transaction on etcd has room for this many added jobs, beside the end of one job. */
+export const CHANGES_MAX = 8;
+
+/** A worker's report on one of its jobs. `Outcome` in the kit explains the values of `is`. */
+export interface Report extends Failure {
+  readonly job: string;
+  /** The revision of the claim. */
+  readonly claim: number;
+  /** The worker's name when it claimed the job, if it has a new name now. */
+  readonly worker?: string | undefined;
+  readonly is: "done" | "failed" | "refused" | "lost" | "release" | "progress";
+  readonly value?: unknown;
+  readonly changes?: readonly Change[] | undefined;
+  /** The log of this attempt. Only in `progress` reports. */
+  readonly lines?: readonly string[] | undefined;
+}
+
+export interface Turn {
+  readonly worker: string;
+  /** The worker's process, such as `billing@pod-7`. */
+  readonly by: string;
+  /** The sequence number of this turn, starting at 1. */
+  readonly turn: number;
+  readonly claimMs: number;
+  readonly reports: readonly Report[];
+  /** The number of jobs that the worker can start. */
+  readonly want: number;
+  /** True if the worker is stopping, so its entry can be deleted. */
+  readonly leaves?: boolean | undefined;
+  /** `concurrency` and `rate` are limits for the whole queue. */
+  readonly concurrency?: number | undefined;
+  readonly rate?: readonly number[] | undefined;
+}
+
+export interface ClaimedJob {
+  readonly name: string;
+  /** The revision of the claim. */
+  readonly claim: number;
+  readonly attempt: number;
+  /** The number of earlier claims that were lost. */
+  readonly lost?: number | undefined;
+  readonly job: Job;
+}
+
+export type TurnResult =
+  | {
+      readonly is: "claimed";
+      readonly tokenBase: number;
+      readonly jobs: readonly ClaimedJob[];
+      /** How long until the queue's rate limit allows another job to start. */
+      readonly pauseMs?: number | undefined;
+      /** True if the worker is on the idle list, so it is woken when there is work. */
+      readonly isIdle?: boolean | undefined;
+    }
+  /** The worker's claims have expired. */
+  | { readonly is: "lost" };
+
+/** The idle list separates workers with spaces, and the key of a claim ends the worker with `/`. */
+export const workerId: is.Schema<string> = is.where(
+  is.key,
+  "an id without spaces or /",
+  (id) => !/[ /]/.test(id),
+);
+
+const changeSchema = is.variants<Change, "do">(
+  "do",
+  {},
+  {
+    write: { key: is.key, value: is.optional(is.bytes) },
+    add: { prefix: is.prefix, ...addFields },
+  },
+);
+
+const reportSchema = is.struct<Report>({
+  job: is.bytes,
+  claim: is.count,
+  worker: is.optional(workerId),
+  is: is.oneOf("done", "failed", "refused", "lost", "release", "progress"),
+  value: is.optional(is.json),
+  changes: is.optional(is.list(changeSchema, CHANGES_MAX)),
+  lines: is.optional(linesSchema),
+  ...failureFields,
+});
+
+export const turnFields: is.FieldsOf<Turn> = {
+  worker: workerId,
+  by: is.shortText,
+  turn: is.count,
+  claimMs: is.durationMs,
+  reports: is.list(reportSchema),
+  want: is.count,
+  leaves: is.optional(is.flag),
+  concurrency: is.optional(is.positive),
+  rate: is.optional(rateSchema),
+};
+
+export interface ExpireArgs extends QueueArgs {
+  readonly worker: string;
+  /** The worker's process. Set after the first page of claims, when its record is gone. */
+  readonly by?: string | undefined;
+}
+
+export const EXPIRE: ProcedureName<ExpireArgs> = {
+  name: "assignment/queue/expire@2",
+  contention: ({ prefix }) => prefix,
+};
+
+/** A worker without jobs stays registered for this long, so that it rarely has to take a turn. */
+export const IDLE_MS = 90_000;
+/** A job whose payload workers refuse waits this long for one that accepts it. Then it fails. */
+const REFUSED_MS = 3_600_000;
+const REFUSED_RETRY_MS = 5_000;
+/** A deadline that fires later than this indicates an outage of the backend. */
+const OUTAGE_MS = 1_000;
+/** A turn stops claiming jobs once their payloads total this many bytes. */
+const PAYLOAD_BYTES = 1_048_576;
+/** The maximum number of worker records that one operation reads. */
+export const WORKERS_MAX = 900;
+/** The maximum number of claimed jobs that `claimsOf` reads. */
+const CLAIMS_MAX = 10_000;
+/**
+ * The maximum number of jobs that a deadline ends in one transaction. Ending a job touches up to 30
+ * keys, because it may release waiting jobs, unblock a parent or create a replacement job.
+ */
+export const ENDED_PAGE = 3;
+/** A turn skips jobs whose ordering key is rate-limited. It examines this many extra jobs instead. */
+const SKIPPED_MAX = 4;
+
+/** Functions that tests replace to inject bugs. */
+export interface QueueRules {
+  /** Returns the claim that a report refers to, or undefined if the worker has lost it. */
+  readonly claimOf: (jobs: Jobs, worker: string, report: Report) => KeyValue | undefined;
+}
+
+export const RULES: QueueRules = {
+  claimOf: (jobs, worker, { job, claim }) => {
+    const kv = jobs.get(`c${worker}/${job}`);
+    return kv?.modRevision === claim ? kv : undefined;
+  },
+};
+
+export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
+  const { worker, by, turn, claimMs, want, leaves } = step;
+  const { tx } = jobs;
+  const before = workerOf(jobs.get(`w${worker}`));
+  if (before === undefined ? turn !== 1 : before.turn >= turn) return { is: "lost" };
+  let claims = before?.claims ?? 0;
+  for (const report of step.reports) {
+    const claim = RULES.claimOf(jobs, report.worker ?? worker, report);
+    if (claim === undefined) applyLateReport(jobs, report);
+    else if (applyReport(jobs, report, claim, by) && report.worker === undefined) claims--;
+  }
+  const { taken, pauseMs, isCutShort } = claimJobs(jobs, step, claims);
+  claims = Math.max(0, claims + taken.length);
+  const isIdle = want > taken.length && !isCutShort;
+  if (leaves === true && claims === 0) removeWorker(jobs, worker, before);
+  else {
+    const until = Math.ceil(tx.now + (claims === 0 ? Math.max(claimMs, IDLE_MS) : claimMs));
+    const graceMs = outageGraceMs(claimMs);
+    storeWorker(jobs, worker, { by, turn, claims, until, graceMs }, before?.dueAt);
+    if (isIdle) jobs.markIdle(worker);
+    else jobs.unmarkIdle(worker);
+  }
+  // If ready jobs remain, wake another worker to take them.
+  if (!isIdle && jobs.nextTenant() !== undefined) jobs.wake();
+  return { is: "claimed", tokenBase: tx.tokenBase, jobs: taken, pauseMs, isIdle };
+}
+
+/** Stores a worker. Its deadline, at `dueAt`, moves only if it would fire too late. */
+function storeWorker(
+  jobs: Jobs,
+  worker: string,
+  record: Omit<WorkerRecord, "dueAt">,
+  dueAt: number | undefined,
+): void {
+  const { tx, prefix } = jobs;
+  if (dueAt !== undefined && dueAt <= record.until)
+    return jobs.putJson(`w${worker}`, { ...record, dueAt });
+  if (dueAt !== undefined) tx.cancelDue(dueAt, `${prefix}w${worker}`);
+  tx.due(record.until, `${prefix}w${worker}`, EXPIRE, { prefix, worker });
+  jobs.putJson(`w${worker}`, { ...record, dueAt: record.until });
+}
+
+function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | undefined): void {
+  if (record !== undefined) jobs.tx.cancelDue(record.dueAt, `${jobs.prefix}w${worker}`);
+  jobs.delete(`w${worker}`);
+  jobs.unmarkIdle(worker);
+}
+
+/** Ends one page of the claims of a worker that has stopped reporting. */
+export function expireWorker(jobs: Jobs, args: ExpireArgs): void {
+  const { tx, prefix } = jobs;
+  const { worker } = args;
+  const record = workerOf(jobs.get(`w${worker}`));
+  if (record !== undefined) {
+    const { until, claims, graceMs } = record;
+    if (until > tx.now) return storeWorker(jobs, worker, record, undefined);
+    if (claims > 0 && graceMs > 0 && tx.now - until > OUTAGE_MS) {
+      const extended = { ...record, until: Math.ceil(tx.now + graceMs), graceMs: 0 };
+      return storeWorker(jobs, worker, extended, undefined);
+    }
+  }
+  jobs.delete(`w${worker}`);
+  jobs.unmarkIdle(worker);
+  // The ended claims may have kept other workers at the queue's concurrency limit.
+  if ((record?.claims ?? 0) > 0) jobs.wake();
+  const by = record?.by ?? args.by ?? "";
+  const again = (): void => tx.due(tx.now, `${prefix}w${worker}`, EXPIRE, { prefix, worker, by });
+  const claims = jobs.scan(`c${worker}/`, ENDED_PAGE);
+  for (const [at, { rest: name, value, modRevision }] of claims.entries()) {
+    const job = jobs.job(name);
+    if (at > 0 && jobs.isPageFull) return again();
+    jobs.delete(`c${worker}/${name}`);
+    if (job === undefined) continue;
+    const tries = { ...asLost(jobs, triesOf(value), by), lostClaim: modRevision };
+    endAttempt(jobs, name, job, tries, isCulprit(job, tries) && record?.claims === 1);
+  }
+  if (claims.length === ENDED_PAGE) again();
+}
+
+/** Applies a report on a job that is still claimed. Returns whether the claim has ended. */
+function applyReport(jobs: Jobs, report: Report, claim: KeyValue, by: string): boolean {
+  const job = jobs.job(report.job);
+  if (job === undefined) return false;
+  if (report.is === "progress") storeNotes(jobs, job, report);
+  else {
+    jobs.tx.delete(claim.key);
+    applyOutcome(jobs, job, triesOf(claim.value), report, by);
+  }
+  return report.is !== "progress";
+}
+
+/** Applies an outcome whose claim has expired, if no worker has claimed the job since. */
+function applyLateReport(jobs: Jobs, report: Report): void {
+  if (report.is === "progress" || report.is === "lost") return;
+  const found = jobs.find(report.job);
+  if (found?.tries.lostClaim !== report.claim) return;
+  const { name, state, job } = found;
+  // Take back what the expiry has recorded.
+  const { lost = 1, history = [], count, refusedAt } = found.tries;
+  const [earlier, { by = "", startedAt } = {}] = [history.slice(0, -1), history.at(-1)];
+  const error = earlier.at(-1)?.error;
+  const tries = { count, lost: lost - 1, history: earlier, error, startedAt, refusedAt };
+  if (state !== "failed") {
+    jobs.removeEntry(found);
+    applyOutcome(jobs, job, tries, report, by);
+  } else if (report.is === "done" && (job.id === undefined || jobs.ownerOf(job.id) === name)) {
+    // The failure has freed the slot of the job's key already.
+    jobs.removeEntry(found);
+    succeed(jobs, job, withEnded(jobs, tries, by), report, false);
+  }
+}
+
+function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: string): void {
+  const { job: name, is: outcome, error, stack } = report;
+  const { now } = jobs.tx;
+  const uncounted = { ...tries, count: Math.max(0, tries.count - 1), startedAt: undefined };
+  if (outcome === "release" || jobs.get(`x${name}`) !== undefined)
+    return endAttempt(jobs, name, job, uncounted, false);
+  if (outcome === "lost") {
+    const lost = asLost(jobs, tries, by);
+    return endAttempt(jobs, name, job, lost, isCulprit(job, lost));
+  }
+  if (outcome === "refused") {
+    const { refusedAt = now } = tries;
+    jobs.put(`y${name}`, "");
+    const isFinal = now - refusedAt >= REFUSED_MS;
+    const refused = { ...uncounted, error, refusedAt };
+    return endAttempt(jobs, name, job, refused, isFinal, now + REFUSED_RETRY_MS);
+  }
+  if (tries.refusedAt !== undefined) jobs.delete(`y${name}`);
+  const ended = { ...withEnded(jobs, tries, by, error, stack), refusedAt: undefined };
+  if (outcome === "done") return succeed(jobs, job, ended, report, true);
+  const failures = tries.count - (tries.lost ?? 0);
+  const isFinal = report.final === true || failures >= (job.retry[0] ?? 1);
+  const delayMs = report.retryAfterMs ?? retryDelay(name, Math.max(1, failures), job.retry);
+  endAttempt(jobs, name, job, ended, isFinal, Math.max(now, report.retryAtMs ?? now + delayMs));
+}
+
+function succeed(jobs: Jobs, job: Job, tries: Tries, report: Report, hasSlot: boolean): void {
+  jobs.end(report.job, job, tries, { is: "done", result: report.value }, hasSlot);
+  for (const change of report.changes ?? []) {
+    if (change.do === "add")
+      jobs
+        .other(change.prefix)
+        .create({ ...change.job, id: undefined, isParent: undefined }, change);
+    else if (change.value === undefined) jobs.tx.delete(change.key as Bytes);
+    else jobs.tx.put(change.key as Bytes, change.value as Bytes);
+  }
+}
+
+/** Ends an unsuccessful attempt. The job runs again at `retryAt`, or by default at once. */
+function endAttempt(
+  jobs: Jobs,
+  name: string,
+  job: Job,
+  tries: Tries,
+  isFinal: boolean,
+  retryAt?: number,
+): void {
+  const isReplaced = job.id !== undefined && jobs.replacement(job.id) !== undefined;
+  if (isReplaced || jobs.get(`x${name}`) !== undefined)
+    jobs.end(name, job, tries, { is: "cancelled" });
+  else if (isFinal) jobs.end(name, job, tries, { is: "failed" });
+  else if (retryAt === undefined) jobs.ready(name, job, tries);
+  else jobs.delay(name, job.key === undefined ? tries : { ...tries, slot: true }, retryAt);
+}
+
+/** Adds the running attempt to the history. */
+function withEnded(jobs: Jobs, tries: Tries, by: string, error?: string, stack?: string): Tries {
+  const { now: endedAt } = jobs.tx;
+  const { startedAt = endedAt, ...others } = tries;
+  const ended = { attempt: tries.count, by, startedAt, endedAt, error, stack };
+  return { ...others, error: error ?? tries.error, history: withAttempt(tries.history, ended) };
+}
+
+function asLost(jobs: Jobs, tries: Tries, by: string): Tries {
+  return { ...withEnded(jobs, tries, by, LOST_ERROR), lost: (tries.lost ?? 0) + 1 };
+}
+
+function isCulprit({ retry: [attempts = 1] }: Job, { lost = 0 }: Tries): boolean {
+  return hasLostTooMany(lost, attempts);
+}
+
+function storeNotes(jobs: Jobs, job: Job, { job: name, claim, value, lines = [] }: Report): void {
+  const old = jobs.getJson(`l${name}`, notesSchema);
+  const all = old?.earlier.concat(old.claim === claim ? [] : old.lines) ?? [];
+  const earlier = all.slice(Math.max(0, all.length + lines.length - LOG_LINES_MAX));
+  const progress = value === undefined ? old?.progress : value;
+  jobs.putJson(`l${name}`, { claim, progress, earlier, lines });
+  if (old === undefined && job.isUnreadable !== true)
+    jobs.put(`j${name}`, jobRecord.encode({ ...job, hasNotes: true }));
+}
+
+/** Lists the jobs that a worker has claimed, except those in `knows`. Writes nothing. */
+export function claimsOf(jobs: Jobs, worker: string, knows: Record<string, number>): TurnResult {
+  const unknown = jobs
+    .scan(`c${worker}/`, CLAIMS_MAX)
+    .flatMap(({ rest: name, value, modRevision: claim }) => {
+      const job = knows[name] === claim ? undefined : jobs.job(name);
+      if (job === undefined || job.isUnreadable === true) return [];
+      const { count: attempt, lost } = triesOf(value);
+      return { name, claim, attempt, lost, job };
+    });
+  return { is: "claimed", tokenBase: jobs.tx.tokenBase, jobs: unknown };
+}
+
+interface ClaimResult {
+  readonly taken: readonly ClaimedJob[];
+  readonly pauseMs?: number | undefined;
+  /** True if the turn stopped early, although more jobs may be ready. */
+  readonly isCutShort: boolean;
+}
+
+/** Claims ready jobs. Tenants take turns. A tenant's jobs go by priority, then oldest first. */
+function claimJobs(
+  jobs: Jobs,
+  { worker, want, concurrency, rate }: Turn,
+  claims: number,
+): ClaimResult {
+  const { tx } = jobs;
+  const taken: ClaimedJob[] = [];
+  if (want === 0 || jobs.get("q") !== undefined) return { taken, isCutShort: false };
+  let limit = want;
+  if (concurrency !== undefined) {
+    const others = jobs.scan("w", WORKERS_MAX).filter(({ rest }) => rest !== worker);
+    const running = others.reduce((sum, each) => sum + (workerOf(each)?.claims ?? 0), claims);
+    limit = Math.min(want, concurrency - running);
+  }
+  let [bytes, pauseMs, left] = [0, 0, limit + SKIPPED_MAX];
+  // A job that must run alone is the last of its turn.
+  const isFull = (): boolean =>
+    bytes >= PAYLOAD_BYTES || (taken.at(-1)?.lost ?? 0) >= LOST_BEFORE_ALONE;
+  let started: readonly number[] = (rate && jobs.numbers("a")) ?? [];
+  while (taken.length < limit && !isFull() && pauseMs === 0 && left > 0) {
+    const next = jobs.nextTenant();
+    if (next === undefined) break;
+    const { tenant } = next;
+    const room = Math.min(limit - taken.length, next.turns, left);
+    let served = 0;
+    for (const { rest, value } of jobs.scan(`r${tenant}/`, room)) {
+      if (isFull()) break;
+      const name = rest.slice(2);
+      const kv = jobs.get(`j${name}`);
+      const job = kv === undefined ? undefined : readJob(kv);
+      const tries = triesOf(value);
+      if (job?.isUnreadable === true) {
+        jobs.delete(`r${tenant}/${rest}`);
+        jobs.setAside(name, job, tries, true);
+        bytes += kv?.value.length ?? 0;
+        served++;
+        continue;
+      }
+      const counted = rate === undefined ? started : chargeRate(started, tx.now, rate);
+      if (typeof counted === "number") {
+        pauseMs = counted - tx.now;
+        break;
+      }
+      const startsAt = job === undefined ? undefined : jobs.chargeKeyRate(job);
+      if (startsAt === undefined) started = counted;
+      jobs.delete(`r${tenant}/${rest}`);
+      served++;
+      if (kv === undefined || job === undefined) continue;
+      if (startsAt !== undefined) {
+        jobs.delay(name, { ...tries, slot: true }, startsAt);
+        continue;
+      }
+      const attempt = tries.count + 1;
+      const running = { ...tries, count: attempt, startedAt: tx.now, lostClaim: undefined };
+      jobs.put(`c${worker}/${name}`, triesText(running));
+      taken.push({ name, claim: tx.commitRevision, attempt, lost: tries.lost, job });
+      bytes += kv.value.length;
+    }
+    jobs.requeueTenant(tenant, served);
+    left -= served;
+    if (served === 0) break;
+  }
+  if (rate !== undefined && taken.length > 0) jobs.put("a", started.join(" "));
+  const isCutShort = isFull() || (limit > 0 && left === 0);
+  return { taken, pauseMs: pauseMs > 0 ? pauseMs : undefined, isCutShort };
+}

@@ -1,0 +1,149 @@
+/**
+ * One attempt in a worker, from its claim until the backend has stored its outcome.
+ *
+ * Invariants:
+ * - I1 The handler runs at most once, and begins only while the claim is certain to be held.
+ * - I2 An attempt has one outcome. Whatever the handler does after a timeout is ignored.
+ * - I3 Nothing that a handler or `onError` throws reaches the worker.
+ */
+import { fail, type QuorateError } from "../../base/errors.ts";
+import type { Cancel } from "../../base/ports/clock.ts";
+import { type Claim, HandlerSignal } from "./claim.ts";
+import { errorText, warn } from "./error-text.ts";
+import type { PrimitiveObject } from "./object.ts";
+import { failureOf, isAbortBy, type Outcome } from "./outcome.ts";
+import type { Task, WorkSource } from "./work-source.ts";
+
+/** Receives the error of a failed attempt. `isFinal` is true if no attempt follows. */
+export type ErrorListener<J> = (
+  error: unknown,
+  work: J,
+  details: { readonly isFinal: boolean },
+) => unknown;
+
+/** What all attempts of a worker share. */
+export interface AttemptContext<T extends Task, J, D> {
+  readonly on: PrimitiveObject;
+  readonly source: WorkSource<T, J, D>;
+  readonly handler: (work: J) => unknown;
+  readonly onError: ErrorListener<J> | undefined;
+  readonly onEnd: (attempt: Attempt<T, J, D>) => void;
+}
+
+/** An outbox retries without limit, and a message should not show that number. */
+const ATTEMPTS_SHOWN_MAX = 1_000_000;
+
+export class Attempt<T extends Task, J, D> {
+  task: T;
+  outcome: Outcome<D> | undefined;
+  /** False once the backend has ended the claim. The outcome may still count. */
+  isHeld = true;
+  readonly #context: AttemptContext<T, J, D>;
+  readonly #signal = new HandlerSignal(() => this.#claim?.isHeld());
+  #claim: Claim | undefined;
+  #argument: J | undefined;
+  #isReclaimed = false;
+  #cancelTimeout: Cancel | undefined;
+
+  constructor(context: AttemptContext<T, J, D>, task: T) {
+    this.#context = context;
+    this.task = task;
+  }
+
+  get hasStarted(): boolean {
+    return this.#claim !== undefined;
+  }
+
+  /** Runs the handler. Never rejects. */
+  async run(claim: Claim): Promise<void> {
+    const { source, handler } = this.#context;
+    this.#claim = claim;
+    this.#setTimeout();
+    const prepared = await source
+      .prepare(this.task, () => this.#signal.get())
+      .catch((error: unknown) => ({ problem: errorText(error) }));
+    if (!claim.isHeld() || this.#signal.reason !== undefined) return this.end({ is: "release" });
+    if ("problem" in prepared) return this.#refuse(prepared.problem);
+    this.#argument = prepared.argument;
+    let hasReturned = false;
+    try {
+      const result = await handler(prepared.argument);
+      hasReturned = true;
+      this.end({ is: "done", data: await prepared.dataOf?.(result) });
+    } catch (thrown) {
+      const interruption = hasReturned ? undefined : this.#interruptionOf(thrown);
+      if (interruption !== undefined) this.end({ is: interruption });
+      else if (this.outcome === undefined) this.fail(thrown);
+    }
+  }
+
+  abort(reason: QuorateError): void {
+    if (this.outcome === undefined) this.#signal.abort(reason);
+  }
+
+  /** Continues under a new claim on the same work, so that the work does not run twice. */
+  reclaim(task: T): void {
+    [this.task, this.isHeld, this.#isReclaimed] = [task, true, true];
+    if (this.outcome?.is === "lost") this.outcome = { is: "release" };
+  }
+
+  /** Sets the outcome, unless there is one. */
+  end(outcome: Outcome<D>): void {
+    if (this.outcome !== undefined) return;
+    this.outcome = outcome;
+    this.#cancelTimeout?.();
+    this.#context.onEnd(this);
+  }
+
+  /** Ends the attempt with an error, or replaces its outcome. Passes the error on to the user. */
+  fail(thrown: unknown): void {
+    const { on, onError } = this.#context;
+    const failure = failureOf(thrown);
+    if (this.outcome === undefined) this.end(failure);
+    else this.outcome = failure;
+    const { label, attempt, lastAttempt } = this.task;
+    const isFinal = failure.final === true || attempt >= lastAttempt;
+    const argument = this.#argument;
+    if (onError !== undefined && argument !== undefined) {
+      const call = async (): Promise<unknown> => await onError(thrown, argument, { isFinal });
+      call().catch((error: unknown) => warn(on, "onError threw", error));
+      return;
+    }
+    const of = lastAttempt > ATTEMPTS_SHOWN_MAX ? "" : ` of ${lastAttempt}`;
+    const what = `${label}, attempt ${attempt}${of}${isFinal ? ", failed for good" : ""}`;
+    const logger = on.layer.logger ?? (isFinal ? on.layer.standardError : undefined);
+    warn(on, what, thrown, logger);
+  }
+
+  #refuse(problem: string): void {
+    const error = errorText(`the payload does not match the worker's schema: ${problem}`);
+    warn(this.#context.on, `${this.task.label} waits for another worker`, error);
+    this.end({ is: "refused", error });
+  }
+
+  /** Returns the outcome of a handler that threw because the worker interrupted it. */
+  #interruptionOf(thrown: unknown): "release" | "lost" | undefined {
+    const { reason } = this.#signal;
+    if (reason === undefined) return undefined;
+    // During a shutdown the handler's own resources close too, so any error may be its result.
+    if (reason.code !== "LOST") return "release";
+    if (!isAbortBy(reason, thrown)) return undefined;
+    return this.#isReclaimed ? "release" : "lost";
+  }
+
+  #setTimeout(): void {
+    const { on } = this.#context;
+    const { label, timeoutMs } = this.task;
+    if (timeoutMs === undefined) return;
+    this.#cancelTimeout = on.layer.clock.after(timeoutMs, () => {
+      const what = `took longer than ${timeoutMs} ms`;
+      const remedy = "Raise timeoutMs, or do less in one attempt.";
+      const error = fail("TIMEOUT", { object: `${label} of ${on.object}`, what, remedy });
+      // The stack of a timer says nothing about the handler.
+      error.stack = "";
+      this.abort(error);
+      // End the attempt now, so that a hung handler blocks neither later work nor a shutdown.
+      this.fail(error);
+    });
+  }
+}

@@ -1,0 +1,99 @@
+/**
+ * How procedures count and record the attempts of a piece of work, such as a job or a scheduled run.
+ *
+ * Invariants:
+ * - I1 A lost claim is not a failed attempt. Each has its own count and its own limit.
+ * - I2 The history keeps the first attempt, which often shows the real cause, and the latest ones.
+ */
+import { dateOf } from "./date-of.ts";
+import type { PrimitiveObject } from "./object.ts";
+import * as is from "./schema.ts";
+
+/** Work that has lost this many claims runs alone in its worker. */
+export const LOST_BEFORE_ALONE = 2;
+export const LOST_ERROR = "the worker stopped reporting";
+const HISTORY_MAX = 10;
+const OUTAGE_GRACE_MS_MAX = 5_000;
+
+/** An attempt that has ended. Times are in ms on the backend's clock. */
+export interface AttemptRecord {
+  readonly attempt: number;
+  readonly by: string;
+  readonly startedAt: number;
+  readonly endedAt: number;
+  readonly error?: string | undefined;
+  readonly stack?: string | undefined;
+}
+
+export const historySchema: is.Schema<readonly AttemptRecord[]> = is.list(
+  is.struct<AttemptRecord>({
+    attempt: is.count,
+    by: is.shortText,
+    startedAt: is.instantMs,
+    endedAt: is.instantMs,
+    error: is.optional(is.shortText),
+    stack: is.optional(is.shortText),
+  }),
+  HISTORY_MAX,
+);
+
+/** How a handler failed. */
+export interface Failure {
+  readonly error?: string | undefined;
+  readonly stack?: string | undefined;
+  /** Fails the work for good, even if it has attempts left. */
+  readonly final?: boolean | undefined;
+  readonly retryAfterMs?: number | undefined;
+  readonly retryAtMs?: number | undefined;
+}
+
+export const failureFields: is.FieldsOf<Failure> = {
+  error: is.optional(is.shortText),
+  stack: is.optional(is.shortText),
+  final: is.optional(is.flag),
+  retryAfterMs: is.optional(is.durationMs),
+  retryAtMs: is.optional(is.number),
+};
+
+export function withAttempt(
+  history: readonly AttemptRecord[] = [],
+  ended: AttemptRecord,
+): readonly AttemptRecord[] {
+  return [...(history.length < HISTORY_MAX ? history : history.toSpliced(1, 1)), ended];
+}
+
+/** Work may lose as many claims as it has attempts, and it always gets one attempt alone. */
+export function hasLostTooMany(lost: number, attempts: number): boolean {
+  return lost > LOST_BEFORE_ALONE && lost >= attempts;
+}
+
+/**
+ * How long claims that expired during an outage are left alone afterwards. Their workers reconnect
+ * within this time, and report the work that they finished meanwhile.
+ */
+export function outageGraceMs(claimMs: number): number {
+  return Math.min(claimMs, OUTAGE_GRACE_MS_MAX);
+}
+
+/** Names this process in the history, such as `billing@pod-7`. */
+export function processName({ layer: { identity } }: PrimitiveObject): string {
+  return `${identity.service}@${identity.host}`.slice(0, 200);
+}
+
+/** An attempt that has ended. */
+export interface AttemptInfo {
+  /** The attempt number, starting at 1. */
+  readonly attempt: number;
+  /** The process that ran it, such as `billing@pod-7`. */
+  readonly by: string;
+  readonly startedAt: Date;
+  readonly endedAt: Date;
+  /** Absent if the attempt succeeded. */
+  readonly error?: string | undefined;
+  /** The first frames of the error's stack. */
+  readonly stack?: string | undefined;
+}
+
+export function attemptInfoOf(ended: AttemptRecord): AttemptInfo {
+  return { ...ended, startedAt: dateOf(ended.startedAt), endedAt: dateOf(ended.endedAt) };
+}

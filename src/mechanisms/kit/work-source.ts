@@ -1,0 +1,80 @@
+/**
+ * What a primitive provides to the worker loop in `worker.ts`: where work comes from, and how its
+ * outcomes are stored. `T` is a claimed piece of work, `J` is the handler's argument, and `D` is the
+ * data that a successful attempt stores.
+ */
+import type { Outcome } from "./outcome.ts";
+
+/** One claim on a piece of work. */
+export interface Task {
+  /** Identifies the work. It is the same for all claims on that work. */
+  readonly key: string;
+  /** Names the work in messages, such as `job #17`. */
+  readonly label: string;
+  readonly attempt: number;
+  /** The number of the last attempt. A failure of that attempt is final. */
+  readonly lastAttempt: number;
+  readonly timeoutMs?: number | undefined;
+  /** True if no other handler may run in this worker at the same time. */
+  readonly runsAlone?: boolean | undefined;
+  /** The reason, if the work was cancelled before the worker received it. */
+  readonly cancelled?: string | undefined;
+}
+
+export interface TurnRequest<T, D> {
+  /** The outcomes to store. They are sent again until a turn succeeds. */
+  readonly reports: readonly { readonly task: T; readonly outcome: Outcome<D> }[];
+  /** Returns all tasks that the worker believes it holds, including those in `reports`. */
+  readonly held: () => readonly T[];
+  /** The number of tasks that the worker can start. */
+  readonly want: number;
+  /** The number of items that fit into one request, by the worker's estimate. */
+  readonly limit: number;
+  /** True if the worker is stopping and holds nothing. */
+  readonly leaves: boolean;
+  /** The timeout of each request, in ms. */
+  readonly timeoutMs: number;
+}
+
+export type TurnReply<T> =
+  /** The outcomes are stored, and all claims are renewed. */
+  | {
+      readonly is: "ok";
+      readonly tasks: readonly T[];
+      /** When to ask for work again if nothing wakes the worker, in ms. */
+      readonly pollInMs: number;
+      /** True if there will never be more work. */
+      readonly isFinished?: boolean | undefined;
+    }
+  /** The backend has ended the worker's claims. No outcome was stored. */
+  | { readonly is: "lost" };
+
+/** What a source can tell its worker at any time. */
+export interface WorkerEvents {
+  /** Asks for a turn, because there may be work. */
+  poll(): void;
+  /** Asks for a turn, because the source has something to send. */
+  flush(): void;
+  /** Aborts the handler of the work with this key, if this worker runs it. */
+  cancel(key: string, reason: string): void;
+}
+
+/** The handler's argument, and a function that converts the handler's result. */
+export interface Prepared<J, D> {
+  readonly argument: J;
+  /** Returns the data to store. Throws `unstorableResult` if there is no way to store it. */
+  readonly dataOf?: ((result: unknown) => Promise<D | undefined>) | undefined;
+}
+
+export interface WorkSource<T extends Task, J, D> {
+  readonly claimMs: number;
+  /** Stores outcomes, renews claims and claims new work. The worker takes one turn at a time. */
+  turn(request: TurnRequest<T, D>): Promise<TurnReply<T>>;
+  /** Each function watches the backend until `signal` aborts. It is restarted if it throws. */
+  readonly watches: readonly ((signal: AbortSignal) => Promise<void>)[];
+  /** Returns a problem if this worker cannot read the task. */
+  prepare(
+    task: T,
+    signal: () => AbortSignal,
+  ): Promise<Prepared<J, D> | { readonly problem: string }>;
+}

@@ -1,0 +1,376 @@
+/**
+ * The worker loop of every primitive that runs a user's handler. It alternates between turns and
+ * starting handlers. A turn stores outcomes, renews all claims and claims new work.
+ *
+ * Invariants:
+ * - I1 The signals of running handlers abort before their claims can expire.
+ * - I2 An outcome is kept and sent again until the backend has answered, even if its claim is lost.
+ * - I3 The event loop turns between two handlers, and a turn follows at most `SLICE_MS` of them.
+ * - I4 Once a turn has succeeded, only a stop ends the worker.
+ */
+import { fail, QuorateError } from "../../base/errors.ts";
+import { Backoff } from "../../base/ports/backoff.ts";
+import { type Clock, idle } from "../../base/ports/clock.ts";
+import { onAbort } from "../../base/ports/on-abort.ts";
+import {
+  formatValue,
+  type OptionNames,
+  requireCallback,
+  requireKnownOptions,
+} from "../../contract/call-options.ts";
+import { Attempt, type AttemptContext, type ErrorListener } from "./attempt.ts";
+import { outageGraceMs } from "./attempts.ts";
+import { Claim, RENEW_SHARE } from "./claim.ts";
+import { warn } from "./error-text.ts";
+import type { PrimitiveObject } from "./object.ts";
+import { type Outcome, unstorableResult } from "./outcome.ts";
+import { isTransient } from "./transient.ts";
+import type { Task, TurnReply, WorkerEvents, WorkSource } from "./work-source.ts";
+
+/** The options of every worker. `J` is the handler's argument. */
+export interface WorkOptions<J = unknown> {
+  /** The maximum number of handlers that run at once in this worker. */
+  readonly concurrency?: number | undefined;
+  /** Stops the worker. It takes no more work, and lets running handlers finish. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * How long running handlers may finish after a stop, in ms. Then their signals abort with
+   * SHUTDOWN, and the logger gets their names. Default: 25,000.
+   */
+  readonly drainMs?: number | undefined;
+  /**
+   * Receives the error of each failed attempt, instead of the logger. Without both, work that has
+   * failed for good is printed to standard error.
+   */
+  readonly onError?: ErrorListener<J> | undefined;
+}
+
+export interface Work {
+  /**
+   * Resolves when the worker has stopped and its outcomes are stored, or 2 s after `drainMs` at the
+   * latest. Rejects only if the backend refuses the worker from the start, for example with
+   * PERMISSION_DENIED. The worker waits out every later fault.
+   */
+  readonly done: Promise<void>;
+}
+
+export const WORK_OPTIONS: OptionNames<WorkOptions> = {
+  concurrency: true,
+  signal: true,
+  drainMs: true,
+  onError: true,
+};
+
+const DRAIN_MS = 25_000;
+/** How long aborted handlers may take to end before `done` resolves without them. */
+const ABORT_MS = 2_000;
+const TIMER_MS_MAX = 0x7fff_ffff;
+/** One turn claims at most this many tasks, and carries at most this many outcomes. */
+const TURN_MAX = 64;
+/** Each successful turn raises a lowered limit by this factor. */
+const GROWTH = 1.02;
+/** Even with short claims, the pause between failed turns grows to this. */
+const PAUSE_MS_MIN = 500;
+const SLICE_MS = 10;
+/** A worker claims only as many tasks as it can start within this time. */
+const START_MS = 250;
+
+/** Checks the arguments and starts a worker. Throws INVALID, or CLOSED. */
+export function startWorker<T extends Task, J, D>(
+  on: PrimitiveObject,
+  createSource: (events: WorkerEvents) => WorkSource<T, J, D>,
+  handler: (work: J) => unknown,
+  options: WorkOptions<J>,
+): Work {
+  requireKnownOptions(on.object, options, WORK_OPTIONS);
+  const { concurrency = 1, drainMs = DRAIN_MS, onError = handler } = options;
+  on.requireCount("concurrency", concurrency);
+  if (!(typeof drainMs === "number" && drainMs >= 0 && drainMs <= TIMER_MS_MAX))
+    throw on.invalid(`drainMs is ${formatValue(drainMs)}`, "Give milliseconds, up to 24 days.");
+  requireCallback(on.object, handler);
+  if (typeof onError !== "function")
+    throw on.invalid(`onError is ${formatValue(onError)}`, "Give a function.");
+  const worker = new Worker(on, createSource, handler, concurrency, options.onError);
+  return { done: worker.run(options.signal, drainMs) };
+}
+
+class Worker<T extends Task, J, D> implements WorkerEvents {
+  readonly #on: PrimitiveObject;
+  /** The loop's timers do not keep the process alive. `run` does, until `done` settles. */
+  readonly #clock: Clock;
+  readonly #context: AttemptContext<T, J, D>;
+  readonly #concurrency: number;
+  readonly #stopping = new AbortController();
+  /** All attempts whose outcomes are not stored yet, by the key of their task. */
+  readonly #attempts = new Map<string, Attempt<T, J, D>>();
+  /** The attempts that have not started, and those that have an outcome. Both are oldest first. */
+  readonly #waiting = new Set<Attempt<T, J, D>>();
+  readonly #ended = new Set<Attempt<T, J, D>>();
+  /** The attempt that must run alone. */
+  #alone: Attempt<T, J, D> | undefined;
+  /** Covers all attempts that the worker holds. */
+  #claim: Claim | undefined;
+  /** When to ask for work, and when to take a turn even without capacity. */
+  #pollAt = 0;
+  #renewAt = Infinity;
+  /** Estimates of how many items fit into a request, and of how many tasks can start in time. */
+  #turnLimit = TURN_MAX;
+  #startLimit = Infinity;
+  #hasWorked = false;
+  #wake = (): void => {};
+
+  constructor(
+    on: PrimitiveObject,
+    createSource: (events: WorkerEvents) => WorkSource<T, J, D>,
+    handler: (work: J) => unknown,
+    concurrency: number,
+    onError: ErrorListener<J> | undefined,
+  ) {
+    this.#on = on;
+    this.#clock = idle(on.layer.clock);
+    this.#concurrency = concurrency;
+    const onEnd = (attempt: Attempt<T, J, D>): void => {
+      this.#waiting.delete(attempt);
+      this.#ended.add(attempt);
+      this.#wake();
+    };
+    this.#context = { on, source: createSource(this), handler, onError, onEnd };
+  }
+
+  poll(): void {
+    this.#pollAt = 0;
+    this.#wake();
+  }
+
+  flush(): void {
+    this.#renewAt = 0;
+    this.#wake();
+  }
+
+  cancel(key: string, reason: string): void {
+    const attempt = this.#attempts.get(key);
+    if (attempt === undefined) return;
+    const object = `${attempt.task.label} of ${this.#on.object}`;
+    const what = `was cancelled: ${reason}`;
+    this.#interrupt([attempt], fail("CANCELLED", { object, what, remedy: "Stop the work." }));
+  }
+
+  async run(signal: AbortSignal | undefined, drainMs: number): Promise<void> {
+    const { layer } = this.#on;
+    if (layer.closing.aborted) throw layer.closing.reason;
+    if (signal?.aborted === true) return;
+    const watching = new AbortController();
+    const forgetSignal = onAbort(signal, () => this.#stop());
+    const forgetClosing = onAbort(layer.closing, () => {
+      this.#stop();
+      this.#shutDown("the connection is closing");
+    });
+    const ends = [layer.trackCallback(), layer.keepProcessAlive()];
+    const gaveUp = new Promise<void>((resolve) => {
+      onAbort(this.#stopping.signal, () => {
+        ends.push(this.#clock.after(drainMs, () => this.#endDrain(drainMs)));
+        ends.push(this.#clock.after(drainMs + ABORT_MS, resolve));
+      });
+    });
+    for (const watch of this.#context.source.watches) void this.#keep(watch, watching.signal);
+    // The loop outlives `done` if a handler hangs, so that its outcome still counts.
+    const loop = this.#loop().finally(() => {
+      this.#claim?.lose("the worker has stopped");
+      watching.abort();
+      forgetSignal();
+      forgetClosing();
+    });
+    await Promise.race([loop, gaveUp]).finally(() => {
+      for (const end of ends) end();
+    });
+  }
+
+  async #loop(): Promise<void> {
+    const stopping = this.#stopping.signal;
+    const { claimMs } = this.#context.source;
+    const ports = { clock: this.#clock, entropy: this.#on.layer.entropy };
+    // Return from an outage well before its grace time ends.
+    const maxMs = Math.max(PAUSE_MS_MIN, outageGraceMs(claimMs) * RENEW_SHARE);
+    const backoff = new Backoff(ports, { maxMs });
+    let warnedOf: string | undefined;
+    for (;;) {
+      const leaves = stopping.aborted && this.#attempts.size === 0;
+      try {
+        if (leaves || this.#msUntilTurn() <= 0) await this.#turn(leaves);
+        backoff.reset();
+        warnedOf = undefined;
+      } catch (error) {
+        if (!QuorateError.is(error)) throw error;
+        // A stopped worker that holds nothing does not wait for the backend.
+        if (error.code === "CLOSED" || (stopping.aborted && this.#attempts.size === 0)) return;
+        this.flush();
+        if (this.#shrinkTurn(error)) continue;
+        const isOutage = isTransient(error) && error.code !== "QUOTA";
+        if (!this.#hasWorked && !isOutage && error.code !== "QUOTA") throw error;
+        // The connection logs an outage once for all of its workers.
+        if (!isOutage && warnedOf !== error.code)
+          warn(this.#on, "a worker is waiting for the backend", error.message);
+        if (!isOutage) warnedOf = error.code;
+        await backoff.pause(stopping.aborted ? undefined : stopping);
+        continue;
+      }
+      if (leaves && this.#attempts.size === 0) return;
+      await (this.#nextToStart() === undefined ? this.#sleep() : this.#startSome());
+    }
+  }
+
+  /** The number of tasks that the worker can claim now. */
+  get #capacity(): number {
+    if (this.#stopping.signal.aborted || this.#waiting.size > 0) return 0;
+    if (this.#alone !== undefined && this.#alone.outcome === undefined) return 0;
+    return this.#concurrency - (this.#attempts.size - this.#ended.size);
+  }
+
+  #msUntilTurn(): number {
+    if (this.#ended.size > 0 || (this.#stopping.signal.aborted && this.#attempts.size === 0))
+      return 0;
+    const turnAt = Math.min(this.#renewAt, this.#capacity > 0 ? this.#pollAt : Infinity);
+    return turnAt - this.#clock.monotonicMs();
+  }
+
+  async #sleep(): Promise<void> {
+    const waitMs = this.#msUntilTurn();
+    if (waitMs <= 0) return;
+    const cancel = waitMs < Infinity ? this.#clock.after(waitMs, () => this.#wake()) : undefined;
+    await new Promise<void>((resolve) => (this.#wake = resolve));
+    cancel?.();
+  }
+
+  async #turn(leaves: boolean): Promise<void> {
+    const { source } = this.#context;
+    const limit = Math.floor(this.#turnLimit);
+    const sent = [...this.#ended].slice(0, limit);
+    const reports = sent.map(({ task, outcome }) => ({ task, outcome: outcome as Outcome<D> }));
+    const held = (): T[] => [...this.#attempts.values()].flatMap((a) => (a.isHeld ? a.task : []));
+    const want = Math.min(this.#capacity, limit, this.#startLimit);
+    const sentAt = this.#clock.monotonicMs();
+    const timeoutMs = source.claimMs * RENEW_SHARE;
+    this.#pollAt = this.#renewAt = Infinity;
+    const reply = await source.turn({ reports, held, want, limit, leaves, timeoutMs });
+    this.#hasWorked = true;
+    if (reply.is === "lost") return this.#loseAll();
+    this.#turnLimit = Math.min(TURN_MAX, this.#turnLimit * GROWTH);
+    for (const attempt of sent) {
+      this.#ended.delete(attempt);
+      this.#attempts.delete(attempt.task.key);
+    }
+    this.#accept(reply, sentAt);
+    // Without capacity the worker did not ask for work, so it asks as soon as it has some.
+    const pollAt = want === 0 ? 0 : this.#clock.monotonicMs() + reply.pollInMs;
+    this.#pollAt = Math.min(this.#pollAt, pollAt);
+    if (this.#attempts.size > 0) this.#renewAt = Math.min(this.#renewAt, sentAt + timeoutMs);
+  }
+
+  #accept({ tasks, isFinished }: TurnReply<T> & { readonly is: "ok" }, sentAt: number): void {
+    // Settle the old claim first, so that its loss does not abort the new attempts.
+    this.#claim?.renewed(sentAt);
+    for (const task of tasks) {
+      let attempt = this.#attempts.get(task.key);
+      if (attempt !== undefined) attempt.reclaim(task);
+      else {
+        this.#attempts.set(task.key, (attempt = new Attempt(this.#context, task)));
+        this.#waiting.add(attempt);
+      }
+      if (task.runsAlone === true) this.#alone = attempt;
+      if (task.cancelled !== undefined) this.cancel(task.key, task.cancelled);
+    }
+    if (this.#attempts.size === 0) this.#claim?.end();
+    else if (this.#claim?.isHeld() !== true)
+      this.#claim = new Claim(this.#on, this.#context.source.claimMs, sentAt, (reason) => {
+        for (const attempt of this.#attempts.values())
+          if (attempt.hasStarted) attempt.abort(reason);
+      });
+    if (isFinished === true || this.#stopping.signal.aborted) this.#stop();
+  }
+
+  #loseAll(): void {
+    this.#claim?.lose("its claim has expired");
+    for (const attempt of this.#attempts.values()) attempt.isHeld = false;
+    this.#releaseWaiting();
+    this.flush();
+  }
+
+  #nextToStart(): Attempt<T, J, D> | undefined {
+    const [next] = this.#waiting;
+    if (next === undefined || this.#claim?.isHeld() !== true) return undefined;
+    return next === this.#alone && this.#attempts.size > 1 ? undefined : next;
+  }
+
+  /** Starts handlers for one slice of time. Releases the tasks that would have to wait too long. */
+  async #startSome(): Promise<void> {
+    const beganAt = this.#clock.monotonicMs();
+    let [started, elapsedMs] = [0, 0];
+    for (let next; elapsedMs < SLICE_MS && (next = this.#nextToStart()) !== undefined; started++) {
+      this.#waiting.delete(next);
+      void next.run(this.#claim as Claim);
+      await new Promise<void>((resolve) => this.#clock.soon(resolve));
+      elapsedMs = this.#clock.monotonicMs() - beganAt;
+    }
+    this.#startLimit = Math.max(1, Math.floor((started * START_MS) / Math.max(1, elapsedMs)));
+    this.#releaseWaiting(this.#startLimit);
+  }
+
+  #releaseWaiting(keep = 0): void {
+    if (this.#waiting.size <= keep) return;
+    for (const attempt of [...this.#waiting].slice(keep)) attempt.end({ is: "release" });
+  }
+
+  /** Makes the next turn smaller if `error` may come from its size. True if it can follow at once. */
+  #shrinkTurn({ code, failure }: QuorateError): boolean {
+    const withData = [...this.#ended].filter(
+      ({ outcome }) => outcome && "data" in outcome && outcome.data !== undefined,
+    );
+    const isLarge = code === "TOO_LARGE" || code === "TOO_MANY_OPERATIONS";
+    const isRefused = isLarge || (code === "PERMISSION_DENIED" && withData.length > 0);
+    // On backends where each read is a round trip, a turn with many items may always time out.
+    if (this.#turnLimit >= 2 && (isRefused || code === "TIMEOUT")) this.#turnLimit /= 2;
+    else if (isRefused && withData[0] !== undefined && withData[0] === [...this.#ended][0])
+      withData[0].fail(unstorableResult(isLarge ? "it is too large" : failure.what));
+    else return false;
+    return isRefused;
+  }
+
+  #stop(): void {
+    this.#stopping.abort();
+    this.#releaseWaiting();
+    this.#wake();
+  }
+
+  #endDrain(drainMs: number): void {
+    const labels = (isEnded: boolean): string[] =>
+      [...this.#attempts.values()].flatMap((each) =>
+        this.#ended.has(each) === isEnded ? each.task.label : [],
+      );
+    const after = `${drainMs} ms after the worker was stopped`;
+    const [running, ended] = [labels(false), labels(true)];
+    if (running.length > 0) warn(this.#on, `still running ${after}`, running.join(", "));
+    if (ended.length > 0) warn(this.#on, `outcomes not stored ${after}`, ended.join(", "));
+    this.#shutDown(`did not finish within drainMs (${drainMs} ms)`);
+  }
+
+  #shutDown(what: string): void {
+    const remedy = "Finish and return, or throw so that another worker runs the work again.";
+    const reason = fail("SHUTDOWN", { object: this.#on.object, what, remedy });
+    this.#interrupt([...this.#attempts.values()], reason);
+  }
+
+  #interrupt(attempts: readonly Attempt<T, J, D>[], reason: QuorateError): void {
+    for (const attempt of attempts)
+      if (attempt.hasStarted) attempt.abort(reason);
+      else attempt.end({ is: "release" });
+  }
+
+  /** Restarts a watch whenever it fails. The turns report the backend's errors. */
+  async #keep(watch: (signal: AbortSignal) => Promise<void>, signal: AbortSignal): Promise<void> {
+    const backoff = new Backoff({ clock: this.#clock, entropy: this.#on.layer.entropy });
+    while (!signal.aborted) {
+      await watch(signal).catch(() => {});
+      await backoff.pause(signal);
+    }
+  }
+}

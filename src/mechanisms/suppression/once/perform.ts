@@ -1,0 +1,192 @@
+/**
+ * Runs the work of a claimed idempotency key, and stores its outcome.
+ *
+ * Invariants:
+ * - I1 The work begins only while its claim is certain to be held.
+ * - I2 The claim is renewed until the work ends, even while the connection closes.
+ * - I3 The outcome is sent until the backend answers, even if the caller has stopped waiting.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import { fail, QuorateError } from "../../../base/errors.ts";
+import { retry } from "../../../base/ports/backoff.ts";
+import { idle } from "../../../base/ports/clock.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
+import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { Claim, HandlerSignal, RENEW_SHARE } from "../../kit/claim.ts";
+import { warn } from "../../kit/error-text.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { waitBounded } from "../../kit/retry-release.ts";
+import { isTransient } from "../../kit/transient.ts";
+import { type OnceStep, onceSteps } from "./procedures.ts";
+
+/** The argument passed to the work function. */
+export interface OnceAttempt {
+  /** Identical for all attempts. Pass it to the downstream service as the idempotency key. */
+  readonly effectKey: string;
+  /** The attempt number, starting at 1. It increases after an attempt with an unknown outcome. */
+  readonly attempt: number;
+  /**
+   * Aborts when this process has lost the claim (LOST), or the connection closes. To give up, throw.
+   * Work that returns is done.
+   */
+  readonly signal: AbortSignal;
+  /**
+   * Declares that this attempt definitely had no effect. The result is not stored, so the next call
+   * runs the work again. If an earlier attempt had an unknown outcome, the next call reuses the
+   * same `effectKey`.
+   */
+  readonly forget: () => void;
+}
+
+export interface Claimed {
+  readonly key: Bytes;
+  readonly claim: string;
+  readonly claimMs: number;
+  /** The monotonic time at which the request for the claim was sent, in ms. */
+  readonly sentAt: number;
+  readonly attempt: number;
+  readonly effect: string;
+}
+
+/** The result of the work, or why it cannot be stored. */
+export interface Finished {
+  readonly result?: unknown;
+  readonly problem?: string | undefined;
+}
+
+export interface Performed {
+  readonly own: Finished;
+  /** Resolves with what was stored, or with undefined if another call has taken over the key. */
+  readonly stored: Promise<Finished | undefined>;
+}
+
+type Step = OnceStep extends infer S
+  ? S extends unknown
+    ? Omit<S, "key" | "claim">
+    : never
+  : never;
+
+/** Returns when the work has ended, or undefined if it could not begin. Rethrows its error. */
+export async function perform(
+  on: PrimitiveObject,
+  claimed: Claimed,
+  work: (once: OnceAttempt) => unknown,
+): Promise<Performed | undefined> {
+  const { clock, closing } = on.layer;
+  const { claimMs, sentAt, attempt, effect: effectKey } = claimed;
+  const signal: HandlerSignal = new HandlerSignal(() => claim.isHeld());
+  const claim = new Claim(on, claimMs, sentAt, (reason) => signal.abort(reason));
+  if (!claim.isHeld()) return undefined;
+  let cancelRenewal = (): void => {};
+  let isRunning = true;
+  // Renewals go on after the claim counts as lost here, because the backend may still accept them.
+  const renew = async (): Promise<void> => {
+    const renewedAt = clock.monotonicMs();
+    const timeoutMs = Math.max(1_000, claimMs * RENEW_SHARE);
+    const isMine = await send(on, claimed, { do: "extend", claimMs }, timeoutMs).catch(
+      () => undefined,
+    );
+    if (isMine === false) return claim.lose("its claim was taken over");
+    if (isMine === true) claim.renewed(renewedAt);
+    if (isRunning) renewLater(renewedAt);
+  };
+  const renewLater = (since: number): void => {
+    const waitMs = since + claimMs * RENEW_SHARE - clock.monotonicMs();
+    cancelRenewal = clock.after(waitMs, () => void renew());
+  };
+  renewLater(sentAt);
+  const stopListening = onAbort(closing, () => signal.abort(closing.reason as QuorateError));
+  let isForgotten = false;
+  let value: unknown;
+  try {
+    value = await work({
+      effectKey,
+      attempt,
+      forget: () => void (isForgotten = true),
+      get signal() {
+        return signal.get();
+      },
+    });
+  } catch (error) {
+    await waitBounded(clock, report(on, claimed, { do: isForgotten ? "forget" : "fail" }));
+    throw error;
+  } finally {
+    isRunning = false;
+    cancelRenewal();
+    if (claim.isHeld()) claim.end();
+    stopListening();
+  }
+  const copy = toJsonData(value, "result");
+  const own = "problem" in copy ? copy : { result: copy.value };
+  if (!isForgotten) return { own, stored: finish(on, claimed, own) };
+  // Nothing is stored for this caller, so it need not wait out an outage.
+  return { own, stored: waitBounded(clock, report(on, claimed, { do: "forget" })).then(() => own) };
+}
+
+async function finish(
+  on: PrimitiveObject,
+  claimed: Claimed,
+  finished: Finished,
+): Promise<Finished | undefined> {
+  try {
+    return (await report(on, claimed, { do: "finish", ...finished })) ? finished : undefined;
+  } catch (error) {
+    if (!QuorateError.is(error, "TOO_LARGE") || finished.problem !== undefined) throw error;
+    return await finish(on, claimed, { problem: "result is too large" });
+  }
+}
+
+/** Releases a claim whose work never began. Retries in the background. */
+export function releaseClaim(on: PrimitiveObject, claimed: Pick<Claimed, "key" | "claim">): void {
+  const { clock, entropy, closing: signal } = on.layer;
+  const attempt = (): Promise<boolean> => send(on, claimed, { do: "forget" });
+  retry({ clock: idle(clock), entropy }, attempt, { canRetry: isTransient, signal }).catch(
+    () => {},
+  );
+}
+
+/** Sends a step until the backend answers. Closing the connection waits for that. */
+async function report(
+  on: PrimitiveObject,
+  claimed: Pick<Claimed, "key" | "claim">,
+  step: Step,
+): Promise<boolean> {
+  const { layer } = on;
+  const ends = [layer.trackCallback(), layer.keepProcessAlive()];
+  let hasWarned = false;
+  const canRetry = (error: unknown): boolean => {
+    if (!QuorateError.is(error) || ["CLOSED", "TOO_LARGE", "LAYOUT"].includes(error.code))
+      return false;
+    if (error.retry === "never" && !hasWarned) {
+      hasWarned = true;
+      warn(on, "an outcome is waiting for the backend", error.message);
+    }
+    return true;
+  };
+  try {
+    const ports = { clock: idle(layer.clock), entropy: layer.entropy };
+    return await retry(ports, () => send(on, claimed, step), { canRetry });
+  } finally {
+    for (const end of ends) end();
+  }
+}
+
+/** Returns false if another call has taken over the key. */
+async function send(
+  on: PrimitiveObject,
+  { key, claim }: Pick<Claimed, "key" | "claim">,
+  step: Step,
+  timeoutMs?: number,
+): Promise<boolean> {
+  return (await on.step(onceSteps, { key, claim, ...step }, { timeoutMs })).is === "yours";
+}
+
+/** Returns the error for work that is done, but whose result is not JSON data or too large. */
+export function unstorableError(on: PrimitiveObject, name: string, problem: string): QuorateError {
+  return fail("INVALID", {
+    object: on.object,
+    what: `the work for ${name} is done and does not run again, but its ${problem}`,
+    remedy: `Return a small result. ${JSON_REMEDY}`,
+    outcome: "indefinite",
+  });
+}

@@ -1,0 +1,275 @@
+/**
+ * The fault table for every primitive that runs a handler. Each row has one piece of work, and one
+ * worker that reaches a real backend through a proxy.
+ *
+ * The long tier runs all rows. The other tiers run each fault at one length.
+ */
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { connect, type Quorate, QuorateError } from "../../../src/sdk/index.ts";
+import { isLong } from "../../support/effort.ts";
+import { until } from "../../support/until.ts";
+import { OutageProxy } from "./outage-proxy.ts";
+import { type Handler, type Settings, type Subject, SUBJECTS } from "./subjects.ts";
+
+export interface TableBackend {
+  /** A connection that no fault affects. */
+  readonly q: Quorate;
+  /** Returns the URL for the workers of a row. */
+  urlFor(row: string): Promise<string>;
+  /** Allows or refuses the logins of a row's workers, which connect through `proxy`. */
+  allowLogin(row: string, isAllowed: boolean, proxy: OutageProxy): Promise<unknown>;
+  close(): Promise<void>;
+}
+
+const CLAIM_MS = 1_000;
+const FAULTS = ["is away", "hangs", "refuses logins"] as const;
+const LENGTHS = isLong ? [0.5, 1.5, 3] : [1.5];
+const MOMENTS = ["before", "during", "right after"] as const;
+const never = new Promise<never>(() => {});
+let lastRow = 0;
+
+/** One row's worker, and what its handler did. */
+class Row {
+  /** The attempt number of each call of the handler. */
+  readonly runs: number[] = [];
+  readonly stop = new AbortController();
+  settings: Settings = { name: `row${++lastRow}`, claimMs: CLAIM_MS };
+  readonly #backend: TableBackend;
+  readonly #subject: Subject;
+  readonly #cleanups: (() => unknown)[] = [];
+  #url: string | undefined;
+
+  constructor(backend: TableBackend, subject: Subject) {
+    [this.#backend, this.#subject] = [backend, subject];
+  }
+
+  async startWorker(handler: Handler, drainMs?: number) {
+    const proxy = await OutageProxy.start(
+      (this.#url ??= await this.#backend.urlFor(this.settings.name)),
+    );
+    const q = await connect(proxy.url);
+    const recorded: Handler = (work) => {
+      this.runs.push(work.attempt);
+      return handler(work);
+    };
+    const options = { signal: this.stop.signal, drainMs };
+    const done = this.#subject.work(q, this.settings, recorded, options);
+    const worker = { q, proxy, done, isRunning: true };
+    done.finally(() => (worker.isRunning = false)).catch(() => {});
+    this.#cleanups.push(() => q.close().finally(() => proxy.close()));
+    await this.#until("the worker", () => this.#subject.isReady(this.#backend.q, this.settings));
+    return worker;
+  }
+
+  submit(): Promise<unknown> {
+    return this.#subject.submit(this.#backend.q, this.settings);
+  }
+
+  async cancel(): Promise<boolean | undefined> {
+    return await this.#subject.cancel?.(this.#backend.q, this.settings);
+  }
+
+  async untilEnded(): Promise<void> {
+    await this.#until("the end", () => this.#subject.hasEnded(this.#backend.q, this.settings));
+  }
+
+  async untilStarted(): Promise<void> {
+    await this.#until("the handler", () => Promise.resolve(this.runs.length > 0));
+  }
+
+  /** Begins a fault. `over` resolves when the backend works again. */
+  async begin(fault: (typeof FAULTS)[number], proxy: OutageProxy, forMs: number) {
+    const allow = async (isAllowed: boolean): Promise<void> => {
+      if (fault === "refuses logins")
+        await this.#backend.allowLogin(this.settings.name, isAllowed, proxy);
+    };
+    await allow(false);
+    proxy.set(fault === "hangs" ? "hung" : "away");
+    if (fault === "refuses logins") proxy.set("up");
+    const over = setTimeout(forMs).then(async () => {
+      await allow(true);
+      proxy.set("up");
+    });
+    return { over };
+  }
+
+  async end(): Promise<void> {
+    this.stop.abort();
+    await Promise.all(this.#cleanups.map(async (each) => await each()));
+  }
+
+  async #until(what: string, holds: () => Promise<boolean>): Promise<void> {
+    const slowly = async (): Promise<boolean> => (await holds()) || (await setTimeout(100, false));
+    await until(slowly, () => `${what}; attempts so far: ${this.runs.join()}`, 90_000);
+  }
+}
+
+type RowTest = (title: string, body: (row: Row) => Promise<void>) => void;
+
+export function faultTable(
+  title: string,
+  open: () => Promise<TableBackend>,
+  skip: string | false = false,
+): void {
+  describe(`handlers on ${title}`, { skip, concurrency: 12 }, () => {
+    let backend: TableBackend;
+    before(async () => void (backend = await open()));
+    after(() => backend.close());
+    for (const [name, subject] of Object.entries(SUBJECTS)) {
+      const row: RowTest = (what, body) =>
+        void test(what.replace(/] (?!\[)/, `] ${name}: `), async () => {
+          const made = new Row(backend, subject);
+          await body(made).finally(() => made.end());
+        });
+      outageRows(row);
+      handlerRows(row, subject);
+      shutdownRows(row);
+      if (subject.cancel !== undefined) cancelRows(row);
+    }
+  });
+}
+
+function outageRows(test: RowTest): void {
+  for (const fault of FAULTS)
+    for (const length of LENGTHS)
+      for (const moment of MOMENTS)
+        test(`[WRK-1] [WRK-2] work runs once if the backend ${fault} for ${length} claims, ${moment} the handler`, async (row) => {
+          let over: Promise<void> | undefined;
+          const begin = async (): Promise<void> => {
+            over ??= (await row.begin(fault, worker.proxy, length * CLAIM_MS)).over;
+          };
+          const worker = await row.startWorker(async () => {
+            await begin();
+            if (moment === "during") await over;
+          });
+          if (moment === "before") await begin();
+          await row.submit();
+          await row.untilEnded();
+          await over;
+          assert.equal(row.runs.length, 1);
+          assert.ok(worker.isRunning, "the worker has ended");
+          row.stop.abort();
+          await worker.done;
+        });
+}
+
+function handlerRows(test: RowTest, { hasTimeout }: Subject): void {
+  const runs = async (row: Row, handler: Handler): Promise<number> => {
+    const { done } = await row.startWorker(handler);
+    await row.submit();
+    await row.untilEnded();
+    row.stop.abort();
+    await done;
+    return row.runs.length;
+  };
+
+  test("[WRK-1] a handler that blocks the process for longer than its claim runs once", async (row) => {
+    const block = (): void =>
+      void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1.5 * CLAIM_MS);
+    assert.equal(await runs(row, block), 1);
+  });
+
+  test("[WRK-9] a handler that throws something other than an error is retried", async (row) => {
+    const thrown = [undefined, Object.create(null)] as unknown[];
+    const handler = (): Promise<void> =>
+      thrown.length > 0 ? Promise.reject(thrown.pop()) : Promise.resolve();
+    assert.equal(await runs(row, handler), 3);
+  });
+
+  for (const [what, result] of [
+    ["is not JSON data", { id: 1n }],
+    ["is too large", "x".repeat(5e6)],
+  ] as const)
+    test(`[WRK-3] work whose result ${what} is not repeated`, async (row) => {
+      assert.equal(await runs(row, () => result), 1);
+    });
+
+  if (hasTimeout)
+    test("[WRK-9] a handler that hangs times out, and the next attempt follows", async (row) => {
+      row.settings = { ...row.settings, timeoutMs: 5 * CLAIM_MS };
+      assert.equal(await runs(row, () => (row.runs.length === 1 ? never : undefined)), 2);
+    });
+
+  test("[WRK-5] another process repeats the work of a process that died in its handler", async (row) => {
+    let reason: unknown;
+    const dying = await row.startWorker(async ({ signal }) => {
+      // To the backend, a process that is cut off for good is dead.
+      dying.proxy.set("away");
+      await row.untilEnded();
+      reason = signal.reason;
+      dying.proxy.set("up");
+    });
+    await row.submit();
+    await row.untilStarted();
+    await row.startWorker(() => {});
+    await row.untilEnded();
+    row.stop.abort();
+    await dying.done;
+    assert.equal(row.runs.length, 2);
+    assert.ok(QuorateError.is(reason, "LOST"));
+  });
+}
+
+function shutdownRows(test: RowTest): void {
+  for (const moment of MOMENTS)
+    test(`[WRK-7] work completes once if the connection closes ${moment} the handler`, async (row) => {
+      let completed = 0;
+      let closed: Promise<void> | undefined;
+      const first = await row.startWorker(async ({ signal }) => {
+        closed = first.q.close();
+        if (moment === "during") signal.throwIfAborted();
+        completed++;
+      });
+      if (moment === "before") await first.q.close();
+      await row.submit();
+      await first.done;
+      await closed;
+      await row.startWorker(() => void completed++);
+      await row.untilEnded();
+      assert.deepEqual([completed, row.runs.length], [1, moment === "during" ? 2 : 1]);
+    });
+
+  test("[WRK-7] a stopped worker lets its handler finish, and stores the outcome", async (row) => {
+    let reason: unknown;
+    const { done } = await row.startWorker(async ({ signal }) => {
+      row.stop.abort();
+      await setTimeout(50);
+      reason = signal.reason;
+    });
+    await row.submit();
+    await done;
+    await row.untilEnded();
+    assert.ok(reason === undefined || QuorateError.is(reason, "LOST"));
+    assert.equal(row.runs.length, 1);
+  });
+}
+
+function cancelRows(test: RowTest): void {
+  test("[WRK-6] work that is cancelled before its handler never starts", async (row) => {
+    await row.submit();
+    assert.equal(await row.cancel(), false);
+    const { done } = await row.startWorker(() => {});
+    row.stop.abort();
+    await done;
+    assert.deepEqual(row.runs, []);
+  });
+
+  for (const moment of ["during", "right after"])
+    test(`[WRK-6] work that is cancelled ${moment} its handler ends, and is not retried`, async (row) => {
+      let started: boolean | undefined;
+      await row.startWorker(async ({ signal }) => {
+        started = await row.cancel();
+        if (moment !== "during") return;
+        await until(
+          () => signal.aborted,
+          () => "the signal",
+        );
+        throw new Error("stopped");
+      });
+      await row.submit();
+      await row.untilEnded();
+      assert.deepEqual([started, row.runs.length], [true, 1]);
+    });
+}
